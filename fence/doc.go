@@ -31,6 +31,9 @@
 // Reads count as much as writes, if they are made through the guard: after the
 // new holder's read no older holder's write comes any more.
 //
+// The holders of a shared lock or a semaphore have different tokens at the same
+// time. They send their floor too, and the resource calls [Guard.Admit].
+//
 // # What it refuses
 //
 // It keeps nothing on a disk. A guard that was made anew has seen nothing, and

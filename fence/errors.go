@@ -19,7 +19,7 @@ var ErrInvalidToken = errors.New("fence: invalid token")
 type StaleError struct {
 	Resource string // what was to be read or written
 	Token    int64  // the token that was refused
-	Greatest int64  // the greatest one that was seen, greater than Token
+	Greatest int64  // the greatest token, or floor, that was seen; greater than Token
 }
 
 func (e *StaleError) Error() string {

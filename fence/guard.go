@@ -35,7 +35,25 @@ type mark struct {
 func (g *Guard) Check(resource string, token int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, err := g.see(resource, token)
+	_, err := g.see(resource, token, token)
+	return err
+}
+
+// Admit is Check for a lock that several may hold at once. Their tokens differ, so
+// Check would refuse all but the newest. Pass the holder's token and its floor
+// (Lock.Floor): the smallest token that was still valid. Admit remembers the greatest
+// floor, and refuses a token below it with ErrStale. A floor that is not within 1
+// and the token is ErrInvalidToken. Admit does not block.
+//
+// For a holder that is alone, the floor is its token. So a writer may use Check or
+// Do on the same resource.
+//
+// Admit cannot refuse a holder whose share has ended while an older share is still
+// held. If that matters, use one lock for each permit.
+func (g *Guard) Admit(resource string, token, floor int64) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	_, err := g.see(resource, token, floor)
 	return err
 }
 
@@ -98,7 +116,7 @@ func (g *Guard) Len() int {
 func (g *Guard) enter(resource string, token int64) (*mark, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m, err := g.see(resource, token)
+	m, err := g.see(resource, token, token)
 	if err != nil {
 		return nil, err
 	}
@@ -113,10 +131,14 @@ func (g *Guard) leave(resource string, m *mark) {
 	g.drop(resource, m)
 }
 
-// see compares a token with the greatest one and notes it. The caller holds mu.
-func (g *Guard) see(resource string, token int64) (*mark, error) {
+// see compares a token with the greatest floor, and notes its own floor. The caller
+// holds mu.
+func (g *Guard) see(resource string, token, floor int64) (*mark, error) {
 	if token < 1 {
 		return nil, invalidToken(fmt.Sprint(token))
+	}
+	if floor < 1 || floor > token {
+		return nil, fmt.Errorf("%w: field 'floor' is %d, want a whole number from 1 to the token, %d", ErrInvalidToken, floor, token)
 	}
 	m := g.mu.marks[resource]
 	if m == nil {
@@ -129,7 +151,7 @@ func (g *Guard) see(resource string, token int64) (*mark, error) {
 	if token < m.greatest {
 		return nil, &StaleError{Resource: resource, Token: token, Greatest: m.greatest}
 	}
-	m.greatest = token
+	m.greatest = max(m.greatest, floor)
 	return m, nil
 }
 

@@ -20,14 +20,15 @@ type asks struct {
 	gaveUp   int       // called before all others that may have been called off, -1 for none
 	cancel   int       // the Cancel of it that was called first, -1 for none
 	until    []lasting // see mayProlong; nil until it is asked for
-	priority int32     // the greatest that it waits with; the smallest if it does not
+	priority int32     // the greatest with which it may pass waiters; the smallest if it cannot
+	share    share     // the smallest weight and the greatest limit that it asks with
 }
 
 // lasting is until when the calls up to one may prolong a grant of their identity.
 type lasting struct{ from, over time.Duration }
 
 func newAsks() *asks {
-	return &asks{first: -1, unknown: -1, gaveUp: -1, cancel: -1, priority: math.MinInt32}
+	return &asks{first: -1, unknown: -1, gaveUp: -1, cancel: -1, priority: math.MinInt32, share: share{weight: math.MaxInt32}}
 }
 
 func (l *lock) asksOf(who identity) *asks {
@@ -49,9 +50,10 @@ func (a *asks) add(x *index, i int) {
 	if o.gaveUp() {
 		a.gaveUp = x.earlier(a.gaveUp, i)
 	}
-	if o.Wait {
+	if o.Wait || o.asksForShare() {
 		a.priority = max(a.priority, o.Priority)
 	}
+	a.share = share{min(a.share.weight, max(o.Weight, 1)), max(a.share.limit, o.Limit, 1)}
 }
 
 // earlier is which of two operations was called first; -1 is none.

@@ -48,6 +48,7 @@
 //	asks.go       what the calls of one identity mean for its grants
 //	service.go    the time in which the cluster is seen to serve
 //	exclusion.go  rules: mutual exclusion, one token per request id
+//	shares.go     the same rules for locks that several hold at once
 //	tokens.go     rules: unique and growing tokens, none unasked, no stale token, no stale read
 //	losses.go     rule: no hold lost early
 //	expiry.go     rule: expiry within its bound
@@ -63,5 +64,5 @@
 // and each of the others an operation, with the fields of Op; all times are
 // nanoseconds since the recording began. It is frozen: what older readers would
 // misunderstand gets another version, and a field that a reader does not know is
-// an error.
+// an error. A history has version 2 if it tells of shared locks or semaphores.
 package history

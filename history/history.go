@@ -26,9 +26,20 @@ type header struct {
 }
 
 const (
-	format  = "raftlock-history"
-	version = 1
+	format = "raftlock-history"
+	// A history without shares is written in the first version: older readers take it.
+	firstVersion  = 1
+	sharesVersion = 2
 )
+
+func (h *History) version() int {
+	for i := range h.Ops {
+		if h.Ops[i].knowsShares() {
+			return sharesVersion
+		}
+	}
+	return firstVersion
+}
 
 // WriteTo writes the history as lines of JSON: a header, then one operation each,
 // so that operation n stands in line n+1. All times are nanoseconds.
@@ -37,7 +48,7 @@ func (h *History) WriteTo(w io.Writer) (int64, error) {
 	buffered := bufio.NewWriter(counter)
 	encoder := json.NewEncoder(buffered)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(header{Format: format, Version: version})
+	err := encoder.Encode(header{Format: format, Version: h.version()})
 	for i := range h.Ops {
 		if err == nil {
 			err = encoder.Encode(&h.Ops[i])
@@ -89,8 +100,8 @@ func (h *History) take(line []byte, number int) error {
 		if err := decode(line, &head); err != nil {
 			return fmt.Errorf("no header: %w", err)
 		}
-		if head.Format != format || head.Version != version {
-			return fmt.Errorf("it is %q of version %d, and must be %q of version %d", head.Format, head.Version, format, version)
+		if head.Format != format || head.Version < firstVersion || head.Version > sharesVersion {
+			return fmt.Errorf("it is %q of version %d, and must be %q of version %d or %d", head.Format, head.Version, format, firstVersion, sharesVersion)
 		}
 		return nil
 	}

@@ -39,7 +39,7 @@ func TestMalformed(t *testing.T) {
 		"":        "line 1: no header: the line is empty",
 		"hello\n": "line 1: no header",
 		good:      "line 1: no header",
-		`{"format":"raftlock-history","version":2}`:                         "version 2",
+		`{"format":"raftlock-history","version":3}`:                         "version 3",
 		head + good + "\n" + good:                                           "line 3: the line is empty",
 		head + good + `{"call":"look","outcome":"ok","x":1}`:                `unknown field "x"`,
 		head + `{"call":"look","outcome":"ok"}{}`:                           "something follows",

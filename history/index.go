@@ -15,7 +15,11 @@ import (
 func (h *History) Check(bounds Bounds) *Report {
 	x := newIndex(h.Ops, bounds.withDefaults())
 	for _, lock := range x.locks {
-		lock.checkExclusion(x)
+		if lock.shared {
+			lock.checkShares(x)
+		} else {
+			lock.checkExclusion(x)
+		}
 		lock.checkOrderOfTokens(x)
 		lock.checkReleased(x)
 		lock.checkRevived(x)
@@ -50,6 +54,7 @@ type lock struct {
 	grants  []*grant // by token
 	byToken map[int64]*grant
 	sights  []sighting
+	shared  bool // somebody asked for a share of it, or was seen with one
 
 	asks      map[identity]*asks
 	waits     map[string]*waits // those with a wait, by ClientID
@@ -70,6 +75,10 @@ type grant struct {
 
 	owner identity
 	known bool // owner is known with its RequestID; otherwise a ClientID, or nothing
+
+	// share is what the grant certainly takes, and the most that it may allow. It is
+	// set for the grants of a shared lock only.
+	share share
 
 	// firstSeen is the operation by whose answer the grant existed for certain.
 	firstSeen int
@@ -106,6 +115,7 @@ type sighting struct {
 	owner string // a ClientID, if it is told
 	held  bool
 	seen  *Sight // what a look shows; nil otherwise
+	floor int64  // no smaller token was valid any more; 0 if the answer does not say
 }
 
 func newIndex(ops []Op, bounds Bounds) *index {
@@ -146,6 +156,7 @@ func (l *lock) take(x *index, i int) {
 	case Acquire, Enqueue:
 		who := identity{o.ClientID, o.RequestID}
 		l.asksOf(who).add(x, i)
+		l.shared = l.shared || o.asksForShare()
 		if o.Wait {
 			l.waitsOf(o.ClientID).add(i)
 		}
@@ -186,6 +197,10 @@ func (l *lock) see(x *index, i int, s *Sight) {
 	if s.Token > 0 {
 		l.show(x, i, s.Token, s.Owner, s.Held)
 		l.sights[len(l.sights)-1].seen = s
+	}
+	for _, h := range s.Holders {
+		l.show(x, i, h.Token, h.Owner, true).share = share{h.Weight, h.Limit}
+		l.shared = true
 	}
 }
 
@@ -244,6 +259,7 @@ func (l *lock) finish(x *index) {
 	for _, g := range l.grants {
 		g.finish(x)
 	}
+	l.finishShares(x)
 }
 
 // finish works out the guaranteed end.

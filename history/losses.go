@@ -53,7 +53,7 @@ func (l *lock) checkLoss(x *index, g *grant, op int, what string) {
 func (l *lock) checkNotFound(x *index) {
 	known := slices.Clone(l.grants)
 	slices.SortStableFunc(known, func(a, b *grant) int { return cmp.Compare(a.exists, b.exists) })
-	looks := slices.Clone(l.lookedFor)
+	looks := slices.Concat(l.lookedFor, l.seenFree(x))
 	slices.SortStableFunc(looks, func(a, b int) int { return cmp.Compare(x.ops[a].From, x.ops[b].From) })
 	var longest *grant
 	next := 0
@@ -64,7 +64,7 @@ func (l *lock) checkNotFound(x *index) {
 			}
 		}
 		if longest != nil {
-			l.checkLoss(x, longest, i, "was not there")
+			l.checkLoss(x, longest, i, "had no holder")
 		}
 	}
 }

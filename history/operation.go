@@ -47,9 +47,15 @@ type Op struct {
 	Wait      bool          `json:"wait,omitempty"`
 	Timeout   time.Duration `json:"timeout,omitempty"` // of the wait
 	Priority  int32         `json:"priority,omitempty"`
+	// Weight and Limit are those of an Acquire that asks for a share. Both are
+	// zero if it asks for the lock alone.
+	Weight int32 `json:"weight,omitempty"`
+	Limit  int32 `json:"limit,omitempty"`
 
 	// Token is the one that was granted, or the one that the caller named.
 	Token int64 `json:"token,omitempty"`
+	// Floor is the smallest valid token that came with Token. Zero means Token itself.
+	Floor int64 `json:"floor,omitempty"`
 	// Expires is the end that the answer promised; zero says that it did not.
 	Expires time.Duration `json:"expires,omitempty"`
 	// Promoted says of a release that the next of the queue was granted the lock.
@@ -65,12 +71,23 @@ type Sight struct {
 	// Owner is the ClientID of the holder; empty when it is free, or not told.
 	Owner string `json:"owner,omitempty"`
 	Held  bool   `json:"held,omitempty"`
-	// Token is that of the present grant, or of the last one.
+	// Token is that of the present grant, or of the last one. Of several grants it
+	// is the smallest, unless the look named another.
 	Token int64 `json:"token,omitempty"`
 	// Waiters is the length of the queue.
 	Waiters int32 `json:"waiters,omitempty"`
 	// Queue is the queue in its order, if it was asked for.
 	Queue []Place `json:"queue,omitempty"`
+	// Holders are the shares of the lock by token, if they were asked for.
+	Holders []Holder `json:"holders,omitempty"`
+}
+
+// Holder is one share of a lock.
+type Holder struct {
+	Owner  string `json:"owner"`
+	Token  int64  `json:"token"`
+	Weight int32  `json:"weight"`
+	Limit  int32  `json:"limit"`
 }
 
 // Place is one place in a queue.

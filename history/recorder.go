@@ -39,7 +39,14 @@ func (r *Recorder) Client(c client.Client, name string) client.Client {
 // that goes with it: do makes it, and returns nil when the resource has accepted
 // it. Its error is returned; such a write counts as refused.
 func (r *Recorder) Write(lockID string, token int64, do func() error) error {
-	i := r.begin(Op{Call: Write, Lock: lockID, Token: token})
+	return r.WriteShared(lockID, token, token, do)
+}
+
+// WriteShared is Write for the holder of a share, who sends its floor with the token.
+func (r *Recorder) WriteShared(lockID string, token, floor int64, do func() error) error {
+	op := Op{Call: Write, Lock: lockID, Token: token}
+	op.setFloor(floor)
+	i := r.begin(op)
 	err := do()
 	r.end(i, func(op *Op) {
 		op.Outcome = OK

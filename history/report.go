@@ -13,7 +13,7 @@ type Rule string
 // The rules. Each has a file or a section of its own, which says exactly when it
 // is broken.
 const (
-	MutualExclusion Rule = "mutual exclusion"         // nobody is granted a lock within another's guaranteed time
+	MutualExclusion Rule = "mutual exclusion"         // nobody is granted a lock within another's guaranteed time, unless their shares fit
 	OneToken        Rule = "one token per request id" // a RequestID wins one grant
 	UniqueTokens    Rule = "unique tokens"            // a token belongs to one grant
 	GrowingTokens   Rule = "growing tokens"           // a later grant has the greater token

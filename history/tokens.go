@@ -49,8 +49,8 @@ func (x *index) checkSameRequest(a, b sighting) {
 	}
 }
 
-// checkOrderOfTokens holds that the token of one lock does not go back: what was
-// seen before a call began is not younger than what the call shows. Who shows it
+// checkOrderOfTokens holds that no answer shows a token below a floor that was known
+// before its call. For a lock that is held alone, the floor is the token. Who shows it
 // says which rule is broken. An old token that is acquired again breaks that of
 // growing tokens, one that is renewed that of stale tokens, one that is looked at
 // that of stale reads.
@@ -63,7 +63,7 @@ func (l *lock) checkOrderOfTokens(x *index) {
 	for next := 0; len(byFrom) > 0; byFrom = byFrom[1:] {
 		s := &byFrom[0]
 		for next < len(byTo) && x.ops[byTo[next].op].To < x.ops[s.op].From {
-			if youngest == nil || byTo[next].grant.token > youngest.grant.token {
+			if youngest == nil || byTo[next].floor > youngest.floor {
 				youngest = &byTo[next]
 			}
 			next++
@@ -73,9 +73,9 @@ func (l *lock) checkOrderOfTokens(x *index) {
 		}
 		rule := ruleOfSight(&x.ops[s.op], GrowingTokens)
 		x.report.compared(rule)
-		if s.grant.token < youngest.grant.token {
+		if s.grant.token < youngest.floor {
 			x.broken(rule, youngest.op, s.op, "lock %q had token %d by then, and not token %d any more",
-				l.name, youngest.grant.token, s.grant.token)
+				l.name, youngest.floor, s.grant.token)
 		}
 	}
 }
@@ -136,8 +136,8 @@ func (x *index) overlap(a, b int) bool {
 	return x.ops[a].From <= x.ops[b].To && x.ops[b].From <= x.ops[a].To
 }
 
-// checkWrites holds that the resource takes no write under a smaller token than
-// one whose write it had taken before.
+// checkWrites holds that the resource takes no write under a token below the
+// floor of a write that it had taken before.
 func (l *lock) checkWrites(x *index) {
 	var byFrom []int
 	for _, i := range l.writes {
@@ -152,7 +152,7 @@ func (l *lock) checkWrites(x *index) {
 	next := 0
 	for _, i := range byFrom {
 		for ; next < len(byTo) && x.ops[byTo[next]].To < x.ops[i].From; next++ {
-			if greatest < 0 || x.ops[byTo[next]].Token > x.ops[greatest].Token {
+			if greatest < 0 || x.ops[byTo[next]].floor() > x.ops[greatest].floor() {
 				greatest = byTo[next]
 			}
 		}
@@ -160,7 +160,7 @@ func (l *lock) checkWrites(x *index) {
 			continue
 		}
 		x.report.compared(NoStaleToken)
-		if x.ops[i].Token < x.ops[greatest].Token {
+		if x.ops[i].Token < x.ops[greatest].floor() {
 			x.broken(NoStaleToken, greatest, i, "what lock %q protects took a write under token %d after one under token %d",
 				l.name, x.ops[i].Token, x.ops[greatest].Token)
 		}
@@ -168,8 +168,8 @@ func (l *lock) checkWrites(x *index) {
 }
 
 // checkGrowingTokens holds that tokens grow over all locks: a grant that was
-// called for when another one was known has the greater token. Within one lock
-// checkOrderOfTokens says more.
+// called for when another one was known has the greater token. Within a lock that
+// is held alone, checkOrderOfTokens says more.
 func (x *index) checkGrowingTokens() {
 	var born, known []*grant
 	for _, l := range x.locks {
@@ -189,7 +189,7 @@ func (x *index) checkGrowingTokens() {
 			greatest, second = rank(greatest, second, known[next])
 		}
 		other := greatest
-		if other != nil && other.lock == g.lock {
+		if other != nil && other.lock == g.lock && !g.lock.shared {
 			other = second
 		}
 		if other == nil {

@@ -37,8 +37,8 @@
 // A machine that is suspended over the end wakes up with the command in it: it is
 // ended at once, but not before. A process that has changed its user cannot be
 // signalled, and one in an uninterruptible wait dies when that is over; Run waits
-// for it. When the supervisor was killed, descendants that have left the group
-// and whose parents are gone are not found.
+// for it. When the supervisor was killed, a descendant is not found if it is outside
+// the group, has lost its parent, and was started after the last new end.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

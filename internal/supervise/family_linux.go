@@ -17,6 +17,7 @@ type process struct {
 	pid, parent, group, session int
 	state                       byte // of its first thread
 	threads                     int
+	started                     int // in ticks since boot: tells apart two processes with one pid
 }
 
 // ended reports whether it only waits for its parent to take note. A process
@@ -51,16 +52,16 @@ func processes() (map[int]process, error) {
 	return table, nil
 }
 
-// parseStat reads pid (name) state parent group session … threads …; a name may
-// have anything in it.
+// parseStat reads pid (name) state parent group session … threads … started …; a
+// name may have anything in it.
 func parseStat(pid int, stat []byte) (p process, ok bool) {
-	const threads = 17 // counted from the state
+	const threads, started = 17, 19 // counted from the state
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) <= threads {
+	if len(fields) <= started {
 		return process{}, false
 	}
 	p = process{pid: pid, state: fields[0][0]}
-	for i, to := range map[int]*int{1: &p.parent, 2: &p.group, 3: &p.session, threads: &p.threads} {
+	for i, to := range map[int]*int{1: &p.parent, 2: &p.group, 3: &p.session, threads: &p.threads, started: &p.started} {
 		n, err := strconv.Atoi(string(fields[i]))
 		if err != nil {
 			return process{}, false
@@ -78,11 +79,14 @@ type family struct {
 	// ours.
 	adopter int
 	others  []int
+	// known has the start time of each member at the last look, by pid. A member
+	// stays one when its parent dies and no adopter is left. Never nil.
+	known map[int]int
 }
 
-// living lists who of the family runs, in no order. An adopter that is dead
-// adopts nobody, and its number may be another's by now: only its child or
-// itself can ask.
+// living lists who of the family runs, in no order, and notes all members in
+// known. An adopter that is dead adopts nobody, and its number may be another's
+// by now: only its child or itself can ask.
 func (f family) living(table map[int]process) (list []process) {
 	self := os.Getpid()
 	children := map[int][]int{}
@@ -91,10 +95,11 @@ func (f family) living(table map[int]process) (list []process) {
 	for _, p := range table {
 		children[p.parent] = append(children[p.parent], p.pid)
 		adopted := adopts && p.parent == f.adopter && !slices.Contains(f.others, p.pid)
-		if p.group == f.group || p.pid == f.group || adopted {
+		if p.group == f.group || p.pid == f.group || adopted || f.knows(p) {
 			next = append(next, p.pid)
 		}
 	}
+	clear(f.known)
 	seen := map[int]bool{self: true, f.adopter: true}
 	for len(next) > 0 {
 		pid := next[len(next)-1]
@@ -103,6 +108,7 @@ func (f family) living(table map[int]process) (list []process) {
 			continue
 		}
 		seen[pid] = true
+		f.known[pid] = table[pid].started
 		if p := table[pid]; !p.ended() {
 			list = append(list, p)
 		}
@@ -111,24 +117,46 @@ func (f family) living(table map[int]process) (list []process) {
 	return list
 }
 
+// knows reports whether a process was a member at the last look.
+func (f family) knows(p process) bool {
+	started, ok := f.known[p.pid]
+	return ok && started == p.started
+}
+
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. daemons says whether those with sessions of their own are meant.
-func (f family) terminate(daemons bool) {
-	f.signal(unix.SIGTERM, daemons)
-	f.signal(unix.SIGCONT, daemons)
-}
+func (f family) terminate(daemons bool) { f.signal(daemons, unix.SIGTERM, unix.SIGCONT) }
 
 // kill ends the family, which may take several calls: between the reading of the
 // table and a signal, one outside the group can have got a child.
-func (f family) kill(daemons bool) { f.signal(unix.SIGKILL, daemons) }
+func (f family) kill(daemons bool) {
+	_ = unix.Kill(-f.group, unix.SIGKILL) // at once: the table takes time to read
+	f.signal(daemons, unix.SIGKILL)
+}
 
-// signal sends to the group first, in one step that no fork escapes, then to
-// those of the family that are outside.
-func (f family) signal(sig unix.Signal, daemons bool) {
-	_ = unix.Kill(-f.group, sig) // ESRCH: it is empty; EPERM: left by its user
+// freeze stops the group and notes the members. Without an adopter, call it before
+// kill: members outside the group are found through their parents in it.
+func (f family) freeze() {
+	_ = unix.Kill(-f.group, unix.SIGSTOP) // ESRCH: it is empty
+	f.left(true)
+}
+
+// signal looks first and sends then: a signal may end the parent through which a
+// member is found. It sends to a whole group if a member has made that group,
+// because no fork escapes such a signal.
+func (f family) signal(daemons bool, signals ...unix.Signal) {
+	targets := []int{-f.group}
 	for _, p := range f.left(daemons) {
-		if p.group != f.group {
-			_ = unix.Kill(p.pid, sig) // the same
+		target := p.pid
+		if _, ours := f.known[p.group]; ours || p.group == f.group {
+			target = -p.group
+		}
+		targets = append(targets, target)
+	}
+	slices.Sort(targets)
+	for _, target := range slices.Compact(targets) {
+		for _, sig := range signals {
+			_ = unix.Kill(target, sig) // ESRCH: it has ended; EPERM: it has changed its user
 		}
 	}
 }

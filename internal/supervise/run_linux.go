@@ -22,7 +22,7 @@ func Run(spec Spec) (Result, error) {
 	if Now() >= spec.End.Add(-spec.Guard-spec.Grace) {
 		return Result{}, ErrLate
 	}
-	s := &supervisor{Spec: spec, end: spec.End}
+	s := &supervisor{Spec: spec, end: spec.End, family: family{known: map[int]int{}}}
 	if err := s.start(); err != nil {
 		return Result{}, err
 	}

@@ -581,14 +581,14 @@ func TestOrphansAreReaped(t *testing.T) {
 
 func TestParseStat(t *testing.T) {
 	for stat, want := range map[string]process{
-		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0":              {7, 1, 2, 3, 'S', 1},
-		"7 (a) Z 9 9 9 (b) T 4 5 6 34816 -1 0 0 0 0 0 0 0 0 0 20 0 8": {7, 4, 5, 6, 'T', 8},
+		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55},
+		"7 (a) Z 9 9 9 (b) T 4 5 6 34816 -1 0 0 0 0 0 0 0 0 0 20 0 8 0 9 1": {7, 4, 5, 6, 'T', 8, 9},
 	} {
 		if p, ok := parseStat(7, []byte(stat)); !ok || p != want {
 			t.Errorf("%s: %+v %t", stat, p, ok)
 		}
 	}
-	for _, stat := range []string{"", "7 (sh)", "7 (sh) S 1 2 3 0 -1", "7 (sh) S x 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1"} {
+	for _, stat := range []string{"", "7 (sh)", "7 (sh) S 1 2 3 0 -1", "7 (sh) S x 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55"} {
 		if p, ok := parseStat(7, []byte(stat)); ok {
 			t.Errorf("%q: %+v", stat, p)
 		}

@@ -167,6 +167,7 @@ type watcher struct {
 	out, log io.Writer
 
 	order
+	known  map[int]int // see family
 	armed  bool
 	ending bool
 	killAt Instant
@@ -215,16 +216,17 @@ func (w *watcher) next() Instant {
 
 func (w *watcher) termAt() Instant { return w.End.Add(-w.Guard - w.Grace) }
 
-func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others} }
+func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, w.known} }
 
 // take follows an order. An end that comes when the command is being ended
 // changes nothing.
 func (w *watcher) take(o order) {
 	if w.armed {
 		w.End = o.End
+		w.family().left(true) // notes the members while the supervisor still adopts orphans
 		return
 	}
-	w.order, w.armed = o, o.Group != 0
+	w.order, w.armed, w.known = o, o.Group != 0, map[int]int{}
 	w.say(saidArmed)
 }
 
@@ -258,6 +260,9 @@ func (w *watcher) look() {
 		return
 	}
 	if Now() >= w.killAt {
+		if w.orders == nil {
+			w.family().freeze()
+		}
 		w.family().kill(true)
 	}
 	w.over = w.gone()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/internal/peerwire"
 	"github.com/raftlock/raftlock/internal/walstore"
@@ -89,7 +90,7 @@ func listen(cfg *Config) (*peerwire.Transport, string, error) {
 		}
 	}
 	addr := listener.Addr().String()
-	transport, err := peerwire.New(peerwire.Config{Listener: listener, TLS: cfg.PeerTLS, Logger: cfg.Logger})
+	transport, err := peerwire.New(peerwire.Config{Listener: connlimit.Retry(listener, cfg.Logger), TLS: cfg.PeerTLS, Logger: cfg.Logger})
 	if err != nil {
 		return nil, "", errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}

@@ -9,5 +9,8 @@
 //     are for the log, the other members and the host;
 //   - MaxOpen connections are open already, since each takes memory.
 //
+// An accept that fails, for want of memory for example, does not end the server either:
+// see Retry.
+//
 // The package reads the limit of the process (ulimit -n) and never changes it.
 package connlimit

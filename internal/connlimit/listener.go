@@ -32,7 +32,8 @@ type Listener struct {
 	}
 }
 
-// New limits the connections of a listener, which it takes over. logger may be nil.
+// New limits the connections of a listener, which it takes over. It retries failed
+// accepts, see Retry. logger may be nil.
 func New(listener net.Listener, logger *slog.Logger) *Listener {
 	return newListener(listener, logger, MaxOpen)
 }
@@ -41,7 +42,7 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Listener{Listener: listener, max: maxOpen, log: logger}
+	l := &Listener{Listener: Retry(listener, logger), max: maxOpen, log: logger}
 	l.mu.open = map[*conn]struct{}{}
 	return l
 }

@@ -42,7 +42,7 @@ RAFTLOCK_DATA_DIR, and so on. docs/operations.md tells how to run members.`,
   raftlock serve --name n1 --data-dir d1 --listen-client 127.0.0.1:7001 \
     --listen-peer 127.0.0.1:7101 --initial-cluster n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103`,
 		Args: cobra.NoArgs,
-		RunE: s.run,
+		RunE: withQueuedOutput(s.run),
 	}
 	s.register(cmd)
 	return cmd

@@ -105,10 +105,11 @@
 // What unfinished calls have left is removed when all this is accepted: files that
 // were being written, snapshots that no record names, segments that nobody needs.
 //
-// Two things look alike on disk and are decided for safety or for want of a
-// witness. A record that is whole but for a length of zero at the very end of a
-// sector is refused, though a power cut at that spot can leave it. And some
-// damage cannot be seen: whole files put back from an older copy, the newest
+// A power cut can also lose a sector that ends with a record's length, and keep the
+// record. If its checksum is right and no later write was begun, Load writes the length
+// again and keeps the record (length.go).
+//
+// Some damage cannot be seen: whole files put back from an older copy, the newest
 // segment removed as a whole, or damage to the very last record if one of its
 // own sectors is all zero. Such a member has lost its disk:
 // have it replaced (Node.ReplaceMember), and start it with an empty directory.

@@ -66,14 +66,19 @@ func readFrame(b []byte) (size, padded int, err error) {
 	if length == 0 || length > maxRecord {
 		return 0, 0, fmt.Errorf("length field %#x", field)
 	}
-	want, padding := length, -length%8
-	if padding != 0 {
-		want |= (0x80 | padding) << 56
-	}
+	want, padding := frameOf(length)
 	if field != want {
 		return 0, 0, fmt.Errorf("length field %#x", field)
 	}
 	return int(length), int(length + padding), nil
+}
+
+// frameOf is the length field of a record of some size, and the padding behind it.
+func frameOf(size uint64) (field, padding uint64) {
+	if padding = -size % 8; padding != 0 {
+		return size | (0x80|padding)<<56, padding
+	}
+	return size, 0
 }
 
 // readBody reads a record without its frame; n is its size. When b ends too

@@ -25,12 +25,8 @@ func (s *Store) openWAL() (raftlock.Recovered, error) {
 	if s.kept, err = s.chooseSnapshot(found); err != nil {
 		return raftlock.Recovered{}, err
 	}
-	if t := found.torn; t != nil {
-		s.log.Warn("wal: cutting off a write that a crash has torn; it was never acknowledged",
-			"path", t.path, "offset", t.offset)
-		if err := t.repair(); err != nil {
-			return raftlock.Recovered{}, err
-		}
+	if err := s.repairLastWrite(found); err != nil {
+		return raftlock.Recovered{}, err
 	}
 	if err := errors.Join(s.removeAllocated(), s.removeUnnamed(found)); err != nil {
 		return raftlock.Recovered{}, err
@@ -51,6 +47,24 @@ func (s *Store) openWAL() (raftlock.Recovered, error) {
 		Hard:     s.ledger.hard(),
 		Entries:  entries,
 	}, nil
+}
+
+// repairLastWrite mends what a crash has left of the last write.
+func (s *Store) repairLastWrite(found *scan) error {
+	for _, l := range found.lengths {
+		s.log.Warn("wal: restoring the length of a record in the last write; nothing is lost. If there was no power cut, check this disk",
+			"path", l.path, "offset", l.offset)
+		if err := l.repair(); err != nil {
+			return err
+		}
+	}
+	t := found.torn
+	if t == nil {
+		return nil
+	}
+	s.log.Warn("wal: cutting off a write that a crash has torn; it was never acknowledged",
+		"path", t.path, "offset", t.offset)
+	return t.repair()
 }
 
 func (s *Store) scanWAL() (*scan, error) {

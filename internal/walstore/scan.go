@@ -2,12 +2,14 @@ package walstore
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -33,7 +35,8 @@ type scan struct {
 	top     uint64 // the highest index so far, which may be higher than the last one's
 	pending *mark  // the record before this one, if it is a snapshot that is not of the log yet
 
-	torn *tear // nil: the log ends cleanly
+	lengths []lostLength // that the last write lacks
+	torn    *tear        // nil: the log ends cleanly
 }
 
 // mark is a snapshot that a record names.
@@ -142,6 +145,11 @@ func (s *scan) segment(path string, buf []byte, last bool) error {
 // records reads on from an offset.
 func (s *scan) records(path string, buf []byte, off int, last bool) error {
 	for off < len(buf) {
+		if field, lost := lostLengthAt(buf, off, s.crc); lost && last {
+			buf = slices.Clone(buf)
+			binary.LittleEndian.PutUint64(buf[off:], field)
+			s.lengths = append(s.lengths, lostLength{path: path, offset: off, field: field})
+		}
 		rec, err := readRecord(buf, off)
 		if err == nil && rec.kind != wal.CrcType && !rec.follows(s.crc) {
 			err = fmt.Errorf("checksum mismatch in record of type %d", rec.kind)

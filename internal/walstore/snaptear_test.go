@@ -208,9 +208,6 @@ func TestNamingASnapshotWithAnyHole(t *testing.T) {
 				}
 			}
 			s, err := scanBytes(buf)
-			if err != nil && lengthAlone(w.buf, buf, durable) {
-				continue
-			}
 			if err != nil || s.log.last != 3 || s.log.commit < 2 || s.torn != nil && s.torn.offset < durable {
 				t.Fatalf("round %d, sectors %b: %s, %+v, %v", round, mask, s.summary(), s.torn, err)
 			}

@@ -33,7 +33,7 @@ func tornAt(buf []byte, off int, crc uint32) bool {
 		if !allZero(buf[off:min(sectorEnd, len(buf))]) {
 			return false
 		}
-		if sectorEnd-off == frameSize && lostLength(rest[frameSize:], crc) {
+		if sectorEnd-off == frameSize && wholeBody(rest[frameSize:], crc) {
 			return false
 		}
 	} else if !missesSector(buf, off, sectorEnd) {
@@ -42,10 +42,9 @@ func tornAt(buf []byte, off int, crc uint32) bool {
 	return !laterWrite(buf, off+frameSize, rest[frameSize:])
 }
 
-// lostLength tells whether the record is there and only the length in front of
-// it is zero, alone at the end of its sector. That record may have been
-// acknowledged, so it must not be cut off.
-func lostLength(body []byte, crc uint32) bool {
+// wholeBody tells whether a record is there behind a length of zero. That record may
+// have been acknowledged, so it must not be cut off; see lostLength.
+func wholeBody(body []byte, crc uint32) bool {
 	rec, _, err := readBody(body)
 	return err == nil && rec.follows(crc)
 }

@@ -191,9 +191,6 @@ func TestLoadAfterAnyHole(t *testing.T) {
 				clear(buf[max(at, durable) : at+sectorSize])
 			}
 			s, err := scanBytes(buf)
-			if err != nil && lengthAlone(w.buf, buf, durable) {
-				continue // a record that is there but for its length: refused, see lostLength
-			}
 			if err != nil {
 				t.Fatalf("round %d, sectors %b: %v", round, mask, err)
 			}
@@ -203,23 +200,6 @@ func TestLoadAfterAnyHole(t *testing.T) {
 			}
 		}
 	}
-}
-
-// lengthAlone tells whether all that is missing of a record is its length, at
-// the end of a sector.
-func lengthAlone(written, buf []byte, from int) bool {
-	for off := from; off < len(written); {
-		rec, err := readRecord(written, off)
-		if err != nil {
-			return false
-		}
-		if !slices.Equal(written[off:rec.end], buf[off:rec.end]) {
-			return off%sectorSize == sectorSize-frameSize &&
-				slices.Equal(written[off+frameSize:rec.end], buf[off+frameSize:rec.end])
-		}
-		off = rec.end
-	}
-	return false
 }
 
 // What a crash leaves is told from what was durable once and is gone.
@@ -319,7 +299,9 @@ func TestLoadFindsEveryFlippedByte(t *testing.T) {
 			bad[at] = value
 			s, err := scanBytes(bad)
 			if err == nil {
-				if at < end || s.log.last != clean.log.last || s.torn != nil && s.torn.offset != end {
+				// The last record has no state behind it, so it was never acknowledged.
+				restored := len(s.lengths) == 1 && s.lengths[0].offset == starts[len(starts)-2] && at == s.lengths[0].offset
+				if at < end && !restored || s.log.last != clean.log.last || s.torn != nil && s.torn.offset != end {
 					t.Fatalf("byte %d %#02x→%#02x: no error, last entry %d, %+v", at, buf[at], value, s.log.last, s.torn)
 				}
 				harmless++

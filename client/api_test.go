@@ -20,6 +20,7 @@ import (
 
 // added are the names that the published API lacks.
 var added = []string{
+	"And",
 	"Client",
 	"Dial",
 	"Do",
@@ -34,9 +35,11 @@ var added = []string{
 	"Held.Token",
 	"Hold",
 	"HoldOption",
+	"Lead",
 	"Locks",
 	"NewClientID",
 	"NoWait",
+	"Once",
 	"WithClientID",
 	"WithMetadata",
 	"WithPriority",
@@ -49,7 +52,7 @@ var addedFields = map[string][]string{
 	"AcquireRequest":    {"Attempt int32"},
 	"CancelWaitRequest": {"RequestID string"},
 	"GetLocksRequest":   {"StartAfter string"},
-	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption"},
+	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger"},
 }
 
 func TestExportedNamesAreTheIntendedOnes(t *testing.T) {

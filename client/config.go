@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strconv"
 	"time"
@@ -66,6 +67,10 @@ type Config struct {
 	// on the context it is given, or one made from it: with another, a call that
 	// fails after it was sent is taken for one that never was.
 	DialOptions []grpc.DialOption
+
+	// Logger gets the failures that no call returns: Lead logs there that it
+	// cannot reach the cluster. Nil is silent.
+	Logger *slog.Logger
 }
 
 // DefaultClientConfig returns the defaults, without endpoints. The caller may

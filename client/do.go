@@ -31,7 +31,7 @@ func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx contex
 	}
 	defer func() { _ = afterWork(ctx, h.lease.clock, h.Release) }() // also when fn panics
 	err = fn(h.ctx, h.Token())
-	return withLoss(err, h.lease.loss())
+	return withLoss(err, h.set.loss())
 }
 
 // DoWithLock tries once to take a lock for ttl (zero means the cluster's

@@ -43,6 +43,9 @@
 // parts. Under all of them are the calls of RaftLockClient: Acquire, Renew and
 // Release, and whoever makes those himself also has to know when to stop.
 //
+// Lead runs a function on one instance at a time, and again after it has lost the
+// lock. Once runs a scheduled job on one instance. The option And takes several locks.
+//
 // A process that was suspended is told at its first look, and what it has under
 // way by then is stopped by its token alone.
 //
@@ -62,6 +65,9 @@
 //	do.go          work under a lock: Do, DoWithLock, RunWithLock
 //	hold.go        a lock that is held and kept
 //	taking.go      how Hold and Do get it, and what they say if they do not
+//	set.go         several locks at once: And
+//	lead.go        one leader among all instances
+//	once.go        a scheduled job that runs on one instance
 //	handle.go      one lock with its state kept for the caller
 //	renewer.go     renewing in the background
 //	lease.go       one grant in the hands of this process, under all of these

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
 )
 
 // HoldOption adjusts what Hold and Do ask for.
@@ -11,7 +13,8 @@ type HoldOption func(*holdOptions)
 type holdOptions struct {
 	ttl time.Duration
 	req AcquireRequest
-	bad error // the first option that makes no sense
+	and []string // the other locks of a set
+	bad error    // the first option that makes no sense
 }
 
 // WithTTL sets how long the lock outlives a holder that has died, and how long a
@@ -70,7 +73,8 @@ func (o *holdOptions) refuse(field string, value any, message string) {
 // Held is a lock that is held and kept. All methods may be called from any
 // number of goroutines.
 type Held struct {
-	lease *lease
+	lease *lease   // of the lock that Hold was called with
+	set   leaseSet // that one, and those of And
 	ctx   workContext
 }
 
@@ -109,9 +113,18 @@ func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOpti
 // hold takes a lock for work whose context is a child of parent; ctx bounds the
 // wait alone.
 func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []HoldOption) (*Held, error) {
-	o := holdOptions{ttl: defaultTTL, req: AcquireRequest{LockID: lockID, Wait: true}}
+	o, err := optionsOf(c, lockID, opts)
+	if err != nil {
+		return nil, err
+	}
+	return o.hold(ctx, parent, c, clock.Of(c).Now())
+}
+
+// optionsOf applies the options, checks them and fills in the defaults.
+func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions, error) {
+	o := &holdOptions{ttl: defaultTTL, req: AcquireRequest{LockID: lockID, Wait: true}}
 	for _, opt := range opts {
-		opt(&o)
+		opt(o)
 	}
 	switch {
 	case o.bad != nil:
@@ -122,14 +135,20 @@ func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []H
 		o.req.ClientID = NewClientID("")
 	}
 	o.req.TTL = o.ttl
-	l, err := o.take(ctx, c)
+	return o, nil
+}
+
+// hold takes the locks. The time of WithWait counts from begun.
+func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time) (*Held, error) {
+	set, err := o.takeAll(ctx, c, begun)
 	if err != nil {
 		return nil, err
 	}
 	work, cancel := context.WithCancelCause(parent)
-	l.onEnd(cancel)
-	go l.keep(o.ttl)
-	return &Held{lease: l, ctx: workContext{work, func() { _ = l.look() }}}, nil
+	for _, l := range set {
+		l.onEnd(cancel)
+	}
+	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, set.look}}, nil
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context
@@ -148,11 +167,13 @@ func (h *Held) Err() error {
 }
 
 // Token is the fencing token of the grant (Lock.Version). It is the same for the
-// whole hold, and greater than every token granted before.
-func (h *Held) Token() int64 { return h.lease.version }
+// whole hold, and greater than every token granted before. With And it is the
+// greatest token of the set, and is right for each of its locks.
+func (h *Held) Token() int64 { return h.set.token() }
 
 // Lock returns a copy of the grant as last heard of, also after its end. Its
-// ExpiresAt is the end in the cluster; the hold ends a little before.
+// ExpiresAt is the end in the cluster; the hold ends a little before. With And it
+// is the grant of the lock that Hold was called with.
 func (h *Held) Lock() *Lock { return h.lease.grant() }
 
 // Release ends the hold and gives the lock back; the first of the queue holds it
@@ -165,8 +186,8 @@ func (h *Held) Lock() *Lock { return h.lease.grant() }
 // what the cluster may still hold for it. Other errors: those of
 // RaftLockClient.Release.
 func (h *Held) Release(ctx context.Context) error {
-	lost := h.lease.loss()
-	err := h.lease.release(ctx)
+	lost := h.set.loss()
+	err := h.set.release(ctx)
 	if lost != nil {
 		return lost
 	}

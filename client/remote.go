@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -68,6 +69,9 @@ func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
 
 // Clock is the time that this client lives by.
 func (c *remote) Clock() clock.Clock { return c.clock }
+
+// Logger is Config.Logger, for Lead.
+func (c *remote) Logger() *slog.Logger { return c.cfg.Logger }
 
 // begin counts a call in, unless the client is closed; end counts it out.
 func (c *remote) begin() *failure {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // How Hold and Do get their lock, and what they say when they do not.
@@ -19,17 +20,20 @@ const (
 	holdPause = 100 * time.Millisecond
 )
 
-// take takes the lock. With WithWait it tries until that time is over, whatever keeps
-// the cluster from answering.
-func (o *holdOptions) take(ctx context.Context, c RaftLockClient) (*lease, error) {
+// take takes one lock. With WithWait it tries until that time has passed since begun,
+// whatever keeps the cluster from answering.
+func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
 	own := clock.Of(c)
-	begun := own.Now()
 	if o.req.WaitTimeout == 0 {
-		l, err := o.takeBefore(ctx, c, begun)
+		l, err := o.takeBefore(ctx, c, own.Now())
+		for waitIsOver(err) && ctx.Err() == nil { // the cluster limits a wait, 24 h by default
+			pause(ctx, own, holdPause)
+			l, err = o.takeBefore(ctx, c, own.Now())
+		}
 		return l, o.explain(err, own.Now().Sub(begun))
 	}
 	within, req := o.req.WaitTimeout, o.req
-	ctx, cancel := own.WithTimeout(ctx, within)
+	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
 	for {
@@ -50,9 +54,7 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient) (*lease, error
 				withdraw(ctx, c, &req)
 			}
 		}
-		ended := endedError("Acquire", ctx)
-		ended.Err, ended.Details = fmt.Errorf("%w: %w", ended.Err, err), detailsOf(err)
-		return nil, o.explain(ended, within)
+		return nil, o.explain(endedAfter(ctx, err), within)
 	}
 }
 
@@ -69,11 +71,45 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 	if _, tooLong := longestAllowed(err); tooLong {
 		return acquireOnce(ctx, c, o.req)
 	}
-	if e, ok := errors.AsType[*ClientError](err); ok && e.Details["outcome"] == "not_acquired" && errors.Is(err, ErrTimeout) {
+	if e, ok := errors.AsType[*ClientError](err); ok && waitIsOver(err) {
 		<-ctx.Done() // in a moment
 		err = NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
 	}
 	return l, err
+}
+
+// waitIsOver reports whether the cluster has answered that a wait has timed out.
+func waitIsOver(err error) bool {
+	return errors.Is(err, ErrTimeout) && detailsOf(err)["outcome"] == "not_acquired"
+}
+
+// prepare makes a call that must succeed before the work can start. With WithWait it
+// repeats the call, as take does, until that time has passed since begun.
+func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
+	own := clock.Of(c)
+	within := o.req.WaitTimeout
+	if within == 0 {
+		return o.explain(call(ctx), own.Now().Sub(begun))
+	}
+	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
+	defer cancel()
+	for {
+		err := call(ctx)
+		if errors.Is(err, ErrLockLost) || !mayPass(err) && !errors.Is(err, ErrTimeout) {
+			return o.explain(err, within)
+		}
+		if pause(ctx, own, holdPause); ctx.Err() != nil {
+			return o.explain(endedAfter(ctx, err), within)
+		}
+	}
+}
+
+// endedAfter is the error of attempts that went on until ctx ended. The last one failed
+// with err.
+func endedAfter(ctx context.Context, err error) error {
+	ended := endedError("Acquire", ctx)
+	ended.Err, ended.Details = fmt.Errorf("%w: %w", ended.Err, err), detailsOf(err)
+	return ended
 }
 
 // shortOf is the wait that the cluster is asked for when d is left: its answer has to
@@ -87,6 +123,12 @@ type inTimeKey struct{}
 // mayPass reports whether a cluster that failed so may answer a little later.
 func mayPass(err error) bool {
 	return !errors.Is(err, ErrClientClosed) && (errors.Is(err, ErrLeaderUnavailable) || errors.Is(err, ErrUnavailable))
+}
+
+// wouldRepeat reports whether the same call would fail in the same way again.
+func wouldRepeat(err error) bool {
+	return errors.Is(err, ErrClientClosed) || errors.Is(err, ErrInvalidArgument) || errors.Is(err, ErrInvalidTTL) ||
+		errors.Is(err, ErrorFromCode(pb.ErrorCode_PERMISSION_DENIED))
 }
 
 func detailsOf(err error) map[string]string {

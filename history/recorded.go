@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strconv"
 	"time"
 
@@ -22,6 +23,14 @@ type recorded struct {
 
 // Clock is that of the client behind it.
 func (c *recorded) Clock() clock.Clock { return c.clock }
+
+// Logger is that of the client behind it, if it has one.
+func (c *recorded) Logger() *slog.Logger {
+	if logs, ok := c.Client.(interface{ Logger() *slog.Logger }); ok {
+		return logs.Logger()
+	}
+	return nil
+}
 
 func (c *recorded) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	if req == nil {

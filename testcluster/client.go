@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 
 	"github.com/raftlock/raftlock"
@@ -23,6 +24,7 @@ type Client struct {
 	machine *machine
 	remote  client.Client // nil unless it goes over gRPC
 	seen    client.Client // this one, watched
+	logger  *slog.Logger
 
 	mu struct {
 		sync.Mutex
@@ -60,6 +62,10 @@ func (c *Cluster) ClientOn(i int) *Client {
 
 // Clock is the machine's, for the holders of package client.
 func (c *Client) Clock() clock.Clock { return c.machine.warp.Clock() }
+
+// Logger is that of the client.Config given to Dial, for client.Lead. It is nil for
+// other clients.
+func (c *Client) Logger() *slog.Logger { return c.logger }
 
 // here lets a grant end by the client's clock.
 func (c *Client) here(lock *client.Lock) {

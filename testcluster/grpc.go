@@ -64,7 +64,7 @@ func (c *Cluster) Dial(cfg client.Config) *Client {
 	if err != nil {
 		c.tb.Fatalf("testcluster: dial: %v", err)
 	}
-	cl.remote = remote
+	cl.remote, cl.logger = remote, cfg.Logger
 	c.adopt(cl)
 	return cl
 }

@@ -12,7 +12,8 @@ import (
 // RequireReleased has the test fail, at its end, if a lock is still held then: the
 // message names each lock with its owner. Call it right after New. It looks when
 // the cleanups have run that were registered after New, and gives what is
-// released behind its caller's back, as by the end of a context, a moment.
+// released behind its caller's back, as by the end of a context, a moment. It
+// ignores the ":done" locks of client.Once, which nobody releases.
 func (c *Cluster) RequireReleased() {
 	c.tb.Helper()
 	if !c.isAlive("RequireReleased") {
@@ -72,7 +73,7 @@ func heldLocks(cl *Client) (held []*client.LockInfo, err error) {
 		return nil, err
 	}
 	for _, l := range all.Locks {
-		if l.OwnerID != "" {
+		if l.OwnerID != "" && l.Metadata["once_until"] == "" {
 			held = append(held, l)
 		}
 	}

@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
+)
+
+const (
+	// longestPause bounds the pause of Lead and Watch after a failure.
+	longestPause = 5 * time.Second
+	// logInterval is the least time between two warnings of one Lead.
+	logInterval = time.Minute
+)
+
+// Lead calls fn on one instance at a time. Call it with the same name on all instances:
+// one of them leads, and the others wait for their turn.
+//
+//	err := client.Lead(ctx, c, "scheduler", serve, client.WithTTL(10*time.Second))
+//
+// fn gets a context and a fencing token, as in Do. Its context ends when the lock is
+// lost, and when ctx ends. Lead keeps the lock until fn has returned, and never runs fn
+// twice at the same time.
+//
+//   - If fn returns while the lock is held, Lead releases it and returns fn's error.
+//   - If the lock is lost, Lead drops fn's result and waits for its turn again.
+//   - If ctx ends while Lead waits, it returns ctx.Err() together with the last failure.
+//   - If the cluster cannot be reached, Lead retries until ctx ends. It logs a warning to
+//     Config.Logger, at most once a minute.
+//   - An error that would repeat ends Lead: ErrClientClosed, ErrInvalidTTL,
+//     ErrInvalidArgument, or a denied permission.
+//
+// If fn ignores its context, another instance leads at the same time, with a greater
+// token. So send the token with every write.
+//
+// The options are those of Hold. NoWait and WithWait are ErrInvalidArgument: use Do.
+func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
+	o, err := optionsOf(c, name, opts)
+	switch {
+	case err != nil:
+		return err
+	case fn == nil:
+		return badArgument("Lead", "fn", nil, "must not be nil")
+	case !o.req.Wait || o.req.WaitTimeout != 0:
+		return badArgument("Lead", "wait", o.req.WaitTimeout, "Lead waits until its context ends; use Do with NoWait or WithWait")
+	}
+	candidate := candidate{options: o, client: c, clock: clock.Of(c)}
+	for {
+		h, err := candidate.await(ctx)
+		if err != nil {
+			return err
+		}
+		result, loss := serveTerm(ctx, h, fn)
+		if loss == nil {
+			return result
+		}
+		candidate.failure = loss
+	}
+}
+
+// serveTerm calls fn under a hold and releases it, also when fn panics.
+func serveTerm(ctx context.Context, h *Held, fn func(context.Context, int64) error) (result, loss error) {
+	defer func() { _ = afterWork(ctx, h.lease.clock, h.Release) }() // what is not released ends with its TTL
+	result = fn(h.ctx, h.Token())
+	return result, h.set.loss()
+}
+
+// candidate is an instance that wants to lead.
+type candidate struct {
+	options *holdOptions
+	client  RaftLockClient
+	clock   clock.Clock
+	failure error     // the last one
+	warned  time.Time // when the last warning was logged
+}
+
+// await waits for the lock until ctx ends, or until an error would repeat.
+func (c *candidate) await(ctx context.Context) (*Held, error) {
+	for failures := 0; ctx.Err() == nil; failures++ {
+		h, err := c.options.hold(ctx, ctx, c.client, c.clock.Now())
+		if err == nil || wouldRepeat(err) {
+			return h, err
+		}
+		if ctx.Err() == nil {
+			c.failure = err
+			c.warn(ctx, err)
+		} else if c.failure == nil || waitIsOver(err) {
+			c.failure = err
+		}
+		pause(ctx, c.clock, pauseAfter(failures))
+	}
+	switch {
+	case c.failure == nil:
+		return nil, ctx.Err()
+	case errors.Is(c.failure, ctx.Err()):
+		return nil, c.failure
+	}
+	return nil, fmt.Errorf("%w; the last failure was: %w", ctx.Err(), c.failure)
+}
+
+func (c *candidate) warn(ctx context.Context, err error) {
+	logger, now := loggerOf(c.client), c.clock.Now()
+	if logger == nil || !c.warned.IsZero() && now.Sub(c.warned) < logInterval {
+		return
+	}
+	c.warned = now
+	message := "the cluster did not grant the lock; this instance does not lead, and tries again"
+	if mayPass(err) || errors.Is(err, ErrTimeout) {
+		message = "cannot reach the cluster; this instance does not lead, and tries again"
+	}
+	logger.WarnContext(ctx, message, "lock", c.options.req.LockID, "error", err)
+}
+
+// loggerOf returns the logger of a client, nil if it has none. The interfaces of this
+// package cannot get another method.
+func loggerOf(c RaftLockClient) *slog.Logger {
+	if logs, ok := c.(interface{ Logger() *slog.Logger }); ok {
+		return logs.Logger()
+	}
+	return nil
+}
+
+// pauseAfter is the pause after so many earlier failures in a row. Half of it is random,
+// so that instances do not all come back at the same time.
+func pauseAfter(failures int) time.Duration {
+	d := min(holdPause<<min(failures, 10), longestPause)
+	return d - rand.N(d/2)
+}

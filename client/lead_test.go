@@ -1,0 +1,312 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+const shortTTL = 3 * time.Second
+
+var errWork = errors.New("the work has failed")
+
+// term is one call of a function under a lock. The test says when it returns, and what.
+type term struct {
+	ctx    context.Context
+	token  int64
+	result chan<- error
+}
+
+// instance runs Lead or Once beside the test.
+type instance struct {
+	t      *testing.T
+	terms  chan term
+	ended  chan error
+	ran    bool // what Once returned; read it after ended
+	cancel context.CancelFunc
+}
+
+func start(t *testing.T, call func(ctx context.Context, in *instance) error) *instance {
+	ctx, cancel := context.WithCancel(t.Context())
+	in := &instance{t: t, terms: make(chan term, 10), ended: make(chan error, 1), cancel: cancel}
+	go func() { in.ended <- call(ctx, in) }()
+	synctest.Wait()
+	return in
+}
+
+func startLead(t *testing.T, c client.RaftLockClient) *instance {
+	return start(t, func(ctx context.Context, in *instance) error {
+		return client.Lead(ctx, c, "a", in.work, client.WithTTL(shortTTL))
+	})
+}
+
+// work ignores its context.
+func (in *instance) work(ctx context.Context, token int64) error {
+	result := make(chan error)
+	in.terms <- term{ctx, token, result}
+	select {
+	case err := <-result:
+		return err
+	case <-in.t.Context().Done():
+		return nil
+	}
+}
+
+// works waits until the function is called.
+func (in *instance) works() term {
+	in.t.Helper()
+	select {
+	case term := <-in.terms:
+		return term
+	case err := <-in.ended:
+		in.t.Fatalf("the call has returned %v, and its function was not called", err)
+	case <-time.After(time.Minute):
+		in.t.Fatal("the function was not called within a minute")
+	}
+	return term{}
+}
+
+// waits fails the test if the function is called, or the call returns, within d.
+func (in *instance) waits(d time.Duration) {
+	in.t.Helper()
+	select {
+	case term := <-in.terms:
+		in.t.Fatalf("the function was called with token %d", term.token)
+	case err := <-in.ended:
+		in.t.Fatalf("the call has returned %v", err)
+	case <-time.After(d):
+	}
+}
+
+// returns waits for the end of the call.
+func (in *instance) returns() error {
+	in.t.Helper()
+	select {
+	case term := <-in.terms:
+		in.t.Fatalf("the function was called with token %d", term.token)
+	case err := <-in.ended:
+		return err
+	case <-time.After(time.Minute):
+		in.t.Fatal("the call has not returned within a minute")
+	}
+	return nil
+}
+
+// force releases a lock in the name of its holder.
+func force(t *testing.T, c client.RaftLockClient, lock string) {
+	t.Helper()
+	held := info(t, c, lock)
+	if _, err := c.Release(t.Context(), &client.ReleaseRequest{LockID: lock, ClientID: held.OwnerID, Version: held.Version}); err != nil {
+		t.Fatalf("release %s by force: %v", lock, err)
+	}
+}
+
+func TestLeadReturnsWhatItsWorkReturns(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		for _, want := range []error{nil, errWork} {
+			in := startLead(t, c.Client())
+			term := in.works()
+			equal(t, "the token", term.token, info(t, c.Client(), "a").Version)
+			term.result <- want
+			equal(t, "the result", in.returns(), want)
+			isFree(t, c.Client(), "a")
+		}
+	})
+}
+
+func TestLeadAfterALoss(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		in := startLead(t, c.Client())
+		term := in.works()
+		for range 3 {
+			force(t, c.Client(), "a")
+			<-term.ctx.Done()
+			is(t, "the cause", context.Cause(term.ctx), client.ErrLockLost)
+			term.result <- errWork
+			next := in.works()
+			if next.token <= term.token || next.ctx.Err() != nil {
+				t.Fatalf("after token %d it leads with %d, and a context that says %v", term.token, next.token, next.ctx.Err())
+			}
+			term = next
+		}
+		term.result <- nil
+		equal(t, "the result", in.returns(), nil)
+	})
+}
+
+// The machine sleeps, so no timer has fired when the work returns.
+func TestLeadWhoseWorkReturnsAtTheLoss(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		in := startLead(t, cl)
+		first := in.works()
+		cl.Pause()
+		time.Sleep(2 * shortTTL)
+		cl.Wake()
+		first.result <- nil
+		in.works().result <- errWork
+		equal(t, "the result", in.returns(), errWork)
+	})
+}
+
+func TestLeadWhoseWorkIgnoresItsContext(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		one := startLead(t, cl)
+		old := one.works()
+		two := startLead(t, c.Client())
+		cl.Cut()
+		next := two.works()
+		if next.token <= old.token || old.ctx.Err() == nil {
+			t.Errorf("token %d follows %d, whose context says %v", next.token, old.token, old.ctx.Err())
+		}
+		cl.Mend()
+		next.result <- nil
+		equal(t, "the result", two.returns(), nil)
+		one.waits(3 * shortTTL) // although the lock is free
+		old.result <- nil
+		one.works().result <- nil
+		equal(t, "the result", one.returns(), nil)
+	})
+}
+
+func TestLeadReleasesAfterItsWork(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		one := startLead(t, c.Client())
+		term := one.works()
+		two := startLead(t, c.Client())
+		one.cancel()
+		equal(t, "the work's context", term.ctx.Err(), context.Canceled)
+		two.waits(3 * shortTTL)
+		term.result <- errWork
+		equal(t, "the result", one.returns(), errWork)
+		released := time.Now()
+		two.works().result <- nil
+		equal(t, "the time of the hand-over", time.Since(released), time.Duration(0))
+		equal(t, "the result", two.returns(), nil)
+	})
+}
+
+func TestLeadEndsWithItsContextWhileItWaits(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		take(t, c.Client(), "a")
+		in := startLead(t, c.Client())
+		in.waits(time.Second)
+		in.cancel()
+		is(t, "in the queue", in.returns(), context.Canceled)
+		synctest.Wait()
+		equal(t, "the number of waiters", info(t, c.Client(), "a").WaiterCount, int32(0))
+
+		m := newMachine(c.Client())
+		m.onAcquire(func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+			return nil, client.ErrLeaderUnavailable
+		})
+		in = startLead(t, m)
+		in.waits(time.Second)
+		in.cancel()
+		is(t, "without a leader", in.returns(), context.Canceled, client.ErrLeaderUnavailable)
+	})
+}
+
+func TestLeadWithoutACluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithGRPC())
+		var log bytes.Buffer
+		cfg := c.ClientConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		in := startLead(t, c.Dial(cfg))
+		term := in.works()
+		crashed := time.Now()
+		c.Crash(0)
+		<-term.ctx.Done()
+		if took := time.Since(crashed); took >= shortTTL || took < shortTTL*9/10 {
+			t.Errorf("the lock is lost after %v, want shortly before %v", took, shortTTL)
+		}
+		term.result <- nil
+		in.waits(150 * time.Second)
+		c.Restart(0)
+		in.works().result <- nil
+		equal(t, "the result", in.returns(), nil)
+		equal(t, "the number of warnings in 150 s", strings.Count(log.String(), `level=WARN msg="cannot reach the cluster`), 3)
+		equal(t, "the number of lines that name the lock", strings.Count(log.String(), " lock=a "), 3)
+	})
+}
+
+func TestLeadPausesBetweenAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var last time.Time
+		var pauses []time.Duration
+		m := newMachine(nil)
+		m.onAcquire(func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+			if !last.IsZero() {
+				pauses = append(pauses, time.Since(last))
+			}
+			last = time.Now()
+			return nil, client.ErrUnavailable
+		})
+		in := startLead(t, m)
+		in.waits(10 * time.Minute)
+		in.cancel()
+		is(t, "the result", in.returns(), client.ErrUnavailable)
+		for i, pause := range pauses {
+			if pause <= 0 || pause > 5*time.Second || i > 10 && pause < 2*time.Second {
+				t.Fatalf("pause %d is %v", i, pause)
+			}
+		}
+	})
+}
+
+func TestLeadWithAClientThatIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithGRPC())
+		for _, cl := range []client.Client{c.Client(), c.Dial(c.ClientConfig())} {
+			in := startLead(t, cl)
+			term := in.works()
+			_ = cl.Close()
+			<-term.ctx.Done()
+			in.waits(shortTTL)
+			term.result <- errWork
+			is(t, "the result", in.returns(), client.ErrClientClosed)
+		}
+	})
+}
+
+func TestLeadWhoseWorkPanics(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		defer func() {
+			equal(t, "the panic", recover(), "boom")
+			isFree(t, c.Client(), "a")
+		}()
+		_ = client.Lead(t.Context(), c.Client(), "a", func(context.Context, int64) error { panic("boom") })
+	})
+}
+
+func TestLeadRefuses(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		is(t, "NoWait", client.Lead(t.Context(), cl, "a", never(t), client.NoWait()), client.ErrInvalidArgument)
+		is(t, "WithWait", client.Lead(t.Context(), cl, "a", never(t), client.WithWait(time.Second)), client.ErrInvalidArgument)
+		is(t, "no function", client.Lead(t.Context(), cl, "a", nil), client.ErrInvalidArgument)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		is(t, "no name", client.Lead(ctx, cl, "", never(t)), client.ErrInvalidArgument)
+		is(t, "a short TTL", client.Lead(ctx, cl, "a", never(t), client.WithTTL(time.Millisecond)), client.ErrInvalidTTL)
+		equal(t, "the context afterwards", ctx.Err(), nil)
+	})
+}
+
+// never is a function that must not be called.
+func never(t *testing.T) func(context.Context, int64) error {
+	return func(context.Context, int64) error {
+		t.Error("the function was called")
+		return nil
+	}
+}

@@ -1,0 +1,194 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/input"
+)
+
+const (
+	// doneSuffix makes the name of the lock that records a job's success.
+	doneSuffix = ":done"
+	// untilKey is the metadata of that lock that says when the job may run again.
+	untilKey    = "once_until"
+	untilLayout = "2006-01-02T15:04:05.000Z07:00" // RFC 3339 with milliseconds
+	// shortestPeriod is also the shortest TTL of that lock.
+	shortestPeriod = time.Second
+)
+
+// Once runs a scheduled job on one instance. Call it on all instances, at about the same
+// time. One of them runs fn. The others wait for it, and run fn only if it fails or dies.
+//
+//	ran, err := client.Once(ctx, c, "nightly-report", 20*time.Hour, report)
+//
+// After a success, fn does not run again for period, counted from the start of the run.
+// Choose a period clearly shorter than the schedule: 20 h for a nightly job, 50 min for an
+// hourly one. It is at least 1 s, and at most the cluster's longest TTL (ErrInvalidTTL).
+//
+//	true, nil     fn ran here and succeeded
+//	false, nil    it had succeeded before, or succeeded elsewhere during this call
+//	true, error   fn ran here and failed, or its context ended, or its success was not recorded
+//	false, error  fn was not called; with NoWait, ErrLockHeld means that another instance runs it
+//
+// fn gets a context and a fencing token, as in Do. Success means that fn returned nil
+// before its context ended.
+//
+// The job runs at least once, not exactly once: if the process dies right after fn has
+// returned, fn runs again. If that is a problem, store the date of the run in the same
+// transaction as its result, and check it first.
+//
+// Once holds the lock name while fn runs. The options are those of Hold, and apply to that
+// lock. It records a success by taking the lock name+":done", which nobody releases. To run
+// the job again sooner, release that lock by force.
+func Once(ctx context.Context, c RaftLockClient, name string, period time.Duration, fn func(ctx context.Context, token int64) error, opts ...HoldOption) (ran bool, err error) {
+	o, err := optionsOf(c, name, opts)
+	switch {
+	case err != nil:
+		return false, err
+	case fn == nil:
+		return false, badArgument("Once", "fn", nil, "must not be nil")
+	case period < shortestPeriod:
+		return false, badArgument("Once", "period", period, "must be at least 1s")
+	case len(o.req.Metadata) >= input.MaxEntries:
+		return false, badArgument("Once", "metadata", len(o.req.Metadata), "must leave room for one entry of Once")
+	}
+	j := &job{options: o, client: c, clock: clock.Of(c), done: name + doneSuffix, period: period}
+	return j.run(ctx, fn)
+}
+
+// job is one call of Once.
+type job struct {
+	options *holdOptions
+	client  RaftLockClient
+	clock   clock.Clock
+	done    string // the lock that records a success
+	period  time.Duration
+}
+
+func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (ran bool, err error) {
+	begun := j.clock.Now()
+	var before *LockInfo
+	err = j.options.prepare(ctx, j.client, begun, func(ctx context.Context) (err error) {
+		if err := j.checkPeriod(ctx); err != nil {
+			return err
+		}
+		before, err = j.look(ctx)
+		return err
+	})
+	if err != nil || j.isDone(before) {
+		return false, err
+	}
+	h, err := j.options.hold(ctx, ctx, j.client, begun)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
+	if due, err := j.isDue(h, before); !due {
+		return false, err
+	}
+	start := j.clock.Mark()
+	if err := fn(h.ctx, h.Token()); err != nil || h.Err() != nil {
+		return true, withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"
+	}
+	if err := j.record(h, start); err != nil {
+		return true, fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", j.options.req.LockID, err)
+	}
+	return true, nil
+}
+
+// ended says why the context has ended, nil if it has not. The error is both its cause
+// and, unless the lock was lost, its Err.
+func (c workContext) ended() error {
+	err := c.Err()
+	cause := context.Cause(c)
+	if err == nil || errors.Is(cause, ErrLockLost) || errors.Is(cause, err) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}
+
+// checkPeriod finds out whether the cluster would take the period as a TTL. It renews a
+// grant that does not exist: the cluster checks the TTL first.
+func (j *job) checkPeriod(ctx context.Context) error {
+	_, err := j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: NewClientID("once"), Version: 1, NewTTL: j.period})
+	if isRefusal(err) {
+		return nil
+	}
+	return err
+}
+
+// look reads the lock that records a success. One that is not known is free.
+func (j *job) look(ctx context.Context) (*LockInfo, error) {
+	info, err := j.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: j.done})
+	if errors.Is(err, ErrLockNotFound) || err == nil && info == nil {
+		return &LockInfo{LockID: j.done}, nil
+	}
+	return info, err
+}
+
+// isDone reports whether a success is recorded and its period is not over. The TTL alone
+// cannot tell: it is paused while the cluster is down.
+func (j *job) isDone(record *LockInfo) bool {
+	until, err := time.Parse(time.RFC3339, record.Metadata[untilKey])
+	return record.OwnerID != "" && (err != nil || j.clock.Now().Before(until))
+}
+
+// isDue looks again, now that no other instance can run the job. It releases a record
+// whose period is over.
+func (j *job) isDue(h *Held, before *LockInfo) (bool, error) {
+	record, err := j.look(h.ctx)
+	if err == nil && (j.isDone(record) || record.Version > before.Version) {
+		return false, nil
+	}
+	if err == nil && record.OwnerID != "" {
+		_, err = j.client.Release(h.ctx, &ReleaseRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version})
+	}
+	if isRefusal(err) { // its TTL has ended meanwhile
+		err = nil
+	}
+	if err = withLoss(err, h.ctx.ended()); err != nil {
+		return false, fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)
+	}
+	return true, nil
+}
+
+// record takes the lock that says that the job has succeeded. It repeats the call until the
+// hold ends. It makes one attempt in any case.
+func (j *job) record(h *Held, start clock.Mark) error {
+	shortest := shortestPeriod
+	for {
+		ttl := max(j.period-j.clock.Since(start), shortest)
+		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.acquireDone(ctx, ttl) })
+		least, _ := time.ParseDuration(detailsOf(err)["min"]) // 0 unless the cluster names a bound
+		switch {
+		case err == nil, errors.Is(err, ErrLockHeld): // held: another instance has recorded its success
+			return nil
+		case errors.Is(err, ErrInvalidTTL) && least > ttl:
+			shortest = least
+			continue
+		case wouldRepeat(err), detailsOf(err)["outcome"] == "not_acquired":
+			return err
+		}
+		if pause(h.ctx, j.clock, holdPause); h.Err() != nil {
+			return withLoss(err, h.ctx.ended())
+		}
+	}
+}
+
+// acquireDone sends no RequestID: a call with one would be withdrawn when it times out.
+// Without one, a repeated call gets the same grant.
+func (j *job) acquireDone(ctx context.Context, ttl time.Duration) error {
+	metadata := map[string]string{}
+	maps.Copy(metadata, j.options.req.Metadata)
+	metadata[untilKey] = j.clock.Now().Add(ttl).UTC().Format(untilLayout)
+	res, err := j.client.Acquire(ctx, &AcquireRequest{LockID: j.done, ClientID: j.options.req.ClientID, TTL: ttl, Metadata: metadata})
+	if err == nil && res != nil && res.Acquired {
+		return nil
+	}
+	return refusalOr(err, res)
+}

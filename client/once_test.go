@@ -1,0 +1,315 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+const period = 20 * time.Second
+
+func startOnce(t *testing.T, c client.RaftLockClient, opts ...client.HoldOption) *instance {
+	return start(t, func(ctx context.Context, in *instance) (err error) {
+		in.ran, err = client.Once(ctx, c, "job", period, in.work, append(opts, client.WithTTL(shortTTL))...)
+		return err
+	})
+}
+
+// reports waits for the end of Once, and checks its results. Without errors it wants nil.
+func (in *instance) reports(ran bool, errs ...error) {
+	in.t.Helper()
+	err := in.returns()
+	if in.ran != ran || len(errs) == 0 && err != nil {
+		in.t.Fatalf("Once returns %v, %v; want %v, %v", in.ran, err, ran, errs)
+	}
+	is(in.t, "the error of Once", err, errs...)
+}
+
+// succeeds expects that Once runs the job, and lets it succeed.
+func (in *instance) succeeds() {
+	in.t.Helper()
+	in.works().result <- nil
+	in.reports(true)
+}
+
+// onRecord has the calls that record a success answered by call.
+func onRecord(m *machine, call func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error)) {
+	m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+		if req.LockID == "job:done" {
+			return call(ctx, req)
+		}
+		return m.RaftLockClient.Acquire(ctx, req)
+	})
+}
+
+func TestOnceResults(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		c.RequireReleased()
+		cl := c.Client()
+		first := startOnce(t, cl)
+		failing := first.works()
+		second := startOnce(t, cl, client.WithClientID("web-2"), client.WithMetadata(map[string]string{"k": "v"}))
+		third := startOnce(t, cl)
+		startOnce(t, cl, client.NoWait()).reports(false, client.ErrLockHeld)
+		startOnce(t, cl, client.WithWait(time.Second)).reports(false, client.ErrTimeout)
+		failing.result <- errWork
+		first.reports(true, errWork)
+		until := time.Now().Add(period).UTC().Format("2006-01-02T15:04:05.000Z")
+		second.succeeds()
+		third.reports(false)
+		isFree(t, cl, "job")
+		done := info(t, cl, "job:done")
+		equal(t, "the record", fmt.Sprint(done.OwnerID, done.Metadata), "web-2map[k:v once_until:"+until+"]")
+
+		take(t, cl, "job") // a job that is done needs no lock
+		startOnce(t, cl, client.NoWait()).reports(false)
+		force(t, cl, "job")
+	})
+}
+
+func TestOnceRunnerDies(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		dying := c.Client()
+		first := startOnce(t, dying)
+		term := first.works()
+		second := startOnce(t, c.Client())
+		dying.Cut()
+		second.waits(shortTTL - time.Millisecond)
+		second.succeeds()
+		term.result <- errWork
+		first.reports(true, errWork, client.ErrLockLost)
+	})
+}
+
+func TestOnceCrashAfterSuccess(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		first := startOnce(t, m)
+		term := first.works()
+		second := startOnce(t, c.Client())
+		m.cut()
+		term.result <- nil
+		second.succeeds() // the job runs twice
+		first.reports(true, client.ErrLockLost, client.ErrOutcomeUnknown)
+	})
+}
+
+func TestOnceLosesItsLock(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		for want, end := range map[error]func(*instance){
+			client.ErrLockLost: func(*instance) { force(t, cl, "job") },
+			context.Canceled:   func(in *instance) { in.cancel() },
+		} {
+			in := startOnce(t, cl)
+			term := in.works()
+			end(in)
+			<-term.ctx.Done()
+			term.result <- nil
+			in.reports(true, want)
+			_, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "job:done"})
+			is(t, "the record", err, client.ErrLockNotFound)
+		}
+	})
+}
+
+// A program that is told to end right after a success still records it.
+func TestOnceIsCancelledAfterItsSuccess(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		in := startOnce(t, m)
+		term := in.works()
+		onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			in.cancel()
+			return m.RaftLockClient.Acquire(ctx, req)
+		})
+		term.result <- nil
+		in.reports(true)
+		startOnce(t, c.Client()).reports(false)
+	})
+}
+
+func TestOnceLongJob(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		for _, test := range []struct{ takes, left time.Duration }{{5 * time.Second, 15 * time.Second}, {2 * period, time.Second}} {
+			in := startOnce(t, cl)
+			term := in.works()
+			time.Sleep(test.takes)
+			term.result <- nil
+			in.reports(true)
+			equal(t, "what is left of the period", time.Until(info(t, cl, "job:done").ExpiresAt), test.left)
+			time.Sleep(test.left - 10*time.Millisecond)
+			startOnce(t, cl).reports(false)
+			time.Sleep(10 * time.Millisecond)
+		}
+	})
+}
+
+// The record has expired when the waiter looks again. Its token tells of the success.
+func TestOnceWaiterThatLooksLate(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		first := startOnce(t, c.Client())
+		term := first.works()
+		slow := newMachine(c.Client())
+		slow.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			time.Sleep(period + 2*time.Second)
+			return slow.RaftLockClient.Acquire(ctx, req)
+		})
+		second := startOnce(t, slow)
+		term.result <- nil
+		first.reports(true)
+		second.reports(false)
+	})
+}
+
+// Three hosts start a short job every 24 s, each a little later, by clocks that differ.
+func TestOnceSkewedHosts(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		hosts := []*testcluster.Client{c.Client(), c.Client(), c.Client()}
+		hosts[0].SkewRate(-5000)
+		hosts[2].SkewRate(5000)
+		for night := range 4 {
+			for i := range hosts {
+				in := startOnce(t, hosts[(night+i)%3])
+				if i == 0 {
+					in.succeeds()
+				} else {
+					in.reports(false)
+				}
+				time.Sleep(time.Second)
+			}
+			time.Sleep(period + time.Second)
+		}
+	})
+}
+
+func TestOnceAfterDowntime(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		startOnce(t, cl).succeeds()
+		c.Crash(0)
+		time.Sleep(period)
+		c.Restart(0)
+		old := info(t, cl, "job:done")
+		if old.OwnerID == "" {
+			t.Fatal("the TTL has run while the cluster was down")
+		}
+		first := startOnce(t, cl)
+		term := first.works()
+		second := startOnce(t, cl)
+		term.result <- nil
+		first.reports(true)
+		second.reports(false)
+		startOnce(t, cl).reports(false)
+		equal(t, "what is left of the period", time.Until(info(t, cl, "job:done").ExpiresAt), period)
+	})
+}
+
+func TestOnceUnknownOutcome(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		for _, applied := range []bool{false, true} {
+			m := newMachine(c.Client())
+			back := time.Now().Add(3 * shortTTL)
+			onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				if time.Now().After(back) {
+					return m.RaftLockClient.Acquire(ctx, req)
+				}
+				if applied {
+					_, _ = m.RaftLockClient.Acquire(ctx, req)
+				}
+				return nil, unknown(errors.New("broken pipe"))
+			})
+			first := startOnce(t, m)
+			term := first.works()
+			second := startOnce(t, c.Client())
+			term.result <- nil
+			first.reports(true)
+			second.reports(false)
+			force(t, c.Client(), "job:done")
+		}
+	})
+}
+
+func TestOnceWithTheLimitsOfItsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{MinTTL: shortTTL, Locks: 2})).Client()
+		in := startOnce(t, cl)
+		term := in.works()
+		time.Sleep(period)
+		term.result <- nil
+		in.reports(true)
+		equal(t, "the TTL of the record", time.Until(info(t, cl, "job:done").ExpiresAt), shortTTL)
+
+		ran, err := client.Once(t.Context(), cl, "job", time.Second, never(t))
+		is(t, "a period below the shortest TTL", err, client.ErrInvalidTTL)
+		equal(t, "whether it ran", ran, false)
+	})
+}
+
+func TestOnceThatCannotRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{Locks: 1})).Client()
+		in := startOnce(t, cl)
+		in.works().result <- nil
+		err := in.returns()
+		is(t, "in a full table", err, client.ErrRateLimit)
+		if !in.ran || !strings.Contains(fmt.Sprint(err), `job "job" succeeded, but`) {
+			t.Errorf("Once returns %v, %v", in.ran, err)
+		}
+	})
+}
+
+func TestOnceWaitsWithoutALeader(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		c.Crash(0)
+		startOnce(t, cl).reports(false, client.ErrUnavailable)
+		begun := time.Now()
+		startOnce(t, cl, client.WithWait(time.Second)).reports(false, client.ErrTimeout)
+		equal(t, "the time that it took", time.Since(begun), time.Second)
+		in := startOnce(t, cl, client.WithWait(time.Minute))
+		in.waits(30 * time.Second)
+		c.Restart(0)
+		in.succeeds()
+	})
+}
+
+func TestOnceAgain(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		equal(t, "Do", client.Do(t.Context(), cl, "job", func(context.Context, int64) error { return nil }), nil)
+		startOnce(t, cl).succeeds() // Do has recorded nothing
+		equal(t, "Do of a job that is done", client.Do(t.Context(), cl, "job", func(context.Context, int64) error { return errWork }), errWork)
+		startOnce(t, cl).reports(false)
+		force(t, cl, "job:done")
+		startOnce(t, cl).succeeds()
+	})
+}
+
+func TestOnceRefuses(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		full := map[string]string{}
+		for i := range 32 {
+			full[fmt.Sprint(i)] = ""
+		}
+		refuses := func(what, name string, period time.Duration, fn func(context.Context, int64) error, opts ...client.HoldOption) {
+			ran, err := client.Once(t.Context(), c.Client(), name, period, fn, opts...)
+			is(t, what, err, client.ErrInvalidArgument)
+			equal(t, what+": whether it ran", ran, false)
+		}
+		refuses("a short period", "job", time.Second-1, never(t))
+		refuses("no function", "job", period, nil)
+		refuses("no name", "", period, never(t))
+		refuses("a name without room for :done", strings.Repeat("x", 252), period, never(t))
+		refuses("metadata without room for the date", "job", period, never(t), client.WithMetadata(full))
+	})
+}

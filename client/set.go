@@ -1,0 +1,138 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+// And takes these locks, too: all of them or none.
+//
+//	err := client.Do(ctx, c, "account/17", transfer, client.And("account/42"))
+//
+// The locks are taken one after the other, in the order of their names. So two calls
+// with And never wait for each other in a circle. A Hold inside another one can: give it
+// WithWait. A name that comes twice counts once.
+//
+// The other options apply to each lock. The time of WithWait is for all of them together.
+// If one lock is lost, the work's context ends. The others are kept until Release.
+func And(lockIDs ...string) HoldOption {
+	return func(o *holdOptions) { o.and = append(o.and, lockIDs...) }
+}
+
+// leaseSet has the leases of one hold, in the order in which they were granted.
+type leaseSet []*lease
+
+// takeAll takes the locks of a hold and starts their renewals. After an error it has
+// released them again.
+func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.Time) (leaseSet, error) {
+	if len(o.and) > 0 {
+		return o.takeSet(ctx, c, begun)
+	}
+	l, err := o.take(ctx, c, begun)
+	if err != nil {
+		return nil, err
+	}
+	go l.keep(o.ttl)
+	return leaseSet{l}, nil
+}
+
+func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (leaseSet, error) {
+	names := append(slices.Clone(o.and), o.req.LockID)
+	slices.Sort(names)
+	wait, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var set leaseSet
+	for _, name := range slices.Compact(names) {
+		l, err := o.about(name).take(wait, c, begun)
+		if err != nil {
+			return nil, o.giveUp(ctx, set, err)
+		}
+		l.onEnd(stop) // without this lock, the next one is of no use
+		go l.keep(o.ttl)
+		set = append(set, l)
+	}
+	// The set uses the last token for all its locks. That is safe only if nobody else was
+	// granted one of them before that token. This process cannot know: it may have been
+	// paused without noticing. A renewal asks the cluster.
+	err := set[:len(set)-1].each(func(l *lease) error {
+		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
+	})
+	if err != nil {
+		return nil, o.giveUp(ctx, set, err)
+	}
+	return set, nil
+}
+
+// about returns the same options for another lock.
+func (o *holdOptions) about(lockID string) *holdOptions {
+	other := *o
+	other.req.LockID = lockID
+	return &other
+}
+
+// giveUp releases a set that is not complete, and returns why it is not.
+func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, err error) error {
+	silent := !errors.Is(err, context.Canceled) && !waitIsOver(err) && (mayPass(err) || errors.Is(err, ErrTimeout))
+	for _, l := range set {
+		if loss := l.loss(); loss != nil {
+			silent = silent || errors.Is(loss, errExpired)
+			err = o.about(l.lockID).explain(loss, 0)
+		}
+	}
+	if len(set) > 0 && !silent {
+		_ = afterWork(ctx, set[0].clock, set.release) // what is not released ends with its TTL
+		return err
+	}
+	for _, l := range set { // the caller does not wait for a cluster that does not answer
+		l.end(errReleased)
+		l.releaseBehind()
+	}
+	return err
+}
+
+// of returns the lease of a lock of the set.
+func (s leaseSet) of(lockID string) *lease {
+	return s[slices.IndexFunc(s, func(l *lease) bool { return l.lockID == lockID })]
+}
+
+// token is the greatest token of the set: tokens grow over all locks.
+func (s leaseSet) token() int64 { return s[len(s)-1].version }
+
+// look ends the leases whose time is over.
+func (s leaseSet) look() {
+	for _, l := range s {
+		_ = l.look() // those who asked for it with onEnd are told why
+	}
+}
+
+// loss returns how a lock of the set was lost, nil if none was.
+func (s leaseSet) loss() error {
+	for _, l := range s {
+		if loss := l.loss(); loss != nil {
+			return loss
+		}
+	}
+	return nil
+}
+
+func (s leaseSet) release(ctx context.Context) error {
+	return s.each(func(l *lease) error { return l.release(ctx) })
+}
+
+// each makes one call for each lease, all at the same time. It returns the first error.
+func (s leaseSet) each(call func(*lease) error) error {
+	if len(s) == 1 {
+		return call(s[0])
+	}
+	errs := make([]error, len(s))
+	var calls sync.WaitGroup
+	for i, l := range s {
+		calls.Go(func() { errs[i] = call(l) })
+	}
+	calls.Wait()
+	return cmp.Or(errs...)
+}

@@ -34,8 +34,11 @@ var arrows = map[string][]string{
 	"internal/clock":   {},
 	"internal/callctx": {},
 	"internal/input":   {},
-	"client":           {"pb", "internal/clock", "internal/callctx", "internal/input"},
+	"client":           {"pb", "internal/certs", "internal/clock", "internal/callctx", "internal/input"},
 	"":                 {"client", "pb", "internal/clock", "internal/callctx", "internal/input"},
+
+	"internal/certs":    {},
+	"internal/certtest": {"internal/certs"},
 
 	"internal/lockservice": {"client", "pb", "internal/clock", "internal/callctx"},
 

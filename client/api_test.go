@@ -40,6 +40,7 @@ var added = []string{
 	"NewClientID",
 	"NoWait",
 	"Once",
+	"TLSFiles",
 	"WithClientID",
 	"WithMetadata",
 	"WithPriority",
@@ -52,7 +53,7 @@ var addedFields = map[string][]string{
 	"AcquireRequest":    {"Attempt int32"},
 	"CancelWaitRequest": {"RequestID string"},
 	"GetLocksRequest":   {"StartAfter string"},
-	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger"},
+	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles"},
 }
 
 func TestExportedNamesAreTheIntendedOnes(t *testing.T) {

@@ -58,8 +58,8 @@ type Config struct {
 	// 16 MiB. Below 4 MiB a long list of locks may not fit.
 	MaxMessageSize int
 
-	// TLS secures the connections. Nil means none: the network in between can
-	// then read and take over every lock.
+	// TLS secures the connections. Without it and without TLSFiles, the network
+	// in between can read and take over every lock.
 	TLS *tls.Config
 
 	// DialOptions are added, last, to the gRPC options of each connection: for
@@ -71,6 +71,10 @@ type Config struct {
 	// Logger gets the failures that no call returns: Lead logs there that it
 	// cannot reach the cluster. Nil is silent.
 	Logger *slog.Logger
+
+	// TLSFiles secures the connections with certificates that are read again when
+	// they change on disk. They replace those of TLS, which may be nil.
+	TLSFiles TLSFiles
 }
 
 // DefaultClientConfig returns the defaults, without endpoints. The caller may

@@ -4,10 +4,14 @@ import (
 	"fmt"
 	"net"
 	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/internal/certs"
 )
 
 // Dial returns a client of the cluster whose members listen at cfg.Endpoints. It
-// does no I/O: the first call connects, to all endpoints at once, and members
+// only reads cfg.TLSFiles. The first call connects, to all endpoints at once, so members
 // that are down when a program starts do not keep it from starting.
 //
 // The client sends calls to the leader as soon as an answer has named it, and to
@@ -25,7 +29,7 @@ import (
 // returns within about three seconds.
 //
 // Errors: ErrInvalidArgument, around a *ValidationError for every field that is
-// out of bounds, or around what gRPC says about TLS and DialOptions.
+// out of bounds, or around what is wrong with TLS, TLSFiles or DialOptions.
 func Dial(cfg Config) (Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
@@ -33,6 +37,13 @@ func Dial(cfg Config) (Client, error) {
 	cfg = cfg.withDefaults()
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	cfg.DialOptions = slices.Clone(cfg.DialOptions)
+	if cfg.TLSFiles != (TLSFiles{}) {
+		source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+		if err != nil {
+			return nil, fmt.Errorf("dial: %w: TLSFiles: %w", ErrInvalidArgument, err)
+		}
+		cfg.DialOptions = slices.Insert(cfg.DialOptions, 0, grpc.WithTransportCredentials(source.Credentials(nil)))
+	}
 	cfg.RetryPolicy.RetryableErrors = slices.Clone(cfg.RetryPolicy.RetryableErrors)
 	c, err := newRemote(cfg, net.DefaultResolver.LookupHost)
 	if err != nil {

@@ -54,6 +54,10 @@ type Config struct {
 	// the port and is accepted can take any lock. Without TLS only addresses of
 	// the loopback interface are allowed, unless Insecure is set.
 	PeerTLS *tls.Config
+	// PeerTLSFiles does the same with files, which are read again when they change.
+	// All three are required. They replace the certificates and CAs of PeerTLS,
+	// which may be nil.
+	PeerTLSFiles TLSFiles
 	// Insecure allows peers and clients without TLS on any network.
 	Insecure bool
 
@@ -69,6 +73,9 @@ type Config struct {
 	// any lock. Without TLS only addresses of the loopback interface are
 	// allowed, unless Insecure is set.
 	ClientTLS *tls.Config
+	// ClientTLSFiles does the same with files, which are read again when they change.
+	// They replace the certificates and CAs of ClientTLS, which may be nil.
+	ClientTLSFiles TLSFiles
 	// ServeMembers lets clients see and change who belongs to the cluster (the
 	// gRPC service raftlock.Members), beside taking locks. Off by default: whoever
 	// is accepted could then take the cluster apart.
@@ -158,14 +165,17 @@ func (c *Config) validate() error {
 	if c.DataDir == "" {
 		fault("DataDir", "is required")
 	}
-	if !canListen(c.PeerTLS) {
+	if !canListen(c.PeerTLS, c.PeerTLSFiles) {
 		fault("PeerTLS", "has no certificate to listen with")
+	}
+	if c.PeerTLSFiles.Cert != "" && c.PeerTLSFiles.CA == "" {
+		fault("PeerTLSFiles", "CA is required: it decides who may be a member")
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.InitialCluster)) {
 		addr := c.InitialCluster[name]
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			fault("InitialCluster", "address of member %q: %v", name, err)
-		} else if c.PeerTLS == nil && !c.Insecure && !isLoopback(addr) {
+		} else if c.peersNeedTLS() && !isLoopback(addr) {
 			fault("PeerTLS", "is required, as member %q is at %s: without TLS only loopback addresses are allowed (or set Insecure)", name, addr)
 		}
 	}
@@ -211,13 +221,13 @@ func (c *Config) validateListener(fault func(field, format string, args ...any))
 	if len(c.InitialCluster) == 0 {
 		fault("InitialCluster", "is required to listen for peers at %s: a cluster of one listens on the loopback interface only", listen)
 	}
-	if c.PeerTLS == nil && !c.Insecure {
+	if c.peersNeedTLS() {
 		fault("PeerTLS", "is required to listen at %s: without TLS only loopback addresses are allowed (or set Insecure)", listen)
 	}
 }
 
 func (c *Config) validateClient(fault func(field, format string, args ...any)) {
-	if !canListen(c.ClientTLS) {
+	if !canListen(c.ClientTLS, c.ClientTLSFiles) {
 		fault("ClientTLS", "has no certificate to listen with")
 	}
 	if a := c.AdvertiseClient; a != "" {
@@ -244,7 +254,7 @@ func (c *Config) validateClient(fault func(field, format string, args ...any)) {
 		fault("ListenClient", "%v", err)
 		return
 	}
-	if c.ClientTLS == nil && !c.Insecure && !isLoopback(listen) {
+	if c.ClientTLS == nil && c.ClientTLSFiles.Cert == "" && !c.Insecure && !isLoopback(listen) {
 		fault("ClientTLS", "is required to listen at %s: without TLS only loopback addresses are allowed (or set Insecure)", listen)
 	}
 }
@@ -269,10 +279,18 @@ func (c *Config) advertise(addr net.Addr) string {
 	return net.JoinHostPort(host, port)
 }
 
+// peersNeedTLS reports whether peers must stay on the loopback interface.
+func (c *Config) peersNeedTLS() bool {
+	return c.PeerTLS == nil && c.PeerTLSFiles.Cert == "" && !c.Insecure
+}
+
 // canListen reports whether a configuration has what a listener needs; none at
 // all is fine.
-func canListen(t *tls.Config) bool {
-	return t == nil || len(t.Certificates) > 0 || t.GetCertificate != nil || t.GetConfigForClient != nil
+func canListen(t *tls.Config, files TLSFiles) bool {
+	if t == nil {
+		return files.Cert != "" || files == TLSFiles{}
+	}
+	return files.Cert != "" || len(t.Certificates) > 0 || t.GetCertificate != nil || t.GetConfigForClient != nil
 }
 
 // isWildcard reports whether a host means all interfaces.

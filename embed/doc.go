@@ -6,7 +6,7 @@
 //		Name:           "n1",
 //		DataDir:        "/var/lib/myservice/locks",
 //		InitialCluster: map[string]string{"n1": "10.0.0.1:7101", "n2": "10.0.0.2:7101", "n3": "10.0.0.3:7101"},
-//		PeerTLS:        tlsConfig,
+//		PeerTLSFiles:   embed.TLSFiles{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"},
 //	})
 //	if err != nil { … }
 //	defer member.Close()

@@ -37,7 +37,9 @@ type Member struct {
 	node     *raftlock.Node
 	peerAddr string
 	service  *lockservice.Service
-	outlet   *outlet // nil when nobody is served outside of the process
+	certs    *certificates
+	watching sync.WaitGroup // the goroutine that watches certs
+	outlet   *outlet        // nil when nobody is served outside of the process
 
 	closing sync.Once
 	closed  chan struct{} // closed when close has ended
@@ -55,6 +57,10 @@ func Open(cfg Config) (*Member, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, closeListeners(&cfg, err)
 	}
+	certs, err := openCertificates(&cfg)
+	if err != nil {
+		return nil, closeListeners(&cfg, err)
+	}
 	storage, err := walstore.Open(walstore.Config{Dir: cfg.DataDir, Logger: cfg.Logger})
 	if err != nil {
 		return nil, closeListeners(&cfg, fmt.Errorf("open data directory: %w", err))
@@ -62,7 +68,7 @@ func Open(cfg Config) (*Member, error) {
 	if err := listenClient(&cfg); err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
-	transport, addr, err := listen(&cfg)
+	transport, addr, err := listen(&cfg, certs)
 	if err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
@@ -71,17 +77,20 @@ func Open(cfg Config) (*Member, error) {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
 	served := lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
+	served.Problem = certs.health
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}
 	m := &Member{node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
+	m.certs = certs
+	m.watching.Go(func() { certs.watch(node.Done()) })
 	if cfg.ClientListener != nil {
-		m.outlet = openOutlet(&cfg, m.service, m.fail)
+		m.outlet = openOutlet(&cfg, m.service, certs, m.fail)
 	}
 	return m, nil
 }
 
-func listen(cfg *Config) (*peerwire.Transport, string, error) {
+func listen(cfg *Config, certs *certificates) (*peerwire.Transport, string, error) {
 	listener := cfg.PeerListener
 	if listener == nil {
 		var err error
@@ -90,7 +99,7 @@ func listen(cfg *Config) (*peerwire.Transport, string, error) {
 		}
 	}
 	addr := listener.Addr().String()
-	transport, err := peerwire.New(peerwire.Config{Listener: connlimit.Retry(listener, cfg.Logger), TLS: cfg.PeerTLS, Logger: cfg.Logger})
+	transport, err := peerwire.New(peerwire.Config{Listener: connlimit.Retry(listener, cfg.Logger), TLS: certs.peer, Logger: cfg.Logger})
 	if err != nil {
 		return nil, "", errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}
@@ -215,6 +224,7 @@ func (m *Member) close() error {
 	if m.outlet != nil {
 		m.outlet.close()
 	}
+	m.watching.Wait()
 	return err
 }
 

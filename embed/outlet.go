@@ -46,11 +46,15 @@ func listenClient(cfg *Config) error {
 }
 
 // openOutlet begins to serve. fail is called when that ends before close.
-func openOutlet(cfg *Config, service *lockservice.Service, fail func(error)) *outlet {
-	options := append([]grpc.ServerOption{grpc.ConnectionTimeout(greetLimit)}, cfg.ServerOptions...)
+func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, fail func(error)) *outlet {
+	options := []grpc.ServerOption{grpc.ConnectionTimeout(greetLimit)}
+	if certs.client != nil {
+		options = append(options, grpc.Creds(certs.client.Credentials(certs.handshakeFailed)))
+	}
+	options = append(options, cfg.ServerOptions...)
 	o := &outlet{
 		listener: connlimit.New(cfg.ClientListener, cfg.Logger),
-		server:   lockservice.NewServer(service, cfg.ClientTLS, options...),
+		server:   lockservice.NewServer(service, nil, options...),
 		served:   make(chan struct{}),
 	}
 	go func() {

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"regexp"
 	"strings"
@@ -60,12 +59,8 @@ func (c *connection) config() (client.Config, error) {
 		return client.Config{}, misuse("--endpoints names no member: give host:port, or several, separated by commas")
 	}
 	if c.secure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
-		own, err := c.tls()
-		if err != nil {
-			return client.Config{}, err
-		}
-		cfg.TLS = own
-		return cfg, nil
+		err := c.setTLS(&cfg)
+		return cfg, err
 	}
 	for _, endpoint := range cfg.Endpoints {
 		if !c.insecure && !isLoopback(endpoint) {
@@ -75,29 +70,17 @@ func (c *connection) config() (client.Config, error) {
 	return cfg, nil
 }
 
-func (c *connection) tls() (*tls.Config, error) {
-	own := &tls.Config{ServerName: c.server, MinVersion: tls.VersionTLS12}
+// setTLS puts the flags of TLS into a client's configuration.
+func (c *connection) setTLS(cfg *client.Config) error {
 	if c.insecure {
-		return nil, misuse("--insecure means no TLS, but other flags ask for it")
+		return misuse("--insecure means no TLS, but other flags ask for it")
 	}
 	if (c.cert == "") != (c.key == "") {
-		return nil, misuse("--cert and --key belong together")
+		return misuse("--cert and --key belong together")
 	}
-	if c.cert != "" {
-		pair, err := openPair(c.cert, c.key, slog.New(slog.DiscardHandler))
-		if err != nil {
-			return nil, misuse("read --cert and --key: %w", err)
-		}
-		own.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair.current(), nil }
-	}
-	if c.ca != "" {
-		pool, err := authorities("--ca", c.ca)
-		if err != nil {
-			return nil, err
-		}
-		own.RootCAs = pool
-	}
-	return own, nil
+	cfg.TLS = &tls.Config{ServerName: c.server, MinVersion: tls.VersionTLS12}
+	cfg.TLSFiles = client.TLSFiles{Cert: c.cert, Key: c.key, CA: c.ca}
+	return checkFiles("--", cfg.TLSFiles)
 }
 
 // dial makes a client, which connects when it is used.

@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -175,7 +175,11 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 	}
 	secured := insecure.NewCredentials()
 	if cfg.TLS != nil {
-		secured = credentials.NewTLS(cfg.TLS)
+		source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+		if err != nil {
+			return err
+		}
+		secured = source.Credentials(nil)
 	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
 	defer cancel()

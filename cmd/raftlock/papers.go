@@ -1,12 +1,11 @@
 package main
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"log/slog"
-	"os"
-
 	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certs"
 )
 
 // papersOf are the files with which a member proves who it is to one side, and
@@ -20,47 +19,29 @@ func (p *papersOf) register(cmd *cobra.Command, side, whom string) {
 	f.StringVar(&p.ca, side+"-ca", "", "`file` of the authorities of certificates that "+whom+" must show, PEM")
 }
 
-// config is nil when there are no files. With authorities, only who has a
-// certificate of theirs is let in, and members dial only such.
-func (p *papersOf) config(side string, log *slog.Logger) (*tls.Config, error) {
-	if p.cert == "" && p.key == "" && p.ca == "" {
-		return nil, nil
+// files checks the flags and the files. With a CA, only those who have one of its
+// certificates are accepted, and members dial only such.
+func (p *papersOf) files(side string) (embed.TLSFiles, error) {
+	files := embed.TLSFiles{Cert: p.cert, Key: p.key, CA: p.ca}
+	switch {
+	case files == embed.TLSFiles{}:
+		return files, nil
+	case p.cert == "" || p.key == "":
+		return files, misuse("--%s-cert and --%s-key are both needed for TLS", side, side)
+	case p.ca == "" && side == "peer": // who is accepted there can take any lock
+		return files, misuse("--peer-ca is required: members let nobody in without a certificate of its authorities")
 	}
-	if p.cert == "" || p.key == "" {
-		return nil, misuse("--%s-cert and --%s-key are both needed for TLS", side, side)
-	}
-	pair, err := openPair(p.cert, p.key, log)
-	if err != nil {
-		return nil, misuse("read --%s-cert and --%s-key: %w", side, side, err)
-	}
-	config := &tls.Config{
-		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair.current(), nil },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return pair.current(), nil },
-		MinVersion:           tls.VersionTLS12,
-	}
-	if p.ca == "" {
-		if side == "peer" { // who is let in there can take any lock
-			return nil, misuse("--peer-ca is required: members let nobody in without a certificate of its authorities")
-		}
-		return config, nil
-	}
-	pool, err := authorities("--"+side+"-ca", p.ca)
-	if err != nil {
-		return nil, err
-	}
-	config.RootCAs, config.ClientCAs, config.ClientAuth = pool, pool, tls.RequireAndVerifyClientCert
-	return config, nil
+	return files, checkFiles("--"+side+"-", files)
 }
 
-// authorities reads a file of certificates.
-func authorities(flag, file string) (*x509.CertPool, error) {
-	pem, err := os.ReadFile(file)
-	if err != nil {
-		return nil, misuse("read %s: %w", flag, err)
+// checkFiles reads the files once, so that an error can name the flag. The flags begin
+// with prefix.
+func checkFiles(prefix string, files client.TLSFiles) error {
+	if _, err := certs.Open(nil, certs.Files{Cert: files.Cert, Key: files.Key}, nil); err != nil {
+		return misuse("read %scert and %skey: %w", prefix, prefix, err)
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, misuse("read %s: %s has no certificate in PEM", flag, file)
+	if _, err := certs.Open(nil, certs.Files{CA: files.CA}, nil); err != nil {
+		return misuse("read %sca: %w", prefix, err)
 	}
-	return pool, nil
+	return nil
 }

@@ -98,10 +98,10 @@ func (s *serving) config(errOut io.Writer) (cfg embed.Config, err error) {
 		return cfg, misuse("--log-level %q is not debug, info, warn or error", s.level)
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(errOut, &slog.HandlerOptions{Level: level}))
-	if cfg.ClientTLS, err = s.client.config("client", cfg.Logger); err != nil {
+	if cfg.ClientTLSFiles, err = s.client.files("client"); err != nil {
 		return cfg, err
 	}
-	cfg.PeerTLS, err = s.peer.config("peer", cfg.Logger)
+	cfg.PeerTLSFiles, err = s.peer.files("peer")
 	return cfg, err
 }
 

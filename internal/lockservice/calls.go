@@ -219,6 +219,7 @@ func (s *Service) GetStatus(ctx context.Context, req *pb.GetStatusRequest) (*pb.
 			IncludeReplicationDetails: req.GetIncludeReplicationDetails(),
 		})
 		if err == nil {
+			s.addProblem(got.Health)
 			answer = clusterStatus(got)
 		}
 		return err

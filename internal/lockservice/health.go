@@ -43,7 +43,21 @@ func (s *Service) look(ctx context.Context) *client.HealthStatus {
 	if found.LastHealthCheckAt.IsZero() {
 		found.LastHealthCheckAt = s.clock.Now()
 	}
+	s.addProblem(found)
 	return found
+}
+
+// addProblem adds what only the host of the service knows to the member's health.
+func (s *Service) addProblem(health *client.HealthStatus) {
+	if s.cfg.Problem == nil || health == nil {
+		return
+	}
+	switch text, fatal := s.cfg.Problem(); {
+	case fatal && health.Status == client.HealthStatusServing:
+		health.Status, health.Message = client.HealthStatusNotServing, text
+	case text != "":
+		health.Message += "; " + text
+	}
 }
 
 // HealthHandler answers every request with what the member's health is: status

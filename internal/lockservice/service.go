@@ -45,6 +45,10 @@ type Config struct {
 	// Members, unless it is nil, is served as pb.Members beside the locks.
 	Members Membership
 
+	// Problem, unless it is nil, returns what health must report besides the member's
+	// own state, or "". If it is fatal, the member counts as not serving.
+	Problem func() (text string, fatal bool)
+
 	// Logger gets what no caller can mend: panics. nil is silent.
 	Logger *slog.Logger
 }

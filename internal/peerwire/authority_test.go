@@ -11,6 +11,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/certs"
 )
 
 // authority issues certificates for 127.0.0.1.
@@ -91,4 +93,13 @@ func (a authority) mutual(tb testing.TB) *tls.Config {
 	config := a.oneSided(tb)
 	config.ClientCAs, config.ClientAuth = a.pool(), tls.RequireAndVerifyClientCert
 	return config
+}
+
+func sourceOf(tb testing.TB, config *tls.Config) *certs.Source {
+	tb.Helper()
+	source, err := certs.Open(config, certs.Files{}, nil)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return source
 }

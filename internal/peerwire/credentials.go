@@ -9,22 +9,22 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/raftlock/raftlock/internal/certs"
 )
 
 // acceptorCreds are the accepting end's credentials; they tell the call on
-// which link it came, and the log why a handshake did not succeed (gRPC tells
-// nobody).
+// which link it came.
 type acceptorCreds struct {
 	credentials.TransportCredentials
-	refused func(remote net.Addr, err error)
 }
 
-func newAcceptorCreds(config *tls.Config, refused func(net.Addr, error)) acceptorCreds {
-	inner := insecure.NewCredentials()
-	if config != nil {
-		inner = credentials.NewTLS(config)
+// newAcceptorCreds tells refused why a handshake has failed: gRPC tells nobody.
+func newAcceptorCreds(source *certs.Source, refused func(net.Addr, error)) acceptorCreds {
+	if source == nil {
+		return acceptorCreds{insecure.NewCredentials()}
 	}
-	return acceptorCreds{inner, refused}
+	return acceptorCreds{source.Credentials(refused)}
 }
 
 // linkInfo is the identity that gRPC attaches to a call, and the link.
@@ -36,7 +36,6 @@ type linkInfo struct {
 func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
-		c.refused(raw.RemoteAddr(), err)
 		return nil, nil, err
 	}
 	accepted, ok := raw.(*link)
@@ -47,7 +46,7 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 }
 
 func (c acceptorCreds) Clone() credentials.TransportCredentials {
-	return acceptorCreds{c.TransportCredentials.Clone(), c.refused}
+	return acceptorCreds{c.TransportCredentials.Clone()}
 }
 
 // speaksFor holds the certificate that a dialler has shown against the host that it must

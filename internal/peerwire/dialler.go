@@ -63,7 +63,7 @@ func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 	if t.tls == nil {
 		return link, nil
 	}
-	if err := link.encrypt(ctx, dialConfig(t.tls, addr)); err != nil {
+	if err := link.encrypt(ctx, dialConfig(t.tls.Config(), addr)); err != nil {
 		link.hangUp()
 		return nil, err
 	}

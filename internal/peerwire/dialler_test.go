@@ -72,7 +72,7 @@ func TestDialMuteAcceptor(t *testing.T) {
 	for name, config := range map[string]*tls.Config{"plain": nil, "tls": newAuthority(t).oneSided(t)} {
 		t.Run(name, func(t *testing.T) {
 			addr := mute(t)
-			client, _ := open(t, "", Config{TLS: config}, defaultLimits)
+			client, _ := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 			defer cancel()
 			since := time.Now()
@@ -123,9 +123,9 @@ func TestTLS(t *testing.T) {
 		{"plain acceptor", nil, ours.mutual(t), []string{"TLS handshake", "does not look like a TLS handshake"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			server, addr := open(t, "", Config{TLS: c.server}, defaultLimits)
+			server, addr := open(t, "", Config{TLS: sourceOf(t, c.server)}, defaultLimits)
 			serve(t, server, echoAll)
-			client, _ := open(t, "", Config{TLS: c.client}, defaultLimits)
+			client, _ := open(t, "", Config{TLS: sourceOf(t, c.client)}, defaultLimits)
 			if c.words == nil {
 				echoes(t, client, addr)
 				return
@@ -136,9 +136,9 @@ func TestTLS(t *testing.T) {
 }
 
 func TestTLSErrorIsWrapped(t *testing.T) {
-	server, addr := open(t, "", Config{TLS: newAuthority(t).oneSided(t)}, defaultLimits)
+	server, addr := open(t, "", Config{TLS: sourceOf(t, newAuthority(t).oneSided(t))}, defaultLimits)
 	serve(t, server, echoAll)
-	client, _ := open(t, "", Config{TLS: newAuthority(t).oneSided(t)}, defaultLimits)
+	client, _ := open(t, "", Config{TLS: sourceOf(t, newAuthority(t).oneSided(t))}, defaultLimits)
 	var unknown x509.UnknownAuthorityError
 	if err := refused(t, client, addr); !errors.As(err, &unknown) {
 		t.Errorf("%v, want an x509.UnknownAuthorityError", err)
@@ -148,10 +148,10 @@ func TestTLSErrorIsWrapped(t *testing.T) {
 // The config is not changed by using it: the next address has another name.
 func TestTLSConfigIsCloned(t *testing.T) {
 	config := newAuthority(t).mutual(t)
-	server, addr := open(t, "", Config{TLS: config}, defaultLimits)
+	server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 	serve(t, server, echoAll)
 	echoes(t, server, addr)
-	for _, used := range []*tls.Config{config, server.tls} {
+	for _, used := range []*tls.Config{config, server.tls.Config()} {
 		if used.ServerName != "" || used.NextProtos != nil {
 			t.Errorf("ServerName %q, NextProtos %v", used.ServerName, used.NextProtos)
 		}
@@ -214,15 +214,16 @@ func TestSpeaksFor(t *testing.T) {
 		"no TLS":                         {nil, both, "10.0.0.2:7101", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			server, addr := open(t, "", Config{TLS: c.server}, defaultLimits)
+			server, addr := open(t, "", Config{TLS: sourceOf(t, c.server)}, defaultLimits)
 			said := make(chan error, 1)
 			serve(t, server, func(s raftlock.PeerStream) {
 				said <- s.(interface{ SpeaksFor(string) error }).SpeaksFor(c.addr)
 			})
 			config := Config{}
 			if c.server != nil {
-				config.TLS = ca.mutual(t)
-				config.TLS.Certificates = []tls.Certificate{c.shown}
+				own := ca.mutual(t)
+				own.Certificates = []tls.Certificate{c.shown}
+				config.TLS = sourceOf(t, own)
 			}
 			client, _ := open(t, "", config, defaultLimits)
 			if _, err := dial(t, client, addr); err != nil {

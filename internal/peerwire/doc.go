@@ -1,7 +1,7 @@
 // Package peerwire carries frames between members over gRPC: the
 // raftlock.Transport of a cluster that spans processes.
 //
-//	transport, err := peerwire.New(peerwire.Config{Listener: listener, TLS: tlsConfig})
+//	transport, err := peerwire.New(peerwire.Config{Listener: listener, TLS: certificates})
 //
 // From then on the transport owns the listener; the node that it is given to
 // owns the transport.

@@ -53,14 +53,14 @@ func TestGarbage(t *testing.T) {
 	short.opening = 500 * time.Millisecond
 	for name, config := range map[string]*tls.Config{"plain": nil, "tls": newAuthority(t).mutual(t)} {
 		t.Run(name, func(t *testing.T) {
-			server, addr := open(t, "", Config{TLS: config}, short)
+			server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, short)
 			serve(t, server, echoAll)
 			var knocks sync.WaitGroup
 			for kind, data := range garbage {
 				knocks.Go(func() { knock(t, kind, addr, data) })
 			}
 			knocks.Wait()
-			client, _ := open(t, "", Config{TLS: config}, defaultLimits)
+			client, _ := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 			echoes(t, client, addr)
 		})
 	}
@@ -170,11 +170,11 @@ func (b *lockedBuffer) String() string {
 func TestRefusalIsLogged(t *testing.T) {
 	var log lockedBuffer
 	ours, theirs := newAuthority(t), newAuthority(t)
-	server, addr := open(t, "", Config{TLS: ours.mutual(t), Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
+	server, addr := open(t, "", Config{TLS: sourceOf(t, ours.mutual(t)), Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
 	serve(t, server, echoAll)
 	stranger := ours.mutual(t)
 	stranger.Certificates = theirs.mutual(t).Certificates
-	client, _ := open(t, "", Config{TLS: stranger}, defaultLimits)
+	client, _ := open(t, "", Config{TLS: sourceOf(t, stranger)}, defaultLimits)
 	for range 3 {
 		refused(t, client, addr)
 	}

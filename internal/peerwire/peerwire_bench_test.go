@@ -43,7 +43,7 @@ func countAll(n int, done chan<- error) func(raftlock.PeerStream) {
 
 // configs are plain text and mutual TLS.
 func configs(b *testing.B) map[string]Config {
-	return map[string]Config{"plain": {}, "mtls": {TLS: newAuthority(b).mutual(b)}}
+	return map[string]Config{"plain": {}, "mtls": {TLS: sourceOf(b, newAuthority(b).mutual(b))}}
 }
 
 // BenchmarkRoundTrip sends a frame there and back, one at a time.

@@ -106,7 +106,7 @@ func TestContractMutualTLS(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the plain one runs")
 	}
-	transporttest.Run(t, factory(Config{TLS: newAuthority(t).mutual(t)}))
+	transporttest.Run(t, factory(Config{TLS: sourceOf(t, newAuthority(t).mutual(t))}))
 }
 
 func TestNewNeedsListener(t *testing.T) {

@@ -52,7 +52,7 @@ func TestSilentPeerIsNoticed(t *testing.T) {
 // TLS' good-bye, which may take 5 s.
 func TestCloseDoesNotWaitForPeer(t *testing.T) {
 	config := newAuthority(t).mutual(t)
-	server, addr := open(t, "", Config{TLS: config}, defaultLimits)
+	server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 	filled := make(chan struct{})
 	serve(t, server, func(s raftlock.PeerStream) {
 		for i := 0; s.Send(make([]byte, 1<<20)) == nil; i++ {
@@ -62,7 +62,7 @@ func TestCloseDoesNotWaitForPeer(t *testing.T) {
 		}
 	})
 	proxy := newProxy(t, addr)
-	client, _ := open(t, "", Config{TLS: config}, defaultLimits)
+	client, _ := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 	s, err := dial(t, client, proxy.addr())
 	if err != nil {
 		t.Fatal(err)

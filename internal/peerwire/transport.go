@@ -2,7 +2,6 @@ package peerwire
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/certs"
 )
 
 // Config says where a Transport listens and how it encrypts.
@@ -26,10 +26,8 @@ type Config struct {
 	// closes it, also when Serve was never called.
 	Listener net.Listener
 	// TLS is used to listen and to dial; nil means plain text. To dial, the
-	// host of the address is the ServerName, unless one is set. For mutual
-	// TLS set ClientAuth and ClientCAs beside Certificates and RootCAs. It
-	// must not be changed afterwards.
-	TLS *tls.Config
+	// host of the address is the ServerName, unless one is set.
+	TLS *certs.Source
 	// Logger is told of connections that are refused and of a listener that
 	// fails; nil means nobody is.
 	Logger *slog.Logger
@@ -55,7 +53,7 @@ var errForeignConn = errors.New("peerwire: a connection that the listener did no
 // within accept: it waits for it.
 type Transport struct {
 	listener net.Listener
-	tls      *tls.Config
+	tls      *certs.Source
 	log      *slog.Logger
 	limits   limits
 	server   *grpc.Server
@@ -99,10 +97,7 @@ func newTransport(cfg Config, limits limits) (*Transport, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("peerwire: Config.Listener is missing")
 	}
-	t := &Transport{listener: cfg.Listener, log: cfg.Logger, limits: limits}
-	if cfg.TLS != nil {
-		t.tls = cfg.TLS.Clone()
-	}
+	t := &Transport{listener: cfg.Listener, tls: cfg.TLS, log: cfg.Logger, limits: limits}
 	if t.log == nil {
 		t.log = slog.New(slog.DiscardHandler)
 	}
@@ -154,7 +149,7 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 	info.link.expireIn(0)
 	s := &stream{call: call, link: info.link, peer: from.Addr.String(), cancel: func() {}}
 	if shown, ok := info.AuthInfo.(credentials.TLSInfo); ok {
-		s.speaksFor = func(addr string) error { return speaksFor(t.tls, shown.State.PeerCertificates, addr) }
+		s.speaksFor = func(addr string) error { return speaksFor(t.tls.Config(), shown.State.PeerCertificates, addr) }
 	}
 	t.accept(s)
 	// The call may not be used once its handler has returned. The link stays

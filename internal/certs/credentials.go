@@ -1,0 +1,65 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+
+	"google.golang.org/grpc/credentials"
+)
+
+// Credentials returns gRPC credentials for a server or a client. failed, unless it is
+// nil, is told of each handshake that fails at a server.
+func (s *Source) Credentials(failed func(remote net.Addr, err error)) credentials.TransportCredentials {
+	return &reloading{TransportCredentials: credentials.NewTLS(s.base), source: s, failed: failed}
+}
+
+// Failures counts the handshakes that have failed at servers with these credentials. A
+// connection that only closes or stays silent, as a port probe does, is not counted.
+func (s *Source) Failures() uint64 {
+	if s == nil {
+		return 0
+	}
+	return s.failures.Load()
+}
+
+// reloading takes the configuration from its source at each handshake.
+type reloading struct {
+	credentials.TransportCredentials // for what is no handshake
+	source                           *Source
+	failed                           func(net.Addr, error)
+}
+
+func (r *reloading) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	return credentials.NewTLS(r.source.Config()).ClientHandshake(ctx, authority, conn)
+}
+
+func (r *reloading) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	config := r.source.base
+	if config.GetConfigForClient == nil { // read no file before the client has said hello
+		config = config.Clone()
+		config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return r.source.Config(), nil }
+	}
+	conn, info, err := credentials.NewTLS(config).ServerHandshake(raw)
+	if err != nil && !isHangUp(err) {
+		r.source.failures.Add(1)
+		if r.failed != nil {
+			r.failed(raw.RemoteAddr(), err)
+		}
+	}
+	return conn, info, err
+}
+
+func (r *reloading) Clone() credentials.TransportCredentials {
+	return &reloading{r.TransportCredentials.Clone(), r.source, r.failed}
+}
+
+// isHangUp reports whether a handshake ended because its connection did.
+func isHangUp(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Op == "read" || op.Op == "write" // TLS alerts have other names
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe)
+}

@@ -1,0 +1,114 @@
+// Package certtest makes certificates for tests, as files.
+//
+//	ca := certtest.NewCA(t, "test CA")
+//	files := ca.Files(t, certtest.Leaf{Name: "n1"})
+package certtest
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/certs"
+)
+
+// CA issues certificates.
+type CA struct {
+	cert *x509.Certificate
+	key  *ecdsa.PrivateKey
+}
+
+// Leaf describes a certificate. It is valid for 127.0.0.1.
+type Leaf struct {
+	Name       string    // its common name
+	ClientOnly bool      // else it is for servers, too
+	Expires    time.Time // default: in a year
+}
+
+const year = 365 * 24 * time.Hour
+
+// NewCA makes a CA that is valid for ten years.
+func NewCA(tb testing.TB, name string) *CA {
+	tb.Helper()
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(10 * year),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	return sign(tb, template, nil)
+}
+
+// sign makes a key and its certificate. Without a parent it signs itself.
+func sign(tb testing.TB, template *x509.Certificate, parent *CA) *CA {
+	tb.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(tb, err)
+	if parent == nil {
+		parent = &CA{template, key}
+	}
+	template.NotBefore = time.Now().Add(-year)
+	der, err := x509.CreateCertificate(rand.Reader, template, parent.cert, key.Public(), parent.key)
+	check(tb, err)
+	cert, err := x509.ParseCertificate(der)
+	check(tb, err)
+	return &CA{cert, key}
+}
+
+// Files writes a new certificate, its key and this CA to a new directory.
+func (ca *CA) Files(tb testing.TB, leaf Leaf) certs.Files {
+	tb.Helper()
+	dir := tb.TempDir()
+	files := certs.Files{Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"), CA: filepath.Join(dir, "ca.pem")}
+	ca.Issue(tb, files, leaf)
+	Trust(tb, files, ca)
+	return files
+}
+
+// Issue writes a new certificate to files.Cert, then its key to files.Key.
+func (ca *CA) Issue(tb testing.TB, files certs.Files, leaf Leaf) {
+	tb.Helper()
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: leaf.Name}, NotAfter: leaf.Expires,
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
+	if leaf.Expires.IsZero() {
+		template.NotAfter = time.Now().Add(year)
+	}
+	if !leaf.ClientOnly {
+		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	}
+	issued := sign(tb, template, ca)
+	der, err := x509.MarshalECPrivateKey(issued.key)
+	check(tb, err)
+	check(tb, os.WriteFile(files.Cert, issued.pem(), 0o600))
+	check(tb, os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), 0o600))
+}
+
+// Trust replaces files.CA with these CAs.
+func Trust(tb testing.TB, files certs.Files, cas ...*CA) {
+	tb.Helper()
+	var text []byte
+	for _, ca := range cas {
+		text = append(text, ca.pem()...)
+	}
+	check(tb, os.WriteFile(files.CA+".new", text, 0o600))
+	check(tb, os.Rename(files.CA+".new", files.CA))
+}
+
+func (ca *CA) pem() []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw})
+}
+
+func check(tb testing.TB, err error) {
+	tb.Helper()
+	if err != nil {
+		tb.Fatal(err)
+	}
+}

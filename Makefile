@@ -35,21 +35,24 @@ build: ## compile every package
 	$(GO) build ./...
 
 .PHONY: test
-test: ## run every test
-	$(GO) test ./...
-	$(GO) -C $(SQLROW) test ./...
-	$(GO) -C $(STRANGER) test ./...
+test: ## run the tests of all modules with few rounds (a minute)
+	$(GO) test -vet=off ./...
+	$(GO) -C $(SQLROW) test -vet=off ./...
+	$(GO) -C $(STRANGER) test -vet=off ./...
 
-# The long tests are more rounds of the short ones, or begin processes that run
-# without the detector. The short ones do fewer rounds under it, too: see raced in
-# package testcluster. What takes longest comes first, or a processor would idle while it ends.
+# Package internal/testsize tells the tests how many rounds to do. The package that
+# takes longest comes first, or a processor would idle at the end.
+.PHONY: long
+long: ## run the tests with all their rounds, and those named TestLong
+	RAFTLOCK_LONG=1 $(GO) test -vet=off ./testcluster ./...
+
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler)
 	$(GO) test -race -short -vet=off -timeout 20m ./testcluster ./...
 
 .PHONY: race-long
 race-long: ## run every test under the race detector
-	$(GO) test -race -timeout 60m ./...
+	RAFTLOCK_LONG=1 $(GO) test -race -timeout 60m ./...
 
 .PHONY: short20
 short20: ## run the short tests of every package 20 times: finds flaky ones
@@ -151,7 +154,7 @@ torture: ## torment clusters of processes for DURATION (10m)
 
 .PHONY: torture-disk
 torture-disk: ## break each system call and byte of a member's life (half an hour)
-	RAFTLOCK_EVERY=1 $(GO) test ./internal/walstore ./embed -run 'AtEverySystemCall$$|DamagedSnapshot' -v -count=1 -timeout 0
+	RAFTLOCK_LONG=1 RAFTLOCK_EVERY=1 $(GO) test ./internal/walstore ./embed -run 'AtEverySystemCall$$|DamagedSnapshot' -v -count=1 -timeout 0
 
 .PHONY: soak
 soak: DURATION = 20m

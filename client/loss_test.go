@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -331,14 +332,11 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// A thousand holders with clocks that run wrong, cut off at any time: each one's
-// work ends before the next holder is granted the lock.
+// Holders with clocks that run wrong are cut off at any time: each one's work ends
+// before the next holder is granted the lock. The long run has a thousand of them.
 func TestThousandLosses(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		seeds := uint64(1000)
-		if underRace {
-			seeds = 100 // the thousand are for finding what happens once in a while
-		}
+		seeds := testsize.Pick[uint64](100, 1000)
 		var all sync.WaitGroup
 		for seed := range seeds {
 			all.Go(func() { loseOnce(t, c, seed) })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // wornDir is the directory of a member after the script: its log does not reach
@@ -73,12 +74,9 @@ func (w *wornDir) read(t *testing.T, name string) []byte {
 // eachDamage makes the damages of a file: every length and every byte, or a
 // sample of them.
 func eachDamage(whole []byte, made func(what string, content []byte)) {
-	stride := max(1, len(whole)/12)
-	switch {
-	case os.Getenv("RAFTLOCK_EVERY") != "":
+	stride := max(1, len(whole)/testsize.Pick(2, 12))
+	if os.Getenv("RAFTLOCK_EVERY") != "" {
 		stride = 1
-	case testing.Short():
-		stride = max(1, len(whole)/2)
 	}
 	for at := 0; at < len(whole); at += stride {
 		made(fmt.Sprint("cut at ", at), whole[:at])

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // traffic is callers who take one lock from each other. None of their calls may
@@ -102,7 +103,7 @@ func (tr *traffic) failed() bool {
 // flows waits until so many more locks were taken and given back.
 func (tr *traffic) flows(t *testing.T, more int64) {
 	t.Helper()
-	want := tr.grants.Load() + more
+	want := tr.grants.Load() + testsize.Pick(more/2, more)
 	eventually(t, "the traffic goes on", func() bool { return tr.grants.Load() >= want || tr.failed() })
 	if tr.failed() {
 		tr.stop(t)

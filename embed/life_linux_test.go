@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/internal/walstore"
 )
 
@@ -117,10 +118,9 @@ func (l life) check(t *testing.T) {
 // snapshots and a log that is cut: every write, fsync, rename and unlink fails
 // once, or is where the process is killed. The next start finds what was
 // acknowledged. A sample by default; all of it with RAFTLOCK_EVERY=1.
-func TestMemberBrokenAtEverySystemCall(t *testing.T) {
-	if testing.Short() {
-		t.Skip("half a minute; with RAFTLOCK_EVERY=1, which leaves nothing out, much more")
-	}
+func TestLongMemberBrokenAtEverySystemCall(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
 	strace, err := exec.LookPath("strace")
 	if err != nil {
 		t.Skip("no strace")

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -183,10 +184,7 @@ func TestStartWithAnEndedContext(t *testing.T) {
 func TestFirstStartNeedsAllMembers(t *testing.T) {
 	t.Parallel()
 	orders := [][]string{{"n1", "n2", "n3"}, {"n3", "n2", "n1"}, {"n3", "n1", "n2"}, {"n2", "n1", "n3"}}
-	if testing.Short() {
-		orders = orders[:1]
-	}
-	for _, order := range orders {
+	for _, order := range orders[:testsize.Pick(1, 4)] {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
 			t.Parallel()
 			s := newSite(t, order...)

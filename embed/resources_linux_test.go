@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/internal/walstore"
 )
 
@@ -88,10 +89,7 @@ func TestResourcesComeBack(t *testing.T) { // not parallel: it counts what the p
 		first = inUse(t, s.dir)
 		return last.goroutines == first.goroutines && last.files == first.files && last.disk == first.disk
 	})
-	rounds := 12
-	if testing.Short() {
-		rounds = 4
-	}
+	rounds := testsize.Pick(3, 12)
 	for round := range rounds {
 		burden(t, members, fmt.Sprint("more", round))
 	}

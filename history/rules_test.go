@@ -6,20 +6,12 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
-// seedCount is how many of n random histories a test looks at: all, a twentieth where
-// time is short, and again a third of them if that is under the race detector,
-// which looks for what shows in the first of them.
-func seedCount(n int) int {
-	if testing.Short() || underRace {
-		n /= 20
-	}
-	if testing.Short() && underRace {
-		n /= 3
-	}
-	return n
-}
+// seedCount is how many of n random histories a test looks at.
+func seedCount(n int) int { return testsize.Pick(testsize.Raced(n/60, n/20), n) }
 
 // Correct histories break no rule, whatever was lost, late and without a leader
 // in them; and they are long enough for every rule to have something to say.
@@ -52,10 +44,7 @@ func TestBrokenTables(t *testing.T) {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
 			caught := 0
 			others := map[Rule]int{}
-			seeds := 30
-			if testing.Short() && underRace {
-				seeds = 10
-			}
+			seeds := testsize.Pick(10, 30)
 			for seed := range uint64(seeds) {
 				report := simulate(seed, f).Check(Bounds{})
 				if report.Broken[rule] > 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -80,7 +81,7 @@ func TestCancelledCallLeavesNothingBehind(t *testing.T) {
 					bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 						cl := c.Node((c.Leader() + place) % 3).Client()
 						won := 0
-						for i := range tries(60, 120) {
+						for i := range testsize.Pick(60, 120) {
 							if cancelOnce(t, cl, i, fmt.Sprint("lock", i), kind.race) {
 								won++
 							}
@@ -136,7 +137,7 @@ func TestCancelledCallLeavesNothingBehindOverACrash(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-				for i := range tries(5, 24) {
+				for i := range testsize.Pick(5, 24) {
 					lock := fmt.Sprint("lock", i)
 					caller, crash := where(c)
 					var cl client.Client = c.ClientOn(caller)
@@ -203,7 +204,7 @@ func TestCancelledCallLeavesNothingBehindInRealTime(t *testing.T) {
 
 // Ten thousand cancels at once leave an empty queue and no grant.
 func TestTenThousandCancels(t *testing.T) {
-	waiters := tries(1_000, 10_000)
+	waiters := testsize.Pick(1_000, 10_000)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		first := hold(t, c.Client(), "a", "first")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -279,7 +280,7 @@ func TestLateAttemptOfACancelledCallIsRefused(t *testing.T) {
 // withdrawn. Then it must not be told of a grant that the withdrawal ends.
 func TestRepeatOfACallThatIsBeingWithdrawn(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
-		for i := range tries(30, 60) {
+		for i := range testsize.Pick(30, 60) {
 			repeatAfterCancel(t, cl, fmt.Sprint("lock", i), i)
 			if !isRemote(cl) {
 				repeatAfterCancel(t, c.Node(c.Leader()).Client(), fmt.Sprint("own", i), i) // the member itself withdraws
@@ -422,7 +423,7 @@ func TestCallWithAContextThatHasEnded(t *testing.T) {
 // withdrawal leaves a wait that ends like that of any lost connection.
 func TestCancelOfAProcessThatDies(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		for i := range tries(30, 60) {
+		for i := range testsize.Pick(30, 60) {
 			lock := fmt.Sprint("lock", i)
 			there := follower(c)
 			cl := c.Client()

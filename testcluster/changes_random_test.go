@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -17,11 +18,13 @@ import (
 // compares the tables and the members at the end.
 func TestChangesAtRandom(t *testing.T) {
 	t.Parallel() // with the other long ones
-	for range tries(raced(2, 4), 15) {
+	for range testsize.Pick(2, 8) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) { newGardener(t, c, seed).work(tries(raced(25, 40), 120)) }, smallSnapshots())
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				newGardener(t, c, seed).work(testsize.Pick(testsize.Raced(25, 40), 120))
+			}, smallSnapshots())
 		})
 	}
 }

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"errors"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,10 +11,19 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testsize.CollectLess()
+	// In a bubble few goroutines can run at once, so a second processor mostly spins.
+	// The long run and the race detector keep it, for the interleavings that it adds.
+	if !testsize.Long() && !testsize.Race {
+		runtime.GOMAXPROCS(1)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 func TestAcquireRelease(t *testing.T) {
 	for _, size := range []int{1, 3, 5} {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -24,7 +25,7 @@ const (
 // member itself get through, and when its disk answers it goes on as if it had
 // been slow. New's cleanup compares the tables.
 func TestHangingDiskOfTheLeader(t *testing.T) {
-	for _, size := range []int{3, 5}[:raced(1, 2)] {
+	for _, size := range []int{3, 5}[:testsize.Raced(1, 2)] {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			bubble(t, size, testHangingDiskOfTheLeader)
 		})
@@ -59,7 +60,7 @@ func testHangingDiskOfTheLeader(t *testing.T, c *testcluster.Cluster) {
 		t.Errorf("a read at the member without a disk: %v", err)
 	}
 	leader := c.Leader()
-	time.Sleep(hang / time.Duration(raced(3, 1)))
+	time.Sleep(hang / time.Duration(testsize.Raced(3, 1)))
 	if c.Leader() != leader {
 		t.Error("the leadership has moved again")
 	}

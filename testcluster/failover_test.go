@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -136,7 +137,7 @@ func TestNoLeaderAndADeadline(t *testing.T) {
 // A call that is made while a leader is being elected waits for it, and succeeds
 // without a repeat.
 func TestCallDuringAnElection(t *testing.T) {
-	for after := time.Millisecond; after <= 200*time.Millisecond; after += time.Duration(tries(50, 25)) * time.Millisecond {
+	for after := time.Millisecond; after <= 200*time.Millisecond; after += time.Duration(testsize.Pick(50, 25)) * time.Millisecond {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			there := follower(c)
 			cl := c.ClientOn(there)
@@ -157,7 +158,7 @@ func TestCallDuringAnElection(t *testing.T) {
 
 // The same when the caller's own member becomes the leader, or loses its office.
 func TestCallOverALossOfOffice(t *testing.T) {
-	for after := time.Duration(0); after <= 300*time.Millisecond; after += time.Duration(tries(75, 30)) * time.Millisecond {
+	for after := time.Duration(0); after <= 300*time.Millisecond; after += time.Duration(testsize.Pick(75, 30)) * time.Millisecond {
 		eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			apart(c)
 			time.Sleep(after)
@@ -181,7 +182,7 @@ func TestCallOverALossOfOffice(t *testing.T) {
 // A follower that is cut off for less than it takes to notice loses no answer
 // for long.
 func TestShortCutOfAFollower(t *testing.T) {
-	for cut := 10 * time.Millisecond; cut <= 400*time.Millisecond; cut *= time.Duration(raced(4, 2)) {
+	for cut := 10 * time.Millisecond; cut <= 400*time.Millisecond; cut *= time.Duration(testsize.Raced(4, 2)) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			there := follower(c)
 			cl := c.ClientOn(there)
@@ -354,7 +355,7 @@ func TestReadsDuringFaults(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 		})
-		faults(c, seed, tries(raced(3, 5), 12), 3)
+		faults(c, seed, testsize.Pick(testsize.Raced(3, 5), 12), 3)
 		stop.Store(true)
 		work.Wait()
 		serving(t, c.Client())
@@ -402,7 +403,7 @@ func faults(c *testcluster.Cluster, seed uint64, n, size int) {
 // answered, and nothing that was acknowledged is lost.
 func TestMutualExclusionDuringFaults(t *testing.T) {
 	t.Parallel() // with the other long ones
-	for range tries(1, 6) {
+	for range testsize.Pick(1, 6) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) { exclude(t, c, seed) })
@@ -467,7 +468,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 			}
 		})
 	}
-	faults(c, seed, tries(raced(3, 6), 10), 3)
+	faults(c, seed, testsize.Pick(testsize.Raced(3, 6), 10), 3)
 	stop.Store(true)
 	work.Wait()
 	cl := c.Client()
@@ -590,7 +591,7 @@ func TestLeaderKills(t *testing.T) {
 						if other, again := tokens.LoadOrStore(res.Lock.Version, id); again {
 							t.Errorf("calls %v and %s have the same token", other, id)
 						}
-						time.Sleep(time.Duration(raced(10, 1)) * time.Millisecond)
+						time.Sleep(time.Duration(testsize.Pick(10, 2)) * time.Millisecond)
 						if lock == "common" {
 							holders.Add(-1)
 						}
@@ -601,7 +602,7 @@ func TestLeaderKills(t *testing.T) {
 					}
 				})
 			}
-			for range tries(raced(1, 2), 5) {
+			for range testsize.Pick(testsize.Raced(1, 2), 5) {
 				time.Sleep(500 * time.Millisecond)
 				i := c.CrashLeader()
 				time.Sleep(500 * time.Millisecond)
@@ -618,7 +619,7 @@ func TestLeaderKills(t *testing.T) {
 // cases, which is 0.8 s by default. The others are those of split votes.
 func TestNextGrantAfterACrash(t *testing.T) {
 	var waited []time.Duration
-	for range tries(60, 200) {
+	for range testsize.Pick(60, 200) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			time.Sleep(time.Second + time.Duration(rand.Int64N(int64(10*tick)))) // at any point between beats
 			cl := c.ClientOn(follower(c))

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 // A paused leader does nothing: another one is elected, calls at it wait, and when
 // it goes on it knows that time has passed.
 func TestPausedLeader(t *testing.T) {
-	for _, size := range []int{3, 5}[:raced(1, 2)] {
+	for _, size := range []int{3, 5}[:testsize.Raced(1, 2)] {
 		bubble(t, size, testPausedLeader)
 	}
 }
@@ -220,7 +221,7 @@ func TestDroppedFrames(t *testing.T) {
 		c.Drop(leader, testcluster.Everyone, 0)
 		c.Drop(testcluster.Everyone, testcluster.Everyone, 0.02)
 		load := startLoad(t.Context(), stubborn(c, 0), stubborn(c, 1), stubborn(c, 2))
-		time.Sleep(time.Duration(raced(20, 60)) * time.Second)
+		time.Sleep(time.Duration(testsize.Raced(20, 60)) * time.Second)
 		c.Mend(testcluster.Everyone, testcluster.Everyone)
 		load.stop(t)
 	})
@@ -308,7 +309,7 @@ func TestSkewedMembers(t *testing.T) {
 	const ttl = 100 * time.Second
 	for _, ppm := range []float64{-500, 100_000} {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-			for range raced(1, 2) {
+			for range testsize.Raced(1, 2) {
 				leader := c.Leader()
 				c.SkewRate(leader, ppm)
 				time.Sleep(time.Minute) // by now its clock is off

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -312,7 +313,7 @@ func TestLearnerBehind(t *testing.T) {
 		tr := startTraffic(t, everywhere(t, c, 3, dead)...)
 		tr.flows(t, 200)
 		replaceHung(t, c, dead)
-		for range raced(1, 3) {
+		for range testsize.Pick(1, 3) {
 			tr.flows(t, 100)
 			time.Sleep(10 * time.Second)
 			if m := memberOf(t, c, dead); m.Voter || m.NodeID == 0 {
@@ -386,7 +387,7 @@ func TestNewcomerCrashes(t *testing.T) {
 
 // Newcomers that crash at any moment of their way in get in.
 func TestNewcomerCrashesAnyTime(t *testing.T) {
-	for crash := range tries(12, 60) {
+	for crash := range testsize.Pick(12, 60) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			churn(t, c.Client(), 60)
 			added := c.Add()

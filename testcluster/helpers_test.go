@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -35,26 +36,6 @@ func bubble(t *testing.T, size int, test func(t *testing.T, c *testcluster.Clust
 		}
 		test(t, c)
 	})
-}
-
-// tries is how often a test tries what depends on the moment.
-func tries(short, full int) int {
-	if testing.Short() || underRace {
-		return short
-	}
-	return full
-}
-
-// raced is n, or few of it in a short run under the race detector. There
-// everything takes ten times as long, and what the detector looks for, two
-// goroutines at one variable, shows in the first rounds or in none: such a run
-// does each thing, in fewer rounds, with less traffic, for a shorter time. How
-// often a promise holds is for the runs without the detector, and for race-long.
-func raced(few, n int) int {
-	if testing.Short() && underRace {
-		return few
-	}
-	return n
 }
 
 // place is where a client stands.
@@ -87,9 +68,9 @@ func places(t *testing.T) []place {
 			return remote(t, c, trust, 0, 1, 2)
 		}},
 	}
-	if underRace { // slow, and the code is the same at the places between
+	if testsize.Race { // slow, and the code is the same at the places between
 		all = []place{all[0], all[1], all[len(all)-1]}
-		return all[raced(1, 0):] // what the leader's client goes through, a follower's does too
+		return all[testsize.Raced(1, 0):] // what the leader's client goes through, a follower's does too
 	}
 	return all
 }

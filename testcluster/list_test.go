@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -198,7 +199,7 @@ func TestGetLocksPages(t *testing.T) {
 
 // Without a limit a listing is complete, however many pages that takes.
 func TestGetLocksGathersAll(t *testing.T) {
-	locks := tries(1200, 2500)
+	locks := testsize.Pick(1200, 2500)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		for i := range locks {
 			hold(t, c.Client(), fmt.Sprintf("lock%04d", i), "me")

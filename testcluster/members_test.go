@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -205,7 +206,7 @@ func TestRemoveWhileLeaderCrashes(t *testing.T) {
 // counts anew who is there.
 func TestTransferAtAnyMoment(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		for i := 0; i < 400; i += raced(4, 1) {
+		for i := 0; i < 400; i += testsize.Pick(5, 1) {
 			time.Sleep(election + time.Duration(i)*beat/4)
 			to := (c.Leader() + 1) % 3
 			if err := c.Node(to).TransferLeadership(limit(t, time.Minute), name(to)); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -28,6 +30,7 @@ func stormLimits() raftlock.Limits {
 // locks renew them in time and give them back; memory stays bounded; and when it
 // is over the cluster is at once as before.
 func TestStorm(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the bounds below count garbage too
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		var clients []client.Client
 		for i := range 3 {
@@ -44,7 +47,7 @@ func TestStorm(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond) // they hold their locks
 		s := &storm{refused: map[string]int{}}
-		for i := range tries(raced(1200, 2000), 5000) {
+		for i := range testsize.Pick(1200, 5000) {
 			callers.Go(func() { s.call(ctx, t, clients[i%3], i) })
 		}
 		peak := uint64(0)
@@ -131,7 +134,7 @@ type storm struct {
 func (s *storm) call(ctx context.Context, t *testing.T, cl client.Client, i int) {
 	heavy := map[string]string{"k": strings.Repeat("v", 256)}
 	id := fmt.Sprint("caller", i)
-	for n := 0; ctx.Err() == nil && n < raced(5, 20); n++ {
+	for n := 0; ctx.Err() == nil && n < testsize.Pick(5, 20); n++ {
 		call, cancel := context.WithTimeout(ctx, time.Duration(50+rand.IntN(500))*time.Millisecond)
 		req := &client.AcquireRequest{
 			LockID: fmt.Sprint("storm", rand.IntN(20)), ClientID: id, RequestID: fmt.Sprint(n), Wait: i%2 == 0, Metadata: heavy, TTL: time.Minute,

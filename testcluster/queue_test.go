@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -30,7 +31,7 @@ func TestThousandWaitersAreServedInOrder(t *testing.T) {
 }
 
 func serveThousand(t *testing.T, c *testcluster.Cluster, priority func(i int) int32) {
-	waiters := tries(400, 1000)
+	waiters := testsize.Pick(400, 1000)
 	first := hold(t, c.ClientOn(0), "a", "first")
 	served := make(chan int, waiters)
 	var want []int

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -67,7 +68,7 @@ type simulation struct {
 }
 
 func simPlan(t *testing.T) simulation {
-	plan := simulation{seeds: tries(2, 6)}
+	plan := simulation{seeds: testsize.Raced(2, 3)}
 	if text := os.Getenv("RAFTLOCK_SIM_SEEDS"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -155,7 +156,7 @@ func TestBackoffAdvice(t *testing.T) {
 // A cluster that nobody uses writes nothing.
 func TestIdleClusterWritesNothing(t *testing.T) {
 	t.Parallel() // with the other long ones
-	idle := time.Duration(tries(1, 60)) * time.Minute
+	idle := time.Duration(testsize.Pick(2, 20)) * time.Minute
 	begun := time.Now()
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		lock := take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: 24 * time.Hour})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -48,7 +49,7 @@ func TestTTLOverTwoFailovers(t *testing.T) {
 	const ttl = 30 * time.Second
 	for i, first := range downfalls {
 		for j, second := range downfalls {
-			if j != (i+1)%3 && tries(0, 1) == 0 {
+			if j != (i+1)%3 && testsize.Pick(0, 1) == 0 {
 				continue
 			}
 			t.Run(first.name+" and "+second.name, func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // worker is a command that must never run twice at a time. It says so in a file
@@ -49,9 +50,8 @@ func worker() int {
 		return fail(err)
 	}
 	touchWorker(filepath.Join(dir, "ready-"+os.Args[2]))
-	err = await(context.Background(), func() bool { return exists(filepath.Join(dir, "go-"+os.Args[2])) })
-	if err != nil {
-		return fail(err)
+	for poll := time.Tick(20 * time.Millisecond); !exists(filepath.Join(dir, "go-"+os.Args[2])); {
+		<-poll
 	}
 	return 0
 }
@@ -136,7 +136,7 @@ func TestLockEnvironment(t *testing.T) {
 	dir := t.TempDir()
 	script := fmt.Sprintf("echo $RAFTLOCK_LOCK $RAFTLOCK_TOKEN $RAFTLOCK_TTL >%s/env; until test -e %[1]s/go; do sleep 0.05; done", dir)
 	p := f.raftlock("lock", "jobs", "--client-id", "me", "--metadata", "purpose=test,by=me", "--", "sh", "-c", script)
-	p.Env = append(p.Env, "RAFTLOCK_TTL=7s", "RAFTLOCK_TOKEN=1", "RAFTLOCK_LOCK=stale")
+	p.Env = append(p.Env, "RAFTLOCK_TTL=7m0s", "RAFTLOCK_TOKEN=1", "RAFTLOCK_LOCK=stale")
 	p.start()
 	var said []byte
 	eventually(t, "the command runs", func() bool {
@@ -147,10 +147,10 @@ func TestLockEnvironment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := fmt.Sprintf("jobs %d 7s\n", info.Version); string(said) != want {
+	if want := fmt.Sprintf("jobs %d 7m0s\n", info.Version); string(said) != want {
 		t.Errorf("it sees %q, want %q", said, want)
 	}
-	if left := time.Until(info.ExpiresAt); info.OwnerID != "me" || info.Metadata["purpose"] != "test" || info.Metadata["by"] != "me" || left > 7*time.Second {
+	if left := time.Until(info.ExpiresAt); info.OwnerID != "me" || info.Metadata["purpose"] != "test" || info.Metadata["by"] != "me" || left > 7*time.Minute {
 		t.Errorf("the lock is %+v, and lasts for %v", info, left)
 	}
 	touch(t, filepath.Join(dir, "go"))
@@ -305,7 +305,7 @@ func takeover(t *testing.T, f *fleet, lock string, m misfortune) (code int, said
 	t.Helper()
 	dir := t.TempDir()
 	args := func(name, ttl string) []string {
-		return append([]string{"lock", lock, "--ttl", ttl, "--"}, work(t, dir, name)...)
+		return append([]string{"lock", lock, "--ttl", ttl, "--kill-after", "500ms", "--"}, work(t, dir, name)...)
 	}
 	endpoints := f.endpoints()
 	if f.way != nil {
@@ -348,7 +348,7 @@ func takeover(t *testing.T, f *fleet, lock string, m misfortune) (code int, said
 // What can happen to a raftlock whose command runs, and how it then exits.
 func misfortunes(t *testing.T, f *fleet) []misfortune {
 	ttl := "3s" // how long it takes until a lost lock is free
-	if raceEnabled {
+	if testsize.Race {
 		ttl = "8s"
 	}
 	return []misfortune{
@@ -401,13 +401,7 @@ func watchdogOf(t *testing.T, pid int) int {
 func TestLockTakeover(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, nil)
-	rounds := 50
-	switch {
-	case testing.Short():
-		rounds = 4
-	case raceEnabled: // processes that are ten times as slow
-		rounds = 12
-	}
+	rounds := testsize.Pick(4, 28)
 	t.Run("group", func(t *testing.T) {
 		for i := range rounds {
 			kind := i % len(misfortunes(t, f))

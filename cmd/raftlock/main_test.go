@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what was said to testdata")
@@ -32,10 +33,7 @@ func TestMain(m *testing.M) {
 		os.Exit(worker())
 	default:
 		hearSignals()
-		// The tests wait for processes; they need no processor to themselves.
-		if err := flag.Set("test.parallel", "14"); err != nil {
-			panic(err)
-		}
+		testsize.Parallel(testsize.Raced(6, 14))
 		goleak.VerifyTestMain(m)
 	}
 }
@@ -137,10 +135,7 @@ func golden(t *testing.T, name, got string) {
 
 func TestDemoInterrupted(t *testing.T) {
 	words := []string{"Four more ask", "1. Start", "dies", "old stops"}
-	if testing.Short() {
-		words = words[:1]
-	}
-	for _, word := range words {
+	for _, word := range words[:testsize.Pick(1, 4)] {
 		ctx, cancel := context.WithCancel(t.Context())
 		out := watched{word: word, then: func() error { cancel(); return nil }}
 		code, errOut := command(t, ctx, &out, "demo")

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 var seedFlag = flag.Uint64("e2e.seed", 0, "what the moments of the crashes are drawn from; 0 = a new one")
@@ -45,7 +47,7 @@ func TestKillWhileForming(t *testing.T) {
 		t.Skip("short")
 	}
 	d := dice(t)
-	for range 4 {
+	for range testsize.Pick(1, 4) {
 		f := newFleet(t, "n1", "n2", "n3")
 		for _, i := range d.Perm(3) {
 			f.start(f.names()[i])
@@ -96,11 +98,9 @@ func strace(t *testing.T, inject string) []string {
 
 // One member is killed at each of the system calls by which it makes itself
 // durable, in turn, and comes back.
-func TestKillAtEachStepOfForming(t *testing.T) {
+func TestLongKillAtEachStepOfForming(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("short")
-	}
 	for _, victim := range []string{"n1", "n2"} { // who makes the cluster, who takes it
 		for _, step := range []struct {
 			call string

@@ -94,6 +94,7 @@ func TestEndpoints(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
+		c.SetRetryPolicy(client.RetryPolicy{}) // one attempt shows it
 		_, err = c.Acquire(within(t), &client.AcquireRequest{LockID: "a", ClientID: "c"})
 		t.Logf("%s: %v", kind, err)
 		if !(errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrTimeout)) || !strings.Contains(err.Error(), addr) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // resource is what a lock protects: it takes no write with a token smaller than
@@ -85,7 +86,8 @@ func TestStoppedHolderIsTold(t *testing.T) {
 
 // Holders are cut off from the cluster. Of each the context has ended before the
 // next has its lock.
-func TestCutOffHoldersEndFirst(t *testing.T) {
+func TestLongCutOffHoldersEndFirst(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())

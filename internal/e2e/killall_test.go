@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 var (
@@ -30,14 +31,12 @@ func TestKillAll(t *testing.T) {
 	k := &killer{f: f, t: t, d: d, load: newLoad(f), snapshots: map[string]uint64{}}
 	turns := takeTurns(t, k.load)
 	defer turns.end()
-	rounds, begun := 20, time.Now()
-	switch {
-	case testing.Short():
-		rounds = 2
-	case underRace:
-		rounds = 6
+	rounds, begun := testsize.Pick(2, 20), time.Now()
+	// What a round comes to is a matter of chance, so go on until all has happened.
+	enough := func() bool {
+		return k.took >= rounds && turns.grants.Load() > 0 && (rounds < 20 || k.installed > 0 && k.broken > 0)
 	}
-	for round := 0; !t.Failed() && (round < rounds || time.Since(begun) < *tortureFlag/4); round++ {
+	for round := 0; !t.Failed() && (round < rounds || time.Since(begun) < *tortureFlag/4 || !enough() && round < 200); round++ {
 		k.round(round)
 		if *tortureFlag > 0 && round%20 == 19 {
 			k.report(turns)
@@ -46,7 +45,7 @@ func TestKillAll(t *testing.T) {
 	turns.end()
 	k.report(turns)
 	f.sameTables()
-	if k.took < rounds || rounds == 20 && (k.installed == 0 || k.broken == 0) || turns.grants.Load() == 0 {
+	if !enough() {
 		t.Error("that was no torture")
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // childEnv holds the configuration of a member; who finds it is one.
@@ -20,5 +22,6 @@ func TestMain(m *testing.M) {
 	if text := os.Getenv(customerEnv); text != "" {
 		os.Exit(runCustomer(text))
 	}
+	testsize.Parallel(testsize.Raced(2, 4))
 	goleak.VerifyTestMain(m)
 }

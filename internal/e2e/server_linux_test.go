@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // buildCommand makes the real command, with the detector if the test has it.
@@ -20,7 +22,7 @@ func buildCommand(t *testing.T) string {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "raftlock")
 	args := []string{"build", "-o", bin}
-	if underRace {
+	if testsize.Race {
 		args = append(args, "-race")
 	}
 	if out, err := exec.Command("go", append(args, "github.com/raftlock/raftlock/cmd/raftlock")...).CombinedOutput(); err != nil {

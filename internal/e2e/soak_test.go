@@ -13,14 +13,18 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 var (
-	soakFlag = flag.Duration("e2e.soak", 2*time.Second, "how long TestSoak goes on; from 3m on it judges the curves")
+	soakFlag = flag.Duration("e2e.soak", briefSoak, "how long TestSoak goes on; from 3m on it judges the curves")
 	soakOut  = flag.String("e2e.soak.out", "", "directory for soak.csv and soak.svg of TestSoak; empty: nowhere that lasts")
 )
 
 const (
+	// briefSoak only shows that the soak still works.
+	briefSoak = 2 * time.Second
+
 	soakCallers  = 32 // at the leader, and as many over the network
 	soakPrograms = 4  // that these are in
 	// fullSoak is a run whose members keep soakLog of their logs, as much in
@@ -33,8 +37,8 @@ const (
 // Members work at full rate, and after a while have no more of anything than
 // before.
 func TestSoak(t *testing.T) {
-	if testing.Short() {
-		t.Skip("short")
+	if *soakFlag == briefSoak {
+		testsize.LongOnly(t)
 	}
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")

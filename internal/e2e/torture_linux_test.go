@@ -36,15 +36,12 @@ const recovery = 30 * time.Second
 // to them. What all programs saw goes through `raftlock check`, the cluster serves
 // again after each round of faults, and in the end the members' tables are equal.
 func TestTorture(t *testing.T) {
-	if testing.Short() {
-		t.Skip("short")
+	if *tortureFlag == 0 {
+		t.Skip("runs with -e2e.torture: make torture")
 	}
-	sizes, long, kinds := []int{3}, 4*time.Second, map[string]int{}
-	if *tortureFlag > 0 {
-		sizes, long = []int{3, 5}, *tortureFlag/3 // the rest is TestKillAll's
-	}
+	long, kinds := *tortureFlag/3, map[string]int{} // the last third is TestKillAll's
 	bin, traced := buildCommand(t), findTracer(t)
-	for _, size := range sizes {
+	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			a := newArena(t, bin, traced, size)
 			a.run(long)

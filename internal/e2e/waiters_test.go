@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // A program is killed while five hundred of its calls wait. A moment later
@@ -78,13 +79,13 @@ func TestKilledProgramLeavesNoWaiters(t *testing.T) {
 	}
 }
 
-// Members are restarted one after the other under two hundred waiters, while
+// Members are restarted one after the other under many waiters, while
 // their turns come: each gets the lock in the order in which they asked.
 func TestRestartsUnderWaiters(t *testing.T) {
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())
-	const waiters = 200
+	waiters := testsize.Pick(40, 200)
 	type grant struct {
 		id      string
 		version int64
@@ -129,7 +130,7 @@ func TestRestartsUnderWaiters(t *testing.T) {
 		handed := make(chan struct{})
 		go func() {
 			defer close(handed)
-			hand(50)
+			hand(waiters / 4)
 		}()
 		f.at(name).must(request{Op: "close"})
 		f.at(name).end()

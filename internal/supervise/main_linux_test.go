@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -14,6 +13,8 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // jobEnv holds a job; who finds it is a supervisor.
@@ -55,10 +56,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	// The tests wait for processes; they need no processor to themselves.
-	if err := flag.Set("test.parallel", "16"); err != nil {
-		panic(err)
-	}
+	testsize.Parallel(testsize.Raced(8, 16))
 	goleak.VerifyTestMain(m)
 }
 

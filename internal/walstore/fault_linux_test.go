@@ -28,6 +28,7 @@ func TestAppendWhenTheDiskIsFull(t *testing.T) {
 // Each system call that an append makes fails in turn, once or for good, up to
 // and within the making of a new segment.
 func TestAppendWhenASystemCallFails(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("some seconds")
 	}

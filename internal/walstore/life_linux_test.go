@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // lifeAppends is how many appends the scenario has that is broken at every
@@ -65,10 +67,12 @@ func life(t *testing.T, dir string, args ...string) (done int) {
 
 // Every write, fsync, rename and unlink of a member's life fails once, or is
 // where the process is killed. What was acknowledged is found again; perhaps
-// what was under way, too.
+// what was under way, too. The usual run breaks one call of each kind, the long run
+// seven, and RAFTLOCK_EVERY=1 all of them.
 func TestLifeBrokenAtEverySystemCall(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
-		t.Skip("half a minute; with RAFTLOCK_EVERY=1, which leaves nothing out, some more")
+		t.Skip("short")
 	}
 	strace := findStrace(t)
 	root, err := filepath.EvalSymlinks(t.TempDir())
@@ -87,11 +91,11 @@ func TestLifeBrokenAtEverySystemCall(t *testing.T) {
 	for _, call := range slices.Sorted(maps.Keys(calls)) {
 		for _, how := range []string{"error=" + errnoOf(call), "signal=SIGKILL"} {
 			t.Run(call+" "+how, func(t *testing.T) {
-				stride, broken := max(1, calls[call]/7), 0
+				stride, broken := max(1, calls[call]/testsize.Pick(1, 7)), 0
 				if os.Getenv("RAFTLOCK_EVERY") != "" {
 					stride = 1
 				}
-				for nth := 1; nth <= calls[call]; nth += stride {
+				for nth := (stride + 1) / 2; nth <= calls[call]; nth += stride {
 					args := append([]string{
 						strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace=" + call,
 						"-e", fmt.Sprintf("inject=%s:%s:when=%d", call, how, nth),
@@ -143,6 +147,7 @@ func recordLife(t *testing.T, strace, dir string) (calls map[string]int, paths [
 // What is made durable in which order when a snapshot is saved and installed: no
 // other test can see an fsync that is missing.
 func TestDurableOrderOfSnapshots(t *testing.T) {
+	t.Parallel()
 	strace := findStrace(t)
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // twoSnapshots is a directory whose log begins at a later segment, with snapshots
@@ -378,10 +379,7 @@ func manyStates(t *testing.T, dir string, s raftlock.Storage, meta *raftpb.Snaps
 func TestEveryFlippedByteOfASnapshot(t *testing.T) {
 	meta := storagetest.Meta(30, 2)
 	b := storagetest.SnapshotBytes(meta, strings.Repeat("state", 800))
-	stride := 1
-	if testing.Short() {
-		stride = 7
-	}
+	stride := testsize.Pick(7, 1)
 	s := &Store{check: storagetest.CheckSnapshot}
 	m := markOf(meta)
 	must(t, s.judgeFile("file", bytes.NewReader(b), m))

@@ -8,11 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // The disk as it is at each step of snapshots, their naming and what is let go
 // of: it loads as before the operation or as after it.
 func TestSnapshotsCrashAnywhere(t *testing.T) {
+	t.Parallel()
 	c := newScenario(t, 60)
 	dir, copies := t.TempDir(), t.TempDir()
 	s := open(t, dir)
@@ -47,13 +50,11 @@ func TestSnapshotsCrashAnywhere(t *testing.T) {
 // Each step fails once. What was written aside is gone, and everything else goes
 // on; any other failure is final, and what was acknowledged is found again.
 func TestSnapshotsWhenAStepFails(t *testing.T) {
+	t.Parallel()
 	c := newScenario(t, 60)
 	injected := errors.New("injected")
 	aside, final := 0, 0
-	stride := 1
-	if testing.Short() {
-		stride = 4
-	}
+	stride := testsize.Pick(4, 1)
 	for nth := 1; ; nth += stride {
 		dir := t.TempDir()
 		s := open(t, dir)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // compacted is a log whose first segments are gone and whose newest one has more
@@ -94,10 +95,7 @@ func TestCompactedLogDamagedAnywhere(t *testing.T) {
 	path := segments[len(segments)-1].path
 	must(t, clean.records(path, buf, 0, true))
 	at := before // what the records before off say
-	strideCut, strideFlip := 1, 1
-	if testing.Short() {
-		strideCut, strideFlip = 17, 61
-	}
+	strideCut, strideFlip := testsize.Pick(17, 1), testsize.Pick(61, 1)
 	snapshots := 0
 	for off, n := 0, 0; !allZero(buf[off:]); n++ {
 		rec, err := readRecord(buf, off)
@@ -151,10 +149,7 @@ func TestCompactedLogCutAnywhereGoesOn(t *testing.T) {
 	dir, segments := compacted(t)
 	name := filepath.Base(segments[len(segments)-1].path)
 	end := endOf(t, segments[len(segments)-1].path)
-	stride := 2003
-	if testing.Short() {
-		stride = 9973
-	}
+	stride := testsize.Pick(9973, 2003)
 	for cut := 200; cut < end; cut += stride {
 		bad := filepath.Join(t.TempDir(), "d")
 		copyDir(t, dir, bad)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 var _ raftlock.Storage = (*Store)(nil)
@@ -27,6 +28,7 @@ func TestMain(m *testing.M) {
 		panic("the segment size was not set")
 	}
 	UseSegmentSize(testSegmentSize)
+	testsize.Parallel(4)
 	goleak.VerifyTestMain(m)
 }
 
@@ -67,6 +69,7 @@ func must(tb testing.TB, err error) {
 }
 
 func TestStoreKeepsTheContract(t *testing.T) {
+	t.Parallel()
 	storagetest.Run(t, func(tb testing.TB) storagetest.Disk {
 		return diskAt(filepath.Join(tb.TempDir(), "a", "b"))
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // A history of appends that a test then damages. ends[i] is the offset in the
@@ -90,6 +91,7 @@ func (h history) check(t *testing.T, dir string, least int) {
 // Every length that the newest segment can be cut to, judged in memory, and a
 // sample of them on disk.
 func TestLoadAfterAnyTruncation(t *testing.T) {
+	t.Parallel()
 	h := makeHistory(t)
 	segments := h.segments(t)
 	before := &scan{}
@@ -129,10 +131,7 @@ func TestLoadAfterAnyTruncation(t *testing.T) {
 			t.Fatalf("cut at %d: %d entries, %v, want %d", cut, got, err, least)
 		}
 	}
-	stride := 1999
-	if testing.Short() {
-		stride = 9973
-	}
+	stride := testsize.Pick(9973, 1999)
 	cuts := []int{headers, len(buf)}
 	for cut := headers; cut < len(buf); cut += stride {
 		cuts = append(cuts, cut)
@@ -271,6 +270,7 @@ func flippable(t testing.TB) []byte {
 // Every byte of a log, damaged in several ways, is found where it lies or makes
 // no difference.
 func TestLoadFindsEveryFlippedByte(t *testing.T) {
+	t.Parallel()
 	buf := flippable(t)
 	clean, err := scanBytes(buf)
 	must(t, err)
@@ -285,10 +285,7 @@ func TestLoadFindsEveryFlippedByte(t *testing.T) {
 		starts, end = append(starts, end), rec.end
 	}
 	starts = append(starts, end)
-	stride := 1
-	if testing.Short() {
-		stride = 13
-	}
+	stride := testsize.Pick(13, 1)
 	harmless := 0
 	for at := 0; at < len(buf); at += stride {
 		for _, value := range []byte{buf[at] ^ 0xff, buf[at] ^ 1<<(at%8), buf[at] ^ 0x80, buf[at] + 1, 0} {
@@ -321,13 +318,11 @@ func TestLoadFindsEveryFlippedByte(t *testing.T) {
 // The same through Load, for a sample: it refuses without a trace on the disk,
 // or loads what was there.
 func TestLoadChangesNothingThatItRefuses(t *testing.T) {
+	t.Parallel()
 	buf := flippable(t)
 	want, err := tryLoad(t, writeDir(t, map[string][]byte{firstSegment: buf}))
 	must(t, err)
-	stride := 61
-	if testing.Short() {
-		stride = 499
-	}
+	stride := testsize.Pick(499, 61)
 	for at := 0; at < len(buf); at += stride {
 		bad := slices.Clone(buf)
 		bad[at] ^= 0xff

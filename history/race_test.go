@@ -1,6 +1,0 @@
-//go:build race
-
-package history
-
-// underRace says that the race detector makes everything some ten times slower.
-const underRace = true

@@ -1,0 +1,65 @@
+// Package testsize tells a test how much work it should do.
+//
+// "go test ./..." runs every test with few rounds, so that it ends within a minute.
+// "make long" sets RAFTLOCK_LONG=1. Then tests do all their rounds, and the tests
+// whose names begin with TestLong run too.
+//
+//	for seed := range testsize.Pick(20, 1000) { ... }
+//
+// Only tests import this package.
+package testsize
+
+import (
+	"flag"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"testing"
+)
+
+// Long reports whether this is a long run.
+func Long() bool { return os.Getenv("RAFTLOCK_LONG") == "1" }
+
+// LongOnly skips the test unless this is a long run.
+func LongOnly(tb testing.TB) {
+	tb.Helper()
+	if !Long() {
+		tb.Skip("runs with RAFTLOCK_LONG=1: make long")
+	}
+}
+
+// Pick returns long in a long run, and usual otherwise. Under the race detector it
+// always returns usual: a round costs ten times as much there, and a data race shows
+// in the first rounds.
+func Pick[T any](usual, long T) T {
+	if Long() && !Race {
+		return long
+	}
+	return usual
+}
+
+// Raced returns few in a short run under the race detector ("make race"), and n
+// otherwise.
+func Raced[T any](few, n T) T {
+	if Race && testing.Short() {
+		return few
+	}
+	return n
+}
+
+// Parallel lets n parallel tests run at once, unless -parallel says otherwise. Call it
+// in TestMain of a package whose tests mostly wait for timers, disks or processes.
+func Parallel(n int) {
+	if err := flag.Set("test.parallel", strconv.Itoa(n)); err != nil {
+		panic(err)
+	}
+}
+
+// CollectLess makes the garbage collector run less often, unless GOGC is set. Call it
+// in TestMain. Simulations have a tiny heap and make much garbage: with the default
+// they spend a quarter of their time in the collector.
+func CollectLess() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400)
+	}
+}

@@ -105,6 +105,7 @@ func TestTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
+	_, _ = x509.SystemCertPool() // the first call takes seconds on a busy machine: not within a handshake
 	for _, c := range []struct {
 		name string
 		args []string
@@ -119,7 +120,7 @@ func TestTLS(t *testing.T) {
 		{"no TLS", nil, exitNoCluster, "if it uses TLS, give --ca or --tls"},
 	} {
 		var out, errOut bytes.Buffer
-		code := run(t.Context(), append([]string{"ls", "--endpoints", m.ClientAddr(), "--timeout", "5s"}, c.args...), &out, &errOut)
+		code := run(t.Context(), append([]string{"ls", "--endpoints", m.ClientAddr(), "--timeout", "1m"}, c.args...), &out, &errOut)
 		if code != c.code || !strings.Contains(errOut.String(), c.says) {
 			t.Errorf("%s: exit code %d, want %d: %s", c.name, code, c.code, errOut.String())
 		}

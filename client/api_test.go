@@ -41,6 +41,7 @@ var added = []string{
 	"NoWait",
 	"Once",
 	"TLSFiles",
+	"Watch",
 	"WithClientID",
 	"WithMetadata",
 	"WithPriority",
@@ -52,7 +53,8 @@ var added = []string{
 var addedFields = map[string][]string{
 	"AcquireRequest":    {"Attempt int32"},
 	"CancelWaitRequest": {"RequestID string"},
-	"GetLocksRequest":   {"StartAfter string"},
+	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},
+	"GetLocksResult":    {"Revision int64", "Since int64"},
 	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles"},
 }
 

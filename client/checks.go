@@ -64,6 +64,7 @@ func checkListing(req *GetLocksRequest) *input.Fault {
 	fault := cmp.Or(
 		input.Count("limit", req.Limit), input.Count("offset", req.Offset),
 		input.StartAfter(req.StartAfter), checkText("start_after", req.StartAfter),
+		input.Changes(req.After, req.Wait, req.Filter.beyondNames()),
 	)
 	f := req.Filter
 	if f == nil || fault != nil {
@@ -77,6 +78,12 @@ func checkListing(req *GetLocksRequest) *input.Fault {
 		fault = cmp.Or(fault, checkText("metadata_filter", key), checkText("metadata_filter", value))
 	}
 	return fault
+}
+
+// beyondNames reports whether a filter has more than a LockIDPattern.
+func (f *LockFilter) beyondNames() bool {
+	return f != nil && (f.OwnerIDPattern != "" || f.OnlyHeld || f.OnlyContested ||
+		f.ExpiresBefore != nil || f.ExpiresAfter != nil || len(f.MetadataFilter) > 0)
 }
 
 // checkText checks what a message cannot carry: only UTF-8 has a place in it.

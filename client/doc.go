@@ -45,6 +45,7 @@
 //
 // Lead runs a function on one instance at a time, and again after it has lost the
 // lock. Once runs a scheduled job on one instance. The option And takes several locks.
+// Watch tells who holds a lock, and when that changes.
 //
 // A process that was suspended is told at its first look, and what it has under
 // way by then is stopped by its token alone.
@@ -68,6 +69,7 @@
 //	set.go         several locks at once: And
 //	lead.go        one leader among all instances
 //	once.go        a scheduled job that runs on one instance
+//	watch.go       who holds what, told on change
 //	handle.go      one lock with its state kept for the caller
 //	renewer.go     renewing in the background
 //	lease.go       one grant in the hands of this process, under all of these

@@ -2,6 +2,10 @@ package client
 
 import (
 	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
@@ -52,37 +56,61 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 
 // listing gathers one page, or all of them if the request has no limit.
 func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
-	result := new(GetLocksResult)
-	page, fault := *req, faulty(checkListing(req))
-	for first := true; ; first = false {
-		answer := new(pb.GetLocksResponse)
-		x := &exchange{
-			op: "GetLocks", method: pb.RaftLock_GetLocks_FullMethodName, lane: laneCalls, reads: true, fault: fault,
-			ask: always(&pb.GetLocksRequest{
-				Filter: askFilter(page.Filter), Limit: page.Limit, Offset: page.Offset,
-				IncludeWaiters: page.IncludeWaiters, StartAfter: page.StartAfter,
-			}),
-			answer: answer, accepted: func() bool { return true },
-		}
-		if f := c.attend(ctx, x); f != nil {
-			return nil, f
-		}
-		for _, l := range answer.GetLocks() {
-			result.Locks = append(result.Locks, infoOf(l, x.sent))
-		}
-		if first {
-			result.TotalMatching = answer.GetTotalMatchingFilter()
-		}
-		result.HasMore = answer.GetHasMore()
-		if req.Limit != 0 || !answer.GetHasMore() || len(answer.GetLocks()) == 0 {
-			return result, nil
-		}
-		last := answer.GetLocks()[len(answer.GetLocks())-1].GetLockId()
-		if last <= page.StartAfter {
+	result, f := c.page(ctx, req)
+	if f != nil || req.Limit != 0 {
+		return result, f
+	}
+	next := *req
+	next.Offset, next.After, next.Wait = 0, result.Since, 0
+	for page := result; page.HasMore && len(page.Locks) > 0; {
+		last := page.Locks[len(page.Locks)-1].LockID
+		if last <= next.StartAfter {
 			return nil, pagesRepeat()
 		}
-		page.StartAfter, page.Offset = last, 0
+		next.StartAfter = last
+		if page, f = c.page(ctx, &next); f != nil {
+			return nil, f
+		}
+		if next.After != 0 && page.Since == 0 { // the member has forgotten the changes meanwhile
+			all := *req
+			all.After = 0
+			return c.listing(ctx, &all)
+		}
+		result.Locks, result.HasMore = append(result.Locks, page.Locks...), page.HasMore
 	}
+	return result, nil
+}
+
+// page makes one exchange.
+func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
+	answer := new(pb.GetLocksResponse)
+	waits := req.After != 0 && req.Wait > 0
+	x := &exchange{
+		op: "GetLocks", method: pb.RaftLock_GetLocks_FullMethodName, lane: laneCalls, reads: true,
+		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait,
+		ask: func(_ int32, left time.Duration) proto.Message {
+			ask := &pb.GetLocksRequest{
+				Filter: askFilter(req.Filter), Limit: req.Limit, Offset: req.Offset,
+				IncludeWaiters: req.IncludeWaiters, StartAfter: req.StartAfter, After: req.After,
+			}
+			if waits {
+				ask.Wait = durationpb.New(left)
+			}
+			return ask
+		},
+		answer: answer, accepted: func() bool { return true },
+	}
+	if f := c.attend(ctx, x); f != nil {
+		return nil, f
+	}
+	page := &GetLocksResult{
+		TotalMatching: answer.GetTotalMatchingFilter(), HasMore: answer.GetHasMore(),
+		Revision: answer.GetRevision(), Since: answer.GetSince(),
+	}
+	for _, l := range answer.GetLocks() {
+		page.Locks = append(page.Locks, infoOf(l, x.sent))
+	}
+	return page, nil
 }
 
 // pagesRepeat is the failure of a listing that would never end: whoever serves it

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -118,6 +119,10 @@ func (j *job) checkPeriod(ctx context.Context) error {
 	_, err := j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: NewClientID("once"), Version: 1, NewTTL: j.period})
 	if isRefusal(err) {
 		return nil
+	}
+	if limits := detailsOf(err); errors.Is(err, ErrInvalidTTL) && limits["max"] != "" {
+		why := fmt.Sprintf("must be within %s and %s, the cluster's limits for a TTL", limits["min"], limits["max"])
+		return NewClientError("Once", fmt.Errorf("%w: %w", ErrInvalidTTL, NewValidationError("period", j.period, why)), pb.ErrorCode_INVALID_TTL, limits)
 	}
 	return err
 }

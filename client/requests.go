@@ -100,6 +100,15 @@ type GetLocksRequest struct {
 	// StartAfter begins the list behind this LockID. Pass the last one of a
 	// page to get the next: no lock that stands is repeated or skipped.
 	StartAfter string
+
+	// After is the Revision of an earlier answer. With it, the answer has only the
+	// locks that were granted or freed since; see GetLocksResult.Since. Filter may
+	// have a LockIDPattern only. Watch does all this for you.
+	After int64
+
+	// Wait says how long to wait for a change if there is none yet, at most a
+	// minute. Zero does not wait. It means nothing without After.
+	Wait time.Duration
 }
 
 // EnqueueWaiterRequest joins the queue of a lock.

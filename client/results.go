@@ -61,6 +61,16 @@ type GetLocksResult struct {
 
 	// HasMore says whether locks that match follow behind the last one here.
 	HasMore bool
+
+	// Revision names the state that the answer shows. It grows with each grant and
+	// each end of a grant, and is the same on all members. If you ask for pages
+	// yourself, keep the first one's. It is 0 from a member of an older build.
+	Revision int64
+
+	// Since equals the request's After if Locks are all changes since then. It is 0
+	// if the member does not remember so far back. Then Locks are all locks that
+	// match, and a missing one is free.
+	Since int64
 }
 
 // EnqueueResult answers an EnqueueWaiterRequest.

@@ -857,7 +857,13 @@ type GetLocksRequest struct {
 	IncludeWaiters bool `protobuf:"varint,4,opt,name=include_waiters,json=includeWaiters,proto3" json:"include_waiters,omitempty"`
 	// The page starts behind this lock id; usually the last one of the page
 	// before.
-	StartAfter    string `protobuf:"bytes,100,opt,name=start_after,json=startAfter,proto3" json:"start_after,omitempty"`
+	StartAfter string `protobuf:"bytes,100,opt,name=start_after,json=startAfter,proto3" json:"start_after,omitempty"`
+	// The `revision` of an earlier answer: list only the locks that were granted
+	// or freed since. The filter may have a `lock_id_pattern` only.
+	After int64 `protobuf:"varint,101,opt,name=after,proto3" json:"after,omitempty"`
+	// With `after`: how long to wait for a change if there is none yet; at most
+	// one minute. Zero does not wait.
+	Wait          *durationpb.Duration `protobuf:"bytes,102,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -927,6 +933,20 @@ func (x *GetLocksRequest) GetStartAfter() string {
 	return ""
 }
 
+func (x *GetLocksRequest) GetAfter() int64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *GetLocksRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
 // GetLocksResponse answers a GetLocksRequest.
 type GetLocksResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -935,7 +955,13 @@ type GetLocksResponse struct {
 	// How many locks the filter selects, on this page or not.
 	TotalMatchingFilter int32 `protobuf:"varint,2,opt,name=total_matching_filter,json=totalMatchingFilter,proto3" json:"total_matching_filter,omitempty"`
 	// Whether locks that match follow behind this page.
-	HasMore       bool `protobuf:"varint,3,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	HasMore bool `protobuf:"varint,3,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	// The state that this page shows. It grows with each grant and each end of a
+	// grant. Zero from a server that does not know `after`.
+	Revision int64 `protobuf:"varint,100,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The request's `after`, if these are the changes since then. Zero if these
+	// are all locks that match: a missing one is free.
+	Since         int64 `protobuf:"varint,101,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -989,6 +1015,20 @@ func (x *GetLocksResponse) GetHasMore() bool {
 		return x.HasMore
 	}
 	return false
+}
+
+func (x *GetLocksResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *GetLocksResponse) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
 }
 
 // EnqueueWaiterRequest joins the queue of a lock.
@@ -2662,18 +2702,22 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x0finclude_waiters\x18\x02 \x01(\bR\x0eincludeWaiters\"s\n" +
 	"\x13GetLockInfoResponse\x12/\n" +
 	"\tlock_info\x18\x01 \x01(\v2\x12.raftlock.LockInfoR\blockInfo\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\xb7\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\xfc\x01\n" +
 	"\x0fGetLocksRequest\x12,\n" +
 	"\x06filter\x18\x01 \x01(\v2\x14.raftlock.LockFilterR\x06filter\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x05R\x06offset\x12'\n" +
 	"\x0finclude_waiters\x18\x04 \x01(\bR\x0eincludeWaiters\x12\x1f\n" +
 	"\vstart_after\x18d \x01(\tR\n" +
-	"startAfter\"\x8b\x01\n" +
+	"startAfter\x12\x14\n" +
+	"\x05after\x18e \x01(\x03R\x05after\x12-\n" +
+	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xbd\x01\n" +
 	"\x10GetLocksResponse\x12(\n" +
 	"\x05locks\x18\x01 \x03(\v2\x12.raftlock.LockInfoR\x05locks\x122\n" +
 	"\x15total_matching_filter\x18\x02 \x01(\x05R\x13totalMatchingFilter\x12\x19\n" +
-	"\bhas_more\x18\x03 \x01(\bR\ahasMore\"\xb7\x01\n" +
+	"\bhas_more\x18\x03 \x01(\bR\ahasMore\x12\x1a\n" +
+	"\brevision\x18d \x01(\x03R\brevision\x12\x14\n" +
+	"\x05since\x18e \x01(\x03R\x05since\"\xb7\x01\n" +
 	"\x14EnqueueWaiterRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x123\n" +
@@ -2935,68 +2979,69 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	27, // 13: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
 	2,  // 14: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
 	25, // 15: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	27, // 16: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	40, // 17: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	40, // 18: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	2,  // 19: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
-	2,  // 20: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	29, // 21: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	30, // 22: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	32, // 23: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	33, // 24: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
-	1,  // 25: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	33, // 26: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	41, // 27: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	41, // 28: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	36, // 29: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	41, // 30: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	41, // 31: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	37, // 32: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	40, // 33: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	41, // 34: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	41, // 35: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	28, // 36: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	38, // 37: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	41, // 38: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	40, // 39: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	41, // 40: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	41, // 41: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	40, // 42: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	40, // 43: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	39, // 44: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	41, // 45: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	40, // 46: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 47: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	40, // 48: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	41, // 49: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	31, // 50: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 51: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 52: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 53: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 54: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 55: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 56: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 57: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 58: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 59: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	21, // 60: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	23, // 61: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 62: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 63: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 64: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 65: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 66: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 67: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 68: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 69: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 70: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	22, // 71: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	24, // 72: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	62, // [62:73] is the sub-list for method output_type
-	51, // [51:62] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	40, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	27, // 17: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
+	40, // 18: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	40, // 19: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	2,  // 20: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
+	2,  // 21: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
+	29, // 22: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	30, // 23: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	32, // 24: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	33, // 25: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	1,  // 26: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	33, // 27: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	41, // 28: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	41, // 29: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	36, // 30: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	41, // 31: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	41, // 32: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	37, // 33: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	40, // 34: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	41, // 35: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	41, // 36: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	28, // 37: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	38, // 38: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	41, // 39: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	40, // 40: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	41, // 41: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	41, // 42: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	40, // 43: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	40, // 44: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	39, // 45: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	41, // 46: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	40, // 47: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 48: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	40, // 49: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	41, // 50: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	31, // 51: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 52: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 53: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 54: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 55: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 56: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 57: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 58: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 59: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 60: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	21, // 61: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	23, // 62: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 63: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 64: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 65: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 66: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 67: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 68: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 69: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 70: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 71: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	22, // 72: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	24, // 73: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	63, // [63:74] is the sub-list for method output_type
+	52, // [52:63] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }

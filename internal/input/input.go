@@ -9,6 +9,7 @@ package input
 import (
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -98,6 +99,25 @@ func Pattern(field, pattern string) *Fault {
 func StartAfter(id string) *Fault {
 	if len(id) > MaxID {
 		return OutOfRange("start_after", id, "0", strconv.Itoa(MaxID))
+	}
+	return nil
+}
+
+// MaxWatch is how long a listing may wait for a change.
+const MaxWatch = time.Minute
+
+// Changes checks what a listing of changes asks for. filtered says that its filter has
+// more than a pattern of names: a lock that stops matching could not be reported.
+func Changes(after int64, wait time.Duration, filtered bool) *Fault {
+	switch {
+	case after == 0:
+		return nil
+	case after < 0:
+		return OutOfRange("after", strconv.FormatInt(after, 10), "0", "9223372036854775807")
+	case wait < 0 || wait > MaxWatch:
+		return OutOfRange("wait", wait.String(), "0s", MaxWatch.String())
+	case filtered:
+		return Bad("filter", "", "may have a lock_id_pattern only, together with after")
 	}
 	return nil
 }

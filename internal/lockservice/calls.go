@@ -138,13 +138,18 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 	}
 	ask := &client.GetLocksRequest{
 		Filter: filter, Limit: req.GetLimit(), Offset: req.GetOffset(),
-		IncludeWaiters: req.GetIncludeWaiters(), StartAfter: req.GetStartAfter(),
+		IncludeWaiters: req.GetIncludeWaiters(), StartAfter: req.GetStartAfter(), After: req.GetAfter(),
+	}
+	if ask.After != 0 { // otherwise it means nothing, whatever it is
+		if ask.Wait, err = spanOf("wait", req.GetWait()); err != nil {
+			return nil, err
+		}
 	}
 	if ask.Limit == 0 {
 		ask.Limit = largestPage
 	}
 	answer := new(pb.GetLocksResponse)
-	err = s.carry(ctx, false, func(ctx context.Context) error {
+	err = s.carry(ctx, ask.Wait > 0, func(ctx context.Context) error {
 		result, err := s.locks.GetLocks(ctx, ask)
 		if err != nil {
 			return err
@@ -153,6 +158,7 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 			answer.Locks = append(answer.Locks, s.lockInfo(info))
 		}
 		answer.TotalMatchingFilter, answer.HasMore = result.TotalMatching, result.HasMore
+		answer.Revision, answer.Since = result.Revision, result.Since
 		return nil
 	})
 	if full := s.unread.refuse(); full != nil {

@@ -2,6 +2,8 @@
 // does.
 //
 //	raftlock lock NAME -- COMMAND    run a command while holding a lock
+//	raftlock once NAME -- COMMAND    run a scheduled job on one machine
+//	raftlock watch PATTERN           print who gets and frees locks
 //	raftlock ls, get, release        look at locks, give them back, take them away
 //	raftlock status                  ask every member how it is
 //	raftlock member                  list and change the members
@@ -24,7 +26,7 @@
 // errors are told; connection.go finds the cluster, environment.go has flags read
 // from the environment. lock.go is the command lock, around package supervise,
 // witness.go what it learns from renewals, signals_*.go the signals it takes.
-// ls.go, get.go, release.go, status.go and member.go are the commands of those names, view.go
+// once.go, watch.go, ls.go, get.go, release.go, status.go and member.go are the commands of those names, view.go
 // how locks are shown. serve.go runs a member, papers.go reads its certificates,
 // keypair.go reads them again when they are renewed.
 // check.go holds a history against rules and searches for an order of it, model.go

@@ -60,11 +60,19 @@ Signals are passed on to COMMAND. Exit codes:
   127  COMMAND is not there`,
 		Example: `  raftlock lock nightly-report --ttl 30s -- ./report --month 2026-11
   raftlock lock deploy --try -- make deploy || echo "somebody else deploys"
+  raftlock lock account/17 --and account/42 -- ./transfer
   raftlock lock device-7 --wait 1m -- sh -c 'flash --token $RAFTLOCK_TOKEN fw.bin'`,
 		Args: l.arguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return l.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return l.run(cmd, l.runLocked) },
 	}
+	l.registerFlags(cmd)
+	return cmd
+}
+
+// registerFlags adds the flags that lock and once have in common.
+func (l *locking) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
+	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
 	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "how `long` the lock outlives a holder that has vanished; at least 1s, renewed every third of it")
 	f.DurationVar(&l.wait, "wait", 0, "wait at most so `long` for the lock; default: as long as it takes")
 	f.BoolVar(&l.try, "try", false, "do not wait if another has the lock")
@@ -74,13 +82,13 @@ Signals are passed on to COMMAND. Exit codes:
 	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
 	fromEnvironment(cmd, "ttl", "wait", "priority", "client-id", "kill-after")
 	l.register(cmd)
-	return cmd
 }
 
 // locking is the lock command.
 type locking struct {
 	connection
 	name     string
+	and      []string
 	command  []string
 	ttl      time.Duration
 	wait     time.Duration
@@ -98,11 +106,11 @@ func (l *locking) arguments(cmd *cobra.Command, args []string) error {
 	dash := cmd.ArgsLenAtDash()
 	switch {
 	case len(args) == 0 || dash == 0:
-		return errors.New("the name of the lock is missing: raftlock lock NAME -- COMMAND")
+		return fmt.Errorf("the name of the lock is missing: %s NAME -- COMMAND", cmd.CommandPath())
 	case dash < 0:
-		return fmt.Errorf("the command is missing, which comes after two dashes: raftlock lock %s -- COMMAND", args[0])
+		return fmt.Errorf("the command is missing, which comes after two dashes: %s %s -- COMMAND", cmd.CommandPath(), args[0])
 	case dash > 1:
-		return fmt.Errorf("one lock at a time: %q is too much before the two dashes", args[1])
+		return fmt.Errorf("%q is too much before the two dashes: name further locks with --and", args[1])
 	case len(args) == dash:
 		return errors.New("there is no command after the two dashes")
 	}
@@ -133,7 +141,23 @@ func (l *locking) check(cmd *cobra.Command) error {
 // guard lies between SIGKILL and the end.
 func (l *locking) guard() time.Duration { return min(l.ttl/20, time.Second) }
 
-func (l *locking) run(cmd *cobra.Command) (err error) {
+// invocation is what a command under a lock needs.
+type invocation struct {
+	cmd     *cobra.Command
+	path    string // of the program
+	witness *witness
+	signals chan os.Signal
+}
+
+// holding is a lock that is held: a *client.Held, or the lock of a job.
+type holding interface {
+	Token() int64
+	Done() <-chan struct{}
+	Err() error
+}
+
+// run prepares an invocation and calls body with it.
+func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err error) {
 	l.log = cmd.ErrOrStderr()
 	if !supervise.Supported {
 		return &exit{exitOwnFault, supervise.ErrUnsupported}
@@ -153,16 +177,28 @@ func (l *locking) run(cmd *cobra.Command) (err error) {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, heeded(endings()...)...)
 	defer signal.Stop(signals)
-	w := newWitness(locks, l.ttl)
-	ctx, cancel := context.WithCancel(context.Background()) // not of cmd: a signal may be the command's
-	defer cancel()
-	held, err := l.acquire(ctx, cancel, w, signals, cmd.Context().Done())
+	return body(&invocation{cmd, path, newWitness(locks, l.ttl, l.names()...), signals})
+}
+
+func (l *locking) names() []string { return append([]string{l.name}, l.and...) }
+
+// what names the lock in a message.
+func (l *locking) what() string { return strings.Join(l.names(), " or ") }
+
+// runLocked is the command lock.
+func (l *locking) runLocked(s *invocation) error {
+	var held *client.Held
+	err := l.acquire(s, func(ctx context.Context) (err error) {
+		held, err = client.Hold(ctx, s.witness, l.name, l.options()...)
+		return err
+	})
 	if err != nil {
+		if held != nil {
+			_ = l.release(held, true) // nothing was done under it
+		}
 		return err
 	}
-	children := hearForCommand(signals)
-	defer signal.Stop(children)
-	result, err := supervise.Run(l.spec(path, held, w, signals, children))
+	result, err := l.supervise(s, held)
 	loss := l.release(held, result.Reason == supervise.ByItself)
 	switch {
 	case err != nil:
@@ -170,7 +206,14 @@ func (l *locking) run(cmd *cobra.Command) (err error) {
 	case result.Reason == supervise.ByItself && loss != nil:
 		return loss
 	}
-	return l.ended(cmd.Context(), result, held)
+	return l.ended(s.cmd.Context(), result, held)
+}
+
+// supervise runs the command.
+func (l *locking) supervise(s *invocation, held holding) (supervise.Result, error) {
+	children := hearForCommand(s.signals)
+	defer signal.Stop(children)
+	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, children))
 }
 
 // find looks for a program as a shell does.
@@ -198,46 +241,40 @@ func hearForCommand(signals chan os.Signal) (children chan os.Signal) {
 	return children
 }
 
-// acquire waits for the lock, or for a signal, at which it cancels. interrupted
-// tells of one that came before this command listened for any.
-func (l *locking) acquire(ctx context.Context, cancel func(), w *witness, signals <-chan os.Signal, interrupted <-chan struct{}) (*client.Held, error) {
+// acquire calls take, which waits for the lock, and cancels it at a signal. It returns
+// when take has. After an error, take may have got the lock all the same.
+func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
+	interrupted := s.cmd.Context().Done() // by a signal that came before this command listened for any
 	select {
 	case <-interrupted:
-		return nil, l.interrupted(nil, signals)
+		return l.interrupted(nil, s.signals)
 	default:
 	}
-	type outcome struct {
-		held *client.Held
-		err  error
-	}
-	done := make(chan outcome, 1)
-	go func() {
-		held, err := client.Hold(ctx, w, l.name, l.options()...)
-		done <- outcome{held, err}
-	}()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- take(ctx) }()
 	told := time.NewTimer(waitingAfter)
 	defer told.Stop()
 	for {
 		var sig os.Signal
 		select {
-		case o := <-done:
-			if o.err != nil {
-				return nil, l.notAcquired(o.err)
+		case err := <-done:
+			if err != nil {
+				return l.notAcquired(err)
 			}
-			return o.held, nil
-		case sig = <-signals:
+			return nil
+		case sig = <-s.signals:
 		case <-interrupted:
 		case <-told.C:
 			if isTerminal(l.log) {
-				go l.tellHolder(ctx, w)
+				go l.tellHolder(ctx, s.witness)
 			}
 			continue
 		}
 		cancel()
-		if o := <-done; o.held != nil {
-			_ = l.release(o.held, true) // nothing was done under it
-		}
-		return nil, l.interrupted(sig, signals)
+		<-done
+		return l.interrupted(sig, s.signals)
 	}
 }
 
@@ -251,11 +288,11 @@ func (l *locking) interrupted(sig os.Signal, signals <-chan os.Signal) error {
 			sig = os.Interrupt
 		}
 	}
-	return &exit{exitSignal + number(sig), fmt.Errorf("%v while waiting for the lock %s", sig, l.name)}
+	return &exit{exitSignal + number(sig), fmt.Errorf("%v while waiting for the lock %s", sig, l.what())}
 }
 
 func (l *locking) options() []client.HoldOption {
-	opts := []client.HoldOption{client.WithTTL(l.ttl), client.WithPriority(l.priority), client.WithMetadata(l.metadata)}
+	opts := []client.HoldOption{client.WithTTL(l.ttl), client.WithPriority(l.priority), client.WithMetadata(l.metadata), client.And(l.and...)}
 	switch {
 	case l.try:
 		opts = append(opts, client.NoWait())
@@ -269,10 +306,12 @@ func (l *locking) options() []client.HoldOption {
 }
 
 // tellHolder tells who is waited for.
-func (l *locking) tellHolder(ctx context.Context, locks client.RaftLockClient) {
-	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: l.name})
-	if err == nil && info.OwnerID != "" {
-		l.say("waiting for the lock %s, which %s has", l.name, info.OwnerID)
+func (l *locking) tellHolder(ctx context.Context, locks *witness) {
+	for _, name := range l.names() {
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+		if err == nil && info.OwnerID != "" && !locks.has(name) {
+			l.say("waiting for the lock %s, which %s has", name, info.OwnerID)
+		}
 	}
 }
 
@@ -289,27 +328,27 @@ func (l *locking) notAcquired(err error) error {
 		if e != nil && e.Details["owner_id"] != "" {
 			holder = e.Details["owner_id"]
 		}
-		return &exit{exitNotAcquired, fmt.Errorf("the lock %s is held by %s, and --try does not wait", l.name, holder)}
+		return &exit{exitNotAcquired, fmt.Errorf("the lock %s is held by %s, and --try does not wait", l.what(), holder)}
 	case errors.Is(err, client.ErrTimeout) && l.wait > 0 && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrLeaderUnavailable):
-		return &exit{exitNotAcquired, fmt.Errorf("the lock %s was not free within %v", l.name, l.wait)}
+		return &exit{exitNotAcquired, fmt.Errorf("the lock %s was not free within %v", l.what(), l.wait)}
 	case errors.Is(err, client.ErrWaitQueueFull):
-		return &exit{exitNotAcquired, fmt.Errorf("too many wait for the lock %s already", l.name)}
+		return &exit{exitNotAcquired, fmt.Errorf("too many wait for the lock %s already", l.what())}
 	case errors.Is(err, client.ErrNotWaiting):
-		return &exit{exitNotAcquired, fmt.Errorf("the wait for the lock %s was cancelled", l.name)}
+		return &exit{exitNotAcquired, fmt.Errorf("the wait for the lock %s was cancelled", l.what())}
 	case errors.Is(err, client.ErrLockLost):
-		return &exit{exitLost, fmt.Errorf("the lock %s was granted, and lost before the command could start", l.name)}
+		return &exit{exitLost, fmt.Errorf("the lock %s was granted, and lost before the command could start", l.what())}
 	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
 		return misuse("the cluster refuses this: %s", reason(err))
 	}
 	return explain(err)
 }
 
-func (l *locking) spec(path string, held *client.Held, w *witness, signals, children <-chan os.Signal) supervise.Spec {
+func (l *locking) spec(path string, held holding, w *witness, signals, children <-chan os.Signal) supervise.Spec {
 	token := fmt.Sprint(held.Token())
 	return supervise.Spec{
 		Path: path, Args: l.command, Env: environment(l.name, token),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Name: l.name, End: w.first(), Ends: w.ends, Lost: held.Done(),
+		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
 		Grace: l.grace, Guard: l.guard(), Signals: signals, Children: children, Adopt: true,
 		Notice: func(sentence string) { fmt.Fprintln(l.log); l.say("%s", sentence) }, // ^Z stands in its line
 	}
@@ -350,22 +389,22 @@ func (l *locking) release(held *client.Held, loud bool) error {
 	err := held.Release(ctx)
 	for _, gone := range []error{client.ErrLockLost, client.ErrNotLockOwner, client.ErrVersionMismatch, client.ErrLockNotFound} {
 		if errors.Is(err, gone) {
-			return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.name)}
+			return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 		}
 	}
 	if err != nil && loud {
-		l.say("the lock %s could not be released: %s; it will be free within %v", l.name, reason(err), l.ttl)
+		l.say("the lock %s could not be released: %s; it will be free within %v", l.what(), reason(err), l.ttl)
 	}
 	return nil
 }
 
 // ended is how the command has ended.
-func (l *locking) ended(ctx context.Context, result supervise.Result, held *client.Held) error {
+func (l *locking) ended(ctx context.Context, result supervise.Result, held holding) error {
 	switch result.Reason {
 	case supervise.OutOfTime:
-		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time; the command was ended", l.name)}
+		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time; the command was ended", l.what())}
 	case supervise.LockLost:
-		return &exit{exitLost, fmt.Errorf("the lock %s was lost (%s); the command was ended", l.name, reason(held.Err()))}
+		return &exit{exitLost, fmt.Errorf("the lock %s was lost (%s); the command was ended", l.what(), reason(held.Err()))}
 	case supervise.Unwatched:
 		return &exit{exitOwnFault, errors.New("the watchdog was killed; the command was ended, as nobody would have ended it in time")}
 	}

@@ -222,11 +222,11 @@ func TestChildrenLeaveRoomForSignals(t *testing.T) {
 // A grant that was confirmed by a renewal lasts as that says: what the machine
 // slept while it waited is not known from the grant.
 func TestWitnessTakesTheConfirmedEnd(t *testing.T) {
-	w := newWitness(slept{}, time.Minute)
-	if _, err := w.Acquire(t.Context(), nil); err != nil {
+	w := newWitness(slept{}, time.Minute, "a")
+	if _, err := w.Acquire(t.Context(), &client.AcquireRequest{LockID: "a"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Renew(t.Context(), nil); err != nil {
+	if _, err := w.Renew(t.Context(), &client.RenewRequest{LockID: "a"}); err != nil {
 		t.Fatal(err)
 	}
 	if left := w.first().Sub(supervise.Now()); left < 30*time.Second {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,18 +12,23 @@ import (
 )
 
 // witness is a client that notes, in the time that all processes of the machine
-// share, until when each answered call lets its holder go on.
+// share, until when each answered call lets its holder go on. Of several locks,
+// the one that ends first counts.
 type witness struct {
 	client.Client
 	ttl time.Duration
 
 	mu    sync.Mutex
-	begun supervise.Instant
-	ends  chan supervise.Instant // has the newest that was not taken; never closed
+	locks map[string]supervise.Instant // the end of each; 0 until it is granted
+	ends  chan supervise.Instant       // has the newest that was not taken; never closed
 }
 
-func newWitness(c client.Client, ttl time.Duration) *witness {
-	return &witness{Client: c, ttl: ttl, ends: make(chan supervise.Instant, 1)}
+func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
+	w := &witness{Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1)}
+	for _, name := range locks {
+		w.locks[name] = 0
+	}
+	return w
 }
 
 // first is the end that came with the grant, or with a renewal since: of a grant
@@ -29,12 +36,18 @@ func newWitness(c client.Client, ttl time.Duration) *witness {
 func (w *witness) first() supervise.Instant {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	select {
-	case end := <-w.ends:
-		return max(w.begun, end)
-	default:
-		return w.begun
-	}
+	return w.earliest()
+}
+
+func (w *witness) earliest() supervise.Instant {
+	return slices.Min(slices.Collect(maps.Values(w.locks)))
+}
+
+// has reports whether a lock was granted.
+func (w *witness) has(lock string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.locks[lock] != 0
 }
 
 // Acquire implements client.RaftLockClient.
@@ -42,9 +55,7 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 	ends := w.clock()
 	res, err := w.Client.Acquire(ctx, req)
 	if err == nil && res.Acquired && res.Lock != nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.begun = ends(res.Lock)
+		w.note(req.LockID, ends(res.Lock))
 	}
 	return res, err
 }
@@ -54,7 +65,7 @@ func (w *witness) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 	ends := w.clock()
 	res, err := w.Client.Renew(ctx, req)
 	if err == nil && res.Renewed && res.Lock != nil {
-		w.note(ends(res.Lock))
+		w.note(req.LockID, ends(res.Lock))
 	}
 	return res, err
 }
@@ -78,13 +89,17 @@ func margin(ttl time.Duration) time.Duration {
 
 // note leaves an end to be taken. A supervisor that does not take them, as one
 // that has ended, does not keep renewals from being answered.
-func (w *witness) note(end supervise.Instant) {
+func (w *witness) note(lock string, end supervise.Instant) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	older, needed := w.locks[lock]
+	if !needed {
+		return
+	}
+	w.locks[lock] = max(end, older)
 	select {
-	case older := <-w.ends:
-		end = max(end, older)
+	case <-w.ends:
 	default:
 	}
-	w.ends <- end // there is room: only this method sends
+	w.ends <- w.earliest() // there is room: only this method sends
 }

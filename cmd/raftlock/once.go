@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/supervise"
+)
+
+func onceCommand() *cobra.Command {
+	o := &once{}
+	cmd := &cobra.Command{
+		Use:   "once NAME --every PERIOD [flags] -- COMMAND [ARG...]",
+		Short: "Run a scheduled job on one machine",
+		Long: `Put the same line into the crontab of several machines. One of them runs COMMAND.
+The others wait for it, and run COMMAND only if it fails or its machine dies.
+
+After a success, COMMAND does not run again for --every, counted from its start.
+Choose that clearly shorter than the schedule: 20h for a nightly job, 50m for an
+hourly one. To run the job again sooner: raftlock release NAME:done --force
+
+COMMAND has succeeded if it exits with 0 and was not told to end. It runs at least
+once, not exactly once: if its machine dies right after it, it runs again.
+
+COMMAND runs under the lock NAME, as in raftlock lock. Exit codes:
+
+  0    the job is done, here or elsewhere; nothing is printed
+  75   not run: another machine runs it (--try), or --wait was over
+  the others are those of raftlock lock`,
+		Example: `  raftlock once nightly-report --every 20h -- /opt/report.sh`,
+		Args:    o.arguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case !cmd.Flags().Changed("every"):
+				return misuse("--every is missing: give 20h for a nightly job, 50m for an hourly one")
+			case o.every < time.Second:
+				return misuse("--every %v is too short: give at least 1s", o.every)
+			}
+			return o.run(cmd, o.runJob)
+		},
+	}
+	cmd.Flags().DurationVar(&o.every, "every", 0, "the `period` in which the job does not run again; at most the cluster's longest TTL")
+	o.registerFlags(cmd)
+	return cmd
+}
+
+// once is the once command.
+type once struct {
+	locking
+	every time.Duration
+}
+
+// jobRun is a call of client.Once's function: this machine runs the job.
+type jobRun struct {
+	ctx    context.Context
+	token  int64
+	result chan error // what the function is to return
+}
+
+func (t *jobRun) Token() int64          { return t.token }
+func (t *jobRun) Done() <-chan struct{} { return t.ctx.Done() }
+func (t *jobRun) Err() error            { return context.Cause(t.ctx) }
+
+var errNotDone = errors.New("the job is not done")
+
+func (o *once) runJob(s *invocation) error {
+	told := make(chan os.Signal, 1)
+	signal.Notify(told, heeded(endings()...)...)
+	defer signal.Stop(told)
+	ctx, cancel := context.WithCancel(context.Background()) // not of cmd: a signal may be the command's
+	defer cancel()
+	var t *jobRun
+	turns, finished := make(chan *jobRun), make(chan error, 1)
+	err := o.acquire(s, func(wait context.Context) error {
+		defer context.AfterFunc(wait, cancel)()
+		go func() { finished <- o.call(ctx, s.witness, turns) }()
+		select {
+		case t = <-turns:
+			return nil
+		case err := <-finished:
+			return err
+		}
+	})
+	if t == nil {
+		return err
+	}
+	if err != nil { // a signal came together with the lock
+		t.result <- errNotDone
+		<-finished
+		return err
+	}
+	return o.runTurn(s, t, told, finished)
+}
+
+// call calls client.Once, and hands its turn to the goroutine that runs commands.
+func (o *once) call(ctx context.Context, locks client.RaftLockClient, turns chan<- *jobRun) error {
+	_, err := client.Once(ctx, locks, o.name, o.every, func(ctx context.Context, token int64) error {
+		t := &jobRun{ctx, token, make(chan error)}
+		turns <- t
+		return <-t.result
+	}, o.options()...)
+	return err
+}
+
+// runTurn runs the command, and has its success recorded. A command that was told to end
+// may exit with 0 although it has stopped halfway. That is no success.
+func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error) error {
+	result, err := o.supervise(s, t)
+	signal.Stop(told) // now it has every signal that has come
+	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
+	lost := t.ctx.Err() != nil
+	if exited && !lost && len(told) == 0 {
+		t.result <- nil
+		if err := <-finished; err != nil {
+			o.say("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(err))
+		}
+		return nil
+	}
+	t.result <- errNotDone
+	<-finished
+	switch {
+	case err != nil:
+		return notRun(err)
+	case !exited:
+		return o.ended(s.cmd.Context(), result, t)
+	case lost:
+		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what())}
+	}
+	sig := <-told
+	return &exit{exitSignal + number(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name)}
+}

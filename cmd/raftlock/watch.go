@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+func watchCommand() *cobra.Command {
+	w := &watching{}
+	cmd := &cobra.Command{
+		Use:   "watch [PATTERN]",
+		Short: "Print who gets and frees locks",
+		Long: `Prints a line for each lock that matches PATTERN, and then one whenever such a lock
+is granted or freed, until ^C. In PATTERN, * stands for anything and ? for one
+character; quote it. Quick changes may come as one line.
+
+If the cluster stops answering, watch says so on standard error and tries again.
+When the cluster is back, it prints all locks again. Exit codes:
+
+  69   no member answered within --timeout at the start
+  130  ^C, the normal end`,
+		Example: `  raftlock watch 'worker/*'
+  raftlock watch scheduler --json`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: w.run,
+	}
+	cmd.Flags().BoolVar(&w.json, "json", false, "print a JSON object on each line")
+	w.register(cmd)
+	w.registerTimeout(cmd)
+	return cmd
+}
+
+type watching struct {
+	connection
+	json bool
+}
+
+func (w *watching) run(cmd *cobra.Command, args []string) (err error) {
+	locks, err := w.dial()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, locks.Close()) }()
+	ctx, pattern := cmd.Context(), strings.Join(args, "")
+	if err := reach(ctx, locks, pattern); err != nil {
+		return err
+	}
+	var failure error
+	for lock, err := range client.Watch(ctx, locks, pattern) {
+		if err != nil && failure == nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: the locks may have changed; trying again: %s\n", reason(err))
+		}
+		if failure = err; err != nil {
+			continue
+		}
+		if err := w.print(cmd.OutOrStdout(), viewOf(lock, time.Now())); err != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return code(exitInterrupted)
+	}
+	return explain(failure)
+}
+
+// reach finds out whether there is a cluster. Watch cannot tell: it yields nothing while
+// no lock matches.
+func reach(ctx context.Context, locks client.RaftLockClient, pattern string) error {
+	_, err := locks.GetLocks(ctx, &client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: pattern}, Limit: 1})
+	switch {
+	case errors.Is(err, client.ErrInvalidArgument):
+		return misuse("the cluster refuses this: %s", reason(err))
+	case errors.Is(err, client.ErrTimeout):
+		return &exit{exitNoCluster, fmt.Errorf("no member has answered within --timeout: %s", reason(err))}
+	}
+	return explain(err)
+}
+
+func (w *watching) print(out io.Writer, v lockView) error {
+	if w.json {
+		e := json.NewEncoder(out)
+		e.SetEscapeHTML(false)
+		return e.Encode(v)
+	}
+	line := v.Lock + " is free"
+	if v.Held {
+		line = fmt.Sprintf("%s is held by %s, token %d", v.Lock, v.Owner, v.Token)
+	}
+	if len(v.Metadata) > 0 {
+		line += ", " + pairs(v.Metadata)
+	}
+	now := time.Now()
+	_, err := fmt.Fprintln(out, clockTime(&now), line)
+	return err
+}

@@ -5,14 +5,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 )
 
-var crontab = regexp.MustCompile(`(?m)^0 2 \* \* \*  raftlock (lock .*) -- sh -c '\./report && sleep 3600'$`)
+var crontab = regexp.MustCompile(`(?m)^0 2 \* \* \*  raftlock (once .* -- \./report)$`)
 
 // The line for the crontab in README.md, on three machines at once, runs the report
-// once.
+// once. No machine prints anything: cron would mail it.
 func TestReadmeCrontab(t *testing.T) {
 	t.Parallel()
 	readme, err := os.ReadFile("../../README.md")
@@ -23,33 +22,23 @@ func TestReadmeCrontab(t *testing.T) {
 	if line == nil {
 		t.Fatal("README.md has no such line")
 	}
-	f, report := newFleet(t, 3, nil), filepath.Join(t.TempDir(), "report")
-	args := append(strings.Fields(string(line[1])), "--", "sh", "-c", "echo written >> "+report+" && sleep 3600")
-	ended := make(chan int, 3)
+	f, dir := newFleet(t, 3, nil), t.TempDir()
+	// A link, because a script that was just written may be "busy" while other tests fork.
+	if err := os.Symlink("/bin/sh", filepath.Join(dir, "report")); err != nil {
+		t.Fatal(err)
+	}
 	var machines []*program
 	for range 3 {
-		machine := f.raftlock(args...).start()
-		machines = append(machines, machine)
-		go func() {
-			<-machine.gone
-			ended <- machine.ProcessState.ExitCode()
-		}()
+		machine := f.raftlock(strings.Fields(string(line[1]))...)
+		machine.Dir, machine.Stdin = dir, strings.NewReader("echo written >> log")
+		machines = append(machines, machine.start())
 	}
-	for range 2 {
-		if code := <-ended; code != exitNotAcquired {
-			t.Errorf("a machine that comes late ends with %d, want %d", code, exitNotAcquired)
+	for _, machine := range machines {
+		if code := machine.end(); code != 0 || machine.out.Len()+machine.err.Len() > 0 {
+			t.Errorf("exit code %d: %s%s", code, &machine.out, &machine.err)
 		}
 	}
-	written := func() string {
-		text, _ := os.ReadFile(report) // it may not be there yet
-		return string(text)
-	}
-	eventually(t, "the report is written", func() bool { return written() != "" })
-	for _, machine := range machines {
-		_ = machine.Process.Signal(syscall.SIGTERM) // two have ended
-	}
-	<-ended
-	if got := written(); got != "written\n" {
-		t.Errorf("the report was written like this:\n%s", got)
+	if got, err := os.ReadFile(filepath.Join(dir, "log")); string(got) != "written\n" {
+		t.Errorf("the report was written like this: %q, %v", got, err)
 	}
 }

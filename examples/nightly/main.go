@@ -7,7 +7,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"log/slog"
@@ -44,23 +43,11 @@ func main() {
 
 // nightly has the report of this night written, if no other instance has done it.
 func nightly(ctx context.Context, locks client.RaftLockClient, write func(ctx context.Context, token int64) error) error {
-	written := "report-written-" + time.Now().Format(time.DateOnly)
-	return client.Do(ctx, locks, "report", func(ctx context.Context, token int64) error {
-		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: written})
-		if err == nil && info.OwnerID != "" {
-			fmt.Println("another instance has written the report")
-			return nil
-		}
-		if err != nil && !errors.Is(err, client.ErrLockNotFound) {
-			return err
-		}
-		if err := write(ctx, token); err != nil {
-			return err // another instance tries it
-		}
-		// Nobody releases this lock. It tells the others that the report is there.
-		_, err = locks.Acquire(ctx, &client.AcquireRequest{LockID: written, ClientID: "nightly", TTL: 20 * time.Hour})
-		return err
-	})
+	ran, err := client.Once(ctx, locks, "report", 20*time.Hour, write)
+	if err == nil && !ran {
+		fmt.Println("another instance has written the report")
+	}
+	return err
 }
 
 func writeReport(_ context.Context, token int64) error {

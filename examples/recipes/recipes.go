@@ -1,0 +1,49 @@
+// Package recipes has the programs of docs/recipes.md. Its tests run each of them on
+// several instances.
+package recipes
+
+import (
+	"context"
+	"log"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// Work is what runs under a lock. It stops when ctx ends, and sends the token with
+// every read and write.
+type Work = func(ctx context.Context, token int64) error
+
+// Nightly is called at 2:00 on every machine.
+func Nightly(ctx context.Context, locks client.RaftLockClient, report Work) error {
+	ran, err := client.Once(ctx, locks, "nightly-report", 20*time.Hour, report)
+	if err == nil && !ran {
+		log.Print("another machine has written the report")
+	}
+	return err
+}
+
+// Schedule runs on every instance. One of them at a time calls serve.
+func Schedule(ctx context.Context, locks client.RaftLockClient, self string, serve Work) error {
+	return client.Lead(ctx, locks, "scheduler", serve,
+		client.WithTTL(10*time.Second),
+		client.WithMetadata(map[string]string{"address": self}))
+}
+
+// Follow calls found with the address of each new leader, and with "" while nobody leads.
+func Follow(ctx context.Context, locks client.RaftLockClient, found func(address string)) {
+	for leader, err := range client.Watch(ctx, locks, "scheduler") {
+		if err != nil {
+			log.Print("the leader may have changed: ", err)
+			continue
+		}
+		found(leader.Metadata["address"])
+	}
+}
+
+// Transfer calls move while it holds both accounts.
+func Transfer(ctx context.Context, locks client.RaftLockClient, from, to string, move Work) error {
+	return client.Do(ctx, locks, "account/"+from, move,
+		client.And("account/"+to),
+		client.WithWait(5*time.Second))
+}

@@ -1,0 +1,130 @@
+package recipes
+
+import (
+	"context"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// Each Go program of the page is one of this package. The tests of its shell lines are
+// in cmd/raftlock.
+func TestPageShowsThesePrograms(t *testing.T) {
+	page, err := os.ReadFile("../../docs/recipes.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	source, err := os.ReadFile("recipes.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	programs := regexp.MustCompile("(?ms)^```go\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
+	for _, program := range programs {
+		if !strings.Contains(string(source), program[1]) || strings.Count(program[1], "\n") > 15 {
+			t.Errorf("this program is not in recipes.go, or has more than 15 lines:\n%s", program[1])
+		}
+	}
+	if have := strings.Count(string(source), "\nfunc "); len(programs) != have {
+		t.Errorf("the page shows %d of %d programs", len(programs), have)
+	}
+	for _, recipe := range strings.Split(string(page), "\n## ")[1:] {
+		if !strings.Contains(recipe, "**If a machine dies") || !strings.Contains(recipe, "**Do not use it") {
+			t.Errorf("this recipe does not say when not to use it, and what happens when a machine dies:\n%s", recipe)
+		}
+	}
+}
+
+// together runs n instances, each with a client of its own, and waits for them.
+func together(t *testing.T, n int, instance func(i int, locks *testcluster.Client) error) {
+	cluster := testcluster.New(t, 3)
+	cluster.RequireReleased()
+	var instances sync.WaitGroup
+	for i := range n {
+		locks := cluster.ClientOn(i % 3)
+		instances.Go(func() {
+			if err := instance(i, locks); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	instances.Wait()
+}
+
+// crowd counts who works at the same time.
+type crowd struct {
+	sync.Mutex
+	now, most, all int
+}
+
+func (c *crowd) work(context.Context, int64) error {
+	c.Lock()
+	c.now++
+	c.most, c.all = max(c.most, c.now), c.all+1
+	c.Unlock()
+	time.Sleep(100 * time.Millisecond)
+	c.Lock()
+	defer c.Unlock()
+	c.now--
+	return nil
+}
+
+func TestNightly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reports crowd
+		together(t, 3, func(_ int, locks *testcluster.Client) error { return Nightly(t.Context(), locks, reports.work) })
+		if reports.all != 1 {
+			t.Errorf("the report was written %d times", reports.all)
+		}
+	})
+}
+
+func TestScheduleAndFollow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3)
+		ctx, stop := context.WithCancel(t.Context())
+		var instances sync.WaitGroup
+		defer instances.Wait()
+		defer stop()
+		var target atomic.Value
+		after := func(d time.Duration, want string) {
+			t.Helper()
+			time.Sleep(d)
+			if got := target.Load(); got != want {
+				t.Errorf("the leader is at %q, want %q", got, want)
+			}
+		}
+		serve := func(ctx context.Context, _ int64) error {
+			<-ctx.Done()
+			return nil
+		}
+		one, two, follower := cluster.Client(), cluster.Client(), cluster.Client()
+		instances.Go(func() { Follow(ctx, follower, func(address string) { target.Store(address) }) })
+		after(2*time.Second, "")
+		instances.Go(func() { _ = Schedule(ctx, one, "one:80", serve) }) // it ends with ctx
+		after(2*time.Second, "one:80")
+		instances.Go(func() { _ = Schedule(ctx, two, "two:80", serve) })
+		after(2*time.Second, "one:80")
+		one.Cut()
+		after(12*time.Second, "two:80")
+	})
+}
+
+func TestTransfer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var transfers crowd
+		accounts := []string{"17", "42"}
+		together(t, 6, func(i int, locks *testcluster.Client) error {
+			return Transfer(t.Context(), locks, accounts[i%2], accounts[1-i%2], transfers.work)
+		})
+		if transfers.all != 6 || transfers.most != 1 {
+			t.Errorf("%d transfers, up to %d at a time", transfers.all, transfers.most)
+		}
+	})
+}

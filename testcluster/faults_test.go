@@ -246,12 +246,10 @@ func TestDuplicatedFrames(t *testing.T) {
 			t.Fatalf("a renewal is %d entries", n)
 		}
 		c.Duplicate(follower, leader, 0.1)
-		most := uint64(0)
-		for range 50 {
-			most = max(most, renews())
-		}
-		if most < 2 {
-			t.Error("no renewal has come twice")
+		for try := 0; renews() < 2; try++ {
+			if try == 500 { // about one in ten comes twice
+				t.Fatal("no renewal has come twice")
+			}
 		}
 		c.Mend(follower, leader)
 		time.Sleep(2 * time.Second)
@@ -264,7 +262,7 @@ func TestDuplicatedFrames(t *testing.T) {
 // What is held up on a link comes behind what was sent later.
 func TestReorderedFrames(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		for range 100 { // the first frame on the link may be another one
+		for range 20 { // the first frame on the link may be another one
 			if comesBehind(t, c) {
 				return
 			}
@@ -280,6 +278,7 @@ func comesBehind(t *testing.T, c *testcluster.Cluster) bool {
 	follower := (leader + 1) % 3
 	cl := stubborn(c, follower)
 	lock := hold(t, cl, "a", "me")
+	synctest.Wait() // or the follower's last acknowledgement is the frame that is held up
 	before := applied(t, c, leader)
 	c.Reorder(follower, leader, 1, time.Minute)
 	renewed := make(chan error, 1)
@@ -294,6 +293,9 @@ func comesBehind(t *testing.T, c *testcluster.Cluster) bool {
 	}
 	give(t, cl, lock)
 	after := applied(t, c, leader)
+	if after-before == 3 {
+		return false // the delay is drawn, and was shorter than the two calls
+	}
 	if after-before != 2 {
 		t.Errorf("a renewal and a release are %d entries", after-before)
 	}

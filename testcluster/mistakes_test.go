@@ -206,7 +206,7 @@ var silent = map[string]bool{"ClientOn": true, "KeepDisk": true, "Logged": true}
 
 // calls are the methods of a client, which tell by their errors, if at all.
 var calls = func() map[string]bool {
-	names := map[string]bool{"Clock": true}
+	names := map[string]bool{"Clock": true, "Logger": true}
 	of := reflect.TypeFor[client.Client]()
 	for i := range of.NumMethod() {
 		names[of.Method(i).Name] = true

@@ -67,7 +67,7 @@ func (s *stream) send(frame []byte) error {
 		s.owner.network.lose(s)
 		return err
 	}
-	err := s.out.send(frame, f.delay)
+	err := s.out.send(frame, f.delay+f.late) // late from the start, or the receiver may be quicker than part
 	if f.told && err == nil {
 		s.owner.network.part(s, f.late)
 	}

@@ -186,7 +186,6 @@ type warpTimer struct {
 	when   time.Time     // by the warped clock
 	period time.Duration // of a ticker
 	real   *time.Timer   // nil until the first schedule
-	round  int           // of schedule: an older one's firing is void
 }
 
 func (w *Warp) newTimer(d, period time.Duration, f func()) *warpTimer {
@@ -203,27 +202,27 @@ func (w *Warp) newTimer(d, period time.Duration, f func()) *warpTimer {
 
 // schedule arms the timer of package time, unless the clock is paused.
 func (t *warpTimer) schedule() {
-	t.round++
-	if t.real != nil {
-		t.real.Stop()
-	}
 	if t.warp.mu.paused {
 		return
 	}
-	round := t.round
-	wait := t.warp.unscale(t.when.Sub(t.warp.nowLocked()))
-	t.real = time.AfterFunc(max(0, wait), func() { t.fire(round) })
+	wait := max(0, t.warp.unscale(t.when.Sub(t.warp.nowLocked())))
+	if t.real == nil {
+		t.real = time.AfterFunc(wait, t.fire)
+	} else {
+		t.real.Reset(wait)
+	}
 }
 
-func (t *warpTimer) fire(round int) {
+// fire may be called for a schedule that no longer holds, so it checks everything.
+func (t *warpTimer) fire() {
 	w := t.warp
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if t.round != round {
+	if _, active := w.mu.timers[t]; !active || w.mu.paused {
 		return
 	}
 	now := w.nowLocked()
-	if t.when.After(now) { // rounded
+	if t.when.After(now) {
 		t.schedule()
 		return
 	}
@@ -237,7 +236,6 @@ func (t *warpTimer) fire(round int) {
 	}
 	if t.period == 0 {
 		delete(w.mu.timers, t)
-		t.round++
 		return
 	}
 	for !t.when.After(now) {
@@ -255,7 +253,6 @@ func (t *warpTimer) stop() (active bool) {
 func (t *warpTimer) stopLocked() (active bool) {
 	_, active = t.warp.mu.timers[t]
 	delete(t.warp.mu.timers, t)
-	t.round++
 	if t.real != nil {
 		t.real.Stop()
 	}

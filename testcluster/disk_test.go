@@ -60,7 +60,7 @@ func testHangingDiskOfTheLeader(t *testing.T, c *testcluster.Cluster) {
 		t.Errorf("a read at the member without a disk: %v", err)
 	}
 	leader := c.Leader()
-	time.Sleep(hang / time.Duration(testsize.Raced(3, 1)))
+	time.Sleep(hang / time.Duration(testsize.Pick(6, 1)))
 	if c.Leader() != leader {
 		t.Error("the leadership has moved again")
 	}

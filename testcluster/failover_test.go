@@ -182,7 +182,7 @@ func TestCallOverALossOfOffice(t *testing.T) {
 // A follower that is cut off for less than it takes to notice loses no answer
 // for long.
 func TestShortCutOfAFollower(t *testing.T) {
-	for cut := 10 * time.Millisecond; cut <= 400*time.Millisecond; cut *= time.Duration(testsize.Raced(4, 2)) {
+	for cut := 10 * time.Millisecond; cut <= 400*time.Millisecond; cut *= time.Duration(testsize.Pick(4, 2)) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			there := follower(c)
 			cl := c.ClientOn(there)

@@ -221,7 +221,7 @@ func TestDroppedFrames(t *testing.T) {
 		c.Drop(leader, testcluster.Everyone, 0)
 		c.Drop(testcluster.Everyone, testcluster.Everyone, 0.02)
 		load := startLoad(t.Context(), stubborn(c, 0), stubborn(c, 1), stubborn(c, 2))
-		time.Sleep(time.Duration(testsize.Raced(20, 60)) * time.Second)
+		time.Sleep(time.Duration(testsize.Pick(20, 60)) * time.Second)
 		c.Mend(testcluster.Everyone, testcluster.Everyone)
 		load.stop(t)
 	})
@@ -311,7 +311,7 @@ func TestSkewedMembers(t *testing.T) {
 	const ttl = 100 * time.Second
 	for _, ppm := range []float64{-500, 100_000} {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-			for range testsize.Raced(1, 2) {
+			for range testsize.Pick(1, 2) {
 				leader := c.Leader()
 				c.SkewRate(leader, ppm)
 				time.Sleep(time.Minute) // by now its clock is off

@@ -68,11 +68,9 @@ func places(t *testing.T) []place {
 			return remote(t, c, trust, 0, 1, 2)
 		}},
 	}
-	if testsize.Race { // slow, and the code is the same at the places between
-		all = []place{all[0], all[1], all[len(all)-1]}
-		return all[testsize.Raced(1, 0):] // what the leader's client goes through, a follower's does too
-	}
-	return all
+	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
+	// What the others go through, one of these goes through too.
+	return testsize.Pick(testsize.Raced([]place{follower, overTLS}, []place{leader, follower, remoteFollower, overTLS}), all)
 }
 
 func grpcOnly() []testcluster.Option { return []testcluster.Option{testcluster.WithGRPC()} }

@@ -68,7 +68,7 @@ type simulation struct {
 }
 
 func simPlan(t *testing.T) simulation {
-	plan := simulation{seeds: testsize.Raced(2, 3)}
+	plan := simulation{seeds: testsize.Pick(2, 6)}
 	if text := os.Getenv("RAFTLOCK_SIM_SEEDS"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {

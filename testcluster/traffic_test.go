@@ -141,7 +141,7 @@ func (tr *traffic) failed() bool {
 // flows waits until so many more grants have been made.
 func (tr *traffic) flows(t *testing.T, more int) {
 	t.Helper()
-	want := tr.granted() + testsize.Raced((more+3)/4, more)
+	want := tr.granted() + testsize.Pick((more+3)/4, more)
 	until(t, "that the traffic goes on", func() bool {
 		if tr.failed() {
 			tr.stop(t)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 const (
@@ -33,8 +34,7 @@ type site struct {
 	dir   string
 	addrs map[string]string
 	log   *logBook
-	// held are listeners of members that were never started: until then no
-	// other process can be given their ports.
+	// held are the listeners of members that were never started.
 	held map[string]net.Listener
 	// adjust changes the configuration that config makes.
 	adjust func(cfg *embed.Config)
@@ -63,7 +63,7 @@ func (s *site) move(name string) {
 	if l := s.held[name]; l != nil {
 		_ = l.Close()
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", testport.Reserve(s.tb))
 	if err != nil {
 		s.tb.Fatal(err)
 	}

@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -16,6 +14,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 // crew is a cluster of processes of raftlock serve.
@@ -57,7 +56,7 @@ func newCrew(t *testing.T, size int, flags ...string) *crew {
 	var cluster []string
 	for i := range size {
 		name := fmt.Sprint("n", i+1)
-		c.clients[name], c.peers[name] = freePort(t), freePort(t)
+		c.clients[name], c.peers[name] = testport.Reserve(t), testport.Reserve(t)
 		cluster = append(cluster, name+"="+c.peers[name])
 	}
 	c.cluster = strings.Join(cluster, ",")
@@ -65,22 +64,6 @@ func newCrew(t *testing.T, size int, flags ...string) *crew {
 		c.flags = append(c.flags, "--standalone")
 	}
 	return c
-}
-
-// freePort is an address that nobody listens at, and that the system gives to
-// nobody who asks for any port.
-func freePort(t *testing.T) string {
-	t.Helper()
-	for {
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 12_000+rand.IntN(18_000)))
-		if err != nil {
-			continue
-		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		return l.Addr().String()
-	}
 }
 
 func (c *crew) start(name string) {
@@ -201,7 +184,7 @@ func waiters(ctx context.Context, t *testing.T, locks client.Client) int32 {
 func TestServeWithTLS(t *testing.T) {
 	t.Parallel()
 	own := newPapers(t, "locks.example")
-	health := freePort(t)
+	health := testport.Reserve(t)
 	c := newCrew(t, 1, "--client-cert", own.cert, "--client-key", own.key, "--client-ca", own.ca,
 		"--peer-cert", own.cert, "--peer-key", own.key, "--peer-ca", own.ca, "--listen-health", health)
 	c.start("n1")

@@ -4,8 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/raftlock/raftlock/internal/testport"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -27,7 +26,7 @@ func TestMain(m *testing.M) {
 // Three instances are started at once, as the program's comment says. One of them
 // writes the report.
 func TestThreeInstances(t *testing.T) {
-	dir, members := t.TempDir(), "n1="+freePort(t)+",n2="+freePort(t)+",n3="+freePort(t)
+	dir, members := t.TempDir(), "n1="+testport.Reserve(t)+",n2="+testport.Reserve(t)+",n3="+testport.Reserve(t)
 	said := make(chan string, 3)
 	var instances []*exec.Cmd
 	for i := range 3 {
@@ -57,22 +56,6 @@ func TestThreeInstances(t *testing.T) {
 		if err := instance.Wait(); err != nil {
 			t.Errorf("%s: %v", instance.Args[1], err)
 		}
-	}
-}
-
-// freePort is an address that nobody listens at, and that the system gives to nobody
-// who asks for any port.
-func freePort(t *testing.T) string {
-	t.Helper()
-	for {
-		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", 12_000+rand.IntN(18_000)))
-		if err != nil {
-			continue
-		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		return l.Addr().String()
 	}
 }
 

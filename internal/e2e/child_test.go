@@ -163,21 +163,12 @@ func (c *child) open(cfg childConfig) (err error) {
 	return nil
 }
 
-// openChild opens the member. Between the test's choice of a port and this
-// another process may have been given it for a connection: that passes.
 func openChild(cfg childConfig) (*embed.Member, error) {
-	limit := time.Now().Add(patience)
-	for {
-		m, err := embed.Open(embed.Config{
-			Name: cfg.Name, DataDir: cfg.DataDir, InitialCluster: cfg.Cluster, Standalone: len(cfg.Cluster) < 2, TickInterval: cfg.Tick,
-			RequestTimeout: cfg.RequestTimeout, ListenClient: cfg.ListenClient, Snapshots: cfg.Snapshots,
-			Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		})
-		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(limit) {
-			return m, err
-		}
-		<-time.After(10 * time.Millisecond)
-	}
+	return embed.Open(embed.Config{
+		Name: cfg.Name, DataDir: cfg.DataDir, InitialCluster: cfg.Cluster, Standalone: len(cfg.Cluster) < 2, TickInterval: cfg.Tick,
+		RequestTimeout: cfg.RequestTimeout, ListenClient: cfg.ListenClient, Snapshots: cfg.Snapshots,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+	})
 }
 
 func (c *child) say(a answer, err error) {

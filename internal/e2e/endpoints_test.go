@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 // silent is a port that takes connections and says nothing.
@@ -38,17 +39,6 @@ func silent(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// dead is a port where nobody listens.
-func dead(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}
-
 // A client is told of followers only, or of addresses beside a good one that are
 // not of its cluster. It works; without a good one it says what is wrong.
 func TestEndpoints(t *testing.T) {
@@ -58,7 +48,7 @@ func TestEndpoints(t *testing.T) {
 		_, _ = io.WriteString(w, "hello")
 	}))
 	t.Cleanup(web.Close)
-	odd := map[string]string{"http": web.Listener.Addr().String(), "silent": silent(t), "dead": dead(t)}
+	odd := map[string]string{"http": web.Listener.Addr().String(), "silent": silent(t), "dead": testport.Reserve(t)}
 	leader := f.leader()
 	var followers []string
 	for _, name := range f.names() {

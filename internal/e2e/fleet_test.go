@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 const (
@@ -57,16 +57,11 @@ func newFleet(tb testing.TB, names ...string) *fleet {
 	return f
 }
 
-// choose finds a free port for each of the names.
+// choose reserves a port for each of the names.
 func (f *fleet) choose(names []string, addrs map[string]string) {
 	f.tb.Helper()
 	for _, name := range names {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			f.tb.Fatal(err)
-		}
-		defer l.Close() // not before all are chosen
-		addrs[name] = l.Addr().String()
+		addrs[name] = testport.Reserve(f.tb)
 	}
 }
 

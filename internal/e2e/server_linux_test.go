@@ -52,8 +52,7 @@ type server struct {
 	sick   int // how often it has ended with one of may
 }
 
-// start runs the member. Between two processes somebody else may have been given
-// the port for a connection: that passes.
+// start runs the member.
 func (s *server) start() error {
 	cmd := exec.Command(s.bin, s.args...)
 	cmd.SysProcAttr, cmd.WaitDelay = dieWithParent(), patience
@@ -85,22 +84,14 @@ func (s *server) attend(cmd *exec.Cmd, out io.Reader, tail *tail, gone, ready ch
 	s.mu.Lock()
 	s.failure = err
 	said := tail.String()
-	again := false
 	switch {
 	case err == nil || s.killed:
-	case strings.Contains(said, "address already in use"):
-		again = true
 	case contains(s.may, said):
 		s.sick++
 	default:
 		s.tb.Errorf("%s ended: %v\n%s", s.name, err, said)
 	}
 	s.mu.Unlock()
-	if again {
-		if err := s.start(); err != nil {
-			s.tb.Error(err)
-		}
-	}
 	close(gone)
 }
 

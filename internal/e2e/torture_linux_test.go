@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 // recovery is how long a cluster may take until it serves again when its faults
@@ -124,14 +124,7 @@ func (a *arena) connect(size int) {
 		names = append(names, fmt.Sprintf("n%d", i+1))
 	}
 	for _, name := range names {
-		for _, ports := range []map[string]string{a.listen, serving} {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				a.t.Fatal(err)
-			}
-			defer l.Close() // not before all are chosen
-			ports[name] = l.Addr().String()
-		}
+		a.listen[name], serving[name] = testport.Reserve(a.t), testport.Reserve(a.t)
 	}
 	for _, name := range names {
 		a.clients[name], a.peers[name] = newRelay(a.t, serving[name]), map[string]*relay{}

@@ -48,11 +48,19 @@ type place struct {
 	dial func(t *testing.T, c *testcluster.Cluster, leader, follower int) client.Client
 }
 
-// places are all the places that a client can have: every behaviour is the same
-// there.
+// places are the places that a test tries: all in a long run. What a client goes
+// through at the others, it goes through at one of these too.
 func places(t *testing.T) []place {
+	all := allPlaces(t)
+	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
+	return testsize.Pick(testsize.Raced([]place{follower, overTLS}, []place{leader, follower, remoteFollower, overTLS}), all)
+}
+
+// allPlaces are all the places that a client can have: every behaviour is the same
+// there.
+func allPlaces(t *testing.T) []place {
 	server, trust := mutualTLS(t)
-	all := []place{
+	return []place{
 		{"leader", nil, 1, func(_ *testing.T, c *testcluster.Cluster, leader, _ int) client.Client { return c.ClientOn(leader) }},
 		{"follower", nil, 1, func(_ *testing.T, c *testcluster.Cluster, _, follower int) client.Client { return c.ClientOn(follower) }},
 		{"remote, all members", grpcOnly(), 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
@@ -68,9 +76,6 @@ func places(t *testing.T) []place {
 			return remote(t, c, trust, 0, 1, 2)
 		}},
 	}
-	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
-	// What the others go through, one of these goes through too.
-	return testsize.Pick(testsize.Raced([]place{follower, overTLS}, []place{leader, follower, remoteFollower, overTLS}), all)
 }
 
 func grpcOnly() []testcluster.Option { return []testcluster.Option{testcluster.WithGRPC()} }

@@ -426,7 +426,7 @@ func TestOverloadSparesHolders(t *testing.T) {
 			}
 		}
 	}
-	for _, p := range places(t) {
+	for _, p := range allPlaces(t) {
 		if strings.HasPrefix(p.name, "remote") && p.name != "remote, leader" {
 			continue // calls on their way to a leader that was just heard of are at two members, each with a load of its own
 		}

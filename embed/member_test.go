@@ -208,7 +208,10 @@ func TestFirstStartNeedsAllMembers(t *testing.T) {
 				awaitReady(t, name, m)
 			}
 			for name, m := range members {
-				acquire(t, m, "lock-of-"+name, name)
+				eventually(t, name+" grants a lock", func() bool { // two of them have little time for a call
+					_, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "lock-of-" + name, ClientID: name})
+					return err == nil
+				})
 			}
 		})
 	}

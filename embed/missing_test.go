@@ -40,14 +40,15 @@ func TestFirstStartNamesWhoIsMissing(t *testing.T) {
 	if got := answer.Body.String(); answer.Code != http.StatusServiceUnavailable || !strings.Contains(got, want) {
 		t.Errorf("health over HTTP: %d %q", answer.Code, got)
 	}
-	brief, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
-	defer cancel()
-	if _, err := m.Client().Acquire(brief, &client.AcquireRequest{LockID: "a", ClientID: "c"}); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("a call says %v", err)
-	}
-	if !s.log.says("waits for another member", "peer=n3", "address="+s.addrs["n3"], "connection refused") {
-		t.Error("the log does not say for whom n1 waits")
-	}
+	eventually(t, "a call says "+want, func() bool {
+		brief, cancel := context.WithTimeout(ctx, 10*time.Millisecond) // may be over before the call begins
+		defer cancel()
+		_, err := m.Client().Acquire(brief, &client.AcquireRequest{LockID: "a", ClientID: "c"})
+		return err != nil && strings.Contains(err.Error(), want)
+	})
+	eventually(t, "the log says for whom n1 waits", func() bool {
+		return s.log.says("waits for another member", "peer=n3", "address="+s.addrs["n3"], "connection refused")
+	})
 }
 
 func TestStartNamesWhoIsMissing(t *testing.T) {

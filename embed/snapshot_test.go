@@ -16,6 +16,7 @@ import (
 // A snapshot that turns out damaged when a peer needs it is taken anew, by a
 // leader that is otherwise idle.
 func TestDamagedSnapshotIsReplaced(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, "n1", "n2", "n3")
 	s.adjust = func(cfg *embed.Config) {
 		cfg.Snapshots = raftlock.Snapshots{MinLogBytes: 64 << 10, KeepLogBytes: 1 << 10}

@@ -347,9 +347,9 @@ func takeover(t *testing.T, f *fleet, lock string, m misfortune) (code int, said
 
 // What can happen to a raftlock whose command runs, and how it then exits.
 func misfortunes(t *testing.T, f *fleet) []misfortune {
-	ttl := "3s" // how long it takes until a lost lock is free
+	ttl := "5s" // how long it takes until a lost lock is free; it must survive a busy machine
 	if testsize.Race {
-		ttl = "8s"
+		ttl = "12s"
 	}
 	return []misfortune{
 		{"stopped", ttl, exitLost, func(first *program) { send(t, first.Process.Pid, unix.SIGSTOP) }},

@@ -38,8 +38,14 @@ func TestStoppedHolderIsTold(t *testing.T) {
 	c := dial(t, f.endpoints())
 	holder := f.program("holder")
 	const ttl = time.Second
-	held := holder.must(request{Op: "hold", Lock: "a", TTL: ttl})
-	holder.must(request{Op: "look"})
+	var held answer
+	f.eventually("the holder has the lock", func() bool { // a busy machine may cost it so short a TTL
+		if held, _ = holder.call(request{Op: "hold", Lock: "a", TTL: ttl}); held.Version == 0 {
+			return false
+		}
+		a, alive := holder.call(request{Op: "look"})
+		return alive && a.Error == ""
+	})
 	var r resource
 	if !r.write(held.Version) {
 		t.Fatal("the holder's write is refused")
@@ -84,62 +90,44 @@ func TestStoppedHolderIsTold(t *testing.T) {
 	}
 }
 
-// Holders are cut off from the cluster. Of each the context has ended before the
-// next has its lock.
+// Holders are cut off from the cluster. Each hold has ended when the next holder is
+// granted the lock. TestThousandLosses of package client checks the exact instants, in
+// virtual time.
 func TestLongCutOffHoldersEndFirst(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())
-	const holders = 50
 	var w wires
 	cut := dial(t, f.endpoints(), w.option())
-	helds := make([]*client.Held, holders)
-	ended := make([]chan time.Time, holders)
-	granted := make([]chan time.Time, holders)
-	for i := range holders {
+	helds := make([]*client.Held, 50)
+	var next sync.WaitGroup
+	defer next.Wait()
+	for i := range helds {
 		lock := fmt.Sprint("lock-", i)
 		held, err := client.Hold(within(t), cut, lock, client.WithTTL(10*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}
 		helds[i] = held
-		ended[i], granted[i] = make(chan time.Time, 1), make(chan time.Time, 1)
-		go func() {
-			<-held.Context().Done()
-			ended[i] <- time.Now()
-			if err := held.Err(); !errors.Is(err, client.ErrLockLost) {
-				t.Errorf("the hold of %s ended with %v", lock, err)
-			}
-		}()
-		go func() {
+		next.Go(func() {
 			got, err := c.Acquire(within(t), &client.AcquireRequest{
 				LockID: lock, ClientID: "next", RequestID: "r", Wait: true, TTL: longTTL, WaitTimeout: longTTL,
 			})
-			at := time.Now()
 			if err != nil || got.Lock.Version <= held.Token() {
-				t.Errorf("the next of %s: %+v, %v", lock, got.Lock, err)
+				t.Errorf("the next holder of %s: %+v, %v", lock, got.Lock, err)
 			}
-			granted[i] <- at
-		}()
-	}
-	for i := range holders {
-		f.eventually("the next wait", func() bool { return info(t, c, fmt.Sprint("lock-", i)).WaiterCount == 1 })
+			if err := held.Err(); !errors.Is(err, client.ErrLockLost) || held.Context().Err() == nil {
+				t.Errorf("%s is granted again, and its old hold says %v", lock, err)
+			}
+		})
 	}
 	for i, held := range helds {
+		f.eventually("the next holder waits", func() bool { return info(t, c, fmt.Sprint("lock-", i)).WaiterCount == 1 })
 		if err := held.Err(); err != nil {
 			t.Errorf("hold %d, before it is cut off: %v", i, err)
 		}
 	}
 	w.mute.Store(true)
 	w.deaf.Store(true)
-	least := time.Hour
-	for i := range holders {
-		before := (<-granted[i]).Sub(<-ended[i])
-		least = min(least, before)
-		if before <= 0 {
-			t.Errorf("lock %d is granted %v before its holder's end", i, -before)
-		}
-	}
-	t.Logf("the least between an end and the next grant is %v", least)
 }

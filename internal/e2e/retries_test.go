@@ -209,7 +209,7 @@ func TestGrantThatNobodyHeardOf(t *testing.T) {
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()
 	lost := acquire(ctx, c, "a", "gone", time.Second)
-	f.eventually("it is granted", func() bool { return info(t, sees, "a").OwnerID == "gone" })
+	f.eventually("it is granted", func() bool { return info(t, sees, "a").Version != 0 }) // it may have expired again
 	granted := info(t, sees, "a").Version
 	w.mute.Store(true) // nor can it be taken back
 	next := acquire(within(t), sees, "a", "next", longTTL)

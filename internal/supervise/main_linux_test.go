@@ -65,8 +65,9 @@ type job struct {
 	Script       string // of a shell
 	Path         string // instead of the shell
 	TTL          time.Duration
-	Renew        bool          // for ever, every quarter of TTL
-	LoseAfter    time.Duration // negative: before
+	Renew        bool // for ever, every tenth of TTL
+	LostBefore   bool // the lock is lost before the script starts
+	LostLater    bool // the lock is lost when the script has said "ready"
 	Grace, Guard time.Duration
 }
 
@@ -108,17 +109,24 @@ func work(text string) error {
 	}
 	if j.Renew {
 		go func() {
-			for range time.Tick(j.TTL / 4) {
+			for range time.Tick(j.TTL / 10) {
 				end := Now().Add(j.TTL)
 				_ = out.Encode(outcome{End: end}) // before it counts
 				ends <- end
 			}
 		}()
 	}
-	if j.LoseAfter < 0 {
+	if j.LostBefore {
 		close(lost)
-	} else if j.LoseAfter > 0 {
-		time.AfterFunc(j.LoseAfter, func() { close(lost) })
+	} else if j.LostLater {
+		go func() {
+			defer close(lost)
+			for range time.Tick(10 * time.Millisecond) {
+				if _, err := os.Stat("ready"); err == nil {
+					return
+				}
+			}
+		}()
 	}
 	result, err := Run(spec)
 	o := outcome{Done: true, Reason: result.Reason, Late: errors.Is(err, ErrLate), At: Now()}

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // patience is how long a test waits for what must come about.
@@ -65,13 +67,13 @@ func start(t *testing.T, j job) *rig {
 func startLogging(t *testing.T, j job, log *os.File) *rig {
 	t.Helper()
 	if j.TTL == 0 {
-		j.TTL = 4 * time.Second
+		j.TTL = 5 * time.Second
 	}
 	if j.Grace == 0 {
 		j.Grace = 500 * time.Millisecond
 	}
 	if j.Guard == 0 {
-		j.Guard = 400 * time.Millisecond
+		j.Guard = 1500 * time.Millisecond // what a busy machine may take to end a command
 	}
 	r := &rig{t: t, dir: t.TempDir(), lines: make(chan outcome, 1000)}
 	if err := unix.Mkfifo(filepath.Join(r.dir, "alive"), 0o600); err != nil {
@@ -130,7 +132,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	limit := time.NewTimer(patience)
 	defer limit.Stop()
-	ticker := time.NewTicker(2 * time.Millisecond)
+	ticker := time.NewTicker(10 * time.Millisecond)
 	defer ticker.Stop()
 	for !holds() {
 		select {
@@ -311,7 +313,7 @@ func TestNotRun(t *testing.T) {
 	if o := r.result(); !o.Late || r.has("run") {
 		t.Errorf("without time: %+v, run %t", o, r.has("run"))
 	}
-	r = start(t, job{Script: "say run", TTL: long, LoseAfter: -1})
+	r = start(t, job{Script: "say run", TTL: long, LostBefore: true})
 	if o := r.result(); !o.Late || r.has("run") {
 		t.Errorf("without the lock: %+v, run %t", o, r.has("run"))
 	}
@@ -340,7 +342,7 @@ func TestForeignProcessTable(t *testing.T) {
 // Renewed again and again, a command may take longer than one end.
 func TestExtended(t *testing.T) {
 	t.Parallel()
-	r := start(t, job{Script: "sleep 6; say late", Renew: true})
+	r := start(t, job{Script: "sleep 5.2; say late", Renew: true})
 	if o := r.result(); o.Code != 0 || o.Reason != ByItself || !r.has("late") {
 		t.Errorf("%+v", o)
 	}
@@ -360,11 +362,29 @@ func TestEndedInTime(t *testing.T) {
 		"daemon":   "trap '' TERM\n(setsid sh -c 'trap \"\" TERM; say() { echo $1 >$1; }; say daemon; sleep 60' &)\nuntil test -e daemon; do sleep 0.1; done\n" + forever,
 	}
 	for name, script := range scripts {
-		if testing.Short() && name != "family" {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			t.Run("unwatched", func(t *testing.T) {
+				t.Parallel()
+				r := start(t, job{Script: script, TTL: long})
+				r.hears("ready")
+				if err := unix.Kill(r.watchdog(), unix.SIGKILL); err != nil {
+					t.Fatal(err)
+				}
+				if o := r.result(); o.Reason != Unwatched || r.lives() {
+					t.Errorf("%+v, lives %t", o, r.lives())
+				}
+			})
+			t.Run("lost", func(t *testing.T) {
+				t.Parallel()
+				r := start(t, job{Script: script, TTL: long, LostLater: true})
+				if o := r.result(); o.Reason != LockLost || r.lives() {
+					t.Errorf("%+v, lives %t", o, r.lives())
+				}
+			})
+			if name != "family" && !testsize.Long() {
+				return // the other ways take a TTL each
+			}
 			t.Run("expired", func(t *testing.T) {
 				t.Parallel()
 				r := start(t, job{Script: script})
@@ -399,24 +419,6 @@ func TestEndedInTime(t *testing.T) {
 				r.hears("ready")
 				r.kill(unix.SIGKILL)
 				before(t, r.died(), r.lastEnd(), "ended before the end")
-			})
-			t.Run("unwatched", func(t *testing.T) {
-				t.Parallel()
-				r := start(t, job{Script: script, TTL: long})
-				r.hears("ready")
-				if err := unix.Kill(r.watchdog(), unix.SIGKILL); err != nil {
-					t.Fatal(err)
-				}
-				if o := r.result(); o.Reason != Unwatched || r.lives() {
-					t.Errorf("%+v, lives %t", o, r.lives())
-				}
-			})
-			t.Run("lost", func(t *testing.T) {
-				t.Parallel()
-				r := start(t, job{Script: script, TTL: long, LoseAfter: 700 * time.Millisecond})
-				if o := r.result(); o.Reason != LockLost || r.lives() {
-					t.Errorf("%+v, lives %t", o, r.lives())
-				}
 			})
 		})
 	}

@@ -50,9 +50,10 @@ func TestGarbage(t *testing.T) {
 		"half a TLS hello":    "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
 	}
 	short := defaultLimits
-	short.opening = 500 * time.Millisecond
+	short.opening = 1500 * time.Millisecond // enough for an honest dialler on a busy machine
 	for name, config := range map[string]*tls.Config{"plain": nil, "tls": newAuthority(t).mutual(t)} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, short)
 			serve(t, server, echoAll)
 			var knocks sync.WaitGroup
@@ -70,7 +71,7 @@ func TestGarbage(t *testing.T) {
 func TestOpeningLimitEndsWithTheStreamsStart(t *testing.T) {
 	t.Parallel() // it mostly waits
 	short := defaultLimits
-	short.opening = 500 * time.Millisecond
+	short.opening = 1500 * time.Millisecond // enough for an honest dialler on a busy machine
 	server, addr := open(t, "", Config{}, short)
 	serve(t, server, echoAll)
 	client, _ := open(t, "", Config{}, defaultLimits)

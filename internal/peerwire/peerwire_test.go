@@ -9,10 +9,14 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/internal/transporttest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testsize.Parallel(4)
+	goleak.VerifyTestMain(m)
+}
 
 // patience is how long anything may take before it counts as hanging.
 const patience = 30 * time.Second

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // waitUntil polls, for what nobody announces.
@@ -26,11 +27,9 @@ func connections(t *Transport) int {
 }
 
 // The accepting end notices by its pings that nobody answers.
-func TestSilentPeerIsNoticed(t *testing.T) {
-	t.Parallel() // it mostly waits
-	if testing.Short() {
-		t.Skip("waits for 5 s of silence")
-	}
+func TestLongSilentPeerIsNoticed(t *testing.T) {
+	testsize.LongOnly(t) // it waits for 5 s of silence
+	t.Parallel()
 	server, addr := open(t, "", Config{}, defaultLimits)
 	ended := make(chan error, 1)
 	serve(t, server, func(s raftlock.PeerStream) {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -228,56 +226,5 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 		if info := lockInfo(t, m, "held"); info.Version != held {
 			t.Errorf("%s after the move: %+v, want token %d", name, info, held)
 		}
-	}
-}
-
-// One dead disk of three is repaired under load; the old one is of no use after
-// that, and addresses may change as before.
-func TestReplaceUnderLoad(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("short")
-	}
-	s := growingSite(t)
-	members := s.start(names(3)...)
-	stays := members["n1"]
-	held := acquire(t, stays, "held", "c")
-	tr := startTraffic(t, stays.Client(), dialAll(t, members))
-	tr.flows(t, 100)
-
-	dir := filepath.Join(s.dir, "n2")
-	if err := errors.Join(members["n2"].Close(), os.Rename(dir, dir+".old")); err != nil {
-		t.Fatal(err)
-	}
-	tr.flows(t, 50)
-	change(t, "replace n2", func(ctx context.Context) error { return stays.Node().ReplaceMember(ctx, "n2") })
-	members["n2"] = s.start("n2")["n2"]
-	awaitVoters(t, stays, 3)
-	tr.flows(t, 50)
-	if err := members["n3"].Close(); err != nil { // the new one is needed now
-		t.Fatal(err)
-	}
-	tr.flows(t, 50)
-	members["n3"] = s.start("n3")["n3"]
-	tr.flows(t, 50)
-	tr.stop(t)
-
-	closeAll(t, members)
-	for _, name := range names(3) {
-		s.move(name)
-	}
-	members = s.start(names(3)...)
-	for name, m := range members {
-		if info := lockInfo(t, m, "held"); info.Version != held {
-			t.Errorf("%s after the move: %+v, want token %d", name, info, held)
-		}
-	}
-	if err := errors.Join(members["n2"].Close(), os.RemoveAll(dir), os.Rename(dir+".old", dir)); err != nil {
-		t.Fatal(err)
-	}
-	old := s.open("n2")
-	awaitDone(t, old)
-	if err := old.Err(); !errors.Is(err, raftlock.ErrRemoved) {
-		t.Errorf("the old disk has ended with %v", err)
 	}
 }

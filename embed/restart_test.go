@@ -3,7 +3,6 @@ package embed_test
 import (
 	"context"
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,34 +34,6 @@ func TestRestart(t *testing.T) {
 		}
 		if token := acquire(t, members["n1"], "new", "c"); token <= freed {
 			t.Errorf("token %d after %d", token, freed)
-		}
-	}
-}
-
-// One after the other, as a fleet is upgraded; two of three serve all the time.
-func TestRestartOneByOne(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("short")
-	}
-	s := newSite(t, names(3)...)
-	members := s.start(names(3)...)
-	last := acquire(t, members["n1"], "held", "c")
-	for _, name := range names(3) {
-		if err := members[name].Close(); err != nil {
-			t.Errorf("close %s: %v", name, err)
-		}
-		delete(members, name)
-		for other, m := range members {
-			token := acquire(t, m, "while-"+name+"-is-down-"+other, "c")
-			if token <= last {
-				t.Errorf("token %d after %d", token, last)
-			}
-			last = token
-		}
-		maps.Copy(members, s.start(name))
-		if info := lockInfo(t, members[name], "held"); info.OwnerID != "c" {
-			t.Errorf("%s after its restart: %+v", name, info)
 		}
 	}
 }

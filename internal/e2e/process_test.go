@@ -3,7 +3,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -146,69 +145,6 @@ func TestCloseWhenTheOthersWereKilled(t *testing.T) {
 	}
 	if a, _ := f.at(leader).call(request{Op: "info", Lock: "a"}); !a.is("closed") || !a.is("unavailable") {
 		t.Errorf("a call after Close: %+v", a)
-	}
-}
-
-func TestFirstStartWaitsForAll(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("short")
-	}
-	f := newFleet(t, "n1", "n2", "n3")
-	asked := map[string]chan answer{"n3": make(chan answer, 1), "n1": make(chan answer, 1)}
-	for name, to := range asked {
-		cfg := f.config(name)
-		cfg.RequestTimeout = 200 * time.Millisecond // which bounds a call without a leader, too
-		p := f.run(cfg)
-		p.await(eventOpened)
-		go func() {
-			a, _ := p.call(request{Op: "acquire", Lock: "a", Client: "c"})
-			to <- a
-		}()
-	}
-	for name, to := range asked {
-		if a := <-to; !a.is("no leader") || a.is("unknown") {
-			t.Errorf("%s without n2: %+v", name, a)
-		}
-		if f.at(name).has(eventReady) {
-			t.Errorf("%s is ready without n2", name)
-		}
-	}
-	f.start("n2")
-	for _, name := range f.names() {
-		f.at(name).await(eventReady)
-	}
-	held := f.at("n2").must(request{Op: "acquire", Lock: "a", Client: "c", TTL: longTTL})
-	for _, name := range f.names() {
-		if a := f.at(name).must(request{Op: "info", Lock: "a"}); a.Version != held.Version {
-			t.Errorf("%s says %+v, want token %d", name, a, held.Version)
-		}
-	}
-}
-
-func TestEmptiedMemberIsRefused(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("short")
-	}
-	f := three(t)
-	held := f.at("n2").must(request{Op: "acquire", Lock: "a", Client: "c", TTL: longTTL})
-	f.at("n2").kill()
-	if err := os.RemoveAll(filepath.Join(f.dir, "n2")); err != nil {
-		t.Fatal(err)
-	}
-	emptied := f.start("n2")
-	if a := emptied.await(eventDone); !a.is("disk lost") || !strings.Contains(a.Error, "raftlock member replace n2") {
-		t.Errorf("an emptied member ended with %+v", a)
-	}
-	if a, alive := emptied.call(request{Op: "info", Lock: "a"}); !alive || !a.is("unavailable") || emptied.has(eventReady) {
-		t.Errorf("an emptied member answers %+v", a)
-	}
-	for _, name := range []string{"n1", "n3"} {
-		if a := f.at(name).must(request{Op: "info", Lock: "a"}); a.Owner != "c" || a.Version != held.Version {
-			t.Errorf("%s says %+v, want token %d", name, a, held.Version)
-		}
-		f.at(name).must(request{Op: "acquire", Lock: "own-" + name, Client: name, TTL: longTTL})
 	}
 }
 

@@ -158,7 +158,7 @@ torture-disk: ## break each system call and byte of a member's life (half an hou
 
 .PHONY: soak
 soak: DURATION = 20m
-soak: ## full rate for DURATION (20m): memory, goroutines, descriptors, disk; curves in bin/soak.svg
+soak: ## full rate for DURATION (20m): memory, goroutines, descriptors, disk; the figures are in bin/soak.csv
 	@mkdir -p bin
 	$(GO) test ./internal/e2e -run '^TestSoak$$' -v -count=1 -timeout 0 -e2e.soak=$(DURATION) -e2e.soak.out=$(CURDIR)/bin
 

@@ -18,7 +18,7 @@ import (
 
 var (
 	soakFlag = flag.Duration("e2e.soak", briefSoak, "how long TestSoak goes on; from 3m on it judges the curves")
-	soakOut  = flag.String("e2e.soak.out", "", "directory for soak.csv and soak.svg of TestSoak; empty: nowhere that lasts")
+	soakOut  = flag.String("e2e.soak.out", "", "directory for soak.csv of TestSoak; empty: nowhere that lasts")
 )
 
 const (
@@ -139,16 +139,13 @@ func (s *soak) measure() {
 	s.samples = append(s.samples, sample{at, "programs", g})
 }
 
-// write writes the table and the plot.
+// write writes the table.
 func (s *soak) write() {
 	dir := *soakOut
 	if dir == "" {
 		dir = s.t.TempDir()
 	}
-	err := errors.Join(
-		writeFile(filepath.Join(dir, "soak.csv"), func(to io.Writer) error { return writeTable(to, s.samples) }),
-		writeFile(filepath.Join(dir, "soak.svg"), func(to io.Writer) error { return writePlot(to, panelsOf(s.samples)) }),
-	)
+	err := writeFile(filepath.Join(dir, "soak.csv"), func(to io.Writer) error { return writeTable(to, s.samples) })
 	if err != nil {
 		s.t.Error(err)
 	}

@@ -21,13 +21,9 @@ type Poster struct {
 	Ledger *Ledger
 }
 
-// Post adds an amount to the ledger when it is the poster's turn. fn, if it is not
-// nil, is called before, under the lock, and may take its time.
-func (p *Poster) Post(ctx context.Context, amount int, fn func(ctx context.Context, token int64)) error {
+// Post adds an amount to the ledger when it is the poster's turn.
+func (p *Poster) Post(ctx context.Context, amount int) error {
 	return client.Do(ctx, p.Locks, "ledger", func(ctx context.Context, token int64) error {
-		if fn != nil {
-			fn(ctx, token)
-		}
 		return p.Ledger.Add(ctx, token, amount)
 	}, client.WithTTL(ttl))
 }

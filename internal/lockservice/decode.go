@@ -3,9 +3,7 @@ package lockservice
 import (
 	"bytes"
 	"fmt"
-	"unicode/utf8"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/runtime/protoiface"
@@ -15,9 +13,9 @@ import (
 // maxMessage is how large a request may be.
 const maxMessage = 4 << 20
 
-// decoder is gRPC's decoder of a request, made to say what is wrong with one.
-// gRPC itself answers a message that cannot be decoded with an INTERNAL, without
-// more, and before a handler could say anything. So it is handed a message that
+// decoder is gRPC's decoder of a request, made to answer a broken one with
+// INVALID_ARGUMENT. gRPC itself would answer INTERNAL, before a handler could say
+// anything. So it is handed a message that
 // takes whatever comes, and the bytes are decoded here.
 func decoder(receive func(any) error) func(any) error {
 	return func(v any) error {
@@ -32,15 +30,10 @@ func decoder(receive func(any) error) func(any) error {
 		if len(got.b) > maxMessage {
 			return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", len(got.b), maxMessage))
 		}
-		err := proto.Unmarshal(got.b, message)
-		if err == nil {
-			return nil
+		if proto.Unmarshal(got.b, message) != nil {
+			return badField("request", "is not a valid protobuf message, or has a string that is not UTF-8")
 		}
-		field, why := fault(got.b, message.ProtoReflect().Descriptor())
-		if field == "" {
-			field, why = "request", "is not a protobuf message"
-		}
-		return badField(field, why)
+		return nil
 	}
 }
 
@@ -71,61 +64,4 @@ func (m envelopeMessage) ProtoMethods() *protoiface.Methods {
 			return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil
 		},
 	}
-}
-
-// fault finds the first field that keeps a message from being decoded, and says
-// what is wrong with it. Within messages of others, such as a Duration, and the
-// entries of maps, the outer name tells more.
-func fault(b []byte, desc protoreflect.MessageDescriptor) (field, why string) {
-	for len(b) > 0 {
-		number, kind, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return "", ""
-		}
-		_, _, head := protowire.ConsumeTag(b)
-		value := b[head:n]
-		b = b[n:]
-		fd := desc.Fields().ByNumber(number)
-		if fd == nil || kind != protowire.BytesType {
-			continue
-		}
-		content, _ := protowire.ConsumeBytes(value)
-		if field, why := faultIn(fd, content); field != "" {
-			return field, why
-		}
-	}
-	return "", ""
-}
-
-func faultIn(fd protoreflect.FieldDescriptor, content []byte) (field, why string) {
-	name := string(fd.Name())
-	switch fd.Kind() {
-	case protoreflect.StringKind:
-		if !utf8.Valid(content) {
-			return name, "is not UTF-8"
-		}
-	case protoreflect.MessageKind:
-		inner, why := fault(content, fd.Message())
-		switch {
-		case inner != "" && !fd.IsMap() && fd.Message().ParentFile() == fd.ParentFile():
-			return inner, why
-		case inner != "":
-			return name, why
-		case !decodes(content):
-			return name, "cannot be decoded"
-		}
-	}
-	return "", ""
-}
-
-// decodes reports whether the fields of a message can be told apart.
-func decodes(b []byte) bool {
-	for len(b) > 0 {
-		_, _, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return false
-		}
-		b = b[n:]
-	}
-	return true
 }

@@ -13,7 +13,7 @@
 // everything else is a status with a pb.ErrorDetail attached. Every answer, errors
 // included, carries the headers raftlock-cluster and raftlock-leader. A message
 // that cannot be decoded, or has a Duration or Timestamp that is none, is an
-// INVALID_ARGUMENT that names the field. A panic of a call is an INTERNAL_ERROR.
+// INVALID_ARGUMENT. A panic of a call is an INTERNAL_ERROR.
 //
 // # Lost and leaving
 //

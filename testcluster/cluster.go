@@ -452,7 +452,6 @@ func (c *Cluster) cleanup() {
 		c.Resume(i)
 	}
 	defer c.journal.show(c.tb)
-	defer tellLeft(c.tb)
 	defer c.end()
 	c.mu.Lock()
 	clients := c.mu.clients

@@ -115,23 +115,3 @@ func checkSockets(tb testing.TB) {
 		}
 	}
 }
-
-// tellLeft names what still waits in a bubble when the test is over and its
-// cluster gone. Cleanups that were registered before New may yet end it; what
-// nothing ends, package synctest reports as a deadlock, without saying what for.
-func tellLeft(tb testing.TB) {
-	tb.Helper()
-	if !inBubble() {
-		return
-	}
-	var left []string
-	for _, g := range others() {
-		if strings.Contains(g.state, "(durable)") {
-			left = append(left, g.text)
-		}
-	}
-	if len(left) > 0 {
-		tb.Logf("testcluster: the test is over, and %d goroutines of its bubble still wait: whatever the test starts must end "+
-			"before it returns (release holds, cancel contexts, close clients)\n%s", len(left), strings.Join(left, "\n\n"))
-	}
-}

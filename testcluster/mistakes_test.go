@@ -266,7 +266,7 @@ var mistakes = map[string]struct {
 				go forgotten(make(chan int))
 			})
 		},
-		[]string{"1 goroutines of its bubble still wait", "testcluster_test.forgotten"},
+		[]string{"blocked goroutines remain", "testcluster_test.forgotten"},
 	},
 	"a real socket in the bubble": {
 		func(t *testing.T) {

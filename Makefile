@@ -36,7 +36,7 @@ build: ## compile every package
 
 .PHONY: test
 test: ## run the tests of all modules with few rounds (a minute)
-	$(GO) test -vet=off ./...
+	$(GO) test ./...
 	$(GO) -C $(SQLROW) test -vet=off ./...
 	$(GO) -C $(STRANGER) test -vet=off ./...
 
@@ -128,7 +128,7 @@ SIM   := -test.v -test.artifacts -test.outputdir '$(CURDIR)/bin' -test.timeout $
 .PHONY: sim
 sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the whole stack
 	@mkdir -p bin; rm -f bin/sim-*.log
-	@$(GO) test -c -o bin/replicas.test .
+	@$(GO) test -c -o bin/replicas.test ./internal/simulation
 	@$(GO) test -c -o bin/stack.test ./testcluster
 	@export GOGC=400 RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 1) / 2)); \
 	one=$(FIRST); other=$(if $(FIRST),$$(($(FIRST) + RAFTLOCK_SIM_SEEDS))); \

@@ -35,8 +35,27 @@ var arrows = map[string][]string{
 	"internal/callctx": {},
 	"internal/input":   {},
 	"client":           {"pb", "internal/certs", "internal/clock", "internal/callctx", "internal/input"},
-	"":                 {"client", "pb", "internal/clock", "internal/callctx", "internal/input"},
 
+	"internal/codec":           {},
+	"internal/codec/codectest": {"internal/codec"},
+	"internal/lifetime":        {"internal/clock"},
+	"internal/failure":         {"pb", "internal/input"},
+	"internal/command":         {"pb", "internal/codec"},
+	"internal/membership":      {"internal/command"},
+	"internal/snapshot":        {"internal/membership"},
+	"storage":                  {"internal/snapshot"},
+	"internal/fsm":             {"storage"},
+	"internal/raftlog":         {"storage"},
+	"internal/frame":           {"internal/snapshot", "internal/failure"},
+	"internal/bootstrap":       {"internal/fsm", "internal/clock"},
+	"internal/replica":         {"internal/fsm", "internal/frame", "internal/raftlog"},
+	"internal/loop":            {"internal/replica", "internal/lifetime", "internal/callctx"},
+	"internal/peers":           {"internal/loop", "internal/bootstrap"},
+	"internal/localclient":     {"internal/loop", "client"},
+	"":                         {"internal/peers", "internal/localclient"},
+	"internal/simulation":      {}, // nothing but tests
+
+	"internal/testsize": {},
 	"internal/certs":    {},
 	"internal/certtest": {"internal/certs"},
 
@@ -246,11 +265,12 @@ func goDirs(t *testing.T) (dirs []string) {
 	return dirs
 }
 
-// What the pure files may import: nothing that has a clock, a state or an
-// outside. fmt and errors are for the decoder's errors.
+// What pure code may import: nothing that has a clock, a state or an outside. io is for
+// its interfaces only.
 var pureImports = []string{
-	"cmp", "errors", "fmt", "math/bits", "slices", "strings", "unicode/utf8",
+	"cmp", "errors", "fmt", "io", "math/bits", "slices", "strings", "unicode/utf8",
 	"github.com/google/btree", "google.golang.org/protobuf/encoding/protowire", module + "/pb",
+	module + "/internal/codec", module + "/internal/command", module + "/internal/fsm", module + "/internal/snapshot",
 }
 
 // TestPurity holds that the lock table is a function of the log: the pure files
@@ -263,12 +283,7 @@ func TestPurity(t *testing.T) {
 			pure[line.file] = true
 		}
 	}
-	for _, name := range []string{
-		"command.go", "statemachine.go", "waitqueue.go", "requests.go",
-		"deadlines.go", "query.go", "codec.go", "locktree.go", "holdtime.go",
-		"snapshot.go", "snapshotload.go",
-		"roster.go", "change.go",
-	} {
+	for _, name := range []string{"statemachine.go", "locktree.go", "waitqueue.go", "expiry.go", "dedup.go", "query.go", "snapshot.go"} {
 		if !pure[name] {
 			t.Errorf("%s is pure, and the map in doc.go does not say so", name)
 		}
@@ -283,11 +298,24 @@ func TestPurity(t *testing.T) {
 			checkPureMethods(t, s, pure, file)
 		}
 	}
+	for _, dir := range []string{"internal/codec", "internal/command", "internal/membership", "internal/snapshot"} {
+		s := parse(t, dir, isProduct)
+		for _, file := range s.files {
+			checkPureImports(t, s, file, pureFormats...)
+			checkPureSyntax(t, s, file)
+		}
+	}
 }
 
-func checkPureImports(t *testing.T, s *source, file *ast.File) {
+// What the packages of formats may import besides.
+var pureFormats = []string{
+	"bufio", "encoding/binary", "hash/crc32", "maps", "unicode",
+	"go.etcd.io/raft/v3/raftpb", "google.golang.org/protobuf/proto", module + "/internal/membership",
+}
+
+func checkPureImports(t *testing.T, s *source, file *ast.File, more ...string) {
 	for _, i := range file.Imports {
-		if !slices.Contains(pureImports, strings.Trim(i.Path.Value, `"`)) {
+		if !slices.Contains(slices.Concat(pureImports, more), strings.Trim(i.Path.Value, `"`)) {
 			t.Errorf("%s: a pure file imports %s", s.at(i), i.Path.Value)
 		}
 	}

@@ -6,10 +6,9 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
+
+	"github.com/raftlock/raftlock/internal/membership"
 )
 
 // Config says who a member is and what it runs on. The fields without a
@@ -62,10 +61,6 @@ type Config struct {
 
 	// Snapshots bound the log, on disk and in memory.
 	Snapshots Snapshots
-
-	// newest is the newest format that this build reads and writes; tests of an
-	// upgrade move it.
-	newest format
 }
 
 // Limits are bounds on input. Zero means the default; a value below the
@@ -100,8 +95,7 @@ const (
 	defaultElectionTicks  = 10
 	defaultRequestTimeout = 30 * time.Second
 
-	maxNameBytes = 64
-	tenYears     = 10 * 365 * 24 * time.Hour
+	tenYears = 10 * 365 * 24 * time.Hour
 )
 
 func (c *Config) setDefaults() {
@@ -116,7 +110,6 @@ func (c *Config) setDefaults() {
 		c.InitialCluster = map[string]string{c.Name: ""}
 	}
 	c.InitialCluster = maps.Clone(c.InitialCluster)
-	setDefault(&c.newest, newestFormat)
 	c.Limits.setDefaults()
 	c.Snapshots.setDefaults()
 }
@@ -155,17 +148,17 @@ func (c *Config) validate() error {
 	fault := func(field, format string, args ...any) {
 		errs = append(errs, fmt.Errorf("config: %s: %s", field, fmt.Sprintf(format, args...)))
 	}
-	if why := badName(c.Name); why != "" {
+	if why := membership.BadName(c.Name); why != "" {
 		fault("Name", "%s", why)
 	}
-	if why := badName(c.ClusterName); why != "" {
+	if why := membership.BadName(c.ClusterName); why != "" {
 		fault("ClusterName", "%s", why)
 	}
 	if _, ok := c.InitialCluster[c.Name]; !ok {
-		fault("InitialCluster", "does not name this member %q; it names %s", c.Name, nameList(memberNames(c.InitialCluster)))
+		fault("InitialCluster", "does not name this member %q; it names %s", c.Name, membership.NameList(membership.Names(c.InitialCluster)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.InitialCluster)) {
-		if why := badName(name); why != "" {
+		if why := membership.BadName(name); why != "" {
 			fault("InitialCluster", "member %q: %s", name, why)
 		}
 		if len(c.InitialCluster) > 1 && c.InitialCluster[name] == "" {
@@ -205,21 +198,31 @@ func within[T int | int64 | time.Duration](fault func(string, string, ...any), f
 	}
 }
 
-// badName says what is wrong with a member's or cluster's name, or "".
-func badName(name string) string {
-	switch {
-	case name == "":
-		return "is required"
-	case len(name) > maxNameBytes:
-		return fmt.Sprintf("has %d bytes, at most %d are allowed", len(name), maxNameBytes)
-	case !utf8.ValidString(name):
-		return "is not UTF-8"
-	case strings.ContainsFunc(name, unicode.IsControl):
-		return "has control characters"
-	}
-	return ""
+// Snapshots says when a member takes a snapshot, and how much of the log it
+// keeps behind one. Zero means the default.
+type Snapshots struct {
+	// MinLogBytes is how many bytes of log make a snapshot due: these, or four
+	// times the last snapshot, if that is more. Default 64 MiB, at least 1 KiB, at
+	// most 1 TiB. Less costs more writing; more makes a restart read more.
+	MinLogBytes int
+	// KeepLogBytes is about how many bytes of entries a member keeps in memory
+	// behind its snapshot, for members that were away for a while: one that lacks
+	// more gets a snapshot. Default 64 MiB, at least 1 KiB, at most 1 TiB.
+	KeepLogBytes int
 }
 
-func nameList(names []string) string {
-	return "[" + strings.Join(names, ", ") + "]"
+const (
+	defaultSnapshotLog = 64 << 20
+	smallestSnapshot   = 1 << 10
+	largestSnapshot    = 1 << 40
+)
+
+func (s *Snapshots) setDefaults() {
+	setDefault(&s.MinLogBytes, defaultSnapshotLog)
+	setDefault(&s.KeepLogBytes, defaultSnapshotLog)
+}
+
+func (s *Snapshots) validate(fault func(field, format string, args ...any)) {
+	within(fault, "Snapshots.MinLogBytes", s.MinLogBytes, smallestSnapshot, largestSnapshot)
+	within(fault, "Snapshots.KeepLogBytes", s.KeepLogBytes, smallestSnapshot, largestSnapshot)
 }

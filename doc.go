@@ -62,81 +62,48 @@
 // (ErrUnknownFormat). A log that does not read back as it was written is not
 // opened (ErrCorrupt), but for the torn end that a crash leaves.
 //
-// # The map of the house
+// # Where to find what
 //
-// The files of this package in reading order. The pure ones do what the log says
-// and nothing else: no clock, no I/O, no goroutine, no configuration.
+// This package has the lock table, and Node, which connects everything else:
 //
-//	config.go          Config and Limits: what a member is given
-//	errors.go          what ends a member, or keeps it from opening
-//	node.go            Node: Open, Client, Close; the table of its goroutines
-//	loop.go            the one goroutine that owns everything: take, work, carry out, sleep
-//	metronome.go       when raft's time passes, and how long an idle member sleeps
-//	inbox.go           the one door into the loop
-//	replica.go         the synchronous core: raft, the table, the calls that wait
-//	apply.go           what an entry of the log does, and the answers to calls
-//	call.go            a call on its way, and its reply
-//	office.go          a leader's way into its term and out of it
-//	proposals.go       group commit: waiting calls become one raft entry
-//	clock.go           cluster time: anchors, the leader's base, stamps
-//	waits.go           calls that wait in a lock's queue: attach, detach, leave
-//	tidings.go         what raft wants told and nobody waits for
-//	reads.go           linearizable reads in rounds
-//	forward.go         a follower's calls at the leader
-//	appender.go        the writing of the log, beside the loop
-//	horizon.go         when a snapshot is due, and where the log is cut
-//	snapshottake.go    the taking of a snapshot
-//	snapshotsend.go    its way to a peer that lacks too much of the log
-//	snapshotreceive.go its coming from the leader, and in whose place it is put
-//	diskwatch.go       a disk that hangs: the leadership goes to another
-//	changes.go         changes of the members, one at a time
-//	votes.go           who refuses a vote says what is committed
+//	doc.go           this page
+//	node.go          Node: opens, connects and ends a member
+//	members.go       add, remove and replace members
+//	config.go        Config, with its defaults and limits
+//	errors.go        what ends a member
+//	transport.go     the contract of the network between members
+//	storage.go       names from package storage, the contract of a disk
+//	statemachine.go  pure: the lock table; what each command does
+//	locktree.go      pure: locks by id
+//	waitqueue.go     pure: who waits for what, and in which order
+//	expiry.go        pure: what ends next
+//	dedup.go         pure: request ids that must not come back
+//	query.go         pure: one lock, or a page of them
+//	snapshot.go      pure: the table's part of a snapshot
 //
-//	command.go         pure: commands, entries, results, events
-//	statemachine.go    pure: the lock table, apply(entry) → results
-//	locktree.go        pure: the locks by id, and the hash of the state
-//	waitqueue.go       pure: every waiter of every lock, in one tree
-//	requests.go        pure: the RequestIDs that must not come back
-//	holdtime.go        pure: how long a lock is usually held
-//	deadlines.go       pure: what ends next, and the sweep
-//	query.go           pure: reading one lock, listing many
-//	codec.go           pure: the bytes of entries, commands and results
-//	snapshot.go        pure: the bytes of a snapshot
-//	snapshotload.go    pure: its items, and the table made from them
-//	roster.go          pure: who belongs to the cluster
-//	change.go          pure: a change of the members, and its bytes
+// Pure files use no clock, no I/O, no goroutine and no configuration. So all members
+// that apply the same log have the same table.
 //
-//	attempt.go         one attempt of such a call: in, wait, give up
-//	local.go           the client in process: attempts, repeats, withdrawals
-//	limits.go          what callers may ask: checks and defaults
-//	answers.go         the loop's replies in the types of package client
-//	failure.go         why a call got no answer of the table
-//	stats.go           what became of grants in the last minute
-//	status.go          Health, GetStatus, GetBackoffAdvice
-//	membership.go      Members, AddMember, RemoveMember, ReplaceMember, TransferLeadership
+// The packages in internal replicate the table. Each imports only those below it:
 //
-//	transport.go       the contract of the wire between members
-//	frame.go           what goes over it: raft's messages and forwarded calls
-//	outbox.go          the ways to one peer, for raft and for calls: batches, drops, reports
-//	peers.go           meeting a peer: greeting, being greeted, receiving
-//	knock.go           telling who comes to an empty place, and does not ask
-//	repetition.go      what the log does not say again when meetings fail
-//	directory.go       the ways to all peers, as members come and go
-//	format.go          versions of what is written: all members must read it
-//	missing.go         whom the first start waits for, in words for people
-//	hello.go           what members say first, and how they judge it
-//	identity.go        who a member is, on disk
-//	assembly.go        the first start: members become a cluster, once
+//	localclient  the client in process: repeats, results, error details
+//	peers        streams to and from the other members
+//	loop         the goroutine that runs a replica
+//	replica      the core: raft, heartbeats, group commit, reads, a disk that hangs
+//	bootstrap    identity, handshake, first start
+//	raftlog      writes the log
+//	frame        what members send to each other
+//	failure      why a call was not answered, with the texts
+//	fsm          the lock table as an interface
+//	snapshot     the format of a snapshot file
+//	membership   who belongs to the cluster
+//	command      what stands in the log
+//	codec        reads and writes fields
+//	lifetime     starts and ends goroutines
 //
-//	storage.go         the contract of a disk
-//	storage_memory.go  a disk in memory, for tests
-//	memorysnapshot.go  its snapshots
-//	snapshotfile.go    a snapshot as a file: blocks, checksums
-//	raftlog.go         raft's messages in the member's log
-//	doc.go             this page
+// The others in internal are adapters: walstore is the disk, peerwire the network between
+// members, and lockservice the gRPC service for clients.
 //
-// The goroutines of a member, with what ends each, stand in the table at [Node].
-// docs/guarantees.md names the tests of each promise and what they assume,
-// docs/locktable.md specifies the table, docs/design.md tells why all of it is as
-// it is.
+// docs/locktable.md specifies the table. docs/design.md gives the reasons.
+// docs/guarantees.md names the tests of each promise.
 package raftlock

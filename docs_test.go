@@ -15,7 +15,7 @@ type mapLine struct{ file, what string }
 
 var mapPattern = regexp.MustCompile(`(?m)^//\t([a-z_]+\.go) +(.+)$`)
 
-// readMap reads the map of the house.
+// readMap reads the map of files in doc.go.
 func readMap(t *testing.T) (lines []mapLine) {
 	t.Helper()
 	for _, m := range mapPattern.FindAllStringSubmatch(readText(t, "doc.go"), -1) {
@@ -33,7 +33,7 @@ func readText(t *testing.T, name string) string {
 	return string(b)
 }
 
-// TestMap holds the map of the house: every file of the root stands in it once,
+// TestMap holds the map in doc.go: every file of the root stands in it once,
 // and nothing else does.
 func TestMap(t *testing.T) {
 	var mapped []string

@@ -1,13 +1,18 @@
 package raftlock
 
-import "errors"
+import (
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/lifetime"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/storage"
+)
 
 // The errors of a member itself. What a lock call returns is in package client.
 var (
 	// ErrClosed is the cause in the error of a call that was pending when the
 	// member was closed, or came later. The call may go to another member; what
 	// had been proposed is unknown (client.ErrOutcomeUnknown is in the error then).
-	ErrClosed = errors.New("raftlock: member is closed")
+	ErrClosed = lifetime.ErrClosed
 
 	// ErrDiskLost is what a member ends with (Done, Err) when the others know
 	// its name with another data directory: it has lost the votes it gave and
@@ -17,22 +22,29 @@ var (
 	// replace NAME), and start it again with an empty one. The only member of a cluster
 	// ends with it too when a larger one of the same name knows its name with another
 	// data directory: it has founded again, alone, what has grown since.
-	ErrDiskLost = errors.New("raftlock: data directory is not the one this cluster knows")
+	ErrDiskLost = membership.ErrDiskLost
 
 	// ErrRemoved is what a member ends with (Done, Err; Open returns it too) when
 	// it belongs to the cluster no more: it was removed, or replaced, by a call of
 	// RemoveMember or ReplaceMember, perhaps while it was away. Its data directory
 	// is of no use any more. To have a member of that name again, start it with an
 	// empty one, after AddMember where it was removed.
-	ErrRemoved = errors.New("raftlock: member was removed from the cluster")
+	ErrRemoved = membership.ErrRemoved
 
 	// ErrWrongCluster is in the error of Open when the data directory belongs
 	// to another member or cluster than Config says, or was made with other
 	// members; the text names both. Nothing was changed; mend the configuration.
-	ErrWrongCluster = errors.New("raftlock: configuration does not fit the cluster")
+	ErrWrongCluster = membership.ErrWrongCluster
 
 	// ErrUnknownFormat is what a member ends with when its log holds something
 	// that a newer build wrote and this one cannot read. Nothing of it was
 	// applied, for the replicas would diverge. Run the newer build.
-	ErrUnknownFormat = errors.New("raftlock: written by a newer version")
+	ErrUnknownFormat = codec.ErrUnknownFormat
+
+	// ErrCorrupt is in the error of Open when a file of the data directory is damaged.
+	// The text names the file, the offset and what to do. Nothing was changed.
+	ErrCorrupt = storage.ErrCorrupt
+
+	// ErrLocked is in the error of Open when another member has the data directory open.
+	ErrLocked = storage.ErrLocked
 )

@@ -1,8 +1,12 @@
 package raftlock
 
 import (
+	"math/bits"
+
 	"github.com/google/btree"
 
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -27,23 +31,23 @@ type lockState struct {
 	request string
 	version int64 // the token of the grant, or of the last one
 
-	end logTime // held: of the grant; free: when the lock is no longer listed
+	end command.Time // held: of the grant; free: when the lock is no longer listed
 	// since is the wall clock of the grant, µs; of a free lock its place in
 	// the order of freeing.
 	since    int64
-	modified int64     // wall clock of the last change, µs
-	metadata *metadata // nil when there is none: most grants have none
+	modified int64             // wall clock of the last change, µs
+	metadata *command.Metadata // nil when there is none: most grants have none
 
-	key     logTime // derived: the earliest deadline that stands for it, 0 if none
-	waiters int32   // derived: the length of its queue
+	key     command.Time // derived: the earliest deadline that stands for it, 0 if none
+	waiters int32        // derived: the length of its queue
 	flags   lockFlags
 	usual   holdTime // derived: how long it was held lately
 }
 
 func (l *lockRecord) held() bool { return l.owner != "" }
 
-func (l *lockRecord) heldBy(id identity) bool {
-	return l.owner == id.client && l.request == id.request
+func (l *lockRecord) heldBy(id command.Caller) bool {
+	return l.owner == id.Client && l.request == id.Request
 }
 
 // onlyClaim is the token of the grant if one call at most is told of it, else 0.
@@ -59,45 +63,45 @@ func (l *lockRecord) bytes() int64 {
 	return lockBytes + int64(len(l.id)+len(l.owner)+len(l.request)) + metadataBytes(l.metadata)
 }
 
-func metadataBytes(m *metadata) (n int64) {
+func metadataBytes(m *command.Metadata) (n int64) {
 	if m == nil {
 		return 0
 	}
 	for _, p := range *m {
-		n += pairBytes + int64(len(p.key)+len(p.value))
+		n += pairBytes + int64(len(p.Key)+len(p.Value))
 	}
 	return n
 }
 
-func (l *lockRecord) view() lockView {
-	v := lockView{
-		id: l.id, owner: l.owner, request: l.request,
-		version: l.version, modified: l.modified, waiters: l.waiters,
+func (l *lockRecord) view() command.Lock {
+	v := command.Lock{
+		ID: l.id, Owner: l.owner, Request: l.request,
+		Version: l.version, Modified: l.modified, Waiters: l.waiters,
 	}
 	if l.held() {
-		v.end, v.acquired = l.end, l.since
+		v.End, v.Acquired = l.end, l.since
 		if l.metadata != nil {
-			v.metadata = *l.metadata
+			v.Metadata = *l.metadata
 		}
 	}
 	return v
 }
 
 func (l *lockRecord) hash() uint64 {
-	h := mixString(hashSeed+1, l.id)
-	h = mixString(h, l.owner)
-	h = mixString(h, l.request)
-	h = mixWord(h, uint64(l.version))
-	h = mixWord(h, uint64(l.end))
-	h = mixWord(h, uint64(l.since))
-	h = mixWord(h, uint64(l.modified))
-	h = mixWord(h, uint64(l.flags))
-	return endHash(mixMetadata(h, l.metadata))
+	h := codec.HashString(codec.HashSeed+1, l.id)
+	h = codec.HashString(h, l.owner)
+	h = codec.HashString(h, l.request)
+	h = codec.HashWord(h, uint64(l.version))
+	h = codec.HashWord(h, uint64(l.end))
+	h = codec.HashWord(h, uint64(l.since))
+	h = codec.HashWord(h, uint64(l.modified))
+	h = codec.HashWord(h, uint64(l.flags))
+	return codec.HashEnd(mixMetadata(h, l.metadata))
 }
 
 // keepMetadata returns what a record keeps of a command's metadata. The copy of
 // the slice header lets go of the command, and of the entry around it.
-func keepMetadata(m metadata) *metadata {
+func keepMetadata(m command.Metadata) *command.Metadata {
 	if len(m) == 0 {
 		return nil
 	}
@@ -232,7 +236,7 @@ func (t *lockTree) find(id string) (lockItem, bool) {
 
 // pair is the two slots of the cache in which an id may lie.
 func (t *lockTree) pair(id string) []lockItem {
-	first := endHash(mixString(hashSeed, id)) % (recentLocks / 2) * 2
+	first := codec.HashEnd(codec.HashString(codec.HashSeed, id)) % (recentLocks / 2) * 2
 	return t.recent[first : first+2 : first+2]
 }
 
@@ -286,72 +290,68 @@ func (t *table) close(l *openLock) {
 }
 
 // refusal is why a holder's command may not touch the lock, or OK.
-func (l *openLock) refusal(c *command) pb.ErrorCode {
+func (l *openLock) refusal(c *command.Command) pb.ErrorCode {
 	switch {
 	case !l.known:
 		return pb.ErrorCode_LOCK_NOT_FOUND
 	case !l.held():
 		return pb.ErrorCode_LOCK_NOT_HELD
-	case l.owner != c.client:
+	case l.owner != c.Client:
 		return pb.ErrorCode_NOT_LOCK_OWNER
-	case l.version != c.version:
+	case l.version != c.Version:
 		return pb.ErrorCode_VERSION_MISMATCH
 	}
 	return pb.ErrorCode_OK
 }
 
-// The state hash is a sum of item hashes, so that a change costs the hash of
-// what was and of what is. An item's hash takes a word at a time and is not
-// meant to withstand an adversary: it finds members that have diverged.
-const (
-	hashSeed  = 0x5af1_0c6b_9d27_e3a5
-	hashPrime = 0x9fb2_1c65_1e98_df25
-)
-
-// mixWord is reversible for each h, hence loses nothing of it.
-func mixWord(h, v uint64) uint64 {
-	h = (h ^ v) * hashPrime
-	return h ^ h>>32
-}
-
-func mixString(h uint64, s string) uint64 {
-	h = mixWord(h, uint64(len(s)))
-	for len(s) >= 8 {
-		h = mixWord(h, word(s))
-		s = s[8:]
-	}
-	if len(s) == 0 {
-		return h
-	}
-	var last uint64
-	for i := range len(s) {
-		last |= uint64(s[i]) << (8 * i)
-	}
-	return mixWord(h, last)
-}
-
-// word reads eight bytes; the compiler makes one load of it.
-func word(s string) uint64 {
-	_ = s[7]
-	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
-		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
-}
-
-func mixMetadata(h uint64, m *metadata) uint64 {
+func mixMetadata(h uint64, m *command.Metadata) uint64 {
 	if m == nil {
 		return h
 	}
 	for _, p := range *m {
-		h = mixString(mixString(h, p.key), p.value)
+		h = codec.HashString(codec.HashString(h, p.Key), p.Value)
 	}
-	return mixWord(h, uint64(len(*m)))
+	return codec.HashWord(h, uint64(len(*m)))
 }
 
-// endHash spreads the last words over all bits: sums need that.
-func endHash(h uint64) uint64 {
-	h ^= h >> 33
-	h *= 0xff51_afd7_ed55_8ccd
-	h ^= h >> 33
-	h *= 0xc4ce_b9fe_1a85_ec53
-	return h ^ h>>33
+// holdTime is how long a lock is usually held, for advice: a quarter of an
+// octave is one step, so that a byte beside each lock reaches from a microsecond
+// to any number of years, and memory for it is bounded by the locks themselves.
+// It is neither hashed nor in snapshots: members may differ in it. 0 is unknown.
+type holdTime uint8
+
+// holdTimeOf is the step of a length in microseconds.
+func holdTimeOf(us int64) holdTime {
+	n := uint64(max(us, 2))
+	octave := bits.Len64(n) - 1
+	quarter := n << (63 - octave) >> 61 & 3 // the two bits behind the first
+	return holdTime(octave<<2 | int(quarter))
+}
+
+// span is the length that begins the step.
+func (h holdTime) span() command.Span {
+	if h == 0 {
+		return 0
+	}
+	us := uint64(4|h&3) << (h >> 2) >> 2
+	if h >= 61<<2 {
+		us = uint64(command.Never) // 73 000 years; the shift would lose bits
+	}
+	return command.Span(min(us, uint64(command.Never)/1000) * 1000)
+}
+
+// after is what is usual after one more: an average over the last few, of
+// steps and not of lengths, so that one long hold does not outweigh them.
+func (h holdTime) after(us int64) holdTime {
+	now := holdTimeOf(us)
+	if h == 0 {
+		return now
+	}
+	return holdTime((3*int(h) + int(now) + 2) / 4)
+}
+
+// UsualHold is how long a lock was held lately; 0 when that is not known.
+func (t *table) UsualHold(lock string) command.Span {
+	l, _ := t.locks.get(lock)
+	return l.usual.span()
 }

@@ -141,7 +141,7 @@ var processes = []string{
 // a member, keeps his process to himself. Programs own theirs.
 func TestNoSideEffects(t *testing.T) {
 	eachFile(t, isProduct, func(s *source, dir string, file *ast.File) {
-		if isProgram(dir) {
+		if isProgram(dir) || dir == filepath.Join("internal", "testsize") { // only tests import that
 			return
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -276,91 +276,6 @@ func packageVariable(s *source, e ast.Expr) string {
 			return ""
 		}
 	}
-}
-
-// Where the root package starts goroutines: the function, and the row of Node's
-// table that tells of them. An empty row is for what runs a line and ends.
-var starters = map[string]string{
-	"Open":     "main, loop",
-	"live":     "appender",
-	"beside":   "snapshot",
-	"serve":    "outbox",
-	"withdraw": "withdrawal",
-	"exchange": "",
-	"welcome":  "",
-	"part":     "",
-	"runCalls": "",
-
-	"receiveFrames":   "",
-	"receiveSnapshot": "",
-	"transferFile":    "",
-}
-
-// TestGoroutines holds the table in Node's comment: nothing else in the package
-// starts a goroutine.
-func TestGoroutines(t *testing.T) {
-	s := parse(t, ".", isProduct)
-	started := map[string]bool{}
-	for _, file := range s.files {
-		for _, decl := range file.Decls {
-			f, ok := decl.(*ast.FuncDecl)
-			if !ok {
-				continue
-			}
-			ast.Inspect(f, func(n ast.Node) bool {
-				if !starts(s, n) {
-					return true
-				}
-				started[f.Name.Name] = true
-				row, known := starters[f.Name.Name]
-				if !known {
-					t.Errorf("%s: %s starts a goroutine, which Node's table and this test do not know", s.at(n), f.Name.Name)
-				} else if row != "" && !strings.Contains(typeDoc(s, "Node"), "\t"+row+" ") {
-					t.Errorf("Node's table has no row %q, for what %s starts", row, f.Name.Name)
-				}
-				return true
-			})
-		}
-	}
-	for name := range starters {
-		if !started[name] {
-			t.Errorf("%s starts no goroutine any more: take it out of starters", name)
-		}
-	}
-}
-
-// starts reports whether a node starts a goroutine: a go statement, a WaitGroup's
-// Go, an AfterFunc.
-func starts(s *source, n ast.Node) bool {
-	switch n := n.(type) {
-	case *ast.GoStmt:
-		return true
-	case *ast.CallExpr:
-		sel, ok := n.Fun.(*ast.SelectorExpr)
-		if !ok {
-			return false
-		}
-		return sel.Sel.Name == "Go" || sel.Sel.Name == "AfterFunc"
-	}
-	return false
-}
-
-// typeDoc is the comment of a type.
-func typeDoc(s *source, name string) string {
-	for _, file := range s.files {
-		for _, decl := range file.Decls {
-			d, ok := decl.(*ast.GenDecl)
-			if !ok || d.Tok != token.TYPE {
-				continue
-			}
-			for _, spec := range d.Specs {
-				if spec.(*ast.TypeSpec).Name.Name == name {
-					return d.Doc.Text()
-				}
-			}
-		}
-	}
-	return ""
 }
 
 // qualified is importpath.Name of a name from another package, otherwise "".

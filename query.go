@@ -3,6 +3,9 @@ package raftlock
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 )
 
 const (
@@ -14,156 +17,94 @@ const (
 // nothing else. A clone of a table may be read by another goroutine than the
 // one that goes on to change the table.
 type tableView struct {
-	at       logTime
+	at       command.Time
 	token    int64
 	seq      uint64
 	freeings uint64
+	hash     uint64
 	locks    lockTree
 	queue    waiterTree
 	memory   requestTree
 }
 
-// waiterView is a copy of what a waiter's record says.
-type waiterView struct {
-	client, request string
-	number, claim   uint64
-	version         int64
-	joined          int64   // wall clock, µs
-	timeout         logTime // the end of the wait itself
-	priority        int32
-	position        int32 // how many stand before it
-	enqueued        bool
-	detached        bool
-}
-
-// info is what a linearizable read of one lock answers; of a lock that the table
+// Info is what a linearizable read of one lock answers; of a lock that the table
 // does not know, the id alone.
-func (t *table) info(id string) (lockView, bool) {
+func (t *table) Info(id string) (command.Lock, bool) {
 	l, ok := t.locks.get(id)
 	l.id = id
 	return l.readView(t.at), ok
 }
 
-// waiters lists a lock's queue in its order.
-func (t *table) waiters(id string) []waiterView { return t.queue.tree.views(id) }
+// Waiters lists a lock's queue in its order.
+func (v *tableView) Waiters(id string) []fsm.Waiter { return v.queue.views(id) }
 
 // readView is view, except that a grant whose end has come is read as ended,
 // though the entry that ends it is still to be applied.
-func (l *lockRecord) readView(at logTime) lockView {
+func (l *lockRecord) readView(at command.Time) command.Lock {
 	v := l.view()
 	if l.held() && l.end <= at {
-		v.owner, v.request, v.metadata = "", "", nil
-		v.end, v.acquired = 0, 0
+		v.Owner, v.Request, v.Metadata = "", "", nil
+		v.End, v.Acquired = 0, 0
 	}
 	return v
 }
 
-func (t waiterTree) views(lock string) (vs []waiterView) {
+func (t waiterTree) views(lock string) (vs []fsm.Waiter) {
 	t.of(lock, func(w waiter) bool {
-		vs = append(vs, waiterView{
-			client: w.client, request: w.request, number: w.number, claim: w.claim,
-			version: w.version, joined: w.joined, timeout: w.timeout,
-			priority: w.priority, position: int32(len(vs)),
-			enqueued: w.flags&waiterEnqueued != 0, detached: w.flags&waiterDetached != 0,
+		vs = append(vs, fsm.Waiter{
+			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
+			Version: w.version, Joined: w.joined, Timeout: w.timeout,
+			Priority: w.priority, Position: int32(len(vs)),
+			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
 		})
 		return true
 	})
 	return vs
 }
 
-// lockFilter says which locks are listed: those that meet all of it. The zero
-// value is met by every lock.
-type lockFilter struct {
-	id            string // pattern; "" is any
-	owner         string // pattern; "" is any
-	onlyHeld      bool
-	onlyContested bool
-	// Bounds of the end, inclusive. A free lock has no end and meets neither.
-	before, after       logTime
-	hasBefore, hasAfter bool
-	metadata            metadata // pairs that the grant must have, sorted by key
+// matchesAll reports whether every lock meets the filter.
+func matchesAll(f *fsm.Filter) bool {
+	return (f.ID == "" || f.ID == "*") && (f.Owner == "" || f.Owner == "*") &&
+		!f.OnlyHeld && !f.OnlyContested && !f.HasBefore && !f.HasAfter && len(f.Metadata) == 0
 }
 
-// all reports whether every lock meets the filter.
-func (f *lockFilter) all() bool {
-	return (f.id == "" || f.id == "*") && (f.owner == "" || f.owner == "*") &&
-		!f.onlyHeld && !f.onlyContested && !f.hasBefore && !f.hasAfter && len(f.metadata) == 0
-}
-
-func (f *lockFilter) matches(l *lockView) bool {
-	held := l.held()
+func matches(f *fsm.Filter, l *command.Lock) bool {
+	held := l.Held()
 	switch {
-	case f.onlyHeld && !held,
-		f.onlyContested && l.waiters == 0,
-		f.hasBefore && (!held || l.end > f.before),
-		f.hasAfter && (!held || l.end < f.after),
-		f.id != "" && !match(f.id, l.id),
-		f.owner != "" && !match(f.owner, l.owner):
+	case f.OnlyHeld && !held,
+		f.OnlyContested && l.Waiters == 0,
+		f.HasBefore && (!held || l.End > f.Before),
+		f.HasAfter && (!held || l.End < f.After),
+		f.ID != "" && !match(f.ID, l.ID),
+		f.Owner != "" && !match(f.Owner, l.Owner):
 		return false
 	}
-	return l.metadata.has(f.metadata)
+	return l.Metadata.Has(f.Metadata)
 }
 
-// has reports whether all pairs of want, sorted by key, are in m.
-func (m metadata) has(want metadata) bool {
-	for _, w := range want {
-		for len(m) > 0 && m[0].key < w.key {
-			m = m[1:]
-		}
-		if len(m) == 0 || m[0] != w {
-			return false
-		}
-	}
-	return true
-}
-
-// lockQuery is one call of GetLocks.
-type lockQuery struct {
-	filter     lockFilter
-	startAfter string // the page begins behind this id; "" is the beginning
-	offset     int    // matches to skip from there
-	limit      int    // locks on the page; 0 is as many as a page holds
-	maxBytes   int    // bytes of the page, estimated; 0 is pageBytes
-	waiters    bool   // list the queues too
-	uncounted  bool   // total is not asked for: the scan ends with the page
-}
-
-// listedLock is one lock of a page.
-type listedLock struct {
-	lockView
-	queue []waiterView
-}
-
-// lockPage is what a listing answers.
-type lockPage struct {
-	locks []listedLock // by id
-	total int          // all that meet the filter, on this page or not
-	more  bool         // the page ended before the matches did
-}
-
-// list scans the view. A page holds at least one lock if there is one behind
+// List scans the view. A page holds at least one lock if there is one behind
 // its start, however large.
-func (v *tableView) list(q *lockQuery) lockPage {
-	s := scan{v: v, q: q, filter: q.filter, limit: pageLocks, room: pageBytes, skip: q.offset, counted: q.uncounted}
-	s.filter.id, s.filter.owner = squeeze(q.filter.id), squeeze(q.filter.owner)
-	if q.limit > 0 {
-		s.limit = min(q.limit, s.limit)
+func (v *tableView) List(q *fsm.Query) fsm.Page {
+	s := scan{v: v, q: q, filter: q.Filter, limit: pageLocks, room: pageBytes, skip: q.Offset, counted: q.Uncounted}
+	s.filter.ID, s.filter.Owner = squeeze(q.Filter.ID), squeeze(q.Filter.Owner)
+	if q.Limit > 0 {
+		s.limit = min(q.Limit, s.limit)
 	}
-	if q.maxBytes > 0 {
-		s.room = min(q.maxBytes, s.room)
+	if q.MaxBytes > 0 {
+		s.room = min(q.MaxBytes, s.room)
 	}
-	if s.filter.all() {
+	if matchesAll(&s.filter) {
 		// Nothing to count: a listing of a million locks page by page must
 		// not walk the million for each page.
 		s.counted = true
-		s.page.total = v.locks.len()
-		v.locks.from(q.startAfter, s.visit)
+		s.page.Total = v.locks.len()
+		v.locks.from(q.StartAfter, s.visit)
 		return s.page
 	}
-	prefix := literalPrefix(s.filter.id)
+	prefix := literalPrefix(s.filter.ID)
 	from := prefix
 	if s.counted {
-		from = max(from, q.startAfter)
+		from = max(from, q.StartAfter)
 	}
 	v.locks.from(from, func(l *lockRecord) bool {
 		return strings.HasPrefix(l.id, prefix) && s.visit(l)
@@ -174,65 +115,65 @@ func (v *tableView) list(q *lockQuery) lockPage {
 // scan is a listing at work.
 type scan struct {
 	v       *tableView
-	q       *lockQuery
-	filter  lockFilter // with its patterns squeezed
+	q       *fsm.Query
+	filter  fsm.Filter // with its patterns squeezed
 	limit   int
 	room    int // bytes left on the page
 	skip    int // matches left to skip
 	counted bool
-	page    lockPage
+	page    fsm.Page
 }
 
 // visit takes one lock, in the order of ids, and reports whether to go on.
 func (s *scan) visit(l *lockRecord) bool {
 	view := l.readView(s.v.at)
-	if !s.filter.matches(&view) {
+	if !matches(&s.filter, &view) {
 		return true
 	}
 	if !s.counted {
-		s.page.total++
+		s.page.Total++
 	}
 	switch {
-	case s.page.more, s.q.startAfter != "" && l.id <= s.q.startAfter:
+	case s.page.More, s.q.StartAfter != "" && l.id <= s.q.StartAfter:
 	case s.skip > 0:
 		s.skip--
 	default:
 		s.take(view)
 	}
-	return !s.counted || !s.page.more
+	return !s.counted || !s.page.More
 }
 
 // take puts a lock on the page, or ends the page before it.
-func (s *scan) take(view lockView) {
-	if len(s.page.locks) == s.limit {
-		s.page.more = true
+func (s *scan) take(view command.Lock) {
+	if len(s.page.Locks) == s.limit {
+		s.page.More = true
 		return
 	}
-	l := listedLock{lockView: view}
-	if s.q.waiters && view.waiters > 0 {
-		l.queue = s.v.queue.views(view.id)
+	l := fsm.Listed{Lock: view}
+	if s.q.Waiters && view.Waiters > 0 {
+		l.Queue = s.v.queue.views(view.ID)
 	}
-	s.room -= l.size()
-	if s.room < 0 && len(s.page.locks) > 0 {
-		s.page.more = true
+	s.room -= listedSize(&l)
+	if s.room < 0 && len(s.page.Locks) > 0 {
+		s.page.More = true
 		return
 	}
-	s.page.locks = append(s.page.locks, l)
+	s.page.Locks = append(s.page.Locks, l)
 }
 
-// size is an upper bound of a lock's bytes in an answer.
-func (l *listedLock) size() int {
+// listedSize is an upper bound of a lock's bytes in an answer.
+func listedSize(l *fsm.Listed) int {
 	const (
 		perLock   = 128 // times, numbers, tags and lengths
 		perWaiter = 64
 		perPair   = 12
 	)
-	n := perLock + len(l.id) + len(l.owner)
-	for _, p := range l.metadata {
-		n += perPair + len(p.key) + len(p.value)
+	n := perLock + len(l.ID) + len(l.Owner)
+	for _, p := range l.Metadata {
+		n += perPair + len(p.Key) + len(p.Value)
 	}
-	for i := range l.queue {
-		n += perWaiter + len(l.queue[i].client)
+	for i := range l.Queue {
+		n += perWaiter + len(l.Queue[i].Client)
 	}
 	return n
 }

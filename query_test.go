@@ -2,6 +2,7 @@ package raftlock
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"regexp"
@@ -10,6 +11,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 )
 
 func TestMatch(t *testing.T) {
@@ -82,40 +86,40 @@ func TestMatchDoesNotBlowUp(t *testing.T) {
 // b1…b3 free; c1, c2 held by "B" with waiters.
 func listing(t *testing.T) *table {
 	tab := newTable()
-	e := &entry{stamp: 1, wall: 7, bounds: bounds{locks: 100, waiters: 100, lockWaiters: 100}}
-	add := func(c command) { c.arrival = 1; e.commands = append(e.commands, c) }
+	e := &command.Entry{Stamp: 1, Wall: 7, Bounds: command.Bounds{Locks: 100, Waiters: 100, LockWaiters: 100}}
+	add := func(c command.Command) { c.Arrival = 1; e.Commands = append(e.Commands, c) }
 	for i := range 5 {
-		add(command{
-			kind: cmdAcquire, lock: fmt.Sprint("a", i+1), client: "A", ttl: span(i+1)*10*second - 1,
-			metadata: metadata{{"odd", fmt.Sprint(i%2 == 0)}, {"zone", "x"}},
+		add(command.Command{
+			Kind: command.Acquire, Lock: fmt.Sprint("a", i+1), Client: "A", TTL: command.Span(i+1)*10*second - 1,
+			Metadata: command.Metadata{{Key: "odd", Value: fmt.Sprint(i%2 == 0)}, {Key: "zone", Value: "x"}},
 		})
 	}
 	for i := range 3 {
-		add(command{kind: cmdAcquire, lock: fmt.Sprint("b", i+1), client: "A", ttl: second})
-		add(command{kind: cmdRelease, lock: fmt.Sprint("b", i+1), client: "A", version: int64(6 + i)})
+		add(command.Command{Kind: command.Acquire, Lock: fmt.Sprint("b", i+1), Client: "A", TTL: second})
+		add(command.Command{Kind: command.Release, Lock: fmt.Sprint("b", i+1), Client: "A", Version: int64(6 + i)})
 	}
 	for i := range 2 {
 		lock := fmt.Sprint("c", i+1)
-		add(command{kind: cmdAcquire, lock: lock, client: "B", request: "r", ttl: 100 * second})
+		add(command.Command{Kind: command.Acquire, Lock: lock, Client: "B", Request: "r", TTL: 100 * second})
 		for j := range 3 {
-			add(command{kind: cmdAcquire, lock: lock, client: fmt.Sprint("W", j), wait: true, timeout: 50 * second, priority: int32(j)})
+			add(command.Command{Kind: command.Acquire, Lock: lock, Client: fmt.Sprint("W", j), Wait: true, Timeout: 50 * second, Priority: int32(j)})
 		}
 	}
-	for i, r := range tab.apply(e).results {
-		if r.code != 1 {
-			t.Fatalf("command %d: %v", i, r.code)
+	for i, r := range tab.apply(e).Results {
+		if r.Code != 1 {
+			t.Fatalf("command %d: %v", i, r.Code)
 		}
 	}
 	return tab
 }
 
-func ids(p *lockPage) string {
+func ids(p *fsm.Page) string {
 	var b strings.Builder
-	for i, l := range p.locks {
+	for i, l := range p.Locks {
 		if i > 0 {
 			b.WriteByte(' ')
 		}
-		b.WriteString(l.id)
+		b.WriteString(l.ID)
 	}
 	return b.String()
 }
@@ -124,48 +128,48 @@ func TestList(t *testing.T) {
 	view := listing(t).clone()
 	for _, c := range []struct {
 		name  string
-		q     lockQuery
+		q     fsm.Query
 		want  string
 		total int
 		more  bool
 	}{
-		{"all", lockQuery{}, "a1 a2 a3 a4 a5 b1 b2 b3 c1 c2", 10, false},
-		{"a star is all", lockQuery{filter: lockFilter{id: "**", owner: "*"}}, "a1 a2 a3 a4 a5 b1 b2 b3 c1 c2", 10, false},
-		{"prefix", lockQuery{filter: lockFilter{id: "a*"}}, "a1 a2 a3 a4 a5", 5, false},
-		{"whole id", lockQuery{filter: lockFilter{id: "a"}}, "", 0, false},
-		{"no wildcard", lockQuery{filter: lockFilter{id: "b2"}}, "b2", 1, false},
-		{"question mark", lockQuery{filter: lockFilter{id: "?1"}}, "a1 b1 c1", 3, false},
-		{"owner", lockQuery{filter: lockFilter{owner: "B"}}, "c1 c2", 2, false},
-		{"owner pattern needs an owner", lockQuery{filter: lockFilter{owner: "?"}}, "a1 a2 a3 a4 a5 c1 c2", 7, false},
-		{"held", lockQuery{filter: lockFilter{onlyHeld: true}}, "a1 a2 a3 a4 a5 c1 c2", 7, false},
-		{"contested", lockQuery{filter: lockFilter{onlyContested: true}}, "c1 c2", 2, false},
-		{"before, inclusive", lockQuery{filter: lockFilter{before: 20 * second, hasBefore: true}}, "a1 a2", 2, false},
-		{"after, inclusive", lockQuery{filter: lockFilter{after: 50 * second, hasAfter: true}}, "a5 c1 c2", 3, false},
-		{"before and after", lockQuery{filter: lockFilter{before: 40 * second, hasBefore: true, after: 20 * second, hasAfter: true}}, "a2 a3 a4", 3, false},
-		{"a bound of 0 is a bound", lockQuery{filter: lockFilter{hasBefore: true}}, "", 0, false},
-		{"metadata", lockQuery{filter: lockFilter{metadata: metadata{{"odd", "true"}}}}, "a1 a3 a5", 3, false},
-		{"two pairs", lockQuery{filter: lockFilter{metadata: metadata{{"odd", "true"}, {"zone", "x"}}}}, "a1 a3 a5", 3, false},
-		{"a pair that is nowhere", lockQuery{filter: lockFilter{metadata: metadata{{"a", "x"}}}}, "", 0, false},
-		{"another value", lockQuery{filter: lockFilter{metadata: metadata{{"zone", "y"}}}}, "", 0, false},
-		{"all filters", lockQuery{filter: lockFilter{id: "*", owner: "A", onlyHeld: true, metadata: metadata{{"odd", "false"}}, after: 30 * second, hasAfter: true}}, "a4", 1, false},
-		{"limit", lockQuery{limit: 3}, "a1 a2 a3", 10, true},
-		{"limit of all", lockQuery{limit: 10}, "a1 a2 a3 a4 a5 b1 b2 b3 c1 c2", 10, false},
-		{"offset", lockQuery{offset: 8}, "c1 c2", 10, false},
-		{"offset behind the end", lockQuery{offset: 11, limit: 1}, "", 10, false},
-		{"offset and limit in a filter", lockQuery{filter: lockFilter{onlyHeld: true}, offset: 2, limit: 2}, "a3 a4", 7, true},
-		{"start after", lockQuery{startAfter: "b1", limit: 2}, "b2 b3", 10, true},
-		{"start after what is gone", lockQuery{startAfter: "a9"}, "b1 b2 b3 c1 c2", 10, false},
-		{"start after, filtered: the total is of all", lockQuery{filter: lockFilter{onlyHeld: true}, startAfter: "a4", limit: 2}, "a5 c1", 7, true},
-		{"start after, in a prefix", lockQuery{filter: lockFilter{id: "a*"}, startAfter: "a4"}, "a5", 5, false},
-		{"start after and offset", lockQuery{startAfter: "a4", offset: 2, limit: 1}, "b2", 10, true},
-		{"bytes", lockQuery{maxBytes: 510}, "a1 a2 a3", 10, true},
-		{"one lock is too large", lockQuery{maxBytes: 1, startAfter: "a1"}, "a2", 10, true},
-		{"the last lock is too large", lockQuery{maxBytes: 1, startAfter: "c1"}, "c2", 10, false},
+		{"all", fsm.Query{}, "a1 a2 a3 a4 a5 b1 b2 b3 c1 c2", 10, false},
+		{"a star is all", fsm.Query{Filter: fsm.Filter{ID: "**", Owner: "*"}}, "a1 a2 a3 a4 a5 b1 b2 b3 c1 c2", 10, false},
+		{"prefix", fsm.Query{Filter: fsm.Filter{ID: "a*"}}, "a1 a2 a3 a4 a5", 5, false},
+		{"whole id", fsm.Query{Filter: fsm.Filter{ID: "a"}}, "", 0, false},
+		{"no wildcard", fsm.Query{Filter: fsm.Filter{ID: "b2"}}, "b2", 1, false},
+		{"question mark", fsm.Query{Filter: fsm.Filter{ID: "?1"}}, "a1 b1 c1", 3, false},
+		{"owner", fsm.Query{Filter: fsm.Filter{Owner: "B"}}, "c1 c2", 2, false},
+		{"owner pattern needs an owner", fsm.Query{Filter: fsm.Filter{Owner: "?"}}, "a1 a2 a3 a4 a5 c1 c2", 7, false},
+		{"held", fsm.Query{Filter: fsm.Filter{OnlyHeld: true}}, "a1 a2 a3 a4 a5 c1 c2", 7, false},
+		{"contested", fsm.Query{Filter: fsm.Filter{OnlyContested: true}}, "c1 c2", 2, false},
+		{"before, inclusive", fsm.Query{Filter: fsm.Filter{Before: 20 * second, HasBefore: true}}, "a1 a2", 2, false},
+		{"after, inclusive", fsm.Query{Filter: fsm.Filter{After: 50 * second, HasAfter: true}}, "a5 c1 c2", 3, false},
+		{"before and after", fsm.Query{Filter: fsm.Filter{Before: 40 * second, HasBefore: true, After: 20 * second, HasAfter: true}}, "a2 a3 a4", 3, false},
+		{"a bound of 0 is a bound", fsm.Query{Filter: fsm.Filter{HasBefore: true}}, "", 0, false},
+		{"metadata", fsm.Query{Filter: fsm.Filter{Metadata: command.Metadata{{Key: "odd", Value: "true"}}}}, "a1 a3 a5", 3, false},
+		{"two pairs", fsm.Query{Filter: fsm.Filter{Metadata: command.Metadata{{Key: "odd", Value: "true"}, {Key: "zone", Value: "x"}}}}, "a1 a3 a5", 3, false},
+		{"a pair that is nowhere", fsm.Query{Filter: fsm.Filter{Metadata: command.Metadata{{Key: "a", Value: "x"}}}}, "", 0, false},
+		{"another value", fsm.Query{Filter: fsm.Filter{Metadata: command.Metadata{{Key: "zone", Value: "y"}}}}, "", 0, false},
+		{"all filters", fsm.Query{Filter: fsm.Filter{ID: "*", Owner: "A", OnlyHeld: true, Metadata: command.Metadata{{Key: "odd", Value: "false"}}, After: 30 * second, HasAfter: true}}, "a4", 1, false},
+		{"limit", fsm.Query{Limit: 3}, "a1 a2 a3", 10, true},
+		{"limit of all", fsm.Query{Limit: 10}, "a1 a2 a3 a4 a5 b1 b2 b3 c1 c2", 10, false},
+		{"offset", fsm.Query{Offset: 8}, "c1 c2", 10, false},
+		{"offset behind the end", fsm.Query{Offset: 11, Limit: 1}, "", 10, false},
+		{"offset and limit in a filter", fsm.Query{Filter: fsm.Filter{OnlyHeld: true}, Offset: 2, Limit: 2}, "a3 a4", 7, true},
+		{"start after", fsm.Query{StartAfter: "b1", Limit: 2}, "b2 b3", 10, true},
+		{"start after what is gone", fsm.Query{StartAfter: "a9"}, "b1 b2 b3 c1 c2", 10, false},
+		{"start after, filtered: the total is of all", fsm.Query{Filter: fsm.Filter{OnlyHeld: true}, StartAfter: "a4", Limit: 2}, "a5 c1", 7, true},
+		{"start after, in a prefix", fsm.Query{Filter: fsm.Filter{ID: "a*"}, StartAfter: "a4"}, "a5", 5, false},
+		{"start after and offset", fsm.Query{StartAfter: "a4", Offset: 2, Limit: 1}, "b2", 10, true},
+		{"bytes", fsm.Query{MaxBytes: 510}, "a1 a2 a3", 10, true},
+		{"one lock is too large", fsm.Query{MaxBytes: 1, StartAfter: "a1"}, "a2", 10, true},
+		{"the last lock is too large", fsm.Query{MaxBytes: 1, StartAfter: "c1"}, "c2", 10, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := view.list(&c.q)
-			if got := ids(&p); got != c.want || p.total != c.total || p.more != c.more {
-				t.Errorf("got %q of %d, more %v; want %q of %d, more %v", got, p.total, p.more, c.want, c.total, c.more)
+			p := view.List(&c.q)
+			if got := ids(&p); got != c.want || p.Total != c.total || p.More != c.more {
+				t.Errorf("got %q of %d, more %v; want %q of %d, more %v", got, p.Total, p.More, c.want, c.total, c.more)
 			}
 		})
 	}
@@ -176,48 +180,48 @@ func TestListPageEnds(t *testing.T) {
 	fillTable(t, tab, benchIDs(2500), 1<<60)
 	view := tab.clone()
 	var got []string
-	q := lockQuery{filter: lockFilter{onlyHeld: true}}
+	q := fsm.Query{Filter: fsm.Filter{OnlyHeld: true}}
 	for pages := 1; ; pages++ {
-		p := view.list(&q)
-		if p.total != 2500 || len(p.locks) > pageLocks || p.more != (pages < 3) {
-			t.Fatalf("page %d: %d of %d, more %v", pages, len(p.locks), p.total, p.more)
+		p := view.List(&q)
+		if p.Total != 2500 || len(p.Locks) > pageLocks || p.More != (pages < 3) {
+			t.Fatalf("page %d: %d of %d, more %v", pages, len(p.Locks), p.Total, p.More)
 		}
-		for _, l := range p.locks {
-			got = append(got, l.id)
+		for _, l := range p.Locks {
+			got = append(got, l.ID)
 		}
-		if !p.more {
+		if !p.More {
 			break
 		}
-		q.startAfter = got[len(got)-1]
+		q.StartAfter = got[len(got)-1]
 	}
 	if len(got) != 2500 || !slices.IsSorted(got) {
 		t.Fatalf("%d locks", len(got))
 	}
 	// Ten thousand names of waiters make a page of their own.
 	long := queueUp(t, 10_000)
-	p := long.clone().list(&lockQuery{waiters: true})
-	if len(p.locks) != 1 || len(p.locks[0].queue) != 10_000 || p.more {
-		t.Fatalf("%d locks", len(p.locks))
+	p := long.clone().List(&fsm.Query{Waiters: true})
+	if len(p.Locks) != 1 || len(p.Locks[0].Queue) != 10_000 || p.More {
+		t.Fatalf("%d locks", len(p.Locks))
 	}
 }
 
 func TestInfo(t *testing.T) {
 	tab := listing(t)
-	if l, ok := tab.info("nothing"); ok || l.held() || l.id != "nothing" || l.version != 0 {
+	if l, ok := tab.Info("nothing"); ok || l.Held() || l.ID != "nothing" || l.Version != 0 {
 		t.Errorf("found %v", l)
 	}
-	if l, ok := tab.info("b1"); !ok || l.held() || l.version != 6 || l.end != 0 || l.acquired != 0 || l.modified != 7 {
+	if l, ok := tab.Info("b1"); !ok || l.Held() || l.Version != 6 || l.End != 0 || l.Acquired != 0 || l.Modified != 7 {
 		t.Errorf("free: %+v", l)
 	}
-	if l, ok := tab.info("c1"); !ok || l.owner != "B" || l.request != "r" || l.end != 1+100*second || l.waiters != 3 || l.acquired != 7 {
+	if l, ok := tab.Info("c1"); !ok || l.Owner != "B" || l.Request != "r" || l.End != 1+100*second || l.Waiters != 3 || l.Acquired != 7 {
 		t.Errorf("held: %+v", l)
 	}
 	var queue []string
 	for i, w := range tab.waiters("c1") {
-		if int(w.position) != i || w.joined != 7 || w.timeout != 1+50*second {
+		if int(w.Position) != i || w.Joined != 7 || w.Timeout != 1+50*second {
 			t.Errorf("%+v", w)
 		}
-		queue = append(queue, w.client)
+		queue = append(queue, w.Client)
 	}
 	if strings.Join(queue, " ") != "W2 W1 W0" {
 		t.Errorf("queue %v", queue)
@@ -231,24 +235,24 @@ func TestInfo(t *testing.T) {
 func TestReadOfOverdueLock(t *testing.T) {
 	tab := newTable()
 	fillTable(t, tab, benchIDs(1020), second)
-	if !tab.apply(&entry{stamp: 1 + second}).more { // the instant of all their ends
+	if !tab.apply(&command.Entry{Stamp: 1 + second}).More { // the instant of all their ends
 		t.Fatal("the sweep left nothing")
 	}
-	hash := tab.hash()
+	hash := tab.Hash()
 	for i, id := range benchIDs(1020) {
-		l, ok := tab.info(id)
-		if !ok || l.held() || l.request != "" || l.end != 0 || l.acquired != 0 || l.metadata != nil || l.version != int64(i+1) {
+		l, ok := tab.Info(id)
+		if !ok || l.Held() || l.Request != "" || l.End != 0 || l.Acquired != 0 || l.Metadata != nil || l.Version != int64(i+1) {
 			t.Fatalf("%+v", l)
 		}
 	}
 	view := tab.clone()
-	if p := view.list(&lockQuery{filter: lockFilter{onlyHeld: true}}); p.total != 0 {
-		t.Fatalf("%d held", p.total)
+	if p := view.List(&fsm.Query{Filter: fsm.Filter{OnlyHeld: true}}); p.Total != 0 {
+		t.Fatalf("%d held", p.Total)
 	}
-	if p := view.list(&lockQuery{filter: lockFilter{before: never, hasBefore: true}}); p.total != 0 {
-		t.Fatalf("%d have an end", p.total)
+	if p := view.List(&fsm.Query{Filter: fsm.Filter{Before: command.Never, HasBefore: true}}); p.Total != 0 {
+		t.Fatalf("%d have an end", p.Total)
 	}
-	if tab.hash() != hash || tab.heldCount() != 20 {
+	if tab.Hash() != hash || tab.HeldCount() != 20 {
 		t.Fatal("a read changed the table")
 	}
 }
@@ -260,16 +264,16 @@ func TestCloneStandsStill(t *testing.T) {
 	var wg sync.WaitGroup
 	s := script{randomScript(11, 20_000)}
 	for n := 0; len(s.rest) > 0; n++ {
-		e := s.entry(tab.now())
-		for i := range e.commands {
-			aim(tab, &e.commands[i])
+		e := s.entry(tab.Now())
+		for i := range e.Commands {
+			aim(tab, &e.Commands[i])
 		}
 		tab.apply(e)
 		if n%8 == 0 {
 			view, want := tab.clone(), printState(tab)
 			wg.Go(func() {
 				for range 3 {
-					view.list(&lockQuery{waiters: true})
+					view.List(&fsm.Query{Waiters: true})
 					if got := printState(restore(view)); got != want {
 						t.Errorf("the clone changed:\n%s\nwas\n%s", got, want)
 					}
@@ -346,15 +350,15 @@ func BenchmarkList(b *testing.B) {
 	view := tab.clone()
 	for _, c := range []struct {
 		name string
-		q    lockQuery
+		q    fsm.Query
 	}{
-		{"page of all", lockQuery{startAfter: "bench/8"}},
-		{"owner pattern", lockQuery{filter: lockFilter{owner: "*-00000042?"}}},
-		{"prefix", lockQuery{filter: lockFilter{id: "bench/00*"}}},
+		{"page of all", fsm.Query{StartAfter: "bench/8"}},
+		{"owner pattern", fsm.Query{Filter: fsm.Filter{Owner: "*-00000042?"}}},
+		{"prefix", fsm.Query{Filter: fsm.Filter{ID: "bench/00*"}}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			for b.Loop() {
-				view.list(&c.q)
+				view.List(&c.q)
 			}
 		})
 	}
@@ -368,19 +372,94 @@ func BenchmarkList(b *testing.B) {
 // A page whose matches are not counted holds the same locks.
 func TestUncountedPages(t *testing.T) {
 	tbl := newTable()
-	var commands []command
+	var commands []command.Command
 	for i := range 500 {
-		commands = append(commands, command{kind: cmdAcquire, lock: fmt.Sprintf("a%03d", i), client: fmt.Sprint("c", i%3), attempt: 1, ttl: 1e9})
+		commands = append(commands, command.Command{Kind: command.Acquire, Lock: fmt.Sprintf("a%03d", i), Client: fmt.Sprint("c", i%3), Attempt: 1, TTL: 1e9})
 	}
-	tbl.apply(&entry{stamp: 1, commands: commands, bounds: bounds{lockWaiters: 10, locks: 1000, waiters: 10}})
+	tbl.apply(&command.Entry{Stamp: 1, Commands: commands, Bounds: command.Bounds{LockWaiters: 10, Locks: 1000, Waiters: 10}})
 	v := tbl.clone()
-	for _, f := range []lockFilter{{}, {owner: "c1"}, {id: "a*7"}, {id: "a1*", owner: "c?"}, {id: "b*"}, {id: "*9*"}} {
+	for _, f := range []fsm.Filter{{}, {Owner: "c1"}, {ID: "a*7"}, {ID: "a1*", Owner: "c?"}, {ID: "b*"}, {ID: "*9*"}} {
 		for _, after := range []string{"", "Z", "a", "a099", "a1", "a250", "a499", "b"} {
-			counted := v.list(&lockQuery{filter: f, startAfter: after, limit: 10})
-			uncounted := v.list(&lockQuery{filter: f, startAfter: after, limit: 10, uncounted: true})
-			if !reflect.DeepEqual(counted.locks, uncounted.locks) || counted.more != uncounted.more {
-				t.Errorf("%+v after %q: %d locks, %t; uncounted %d, %t", f, after, len(counted.locks), counted.more, len(uncounted.locks), uncounted.more)
+			counted := v.List(&fsm.Query{Filter: f, StartAfter: after, Limit: 10})
+			uncounted := v.List(&fsm.Query{Filter: f, StartAfter: after, Limit: 10, Uncounted: true})
+			if !reflect.DeepEqual(counted.Locks, uncounted.Locks) || counted.More != uncounted.More {
+				t.Errorf("%+v after %q: %d locks, %t; uncounted %d, %t", f, after, len(counted.Locks), counted.More, len(uncounted.Locks), uncounted.More)
 			}
 		}
+	}
+}
+
+// A step is at most a fifth below the length that it stands for, whatever that is.
+func TestHoldTimeOf(t *testing.T) {
+	for _, us := range []int64{math.MinInt64, -1, 0, 1, 2} {
+		if got := holdTimeOf(us).span(); got != 2000 {
+			t.Errorf("%d µs: %d", us, got)
+		}
+	}
+	for range 10_000 {
+		us := rand.Int64() >> rand.IntN(62)
+		got, want := holdTimeOf(us).span(), command.Span(min(max(us, 2), int64(command.Never)/1000)*1000)
+		if us < 1<<60 && (got > want || got < want/5*4) {
+			t.Fatalf("%d µs: %d", us, got)
+		}
+	}
+	if holdTimeOf(math.MaxInt64).span() < command.Span(100*365*24*time.Hour) {
+		t.Error("the longest length is short")
+	}
+}
+
+// What is usual follows what happens, within a few times, up and down.
+func TestUsualHoldFollows(t *testing.T) {
+	var h holdTime
+	for _, us := range []int64{1_000, 60_000_000, 20_000} {
+		for range 12 {
+			h = h.after(us)
+		}
+		if got := int64(h.span()) / 1000; got < us/2 || got > 2*us {
+			t.Errorf("after many holds of %d µs: %d", us, got)
+		}
+	}
+}
+
+// The table knows how long a lock was held, also over a promotion and an expiry,
+// and so does one that was loaded, from then on.
+func TestUsualHoldOfTheTable(t *testing.T) {
+	tbl := newTable()
+	wall := int64(1_000_000)
+	apply := func(after time.Duration, commands ...command.Command) fsm.Outcome {
+		wall += after.Microseconds()
+		for i := range commands {
+			c := &commands[i]
+			c.Lock, c.Attempt, c.TTL, c.Timeout = "a", 1, command.Span(time.Minute), command.Span(time.Hour)
+		}
+		at := tbl.Now().Plus(command.Span(after))
+		return tbl.apply(&command.Entry{Stamp: at, Wall: wall, Commands: commands, Bounds: command.Bounds{LockWaiters: 10, Locks: 10, Waiters: 10}})
+	}
+	apply(0, command.Command{Kind: command.Acquire, Client: "A"}, command.Command{Kind: command.Acquire, Client: "B", Wait: true})
+	if tbl.UsualHold("a") != 0 || tbl.UsualHold("b") != 0 {
+		t.Error("something is usual before the first hold has ended")
+	}
+	out := apply(time.Second, command.Command{Kind: command.Release, Client: "A", Version: 1})
+	if out.Granted != 1 || out.Ended != 1 || out.Expired != 0 || out.HeldFor != 1e6 {
+		t.Errorf("a promotion: %+v", out)
+	}
+	near := func(want time.Duration) {
+		t.Helper()
+		if got := time.Duration(tbl.UsualHold("a")); got > want || got < want*3/4 {
+			t.Errorf("usually %v, want %v", got, want)
+		}
+	}
+	near(time.Second)
+	out = apply(time.Minute)
+	if out.Granted != 0 || out.Ended != 1 || out.Expired != 1 || out.HeldFor != 60e6 {
+		t.Errorf("an expiry: %+v", out)
+	}
+	if got := time.Duration(tbl.UsualHold("a")); got < 2*time.Second || got > 10*time.Second {
+		t.Errorf("after a long hold: usually %v", got)
+	}
+	tbl = restore(tbl.clone())
+	out = apply(time.Second, command.Command{Kind: command.Acquire, Client: "A"})
+	if out.Granted != 1 || out.Ended != 0 {
+		t.Errorf("a grant: %+v", out)
 	}
 }

@@ -2,10 +2,13 @@ package raftlock
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"flag"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -13,28 +16,52 @@ import (
 	"strings"
 	"testing"
 
-	"encoding/binary"
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/storage"
 )
+
+var rewriteGolden = flag.Bool("rewrite-codec", false, "write the golden snapshot and hashes anew")
+
+// The numbers of the file format, written once more: they must never change.
+const (
+	fileMagic, fileVersion      = "raftlock", 1
+	filePreamble, fileBlockHead = 16, 8
+)
+
+// frozen is a table with the header of its snapshot.
+type frozen struct {
+	header snapshot.Header
+	view   *tableView
+}
+
+func loadSnapshot(r io.Reader) (*snapshot.Header, *table, error) {
+	t := newTable()
+	header, err := t.Restore(r)
+	return header, t, err
+}
 
 // snapshotOf is a table as the state at an entry of a cluster of three.
 func snapshotOf(t *table) *frozen {
-	return &frozen{view: t.clone(), hash: t.hash(), header: snapshotHeader{
-		format: 1, cluster: 0xc1, index: 77, term: 5, stampTerm: 5,
-		conf: snapshotConf{voters: []uint64{1, 2}, learners: []uint64{1 << 63}},
-		members: snapshotMembers{index: 70, list: []snapshotMember{
-			{name: "n1", node: 1, incarnation: 11, voter: true},
-			{name: "n2", node: 2, incarnation: 12, voter: true},
-			{name: "n3", since: 60, node: 1 << 63, incarnation: 1 << 63, address: "10.0.0.3:7400"},
-			{name: "n4", since: 70, address: "10.0.0.4:7400"},
+	return &frozen{view: t.clone(), header: snapshot.Header{
+		Format: 1, Cluster: 0xc1, Index: 77, Term: 5, StampTerm: 5,
+		Conf: snapshot.Conf{Voters: []uint64{1, 2}, Learners: []uint64{1 << 63}},
+		Members: membership.Roster{Index: 70, Members: []membership.Member{
+			{Name: "n1", Node: 1, Incarnation: 11, Voter: true},
+			{Name: "n2", Node: 2, Incarnation: 12, Voter: true},
+			{Name: "n3", Since: 60, Node: 1 << 63, Incarnation: 1 << 63, Address: "10.0.0.3:7400"},
+			{Name: "n4", Since: 70, Address: "10.0.0.4:7400"},
 		}},
-		at: t.at, token: t.token, seq: t.seq, freeings: t.freeings,
+		At: t.at, Token: t.token, Seq: t.seq, Freeings: t.freeings,
 	}}
 }
 
 func snapshotBytes(t testing.TB, s *frozen) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	if err := s.writeTo(&b); err != nil {
+	if err := s.view.WriteSnapshot(&b, s.header); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -44,23 +71,23 @@ func snapshotBytes(t testing.TB, s *frozen) []byte {
 // of every kind, remembered requests, metadata.
 func sampleTable() *table {
 	t := newTable()
-	md := metadata{{"app", "web"}, {"empty", ""}}
-	acquire := func(lock, client, request string, attempt int32) command {
-		return command{kind: cmdAcquire, lock: lock, client: client, request: request, attempt: attempt, wait: true,
-			ttl: 30_000_000_000, timeout: 60_000_000_000, metadata: md}
+	md := command.Metadata{{Key: "app", Value: "web"}, {Key: "empty", Value: ""}}
+	acquire := func(lock, client, request string, attempt int32) command.Command {
+		return command.Command{Kind: command.Acquire, Lock: lock, Client: client, Request: request, Attempt: attempt, Wait: true,
+			TTL: 30_000_000_000, Timeout: 60_000_000_000, Metadata: md}
 	}
-	low, enqueue := acquire("a", "C", "r3", 1), command{kind: cmdEnqueue, lock: "a", client: "D", version: 9, ttl: 5_000_000_000, timeout: 7_000_000_000}
-	low.priority = -3
-	all := bounds{lockWaiters: 100, locks: 100, waiters: 100}
-	t.apply(&entry{stamp: 1_000_000_000, wall: 1_700_000_000_000_000, first: true, floor: 1_700_000_000_000_000})
-	t.apply(&entry{stamp: 2_000_000_000, wall: 1_700_000_001_000_000, bounds: all, commands: []command{
+	low, enqueue := acquire("a", "C", "r3", 1), command.Command{Kind: command.Enqueue, Lock: "a", Client: "D", Version: 9, TTL: 5_000_000_000, Timeout: 7_000_000_000}
+	low.Priority = -3
+	all := command.Bounds{LockWaiters: 100, Locks: 100, Waiters: 100}
+	t.apply(&command.Entry{Stamp: 1_000_000_000, Wall: 1_700_000_000_000_000, First: true, Floor: 1_700_000_000_000_000})
+	t.apply(&command.Entry{Stamp: 2_000_000_000, Wall: 1_700_000_001_000_000, Bounds: all, Commands: []command.Command{
 		acquire("a", "A", "r1", 1), acquire("a", "B", "r2", 2), low, enqueue, acquire("b", "A", "", 1),
 		acquire("freed", "F", "r4", 1), acquire("unclaimed", "A", "x", 1), acquire("unclaimed", "U", "y", 1),
 	}})
-	t.apply(&entry{stamp: 3_000_000_000, wall: 1_700_000_002_000_000, first: true, floor: 1_700_000_002_000_000})
-	t.apply(&entry{stamp: 4_000_000_000, wall: 1_700_000_003_000_000, bounds: all, commands: []command{
-		{kind: cmdWithdraw, lock: "freed", client: "F", request: "r4", arrival: 4_000_000_000},
-		{kind: cmdWithdraw, lock: "unclaimed", client: "A", request: "x", arrival: 4_000_000_000},
+	t.apply(&command.Entry{Stamp: 3_000_000_000, Wall: 1_700_000_002_000_000, First: true, Floor: 1_700_000_002_000_000})
+	t.apply(&command.Entry{Stamp: 4_000_000_000, Wall: 1_700_000_003_000_000, Bounds: all, Commands: []command.Command{
+		{Kind: command.Withdraw, Lock: "freed", Client: "F", Request: "r4", Arrival: 4_000_000_000},
+		{Kind: command.Withdraw, Lock: "unclaimed", Client: "A", Request: "x", Arrival: 4_000_000_000},
 		acquire("a", "B", "r2", 3), // claims its wait again
 	}})
 	return t
@@ -69,7 +96,7 @@ func sampleTable() *table {
 // TestSnapshotGoesOn: what a snapshot holds is all that the table depends on, and
 // one state has one snapshot.
 func TestSnapshotGoesOn(t *testing.T) {
-	check := func(log []entry) string {
+	check := func(log []command.Entry) string {
 		cut := rand.New(rand.NewPCG(uint64(len(log)), 3)).IntN(len(log) + 1)
 		table := newTable()
 		recordLog(table, log[:cut])
@@ -99,9 +126,9 @@ func TestSnapshotGoesOn(t *testing.T) {
 // TestGoldenSnapshot pins the format: -rewrite-codec writes it anew, which is
 // right only before a build with it is released.
 func TestGoldenSnapshot(t *testing.T) {
-	file := filepath.Join("testdata", "codec", "snapshot.hex")
+	file := filepath.Join("testdata", "snapshot.hex")
 	got := snapshotBytes(t, snapshotOf(sampleTable()))
-	if *rewriteCodec {
+	if *rewriteGolden {
 		if err := os.WriteFile(file, []byte(hex.Dump(got)), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -117,10 +144,10 @@ func TestGoldenSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if fmt.Sprint(*header) != fmt.Sprint(snapshotOf(sampleTable()).header) || table.hash() != sampleTable().hash() {
+	if fmt.Sprint(*header) != fmt.Sprint(snapshotOf(sampleTable()).header) || table.Hash() != sampleTable().Hash() {
 		t.Errorf("read back as %+v", header)
 	}
-	meta, err := CheckSnapshot(bytes.NewReader(got))
+	meta, err := storage.CheckSnapshot(bytes.NewReader(got))
 	if err != nil || meta.GetIndex() != 77 || meta.GetTerm() != 5 || len(meta.GetConfState().GetVoters()) != 2 {
 		t.Errorf("CheckSnapshot: %v, %v", meta, err)
 	}
@@ -130,7 +157,7 @@ func TestGoldenSnapshot(t *testing.T) {
 func TestSnapshotDamage(t *testing.T) {
 	good := snapshotBytes(t, snapshotOf(sampleTable()))
 	check := func(what string, b []byte) {
-		if _, err := CheckSnapshot(bytes.NewReader(b)); err == nil || errors.Is(err, ErrUnknownFormat) {
+		if _, err := storage.CheckSnapshot(bytes.NewReader(b)); err == nil || errors.Is(err, ErrUnknownFormat) {
 			t.Errorf("%s: CheckSnapshot: %v", what, err)
 		}
 		if _, _, err := loadSnapshot(bytes.NewReader(b)); err == nil || errors.Is(err, ErrUnknownFormat) {
@@ -154,17 +181,17 @@ func TestSnapshotDamage(t *testing.T) {
 func TestSnapshotBlocks(t *testing.T) {
 	table := newTable()
 	for i := range 6000 {
-		table.apply(&entry{stamp: logTime(i + 1), wall: 1, bounds: bounds{locks: 1e6}, commands: []command{
-			{kind: cmdAcquire, lock: fmt.Sprintf("lock/%06d", i), client: "client", ttl: 1e12},
+		table.apply(&command.Entry{Stamp: command.Time(i + 1), Wall: 1, Bounds: command.Bounds{Locks: 1e6}, Commands: []command.Command{
+			{Kind: command.Acquire, Lock: fmt.Sprintf("lock/%06d", i), Client: "client", TTL: 1e12},
 		}})
 	}
 	good := snapshotBytes(t, snapshotOf(table))
-	if _, loaded, err := loadSnapshot(bytes.NewReader(good)); err != nil || loaded.hash() != table.hash() {
+	if _, loaded, err := loadSnapshot(bytes.NewReader(good)); err != nil || loaded.Hash() != table.Hash() {
 		t.Fatalf("load: %v", err)
 	}
 	var blocks [][]byte
-	for b := good[snapshotPreamble:]; len(b) > 0; {
-		n := blockHead + int(binary.LittleEndian.Uint32(b))
+	for b := good[filePreamble:]; len(b) > 0; {
+		n := fileBlockHead + int(binary.LittleEndian.Uint32(b))
 		blocks, b = append(blocks, b[:n]), b[n:]
 	}
 	if len(blocks) < 4 {
@@ -177,8 +204,8 @@ func TestSnapshotBlocks(t *testing.T) {
 		"exchanged": append([][]byte{b[0], b[2], b[1]}, b[3:]...),
 		"the last":  b[:len(b)-1],
 	} {
-		bad := bytes.Join(append([][]byte{good[:snapshotPreamble]}, order...), nil)
-		if _, err := CheckSnapshot(bytes.NewReader(bad)); !errors.Is(err, errMalformed) {
+		bad := bytes.Join(append([][]byte{good[:filePreamble]}, order...), nil)
+		if _, err := storage.CheckSnapshot(bytes.NewReader(bad)); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -188,8 +215,8 @@ func TestSnapshotBlocks(t *testing.T) {
 // written, the hash that they make the table that they were written of.
 func TestSnapshotOfAnotherTable(t *testing.T) {
 	other := snapshotOf(sampleTable())
-	other.hash++
-	if _, _, err := loadSnapshot(bytes.NewReader(snapshotBytes(t, other))); !errors.Is(err, errMalformed) {
+	other.view.hash++
+	if _, _, err := loadSnapshot(bytes.NewReader(snapshotBytes(t, other))); !errors.Is(err, codec.ErrMalformed) {
 		t.Errorf("load: %v", err)
 	}
 }
@@ -197,9 +224,9 @@ func TestSnapshotOfAnotherTable(t *testing.T) {
 // TestSnapshotOfANewerVersion is told from damage.
 func TestSnapshotOfANewerVersion(t *testing.T) {
 	b := snapshotBytes(t, snapshotOf(sampleTable()))
-	binary.LittleEndian.PutUint32(b[8:], snapshotVersion+1)
+	binary.LittleEndian.PutUint32(b[8:], fileVersion+1)
 	binary.LittleEndian.PutUint32(b[12:], crc32.Checksum(b[:12], crc32.MakeTable(crc32.Castagnoli)))
-	if _, err := CheckSnapshot(bytes.NewReader(b)); !errors.Is(err, ErrUnknownFormat) {
+	if _, err := storage.CheckSnapshot(bytes.NewReader(b)); !errors.Is(err, ErrUnknownFormat) {
 		t.Errorf("CheckSnapshot: %v", err)
 	}
 }
@@ -207,12 +234,12 @@ func TestSnapshotOfANewerVersion(t *testing.T) {
 // seal makes a snapshot of blocks: the checksums are right, the contents are
 // what they are.
 func seal(blocks ...[]byte) []byte {
-	b := append([]byte(snapshotMagic), snapshotVersion, 0, 0, 0)
-	sum := crc32.Checksum(b, castagnoli())
+	b := append([]byte(fileMagic), fileVersion, 0, 0, 0)
+	sum := crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
 	b = binary.LittleEndian.AppendUint32(b, sum)
 	for _, block := range blocks {
 		head := binary.LittleEndian.AppendUint32(nil, uint32(len(block)))
-		sum = crc32.Update(crc32.Update(sum, castagnoli(), head), castagnoli(), block)
+		sum = crc32.Update(crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), head), crc32.MakeTable(crc32.Castagnoli), block)
 		b = append(binary.LittleEndian.AppendUint32(append(b, head...), sum), block...)
 	}
 	return b
@@ -223,21 +250,21 @@ func seal(blocks ...[]byte) []byte {
 // nothing behind them would be reached.
 func FuzzSnapshot(f *testing.F) {
 	good := snapshotBytes(f, snapshotOf(sampleTable()))
-	f.Add(good[snapshotPreamble+blockHead:])
-	f.Add(snapshotBytes(f, snapshotOf(newTable()))[snapshotPreamble+blockHead:])
+	f.Add(good[filePreamble+fileBlockHead:])
+	f.Add(snapshotBytes(f, snapshotOf(newTable()))[filePreamble+fileBlockHead:])
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, block []byte) {
 		_, _, _ = loadSnapshot(bytes.NewReader(block)) // as it is
-		_, _ = CheckSnapshot(bytes.NewReader(block))
+		_, _ = storage.CheckSnapshot(bytes.NewReader(block))
 		b := seal(block)
 		header, table, err := loadSnapshot(bytes.NewReader(b))
 		if err != nil {
 			return
 		}
-		if _, err := CheckSnapshot(bytes.NewReader(b)); err != nil {
+		if _, err := storage.CheckSnapshot(bytes.NewReader(b)); err != nil {
 			t.Fatalf("it can be loaded, but CheckSnapshot: %v", err)
 		}
-		again := &frozen{header: *header, view: table.clone(), hash: table.hash()}
+		again := &frozen{header: *header, view: table.clone()}
 		if !bytes.Equal(b, snapshotBytes(t, again)) {
 			t.Fatal("written again as other bytes")
 		}
@@ -251,7 +278,7 @@ func TestSnapshotMemory(t *testing.T) {
 	b = append(b, strings.Repeat("x", 100)...)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if _, err := CheckSnapshot(bytes.NewReader(b)); !errors.Is(err, errMalformed) {
+	if _, err := storage.CheckSnapshot(bytes.NewReader(b)); !errors.Is(err, codec.ErrMalformed) {
 		t.Errorf("CheckSnapshot: %v", err)
 	}
 	runtime.ReadMemStats(&after)
@@ -263,11 +290,11 @@ func TestSnapshotMemory(t *testing.T) {
 // A leader may send a snapshot to a member of an older build. That is safe as long
 // as only entries of the old format are in it: then it holds nothing that is new.
 func TestOldEntriesMakeAnOldSnapshot(t *testing.T) {
-	check := func(log []entry) string {
+	check := func(log []command.Entry) string {
 		table := newTable()
 		for i := range log {
 			e := log[i]
-			e.format = oldestFormat
+			e.Format = command.OldestFormat
 			table.apply(&e)
 		}
 		fault := ""

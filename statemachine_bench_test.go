@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/command"
 )
 
 // benchIDs returns n lock ids of 25 bytes, in no order: what a service that
@@ -19,19 +21,19 @@ func benchIDs(n int) []string {
 }
 
 // fillTable takes each lock once, with an owner and a request of 16 bytes.
-func fillTable(tb testing.TB, t *table, ids []string, ttl span) {
+func fillTable(tb testing.TB, t *table, ids []string, ttl command.Span) {
 	tb.Helper()
-	e := entry{stamp: t.now() + 1, wall: 1_700_000_000_000_000, bounds: bounds{locks: 1 << 40}}
+	e := command.Entry{Stamp: t.Now() + 1, Wall: 1_700_000_000_000_000, Bounds: command.Bounds{Locks: 1 << 40}}
 	for i, id := range ids {
-		e.commands = append(e.commands, command{
-			kind: cmdAcquire, attempt: 1, lock: id,
-			client: fmt.Sprintf("client-%09d", i), request: fmt.Sprintf("request-%08d", i),
-			ttl: ttl, arrival: e.stamp,
+		e.Commands = append(e.Commands, command.Command{
+			Kind: command.Acquire, Attempt: 1, Lock: id,
+			Client: fmt.Sprintf("client-%09d", i), Request: fmt.Sprintf("request-%08d", i),
+			TTL: ttl, Arrival: e.Stamp,
 		})
-		if len(e.commands) == 1024 || i == len(ids)-1 {
+		if len(e.Commands) == 1024 || i == len(ids)-1 {
 			t.apply(&e)
-			e.stamp += 1000
-			e.commands = nil // like decoded entries: nothing is shared
+			e.Stamp += 1000
+			e.Commands = nil // like decoded entries: nothing is shared
 		}
 	}
 }
@@ -51,28 +53,28 @@ func BenchmarkAcquireRelease(b *testing.B) {
 
 func benchPairs(b *testing.B, t *table, ids []string) {
 	const batch = 512
-	take := entry{bounds: bounds{locks: 1 << 40}, commands: make([]command, batch)}
-	back := entry{commands: make([]command, batch)}
+	take := command.Entry{Bounds: command.Bounds{Locks: 1 << 40}, Commands: make([]command.Command, batch)}
+	back := command.Entry{Commands: make([]command.Command, batch)}
 	b.ReportAllocs()
 	runtime.GC()
 	b.ResetTimer()
 	next := 0
 	for n := 0; n < b.N; n += batch {
-		stamp := t.now() + 1_000_000
-		take.stamp, back.stamp = stamp, stamp+500_000
+		stamp := t.Now() + 1_000_000
+		take.Stamp, back.Stamp = stamp, stamp+500_000
 		for i := range batch {
 			id := ids[(next+i)%len(ids)]
-			take.commands[i] = command{
-				kind: cmdAcquire, attempt: 1, lock: id, arrival: stamp,
-				client: "client-of-bench1", request: "request-of-bench", ttl: 30_000_000_000,
+			take.Commands[i] = command.Command{
+				Kind: command.Acquire, Attempt: 1, Lock: id, Arrival: stamp,
+				Client: "client-of-bench1", Request: "request-of-bench", TTL: 30_000_000_000,
 			}
 		}
 		out := t.apply(&take)
 		for i := range batch {
-			c := &take.commands[i]
-			back.commands[i] = command{
-				kind: cmdRelease, lock: c.lock, client: c.client, arrival: stamp,
-				version: out.results[i].lock.version,
+			c := &take.Commands[i]
+			back.Commands[i] = command.Command{
+				Kind: command.Release, Lock: c.Lock, Client: c.Client, Arrival: stamp,
+				Version: out.Results[i].Lock.Version,
 			}
 		}
 		t.apply(&back)
@@ -114,7 +116,7 @@ func BenchmarkSweep(b *testing.B) {
 		fillTable(b, t, ids, 1_000_000_000)
 		b.StartTimer()
 		for more := true; more; {
-			more = t.apply(&entry{stamp: 100_000_000_000}).more
+			more = t.apply(&command.Entry{Stamp: 100_000_000_000}).More
 		}
 	}
 }

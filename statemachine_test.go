@@ -1,6 +1,7 @@
 package raftlock
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"strconv"
@@ -9,6 +10,10 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/raftlock/raftlock/internal/codec/codectest"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -37,7 +42,7 @@ func TestTableConversations(t *testing.T) {
 			case "state":
 				return printState(c.table)
 			case "next":
-				end, ok := c.table.nextEnd()
+				end, ok := c.table.NextEnd()
 				return fmt.Sprintln(printTime(end), ok)
 			}
 			d.Fatalf(t, "unknown directive %q", d.Cmd)
@@ -52,14 +57,14 @@ type conversation struct {
 }
 
 // apply runs an entry on the table and on a copy that was loaded just now.
-func (c *conversation) apply(pos string, e *entry) outcome {
+func (c *conversation) apply(pos string, e *command.Entry) fsm.Outcome {
 	loaded := restore(c.table.clone())
 	want := printOutcome(e, loaded.apply(e))
 	out := c.table.apply(e)
 	if got := printOutcome(e, out); got != want {
 		c.t.Fatalf("%s: a loaded table answers\n%s\na running one\n%s", pos, want, got)
 	}
-	if c.table.hash() != loaded.hash() {
+	if c.table.Hash() != loaded.Hash() {
 		c.t.Fatalf("%s: a loaded table has another hash", pos)
 	}
 	return out
@@ -69,74 +74,74 @@ func (c *conversation) entry(d *datadriven.TestData) string {
 	e := c.header(d)
 	for _, line := range strings.Split(d.Input, "\n") {
 		if line = strings.TrimSpace(line); line != "" {
-			e.commands = append(e.commands, c.command(d, line, e.stamp))
+			e.Commands = append(e.Commands, c.command(d, line, e.Stamp))
 		}
 	}
 	return printOutcome(e, c.apply(d.Pos, e))
 }
 
-func (c *conversation) header(d *datadriven.TestData) *entry {
-	e := &entry{stamp: c.table.now(), bounds: bounds{lockWaiters: 100, locks: 100_000, waiters: 1000, bytes: 1 << 30}}
+func (c *conversation) header(d *datadriven.TestData) *command.Entry {
+	e := &command.Entry{Stamp: c.table.Now(), Bounds: command.Bounds{LockWaiters: 100, Locks: 100_000, Waiters: 1000, Bytes: 1 << 30}}
 	for _, a := range d.CmdArgs {
 		switch a.Key {
 		case "stamp":
-			e.stamp = parseTime(c.t, d.Pos, a.Vals[0])
+			e.Stamp = parseTime(c.t, d.Pos, a.Vals[0])
 		case "format":
-			e.format = format(parseInt(c.t, d.Pos, a.Vals[0]))
+			e.Format = command.Format(parseInt(c.t, d.Pos, a.Vals[0]))
 		case "wall":
-			e.wall = parseInt(c.t, d.Pos, a.Vals[0])
+			e.Wall = parseInt(c.t, d.Pos, a.Vals[0])
 		case "first":
-			e.first = true
+			e.First = true
 		case "floor":
-			e.floor = parseInt(c.t, d.Pos, a.Vals[0])
+			e.Floor = parseInt(c.t, d.Pos, a.Vals[0])
 		case "bounds":
-			e.bounds.lockWaiters = parseInt(c.t, d.Pos, a.Vals[0])
-			e.bounds.locks = parseInt(c.t, d.Pos, a.Vals[1])
-			e.bounds.waiters = parseInt(c.t, d.Pos, a.Vals[2])
+			e.Bounds.LockWaiters = parseInt(c.t, d.Pos, a.Vals[0])
+			e.Bounds.Locks = parseInt(c.t, d.Pos, a.Vals[1])
+			e.Bounds.Waiters = parseInt(c.t, d.Pos, a.Vals[2])
 			if len(a.Vals) > 3 {
-				e.bounds.bytes = parseInt(c.t, d.Pos, a.Vals[3])
+				e.Bounds.Bytes = parseInt(c.t, d.Pos, a.Vals[3])
 			}
 		}
 	}
-	if e.wall == 0 {
-		e.wall = int64(e.stamp) / 1000 // readable: the wall clock is cluster time
+	if e.Wall == 0 {
+		e.Wall = int64(e.Stamp) / 1000 // readable: the wall clock is cluster time
 	}
 	return e
 }
 
-var kindNames = map[string]commandKind{
-	"acquire": cmdAcquire, "release": cmdRelease, "renew": cmdRenew, "enqueue": cmdEnqueue,
-	"cancel": cmdCancel, "withdraw": cmdWithdraw, "abandon": cmdAbandon, "detach": cmdDetach,
+var kindNames = map[string]command.Kind{
+	"acquire": command.Acquire, "release": command.Release, "renew": command.Renew, "enqueue": command.Enqueue,
+	"cancel": command.Cancel, "withdraw": command.Withdraw, "abandon": command.Abandon, "detach": command.Detach,
 }
 
-func (c *conversation) command(d *datadriven.TestData, line string, stamp logTime) command {
+func (c *conversation) command(d *datadriven.TestData, line string, stamp command.Time) command.Command {
 	words := strings.Fields(line)
 	if len(words) < 3 || kindNames[words[0]] == 0 {
 		d.Fatalf(c.t, "no command: %q", line)
 	}
-	cmd := command{kind: kindNames[words[0]], lock: words[1], arrival: stamp}
-	cmd.client, cmd.request, _ = strings.Cut(words[2], "/")
+	cmd := command.Command{Kind: kindNames[words[0]], Lock: words[1], Arrival: stamp}
+	cmd.Client, cmd.Request, _ = strings.Cut(words[2], "/")
 	for _, w := range words[3:] {
 		key, val, _ := strings.Cut(w, "=")
 		switch key {
 		case "ttl":
-			cmd.ttl = span(parseTime(c.t, d.Pos, val))
+			cmd.TTL = command.Span(parseTime(c.t, d.Pos, val))
 		case "wait", "timeout":
-			cmd.wait, cmd.timeout = key == "wait", span(parseTime(c.t, d.Pos, val))
+			cmd.Wait, cmd.Timeout = key == "wait", command.Span(parseTime(c.t, d.Pos, val))
 		case "prio":
-			cmd.priority = int32(parseInt(c.t, d.Pos, val))
+			cmd.Priority = int32(parseInt(c.t, d.Pos, val))
 		case "attempt":
-			cmd.attempt = int32(parseInt(c.t, d.Pos, val))
+			cmd.Attempt = int32(parseInt(c.t, d.Pos, val))
 		case "v":
-			cmd.version = parseInt(c.t, d.Pos, val)
+			cmd.Version = parseInt(c.t, d.Pos, val)
 		case "claim":
-			cmd.claim = uint64(parseInt(c.t, d.Pos, val))
+			cmd.Claim = uint64(parseInt(c.t, d.Pos, val))
 		case "at":
-			cmd.arrival = parseTime(c.t, d.Pos, val)
+			cmd.Arrival = parseTime(c.t, d.Pos, val)
 		case "meta":
 			for _, kv := range strings.Split(val, ",") {
 				k, v, _ := strings.Cut(kv, ":")
-				cmd.metadata = append(cmd.metadata, pair{k, v})
+				cmd.Metadata = append(cmd.Metadata, command.Pair{Key: k, Value: v})
 			}
 		default:
 			d.Fatalf(c.t, "unknown word %q", w)
@@ -159,17 +164,17 @@ func (c *conversation) fill(d *datadriven.TestData) string {
 			release = true
 		}
 	}
-	e.bounds.locks = 1 << 40
+	e.Bounds.Locks = 1 << 40
 	for i := range n {
 		id := fmt.Sprintf("f%06d", i)
-		cmd := command{kind: cmdAcquire, lock: id, client: "filler", ttl: span(parseTime(c.t, d.Pos, ttl)), arrival: e.stamp}
-		if l, ok := c.table.info(id); release && ok {
-			cmd = command{kind: cmdRelease, lock: id, client: "filler", version: l.version, arrival: e.stamp}
+		cmd := command.Command{Kind: command.Acquire, Lock: id, Client: "filler", TTL: command.Span(parseTime(c.t, d.Pos, ttl)), Arrival: e.Stamp}
+		if l, ok := c.table.Info(id); release && ok {
+			cmd = command.Command{Kind: command.Release, Lock: id, Client: "filler", Version: l.Version, Arrival: e.Stamp}
 		}
-		e.commands = append(e.commands, cmd)
-		if len(e.commands) == 1000 || i == n-1 {
+		e.Commands = append(e.Commands, cmd)
+		if len(e.Commands) == 1000 || i == n-1 {
 			c.table.apply(e)
-			e.commands = nil
+			e.Commands = nil
 		}
 	}
 	return summary(c.table)
@@ -177,21 +182,21 @@ func (c *conversation) fill(d *datadriven.TestData) string {
 
 func summary(t *table) string {
 	return fmt.Sprintf("%d locks, %d held, %d contested, %d waiters, %d remembered\n",
-		t.locks.len(), t.heldCount(), t.contestedCount(), t.waiterCount(), t.memory.len())
+		t.locks.len(), t.HeldCount(), t.ContestedCount(), t.WaiterCount(), t.memory.len())
 }
 
-func parseTime(t *testing.T, pos, s string) logTime {
+func parseTime(t *testing.T, pos, s string) command.Time {
 	switch s {
 	case "never":
-		return never
+		return command.Never
 	case "never-1s":
-		return never - logTime(time.Second)
+		return command.Never - command.Time(time.Second)
 	}
 	d, err := time.ParseDuration(s)
 	if err != nil {
 		t.Fatalf("%s: %v", pos, err)
 	}
-	return logTime(d)
+	return command.Time(d)
 }
 
 func parseInt(t *testing.T, pos, s string) int64 {
@@ -202,8 +207,8 @@ func parseInt(t *testing.T, pos, s string) int64 {
 	return n
 }
 
-func printTime(t logTime) string {
-	if t == never {
+func printTime(t command.Time) string {
+	if t == command.Never {
 		return "never"
 	}
 	return time.Duration(t).String()
@@ -216,64 +221,64 @@ func printIdentity(client, request string) string {
 	return client + "/" + request
 }
 
-func printLock(l *lockView) string {
+func printLock(l *command.Lock) string {
 	var b strings.Builder
-	b.WriteString(l.id)
+	b.WriteString(l.ID)
 	switch {
-	case l.held():
-		fmt.Fprintf(&b, " held by %s v=%d end=%s acquired=%d", printIdentity(l.owner, l.request), l.version, printTime(l.end), l.acquired)
-	case l.version == 0 && l.modified == 0:
+	case l.Held():
+		fmt.Fprintf(&b, " held by %s v=%d end=%s acquired=%d", printIdentity(l.Owner, l.Request), l.Version, printTime(l.End), l.Acquired)
+	case l.Version == 0 && l.Modified == 0:
 		return b.String() + " unknown"
 	default:
-		fmt.Fprintf(&b, " free v=%d", l.version)
+		fmt.Fprintf(&b, " free v=%d", l.Version)
 	}
-	fmt.Fprintf(&b, " modified=%d waiters=%d", l.modified, l.waiters)
-	for _, p := range l.metadata {
-		fmt.Fprintf(&b, " %s:%s", p.key, p.value)
+	fmt.Fprintf(&b, " modified=%d waiters=%d", l.Modified, l.Waiters)
+	for _, p := range l.Metadata {
+		fmt.Fprintf(&b, " %s:%s", p.Key, p.Value)
 	}
 	return b.String()
 }
 
 var codeNames = pb.ErrorCode_name
 
-func printOutcome(e *entry, out outcome) string {
+func printOutcome(e *command.Entry, out fsm.Outcome) string {
 	var b strings.Builder
-	for i, r := range out.results {
-		fmt.Fprintf(&b, "%s:", codeNames[int32(r.code)])
-		if r.queued {
-			fmt.Fprintf(&b, " queued waiter=%d claim=%d position=%d", r.waiter, r.claim, r.position)
-		} else if r.claim != 0 {
+	for i, r := range out.Results {
+		fmt.Fprintf(&b, "%s:", codeNames[int32(r.Code)])
+		if r.Queued {
+			fmt.Fprintf(&b, " queued waiter=%d claim=%d position=%d", r.Waiter, r.Claim, r.Position)
+		} else if r.Claim != 0 {
 			b.WriteString(" one-call")
 		}
-		if r.promoted {
+		if r.Promoted {
 			b.WriteString(" promoted")
 		}
-		if r.limit != 0 {
-			fmt.Fprintf(&b, " limit=%d", r.limit)
+		if r.Limit != 0 {
+			fmt.Fprintf(&b, " limit=%d", r.Limit)
 		}
-		if len(out.results) > 1 {
-			fmt.Fprintf(&b, " (%s)", printIdentity(e.commands[i].client, e.commands[i].request))
+		if len(out.Results) > 1 {
+			fmt.Fprintf(&b, " (%s)", printIdentity(e.Commands[i].Client, e.Commands[i].Request))
 		}
-		fmt.Fprintf(&b, "  %s\n", printLock(&r.lock))
+		fmt.Fprintf(&b, "  %s\n", printLock(&r.Lock))
 	}
 	const most = 12
-	for i, ev := range out.events {
+	for i, ev := range out.Events {
 		if i == most {
-			fmt.Fprintf(&b, "… %d more events\n", len(out.events)-most)
+			fmt.Fprintf(&b, "… %d more events\n", len(out.Events)-most)
 			break
 		}
-		kind := map[eventKind]string{
-			eventGranted: "granted", eventTimedOut: "timed out", eventCancelled: "cancelled", eventLapsed: "lapsed",
-		}[ev.kind]
-		if ev.claim != 0 {
+		kind := map[fsm.EventKind]string{
+			fsm.Granted: "granted", fsm.TimedOut: "timed out", fsm.Cancelled: "cancelled", fsm.Lapsed: "lapsed",
+		}[ev.Kind]
+		if ev.Claim != 0 {
 			kind += " one-call"
 		}
-		fmt.Fprintf(&b, "event: waiter %d (%s) %s  %s\n", ev.waiter, printIdentity(ev.id.client, ev.id.request), kind, printLock(&ev.lock))
+		fmt.Fprintf(&b, "event: waiter %d (%s) %s  %s\n", ev.Waiter, printIdentity(ev.ID.Client, ev.ID.Request), kind, printLock(&ev.Lock))
 	}
-	if out.expired > 0 {
-		fmt.Fprintf(&b, "expired: %d\n", out.expired)
+	if out.Expired > 0 {
+		fmt.Fprintf(&b, "expired: %d\n", out.Expired)
 	}
-	if out.more {
+	if out.More {
 		b.WriteString("more\n")
 	}
 	if b.Len() == 0 {
@@ -310,7 +315,7 @@ func printState(t *table) string {
 		return true
 	})
 	t.memory.tree.Ascend(func(r request) bool {
-		fmt.Fprintf(&b, "remembers %s of %s until %s", printIdentity(r.id.client, r.id.request), r.lock, printTime(r.end))
+		fmt.Fprintf(&b, "remembers %s of %s until %s", printIdentity(r.id.Client, r.id.Request), r.lock, printTime(r.end))
 		if r.told.code != 0 {
 			fmt.Fprintf(&b, " told %s limit=%d", r.told.code, r.told.limit)
 		}
@@ -323,10 +328,10 @@ func printState(t *table) string {
 func printWaiter(w *waiter) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d %s claim=%d prio=%d v=%d ttl=%s timeout=%s joined=%d", w.number, printIdentity(w.client, w.request),
-		w.claim, w.priority, w.version, printTime(logTime(w.ttl)), printTime(w.timeout), w.joined)
+		w.claim, w.priority, w.version, printTime(command.Time(w.ttl)), printTime(w.timeout), w.joined)
 	if w.metadata != nil {
 		for _, p := range *w.metadata {
-			fmt.Fprintf(&b, " %s:%s", p.key, p.value)
+			fmt.Fprintf(&b, " %s:%s", p.Key, p.Value)
 		}
 	}
 	if w.flags&waiterDetached != 0 {
@@ -491,7 +496,7 @@ func (c *checker) totals() {
 	for lock := range c.queued {
 		c.failf("%s has waiters and is not there", lock)
 	}
-	if c.held != t.heldCount() || c.contested != t.contestedCount() || len(c.numbers) != t.waiterCount() {
+	if c.held != t.HeldCount() || c.contested != t.ContestedCount() || len(c.numbers) != t.WaiterCount() {
 		c.failf("counted %d held, %d contested, %d waiters", c.held, c.contested, len(c.numbers))
 	}
 	if c.free != t.freed.len() || c.free > maxFreed || c.remembered != t.memory.len() || c.remembered > maxRemembered {
@@ -506,7 +511,7 @@ func (c *checker) totals() {
 	if c.bytes != t.bytes() {
 		c.failf("counted %d bytes, the table says %d", c.bytes, t.bytes())
 	}
-	if loaded := restore(t.clone()); loaded.hash() != t.hash() {
+	if loaded := restore(t.clone()); loaded.Hash() != t.Hash() {
 		c.failf("a loaded copy has another hash")
 	}
 }
@@ -514,28 +519,28 @@ func (c *checker) totals() {
 // TestGoldenHash pins the state hash: members of neighbouring builds compare
 // theirs, so that a change of it needs a new format in the handshake.
 func TestGoldenHash(t *testing.T) {
-	for v, path := range map[format]string{1: "testdata/statehash.txt", 2: "testdata/statehash2.txt"} {
+	for v, path := range map[command.Format]string{1: "testdata/statehash.txt", 2: "testdata/statehash2.txt"} {
 		requireHashes(t, v, path)
 	}
 }
 
-func requireHashes(t *testing.T, v format, path string) {
+func requireHashes(t *testing.T, v command.Format, path string) {
 	tab := newTable()
-	hashes := []string{fmt.Sprintf("%016x", tab.hash())}
+	hashes := []string{fmt.Sprintf("%016x", tab.Hash())}
 	s := script{randomScript(42, 3000)}
 	for n := 0; len(s.rest) > 0; n++ {
-		e := s.entry(tab.now())
-		e.format, e.bounds.bytes = v, 4000
-		for i := range e.commands {
-			aim(tab, &e.commands[i])
+		e := s.entry(tab.Now())
+		e.Format, e.Bounds.Bytes = v, 4000
+		for i := range e.Commands {
+			aim(tab, &e.Commands[i])
 		}
 		tab.apply(e)
 		if n%20 == 0 {
-			hashes = append(hashes, fmt.Sprintf("%016x", tab.hash()))
+			hashes = append(hashes, fmt.Sprintf("%016x", tab.Hash()))
 		}
 	}
 	got := strings.Join(hashes, "\n") + "\n"
-	if *rewriteCodec {
+	if *rewriteGolden {
 		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -550,7 +555,7 @@ func requireHashes(t *testing.T, v format, path string) {
 func TestHashSeesEveryField(t *testing.T) {
 	l := lockRecord{"L", lockState{owner: "A", request: "r", version: 1, end: 2, since: 3, modified: 4}}
 	w := waiter{lock: "L", client: "A", request: "r", number: 1, claim: 2, version: 3, ttl: 4, timeout: 5, joined: 6, priority: 7}
-	m := metadata{{"k", "v"}}
+	m := command.Metadata{{Key: "k", Value: "v"}}
 	hashes := map[uint64]string{l.hash(): "lock"}
 	see := func(name string, h uint64) {
 		if was, ok := hashes[h]; ok {
@@ -592,13 +597,13 @@ func TestHashSeesEveryField(t *testing.T) {
 // The outcome's slices are the table's; what is in them stays valid.
 func TestOutcomeIsReused(t *testing.T) {
 	tab := queueUp(t, 3)
-	release := func(owner string, version int64) outcome {
-		return tab.apply(&entry{stamp: 5, commands: []command{{kind: cmdRelease, lock: "L", client: owner, version: version}}})
+	release := func(owner string, version int64) fsm.Outcome {
+		return tab.apply(&command.Entry{Stamp: 5, Commands: []command.Command{{Kind: command.Release, Lock: "L", Client: owner, Version: version}}})
 	}
 	first := release("A", 1)
-	kept := first.events[0]
+	kept := first.Events[0]
 	release("B", 2)
-	if kept.lock.version != 2 || kept.id.request != "0" {
+	if kept.Lock.Version != 2 || kept.ID.Request != "0" {
 		t.Errorf("%+v", kept)
 	}
 	if n := testing.AllocsPerRun(100, func() { release("nobody", 1) }); n > 0 {
@@ -625,4 +630,65 @@ func restore(v *tableView) *table {
 	})
 	t.finishLoad()
 	return t
+}
+
+func (t *table) waiters(id string) []fsm.Waiter { return t.queue.tree.views(id) }
+
+// A refusal without an entry is for a lock that another holds at that time, and
+// for a call of which nothing else may come.
+func TestRefusesOnlyWhatIsHeld(t *testing.T) {
+	tb := newTable()
+	open := command.Bounds{LockWaiters: 9, Locks: 9, Waiters: 9}
+	tb.apply(&command.Entry{Stamp: 1, Bounds: open, Commands: []command.Command{
+		{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1, TTL: 10},
+		{Kind: command.Withdraw, Lock: "a", Client: "you", Request: "gone"},
+	}})
+	you := command.Command{Kind: command.Acquire, Lock: "a", Client: "you", Request: "r", Attempt: 1}
+	with := func(change func(c *command.Command)) command.Command {
+		c := you
+		change(&c)
+		return c
+	}
+	for _, tt := range []struct {
+		name string
+		c    command.Command
+		at   command.Time
+		want bool
+	}{
+		{"before the end", you, 10, true},
+		{"at the end, which no entry has brought about yet", you, 11, false},
+		{"of a lock that nobody has", with(func(c *command.Command) { c.Lock = "b" }), 10, false},
+		{"the holder's own", with(func(c *command.Command) { c.Client, c.Request = "me", "" }), 10, false},
+		{"one that waits", with(func(c *command.Command) { c.Wait = true }), 10, false},
+		{"a repeat", with(func(c *command.Command) { c.Attempt = 2 }), 10, false},
+		{"one that was withdrawn", with(func(c *command.Command) { c.Request = "gone" }), 10, false},
+		{"a renewal", with(func(c *command.Command) { c.Kind = command.Renew }), 10, false},
+	} {
+		if _, refused := tb.Refuses(&tt.c, tt.at); refused != tt.want {
+			t.Errorf("%s: refused: %t", tt.name, refused)
+		}
+	}
+}
+
+func FuzzDecodeEntry(f *testing.F) {
+	for _, raw := range codectest.ReadGolden(f, "internal/command/testdata/entries.hex") {
+		f.Add(raw)
+	}
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		e, err := command.NewestFormat.DecodeEntry(raw)
+		if err != nil {
+			codectest.RequireKnownError(t, err)
+			return
+		}
+		if again := e.Format.AppendEntry(nil, &e); !bytes.Equal(again, raw) {
+			t.Fatalf("%x is written as %x", raw, again)
+		}
+		// Whatever can stand in the log can be applied, twice.
+		tab := newTable()
+		tab.apply(&e)
+		tab.apply(&e)
+		if err := check(tab); err != nil {
+			t.Fatal(err)
+		}
+	})
 }

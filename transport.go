@@ -1,6 +1,8 @@
 package raftlock
 
-import "context"
+import (
+	"context"
+)
 
 // MaxFrame is the largest frame, in bytes, that a Transport has to carry: four
 // times the largest raft message, so that a single entry can never be too

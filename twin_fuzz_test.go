@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 )
 
 // bytesSource is randomness that bytes decide: two of them each draw, by its
@@ -77,16 +80,16 @@ func (r *restored) restore(fromBytes bool) {
 }
 
 // apply applies an entry to all three and tells where they first differ.
-func (r *restored) apply(e *entry) string {
+func (r *restored) apply(e *command.Entry) string {
 	want := r.twin.apply(e)
-	was := recordLog(r.through, []entry{*e})[0]
+	was := recordLog(r.through, []command.Entry{*e})[0]
 	if d := outcomeDiff(want, was.out); d != "" {
 		return d
 	}
 	if d := stateDiff(r.twin, r.through, e, true); d != "" {
 		return d
 	}
-	if d := recordedDiff(was, recordLog(r.again, []entry{*e})[0]); d != "" {
+	if d := recordedDiff(was, recordLog(r.again, []command.Entry{*e})[0]); d != "" {
 		return "restored: " + d
 	}
 	if err := check(r.through); err != nil {
@@ -97,23 +100,23 @@ func (r *restored) apply(e *entry) string {
 
 // listings compares what listings say: page by page, and with filters.
 func (r *restored) listings() string {
-	for _, filter := range []lockFilter{
-		{}, {onlyHeld: true}, {onlyContested: true}, {owner: "A"}, {owner: "*B"}, {id: "?"}, {id: "b*"},
-		{before: r.twin.time.plus(5 * twinSecond), hasBefore: true}, {after: r.twin.time.plus(twinSecond), hasAfter: true},
+	for _, filter := range []fsm.Filter{
+		{}, {OnlyHeld: true}, {OnlyContested: true}, {Owner: "A"}, {Owner: "*B"}, {ID: "?"}, {ID: "b*"},
+		{Before: r.twin.time.Plus(5 * twinSecond), HasBefore: true}, {After: r.twin.time.Plus(twinSecond), HasAfter: true},
 	} {
 		want := r.twin.list(filter)
 		for _, table := range []*table{r.through, r.again} {
-			got, view := []listedLock(nil), table.clone()
-			for q := (lockQuery{filter: filter, limit: 2, waiters: true}); ; {
-				page := view.list(&q)
-				if page.total != len(want) {
-					return fmt.Sprintf("listing with %+v: %d in all, the twin has %d", filter, page.total, len(want))
+			got, view := []fsm.Listed(nil), table.clone()
+			for q := (fsm.Query{Filter: filter, Limit: 2, Waiters: true}); ; {
+				page := view.List(&q)
+				if page.Total != len(want) {
+					return fmt.Sprintf("listing with %+v: %d in all, the twin has %d", filter, page.Total, len(want))
 				}
-				got = append(got, page.locks...)
-				if !page.more {
+				got = append(got, page.Locks...)
+				if !page.More {
 					break
 				}
-				q.startAfter = got[len(got)-1].id
+				q.StartAfter = got[len(got)-1].ID
 			}
 			if len(got) != len(want) || len(got) > 0 && !reflect.DeepEqual(want, got) {
 				return fmt.Sprintf("listing with %+v:\n twin  %+v\n table %+v", filter, want, got)
@@ -125,19 +128,19 @@ func (r *restored) listings() string {
 
 // list is all that meets a filter, by id. A pattern is a name with one wildcard
 // at an end, or nothing.
-func (m *twin) list(f lockFilter) (all []listedLock) {
+func (m *twin) list(f fsm.Filter) (all []fsm.Listed) {
 	for _, l := range m.locks {
 		v := m.read(l.id)
-		held, queue := v.owner != "", m.waiters(l.id)
+		held, queue := v.Owner != "", m.waiters(l.id)
 		switch {
-		case f.onlyHeld && !held, f.onlyContested && len(queue) == 0:
-		case f.hasBefore && (!held || v.end > f.before), f.hasAfter && (!held || v.end < f.after):
-		case f.owner == "A" && v.owner != "A", f.owner == "*B" && !strings.HasSuffix(v.owner, "B"):
-		case f.id == "?" && len(v.id) != 1, f.id == "b*" && !strings.HasPrefix(v.id, "b"):
+		case f.OnlyHeld && !held, f.OnlyContested && len(queue) == 0:
+		case f.HasBefore && (!held || v.End > f.Before), f.HasAfter && (!held || v.End < f.After):
+		case f.Owner == "A" && v.Owner != "A", f.Owner == "*B" && !strings.HasSuffix(v.Owner, "B"):
+		case f.ID == "?" && len(v.ID) != 1, f.ID == "b*" && !strings.HasPrefix(v.ID, "b"):
 		default:
-			all = append(all, listedLock{lockView: v, queue: queue})
+			all = append(all, fsm.Listed{Lock: v, Queue: queue})
 		}
 	}
-	slices.SortFunc(all, func(a, b listedLock) int { return strings.Compare(a.id, b.id) })
+	slices.SortFunc(all, func(a, b fsm.Listed) int { return strings.Compare(a.ID, b.ID) })
 	return all
 }

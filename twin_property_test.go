@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"github.com/raftlock/raftlock/pb"
 	"math"
 	"math/rand/v2"
 	"reflect"
@@ -13,6 +12,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // logMaker makes random logs. Everything comes out of one seed. It applies
@@ -21,17 +24,17 @@ import (
 type logMaker struct {
 	rng  *rand.Rand
 	twin *twin
-	log  []entry
+	log  []command.Entry
 
 	// The spaces of names and lengths are small, so that things collide.
 	locks, clients, requests []string
-	spans                    []span
-	bounds                   bounds
-	format                   format
+	spans                    []command.Span
+	bounds                   command.Bounds
+	format                   command.Format
 }
 
 // makeLog returns the log of a seed.
-func makeLog(seed uint64) []entry {
+func makeLog(seed uint64) []command.Entry {
 	m := newLogMaker(seed)
 	for range 20 + m.rng.IntN(60) {
 		m.add(m.entry())
@@ -41,7 +44,7 @@ func makeLog(seed uint64) []entry {
 
 // makeCrowdedLog returns the log of a seed in which more ends fall due
 // at once than a sweep may end.
-func makeCrowdedLog(seed uint64) []entry {
+func makeCrowdedLog(seed uint64) []command.Entry {
 	m := newLogMaker(seed)
 	m.crowd()
 	for range 5 {
@@ -52,24 +55,24 @@ func makeCrowdedLog(seed uint64) []entry {
 
 // makeLongQueueLog returns the log of a seed in which about a hundred wait for
 // one lock.
-func makeLongQueueLog(seed uint64) []entry {
+func makeLongQueueLog(seed uint64) []command.Entry {
 	m := newLogMaker(seed)
 	m.locks, m.clients, m.requests = []string{"a", "b"}, nil, []string{"", "r", "s", "t"}
 	for i := range 40 {
 		m.clients = append(m.clients, fmt.Sprint("C", i))
 	}
-	m.spans = []span{10 * twinSecond, 30 * twinSecond, 60 * twinSecond}
-	m.bounds = bounds{lockWaiters: 100, locks: 100, waiters: 1000, bytes: 1 << 40}
-	e := entry{stamp: m.twin.time, bounds: m.bounds}
+	m.spans = []command.Span{10 * twinSecond, 30 * twinSecond, 60 * twinSecond}
+	m.bounds = command.Bounds{LockWaiters: 100, Locks: 100, Waiters: 1000, Bytes: 1 << 40}
+	e := command.Entry{Stamp: m.twin.time, Bounds: m.bounds}
 	for range 200 {
 		c := m.acquire()
-		c.wait, c.lock, c.timeout = true, "a", pickFrom(m, m.spans)
-		e.commands = append(e.commands, c)
+		c.Wait, c.Lock, c.Timeout = true, "a", pickFrom(m, m.spans)
+		e.Commands = append(e.Commands, c)
 	}
 	m.add(e)
 	for range 60 {
 		e := m.entry()
-		e.stamp = min(e.stamp, m.twin.time.plus(twinSecond))
+		e.Stamp = min(e.Stamp, m.twin.time.Plus(twinSecond))
 		m.add(e)
 	}
 	return m.log
@@ -90,24 +93,24 @@ func drawLogs(rng *rand.Rand) *logMaker {
 			m.clients[i] = "host-17." + m.clients[i]
 		}
 	}
-	m.spans = []span{1, 1_000_000, 100_000_000, twinSecond, twinDetachWindow, 5 * twinSecond, twinNewTermWindow}
+	m.spans = []command.Span{1, 1_000_000, 100_000_000, twinSecond, twinDetachWindow, 5 * twinSecond, twinNewTermWindow}
 	if m.oneIn(2) {
 		m.spans = append(m.spans, 30*twinSecond, 60*twinSecond, 24*3600*twinSecond, math.MaxInt64)
 	}
-	m.bounds = bounds{lockWaiters: 100, locks: 100, waiters: 100, bytes: 1 << 40}
+	m.bounds = command.Bounds{LockWaiters: 100, Locks: 100, Waiters: 100, Bytes: 1 << 40}
 	if m.oneIn(3) {
-		m.bounds = bounds{lockWaiters: m.rng.Int64N(4), locks: 1 + m.rng.Int64N(4), waiters: m.rng.Int64N(6), bytes: 1 << 40}
+		m.bounds = command.Bounds{LockWaiters: m.rng.Int64N(4), Locks: 1 + m.rng.Int64N(4), Waiters: m.rng.Int64N(6), Bytes: 1 << 40}
 	}
 	if m.oneIn(4) {
-		m.bounds.bytes = m.rng.Int64N(6000)
+		m.bounds.Bytes = m.rng.Int64N(6000)
 	}
-	m.format = format(1 + m.rng.IntN(2))
+	m.format = command.Format(1 + m.rng.IntN(2))
 	return m
 }
 
-func (m *logMaker) add(e entry) {
-	if e.format = m.format; e.format < 2 {
-		e.bounds.bytes = 0
+func (m *logMaker) add(e command.Entry) {
+	if e.Format = m.format; e.Format < 2 {
+		e.Bounds.Bytes = 0
 	}
 	m.log = append(m.log, e)
 	m.twin.apply(&m.log[len(m.log)-1])
@@ -126,80 +129,80 @@ func (m *logMaker) crowd() {
 		m.locks = append(m.locks, fmt.Sprintf("l%03d", i))
 	}
 	m.clients, m.requests = []string{"A", "B", "C", "D", "E"}, []string{"", "r", "s"}
-	m.spans = []span{twinSecond, twinSecond, twinSecond + 1, twinDetachWindow}
-	m.bounds = bounds{lockWaiters: 100, locks: 10_000, waiters: 10_000, bytes: 1 << 40}
-	e := entry{stamp: m.twin.time, wall: 1, bounds: m.bounds}
+	m.spans = []command.Span{twinSecond, twinSecond, twinSecond + 1, twinDetachWindow}
+	m.bounds = command.Bounds{LockWaiters: 100, Locks: 10_000, Waiters: 10_000, Bytes: 1 << 40}
+	e := command.Entry{Stamp: m.twin.time, Wall: 1, Bounds: m.bounds}
 	for range 6 * size {
 		c := m.acquire()
-		c.wait, c.lock, c.ttl, c.timeout = true, pickFrom(m, m.locks), pickFrom(m, m.spans), pickFrom(m, m.spans)
-		e.commands = append(e.commands, c)
+		c.Wait, c.Lock, c.TTL, c.Timeout = true, pickFrom(m, m.locks), pickFrom(m, m.spans), pickFrom(m, m.spans)
+		e.Commands = append(e.Commands, c)
 	}
 	m.add(e)
-	m.add(entry{stamp: m.twin.time.plus(twinSecond - 1), wall: 2, first: m.oneIn(2)})
-	m.add(entry{stamp: m.twin.time.plus(pickFrom(m, []span{2, twinSecond, twinNewTermWindow})), wall: 3})
+	m.add(command.Entry{Stamp: m.twin.time.Plus(twinSecond - 1), Wall: 2, First: m.oneIn(2)})
+	m.add(command.Entry{Stamp: m.twin.time.Plus(pickFrom(m, []command.Span{2, twinSecond, twinNewTermWindow})), Wall: 3})
 	for range 3 {
 		e := m.entry()
-		e.stamp = m.twin.time + logTime(m.rng.IntN(2))
+		e.Stamp = m.twin.time + command.Time(m.rng.IntN(2))
 		m.add(e)
 	}
 }
 
-func (m *logMaker) entry() entry {
+func (m *logMaker) entry() command.Entry {
 	if m.oneIn(50) { // members are upgraded, or one goes back
 		m.format = 3 - m.format
 	}
-	e := entry{stamp: m.stamp(), wall: m.rng.Int64N(1_000_000)}
+	e := command.Entry{Stamp: m.stamp(), Wall: m.rng.Int64N(1_000_000)}
 	if m.oneIn(15) {
-		e.first, e.floor = true, m.floor()
+		e.First, e.Floor = true, m.floor()
 	}
 	if m.oneIn(8) {
 		return e
 	}
 	for range 1 + m.rng.IntN(5) {
 		c := m.command()
-		c.arrival = m.arrival(e.stamp, c.lock)
-		e.commands = append(e.commands, c)
-		if c.kind == cmdAcquire || c.kind == cmdEnqueue {
-			e.bounds = m.bounds
+		c.Arrival = m.arrival(e.Stamp, c.Lock)
+		e.Commands = append(e.Commands, c)
+		if c.Kind == command.Acquire || c.Kind == command.Enqueue {
+			e.Bounds = m.bounds
 		}
 	}
 	return e
 }
 
 // stamp is the next entry's: often an end to the nanosecond, or beside it.
-func (m *logMaker) stamp() logTime {
+func (m *logMaker) stamp() command.Time {
 	now := m.twin.time
 	switch m.rng.IntN(15) {
 	case 0, 1:
 		return now
 	case 11:
 		// What is detached or begun here may end together with something else.
-		return max(now, m.someEnd("")-logTime(pickFrom(m, m.spans)))
+		return max(now, m.someEnd("")-command.Time(pickFrom(m, m.spans)))
 	case 2:
-		return now.plus(1)
+		return now.Plus(1)
 	case 3:
-		return max(0, now-logTime(m.rng.Int64N(int64(twinSecond))))
+		return max(0, now-command.Time(m.rng.Int64N(int64(twinSecond))))
 	case 4, 5:
-		return now.plus(pickFrom(m, m.spans[:min(len(m.spans), 7)]))
+		return now.Plus(pickFrom(m, m.spans[:min(len(m.spans), 7)]))
 	case 6:
 		if m.oneIn(40) {
-			return never - 1 - logTime(m.rng.Int64N(int64(3*twinSecond)))
+			return command.Never - 1 - command.Time(m.rng.Int64N(int64(3*twinSecond)))
 		}
-		return now.plus(span(m.rng.Int64N(int64(70 * twinSecond))))
+		return now.Plus(command.Span(m.rng.Int64N(int64(70 * twinSecond))))
 	case 7, 8, 9:
-		if next, ok := m.twin.nextEnd(); ok && next < never-1 {
-			return next + logTime(m.rng.IntN(3)-1)
+		if next, ok := m.twin.nextEnd(); ok && next < command.Never-1 {
+			return next + command.Time(m.rng.IntN(3)-1)
 		}
 	case 10:
-		if end := m.someEnd(""); end > now && end < never-1 {
-			return end + logTime(m.rng.IntN(3)-1)
+		if end := m.someEnd(""); end > now && end < command.Never-1 {
+			return end + command.Time(m.rng.IntN(3)-1)
 		}
 	}
-	return now.plus(span(m.rng.Int64N(300_000_000)))
+	return now.Plus(command.Span(m.rng.Int64N(300_000_000)))
 }
 
 // someEnd is one of the ends in the table, of one lock if it is named.
-func (m *logMaker) someEnd(lock string) logTime {
+func (m *logMaker) someEnd(lock string) command.Time {
 	var all []twinEnd
 	for e := range m.twin.ends {
 		if lock == "" || e.lock == lock {
@@ -213,16 +216,16 @@ func (m *logMaker) someEnd(lock string) logTime {
 }
 
 // arrival is a command's: before, at or after an end of the lock it names.
-func (m *logMaker) arrival(stamp logTime, lock string) logTime {
+func (m *logMaker) arrival(stamp command.Time, lock string) command.Time {
 	at := stamp
 	switch m.rng.IntN(6) {
 	case 0:
 		at = m.twin.time
 	case 1:
-		at = stamp - logTime(m.rng.Int64N(int64(3*twinSecond)))
+		at = stamp - command.Time(m.rng.Int64N(int64(3*twinSecond)))
 	case 2, 3:
-		if end := m.someEnd(lock); end < never-1 {
-			at = end + logTime(m.rng.IntN(3)-1)
+		if end := m.someEnd(lock); end < command.Never-1 {
+			at = end + command.Time(m.rng.IntN(3)-1)
 		}
 	}
 	return max(0, min(at, stamp))
@@ -244,14 +247,14 @@ func (m *logMaker) floor() int64 {
 	return m.twin.token/1000*1000 + m.rng.Int64N(5000)
 }
 
-func (m *logMaker) command() command {
+func (m *logMaker) command() command.Command {
 	switch n := m.rng.IntN(100); {
 	case n < 45:
 		return m.acquire()
 	case n < 56:
-		return m.byHolder(command{kind: cmdRelease})
+		return m.byHolder(command.Command{Kind: command.Release})
 	case n < 64:
-		return m.byHolder(command{kind: cmdRenew, ttl: pickFrom(m, m.spans)})
+		return m.byHolder(command.Command{Kind: command.Renew, TTL: pickFrom(m, m.spans)})
 	case n < 72:
 		return m.enqueue()
 	case n < 77:
@@ -259,31 +262,31 @@ func (m *logMaker) command() command {
 	case n < 83:
 		return m.withdraw()
 	case n < 89:
-		c := m.byWaiter(command{kind: cmdAbandon})
-		c.request = ""
+		c := m.byWaiter(command.Command{Kind: command.Abandon})
+		c.Request = ""
 		return c
 	}
 	if m.oneIn(3) { // nobody heard of the grant
-		c := m.byHolder(command{kind: cmdDetach})
-		if l := m.twin.lock(c.lock); l != nil && c.client == l.owner {
-			c.request = l.request
+		c := m.byHolder(command.Command{Kind: command.Detach})
+		if l := m.twin.lock(c.Lock); l != nil && c.Client == l.owner {
+			c.Request = l.request
 		}
 		return c
 	}
-	return m.byWaiter(command{kind: cmdDetach})
+	return m.byWaiter(command.Command{Kind: command.Detach})
 }
 
-func (m *logMaker) acquire() command {
-	c := command{
-		kind: cmdAcquire, wait: !m.oneIn(4), lock: pickFrom(m, m.locks), client: pickFrom(m, m.clients),
-		request: pickFrom(m, m.requests), priority: int32(m.rng.IntN(3) - 1), ttl: pickFrom(m, m.spans),
-		attempt: int32(pickFrom(m, []int{0, 1, 1, 2, 2, 3})),
+func (m *logMaker) acquire() command.Command {
+	c := command.Command{
+		Kind: command.Acquire, Wait: !m.oneIn(4), Lock: pickFrom(m, m.locks), Client: pickFrom(m, m.clients),
+		Request: pickFrom(m, m.requests), Priority: int32(m.rng.IntN(3) - 1), TTL: pickFrom(m, m.spans),
+		Attempt: int32(pickFrom(m, []int{0, 1, 1, 2, 2, 3})),
 	}
-	if c.wait {
-		c.timeout = pickFrom(m, m.spans)
+	if c.Wait {
+		c.Timeout = pickFrom(m, m.spans)
 	}
 	if m.oneIn(4) {
-		c.metadata = metadata{{"k", fmt.Sprint(m.rng.IntN(3))}, {"l", strings.Repeat("v", m.rng.IntN(200))}}
+		c.Metadata = command.Metadata{{Key: "k", Value: fmt.Sprint(m.rng.IntN(3))}, {Key: "l", Value: strings.Repeat("v", m.rng.IntN(200))}}
 	}
 	if m.oneIn(4) {
 		m.asWaiter(&c)
@@ -293,115 +296,115 @@ func (m *logMaker) acquire() command {
 	return c
 }
 
-func (m *logMaker) enqueue() command {
-	c := command{
-		kind: cmdEnqueue, lock: pickFrom(m, m.locks), client: pickFrom(m, m.clients), priority: int32(m.rng.IntN(3) - 1),
-		ttl: pickFrom(m, m.spans), timeout: pickFrom(m, m.spans), version: m.rng.Int64N(3),
+func (m *logMaker) enqueue() command.Command {
+	c := command.Command{
+		Kind: command.Enqueue, Lock: pickFrom(m, m.locks), Client: pickFrom(m, m.clients), Priority: int32(m.rng.IntN(3) - 1),
+		TTL: pickFrom(m, m.spans), Timeout: pickFrom(m, m.spans), Version: m.rng.Int64N(3),
 	}
 	if m.oneIn(3) {
 		m.asWaiter(&c)
-		c.request, c.claim = "", 0
+		c.Request, c.Claim = "", 0
 	}
 	return c
 }
 
-func (m *logMaker) cancel() command {
-	c := m.byWaiter(command{kind: cmdCancel, version: m.rng.Int64N(3)})
-	if w := m.twin.waiter(c.lock, c.identity()); w != nil && m.oneIn(2) {
-		c.version = w.version
+func (m *logMaker) cancel() command.Command {
+	c := m.byWaiter(command.Command{Kind: command.Cancel, Version: m.rng.Int64N(3)})
+	if w := m.twin.waiter(c.Lock, c.Caller()); w != nil && m.oneIn(2) {
+		c.Version = w.version
 	}
-	c.request, c.claim = "", 0
+	c.Request, c.Claim = "", 0
 	return c
 }
 
-func (m *logMaker) withdraw() command {
-	c := command{kind: cmdWithdraw, lock: pickFrom(m, m.locks), client: pickFrom(m, m.clients), request: pickFrom(m, []string{"r", "s"})}
+func (m *logMaker) withdraw() command.Command {
+	c := command.Command{Kind: command.Withdraw, Lock: pickFrom(m, m.locks), Client: pickFrom(m, m.clients), Request: pickFrom(m, []string{"r", "s"})}
 	if m.oneIn(2) {
 		m.asWaiter(&c)
 	} else if m.oneIn(2) {
 		m.asHolder(&c)
 	}
-	if c.request == "" {
-		c.request = "r"
+	if c.Request == "" {
+		c.Request = "r"
 	}
-	c.claim = 0
+	c.Claim = 0
 	return c
 }
 
 // byHolder completes a Release or Renew; mostly the true holder's.
-func (m *logMaker) byHolder(c command) command {
-	c.lock, c.client = pickFrom(m, m.locks), pickFrom(m, m.clients)
+func (m *logMaker) byHolder(c command.Command) command.Command {
+	c.Lock, c.Client = pickFrom(m, m.locks), pickFrom(m, m.clients)
 	if !m.oneIn(5) {
 		m.asHolder(&c)
 	}
-	if l := m.twin.lock(c.lock); l != nil {
-		c.version = l.version
+	if l := m.twin.lock(c.Lock); l != nil {
+		c.Version = l.version
 	}
 	if m.oneIn(6) {
-		c.version += m.rng.Int64N(3) - 1
+		c.Version += m.rng.Int64N(3) - 1
 	}
-	c.request = ""
+	c.Request = ""
 	return c
 }
 
 // byWaiter completes a Detach or Abandon with a claim that stands, mostly, or
 // with one that is past or still to come.
-func (m *logMaker) byWaiter(c command) command {
-	c.lock, c.client, c.request = pickFrom(m, m.locks), pickFrom(m, m.clients), pickFrom(m, m.requests)
+func (m *logMaker) byWaiter(c command.Command) command.Command {
+	c.Lock, c.Client, c.Request = pickFrom(m, m.locks), pickFrom(m, m.clients), pickFrom(m, m.requests)
 	if !m.oneIn(8) {
 		m.asWaiter(&c)
 	}
-	if w := m.twin.waiter(c.lock, c.identity()); w != nil {
-		c.claim = w.claim
+	if w := m.twin.waiter(c.Lock, c.Caller()); w != nil {
+		c.Claim = w.claim
 	}
 	if m.oneIn(4) {
-		c.claim = m.rng.Uint64N(m.twin.seq + 4)
+		c.Claim = m.rng.Uint64N(m.twin.seq + 4)
 	}
 	return c
 }
 
-func (m *logMaker) asWaiter(c *command) {
+func (m *logMaker) asWaiter(c *command.Command) {
 	if len(m.twin.waits) > 0 {
 		w := pickFrom(m, m.twin.waits)
-		c.lock, c.client, c.request = w.lock, w.id.client, w.id.request
+		c.Lock, c.Client, c.Request = w.lock, w.id.Client, w.id.Request
 	}
 }
 
-func (m *logMaker) asHolder(c *command) {
-	if l := m.twin.lock(c.lock); l != nil && l.owner != "" {
-		c.client, c.request = l.owner, l.request
+func (m *logMaker) asHolder(c *command.Command) {
+	if l := m.twin.lock(c.Lock); l != nil && l.owner != "" {
+		c.Client, c.Request = l.owner, l.request
 	}
 }
 
 // logText writes a log so that a person can read it.
-func logText(log []entry) string {
+func logText(log []command.Entry) string {
 	var b strings.Builder
-	names := map[commandKind]string{
-		cmdAcquire: "acquire", cmdRelease: "release", cmdRenew: "renew", cmdEnqueue: "enqueue",
-		cmdCancel: "cancel", cmdWithdraw: "withdraw", cmdAbandon: "abandon", cmdDetach: "detach",
+	names := map[command.Kind]string{
+		command.Acquire: "acquire", command.Release: "release", command.Renew: "renew", command.Enqueue: "enqueue",
+		command.Cancel: "cancel", command.Withdraw: "withdraw", command.Abandon: "abandon", command.Detach: "detach",
 	}
 	for _, e := range log {
-		fmt.Fprintf(&b, "entry format=%d stamp=%d wall=%d", e.format, e.stamp, e.wall)
-		if e.first {
-			fmt.Fprintf(&b, " first floor=%d", e.floor)
+		fmt.Fprintf(&b, "entry format=%d stamp=%d wall=%d", e.Format, e.Stamp, e.Wall)
+		if e.First {
+			fmt.Fprintf(&b, " first floor=%d", e.Floor)
 		}
-		fmt.Fprintf(&b, " bounds=%v\n", e.bounds)
-		for _, c := range e.commands {
-			fmt.Fprintf(&b, "   %s %s %s/%q arrival=%d", names[c.kind], c.lock, c.client, c.request, c.arrival)
-			fmt.Fprintf(&b, " wait=%v attempt=%d priority=%d", c.wait, c.attempt, c.priority)
-			fmt.Fprintf(&b, " version=%d ttl=%d timeout=%d claim=%d %v\n", c.version, c.ttl, c.timeout, c.claim, c.metadata)
+		fmt.Fprintf(&b, " bounds=%v\n", e.Bounds)
+		for _, c := range e.Commands {
+			fmt.Fprintf(&b, "   %s %s %s/%q arrival=%d", names[c.Kind], c.Lock, c.Client, c.Request, c.Arrival)
+			fmt.Fprintf(&b, " wait=%v attempt=%d priority=%d", c.Wait, c.Attempt, c.Priority)
+			fmt.Fprintf(&b, " version=%d ttl=%d timeout=%d claim=%d %v\n", c.Version, c.TTL, c.Timeout, c.Claim, c.Metadata)
 		}
 	}
 	return b.String()
 }
 
 // shrinkLog leaves out entries and commands as long as the log still fails.
-func shrinkLog(log []entry, fails func([]entry) bool) []entry {
+func shrinkLog(log []command.Entry, fails func([]command.Entry) bool) []command.Entry {
 	log = slices.Clone(shrinkList(log, fails))
 	for i := range log {
-		log[i].commands = shrinkList(log[i].commands, func(commands []command) bool {
+		log[i].Commands = shrinkList(log[i].Commands, func(commands []command.Command) bool {
 			try := slices.Clone(log)
-			try[i].commands = commands
+			try[i].Commands = commands
 			return fails(try)
 		})
 	}
@@ -438,9 +441,9 @@ func logCount(full, short uint64) uint64 {
 // forLogs checks a property on one log of each seed. check says what is wrong, or
 // nothing; a panic is wrong too. The first log that fails is made small and
 // printed, the seed with it.
-func forLogs(t *testing.T, logs uint64, makeLog func(uint64) []entry, check func([]entry) string) {
+func forLogs(t *testing.T, logs uint64, makeLog func(uint64) []command.Entry, check func([]command.Entry) string) {
 	t.Helper()
-	fault := func(log []entry) (fault string) {
+	fault := func(log []command.Entry) (fault string) {
 		defer func() {
 			if p := recover(); p != nil {
 				fault = fmt.Sprintf("panic: %v\n%s", p, debug.Stack())
@@ -454,14 +457,14 @@ func forLogs(t *testing.T, logs uint64, makeLog func(uint64) []entry, check func
 			continue
 		}
 		enough := time.Now().Add(10 * time.Second)
-		log = shrinkLog(log, func(log []entry) bool { return time.Now().Before(enough) && fault(log) != "" })
+		log = shrinkLog(log, func(log []command.Entry) bool { return time.Now().Before(enough) && fault(log) != "" })
 		t.Fatalf("seed %d: %s\nthe smallest log that fails:\n%s", seed, fault(log), logText(log))
 	}
 }
 
 func TestTableAgreesWithTwin(t *testing.T) {
 	seen := map[string]int{}
-	check := func(log []entry) string { return disagreement(log, seen) }
+	check := func(log []command.Entry) string { return disagreement(log, seen) }
 	forLogs(t, logCount(1500, 400), makeLog, check)
 	forLogs(t, logCount(10, 3), makeLongQueueLog, check)
 	forLogs(t, logCount(2, 1), makeCrowdedLog, check)
@@ -474,14 +477,14 @@ func TestTableAgreesWithTwin(t *testing.T) {
 
 // disagreement applies a log to a table and to a twin, and tells where they
 // first differ.
-func disagreement(log []entry, seen map[string]int) string {
+func disagreement(log []command.Entry, seen map[string]int) string {
 	m, table := newTwin(), newTable()
 	m.seen = seen
 	for i := range log {
 		want, got := m.apply(&log[i]), table.apply(&log[i])
 		diff := outcomeDiff(want, got)
 		if diff == "" {
-			diff = stateDiff(m, table, &log[i], len(m.locks) < 20 || want.more || i == len(log)-1)
+			diff = stateDiff(m, table, &log[i], len(m.locks) < 20 || want.More || i == len(log)-1)
 		}
 		if diff != "" {
 			return fmt.Sprintf("entry %d: %s", i, diff)
@@ -490,19 +493,19 @@ func disagreement(log []entry, seen map[string]int) string {
 	return ""
 }
 
-func outcomeDiff(want, got outcome) string {
-	for i := range max(len(want.results), len(got.results)) {
-		if d := itemDiff(i, want.results, got.results); d != "" {
+func outcomeDiff(want, got fsm.Outcome) string {
+	for i := range max(len(want.Results), len(got.Results)) {
+		if d := itemDiff(i, want.Results, got.Results); d != "" {
 			return "result " + d
 		}
 	}
-	for i := range max(len(want.events), len(got.events)) {
-		if d := itemDiff(i, want.events, got.events); d != "" {
+	for i := range max(len(want.Events), len(got.Events)) {
+		if d := itemDiff(i, want.Events, got.Events); d != "" {
 			return "event " + d
 		}
 	}
-	if want.more != got.more || want.expired != got.expired {
-		return fmt.Sprintf("more, expired:\n twin  %v %d\n table %v %d", want.more, want.expired, got.more, got.expired)
+	if want.More != got.More || want.Expired != got.Expired {
+		return fmt.Sprintf("more, expired:\n twin  %v %d\n table %v %d", want.More, want.Expired, got.More, got.Expired)
 	}
 	return ""
 }
@@ -521,29 +524,29 @@ func itemDiff[T any](i int, want, got []T) string {
 
 // stateDiff compares what can be asked of the table after an entry: for all
 // locks, or for those that the entry named.
-func stateDiff(m *twin, table *table, e *entry, all bool) string {
+func stateDiff(m *twin, table *table, e *command.Entry, all bool) string {
 	for _, c := range []struct {
 		what      string
 		twin, got any
 	}{
-		{"now", m.time, table.now()},
+		{"now", m.time, table.Now()},
 		{"locks", len(m.locks), table.locks.len()},
 		{"remembered requests", len(m.requests), table.memory.len()},
-		{"held locks", m.heldCount(), table.heldCount()},
-		{"waiters", len(m.waits), table.waiterCount()},
-		{"contested locks", m.contestedCount(), table.contestedCount()},
+		{"held locks", m.heldCount(), table.HeldCount()},
+		{"waiters", len(m.waits), table.WaiterCount()},
+		{"contested locks", m.contestedCount(), table.ContestedCount()},
 	} {
 		if fmt.Sprint(c.twin) != fmt.Sprint(c.got) {
 			return fmt.Sprintf("%s:\n twin  %v\n table %v", c.what, c.twin, c.got)
 		}
 	}
 	wantEnd, want := m.nextEnd()
-	if gotEnd, got := table.nextEnd(); want != got || want && wantEnd != gotEnd {
+	if gotEnd, got := table.NextEnd(); want != got || want && wantEnd != gotEnd {
 		return fmt.Sprintf("next end:\n twin  %d %v\n table %d %v", wantEnd, want, gotEnd, got)
 	}
 	ids := []string{"unknown"}
-	for i := range e.commands {
-		ids = append(ids, e.commands[i].lock)
+	for i := range e.Commands {
+		ids = append(ids, e.Commands[i].Lock)
 	}
 	if all {
 		for _, l := range m.locks {
@@ -560,7 +563,7 @@ func stateDiff(m *twin, table *table, e *entry, all bool) string {
 
 func lockDiff(m *twin, table *table, id string) string {
 	known, want := m.lock(id) != nil, m.read(id)
-	if got, ok := table.info(id); known != ok || !reflect.DeepEqual(want, got) {
+	if got, ok := table.Info(id); known != ok || !reflect.DeepEqual(want, got) {
 		return fmt.Sprintf("info of %s:\n twin  %v %+v\n table %v %+v", id, known, want, ok, got)
 	}
 	if want, got := m.waiters(id), table.waiters(id); !slices.Equal(want, got) {
@@ -573,7 +576,7 @@ func lockDiff(m *twin, table *table, id string) string {
 // was cloned, whatever happened to that one since, other clones included. A log
 // applied twice does the same twice: that is the clone of an empty table.
 func TestRestoredTableGoesOn(t *testing.T) {
-	check := func(log []entry) string {
+	check := func(log []command.Entry) string {
 		rng := rand.New(rand.NewPCG(uint64(len(log)), 2))
 		cuts := []int{0, rng.IntN(len(log) + 1), rng.IntN(len(log) + 1)}
 		table, views := newTable(), map[int]*tableView{}
@@ -600,18 +603,18 @@ func TestRestoredTableGoesOn(t *testing.T) {
 
 // recorded is all that shows of an entry.
 type recorded struct {
-	out  outcome
+	out  fsm.Outcome
 	hash uint64
-	next logTime
+	next command.Time
 	any  bool
 }
 
-func recordLog(table *table, log []entry) (all []recorded) {
+func recordLog(table *table, log []command.Entry) (all []recorded) {
 	for i := range log {
 		r := recorded{out: table.apply(&log[i])}
-		r.out.results, r.out.events = slices.Clone(r.out.results), slices.Clone(r.out.events)
-		r.hash = table.hash()
-		r.next, r.any = table.nextEnd()
+		r.out.Results, r.out.Events = slices.Clone(r.out.Results), slices.Clone(r.out.Events)
+		r.hash = table.Hash()
+		r.next, r.any = table.NextEnd()
 		all = append(all, r)
 	}
 	return all
@@ -632,7 +635,7 @@ func recordedDiff(was, is recorded) string {
 // are variations of each other, so that states differ in little.
 func TestHashTellsStatesApart(t *testing.T) {
 	states := map[uint64]string{}
-	check := func(log []entry) string {
+	check := func(log []command.Entry) string {
 		log = log[:min(len(log), 15)]
 		rng := rand.New(rand.NewPCG(uint64(len(log)), 3))
 		variation := log
@@ -642,10 +645,10 @@ func TestHashTellsStatesApart(t *testing.T) {
 				m.apply(&e)
 				table.apply(&e)
 				state := m.text()
-				if other, ok := states[table.hash()]; ok && other != state {
+				if other, ok := states[table.Hash()]; ok && other != state {
 					return fmt.Sprintf("one hash for two states:\n%s\nand\n%s", other, state)
 				}
-				states[table.hash()] = state
+				states[table.Hash()] = state
 			}
 			variation = vary(log, rng)
 		}
@@ -656,28 +659,28 @@ func TestHashTellsStatesApart(t *testing.T) {
 
 // vary returns a log in which one command is left out, is another client's,
 // comes before the others of its entry, or comes an entry later.
-func vary(log []entry, rng *rand.Rand) []entry {
+func vary(log []command.Entry, rng *rand.Rand) []command.Entry {
 	log = slices.Clone(log)
 	if len(log) < 2 {
 		return log
 	}
 	i := rng.IntN(len(log) - 1)
 	e, next := &log[i], &log[i+1]
-	if len(e.commands) == 0 {
+	if len(e.Commands) == 0 {
 		return log
 	}
-	at := rng.IntN(len(e.commands))
-	c := e.commands[at]
-	e.commands = slices.Delete(slices.Clone(e.commands), at, at+1)
+	at := rng.IntN(len(e.Commands))
+	c := e.Commands[at]
+	e.Commands = slices.Delete(slices.Clone(e.Commands), at, at+1)
 	switch rng.IntN(4) {
 	case 0:
-		c.client = c.client[:len(c.client)-1] + "Z"
+		c.Client = c.Client[:len(c.Client)-1] + "Z"
 		fallthrough
 	case 1:
-		e.commands = slices.Insert(e.commands, 0, c)
+		e.Commands = slices.Insert(e.Commands, 0, c)
 	case 2:
-		next.commands = slices.Concat([]command{c}, next.commands)
-		next.bounds = e.bounds
+		next.Commands = slices.Concat([]command.Command{c}, next.Commands)
+		next.Bounds = e.Bounds
 	}
 	return log
 }
@@ -685,22 +688,22 @@ func vary(log []entry, rng *rand.Rand) []entry {
 // TestCodecKeepsWhatLogsHold: entries, commands and results come back from their
 // bytes as they were.
 func TestCodecKeepsWhatLogsHold(t *testing.T) {
-	check := func(log []entry) string {
+	check := func(log []command.Entry) string {
 		table := newTable()
 		for i := range log {
-			e, err := newestFormat.decodeEntry(log[i].format.appendEntry(nil, &log[i]))
+			e, err := command.NewestFormat.DecodeEntry(log[i].Format.AppendEntry(nil, &log[i]))
 			if d := codecDiff(log[i], e, err); d != "" {
 				return d
 			}
-			for _, c := range log[i].commands {
-				c.arrival = 0 // is not set on the way to the leader
-				back, err := newestFormat.decodeCommand(newestFormat.appendCommand(nil, &c))
+			for _, c := range log[i].Commands {
+				c.Arrival = 0 // is not set on the way to the leader
+				back, err := command.NewestFormat.DecodeCommand(command.NewestFormat.AppendCommand(nil, &c))
 				if d := codecDiff(c, back, err); d != "" {
 					return d
 				}
 			}
-			for _, r := range table.apply(&log[i]).results {
-				back, err := newestFormat.decodeResult(newestFormat.appendResult(nil, &r))
+			for _, r := range table.apply(&log[i]).Results {
+				back, err := command.NewestFormat.DecodeResult(command.NewestFormat.AppendResult(nil, &r))
 				if d := codecDiff(r, back, err); d != "" {
 					return d
 				}
@@ -727,8 +730,8 @@ func TestInvariants(t *testing.T) {
 // none of the rules by which it keeps it.
 type auditor struct {
 	table *table
-	locks map[string]bool     // all that a command has named
-	holds map[string]lockView // by lock, after the last entry
+	locks map[string]bool         // all that a command has named
+	holds map[string]command.Lock // by lock, after the last entry
 	waits map[uint64]*auditedWait
 	last  uint64              // the newest waiter's number
 	token int64               // the newest token
@@ -737,7 +740,7 @@ type auditor struct {
 
 type auditedWait struct {
 	lock     string
-	id       identity
+	id       command.Caller
 	priority int32
 	old      bool // waited before this entry, which did not touch it
 	ended    bool
@@ -748,9 +751,9 @@ func (w *auditedWait) before(number uint64, o *auditedWait, other uint64) bool {
 	return w.priority > o.priority || w.priority == o.priority && number < other
 }
 
-func auditLog(log []entry) string {
+func auditLog(log []command.Entry) string {
 	a := &auditor{
-		table: newTable(), locks: map[string]bool{}, holds: map[string]lockView{},
+		table: newTable(), locks: map[string]bool{}, holds: map[string]command.Lock{},
 		waits: map[uint64]*auditedWait{}, given: map[int64][2]string{},
 	}
 	for i := range log {
@@ -761,45 +764,45 @@ func auditLog(log []entry) string {
 	return ""
 }
 
-func (a *auditor) step(e *entry) string {
+func (a *auditor) step(e *command.Entry) string {
 	for _, w := range a.waits {
 		w.old = true
 	}
 	out := a.table.apply(e)
-	for i := range e.commands {
-		a.locks[e.commands[i].lock] = true
+	for i := range e.Commands {
+		a.locks[e.Commands[i].Lock] = true
 	}
-	return cmp.Or(a.tokens(e, &out), a.joins(e, &out), a.leavings(&out), a.queues(out.more), a.losses(e, &out))
+	return cmp.Or(a.tokens(e, &out), a.joins(e, &out), a.leavings(&out), a.queues(out.More), a.losses(e, &out))
 }
 
 // tokens: each grant has a new one, above all earlier ones.
-func (a *auditor) tokens(e *entry, out *outcome) string {
+func (a *auditor) tokens(e *command.Entry, out *fsm.Outcome) string {
 	newest := a.token
-	grow := func(grants []lockView) string {
+	grow := func(grants []command.Lock) string {
 		last := a.token
 		for _, v := range grants {
-			holder := [2]string{v.id, v.owner + "/" + v.request}
-			if known, ok := a.given[v.version]; ok && known == holder {
+			holder := [2]string{v.ID, v.Owner + "/" + v.Request}
+			if known, ok := a.given[v.Version]; ok && known == holder {
 				continue // the same grant, acquired once more
 			}
-			if v.version <= last {
-				return fmt.Sprintf("token %d was granted after %d: %+v", v.version, last, v)
+			if v.Version <= last {
+				return fmt.Sprintf("token %d was granted after %d: %+v", v.Version, last, v)
 			}
-			a.given[v.version], last = holder, v.version
+			a.given[v.Version], last = holder, v.Version
 		}
 		newest = max(newest, last)
 		return ""
 	}
-	var byCommand, byEvent []lockView
-	for i, r := range out.results {
-		k := e.commands[i].kind
-		if (k == cmdAcquire || k == cmdEnqueue) && r.code == pb.ErrorCode_OK && !r.queued {
-			byCommand = append(byCommand, r.lock)
+	var byCommand, byEvent []command.Lock
+	for i, r := range out.Results {
+		k := e.Commands[i].Kind
+		if (k == command.Acquire || k == command.Enqueue) && r.Code == pb.ErrorCode_OK && !r.Queued {
+			byCommand = append(byCommand, r.Lock)
 		}
 	}
-	for _, ev := range out.events {
-		if ev.kind == eventGranted {
-			byEvent = append(byEvent, ev.lock)
+	for _, ev := range out.Events {
+		if ev.Kind == fsm.Granted {
+			byEvent = append(byEvent, ev.Lock)
 		}
 	}
 	fault := cmp.Or(grow(byEvent), grow(byCommand))
@@ -808,45 +811,45 @@ func (a *auditor) tokens(e *entry, out *outcome) string {
 }
 
 // joins: a waiter's number is new and stays with its lock and identity.
-func (a *auditor) joins(e *entry, out *outcome) string {
-	for i, r := range out.results {
-		if !r.queued {
+func (a *auditor) joins(e *command.Entry, out *fsm.Outcome) string {
+	for i, r := range out.Results {
+		if !r.Queued {
 			continue
 		}
-		c := &e.commands[i]
-		w := a.waits[r.waiter]
+		c := &e.Commands[i]
+		w := a.waits[r.Waiter]
 		switch {
-		case w == nil && r.waiter <= a.last:
-			return fmt.Sprintf("waiter %d joined after %d", r.waiter, a.last)
+		case w == nil && r.Waiter <= a.last:
+			return fmt.Sprintf("waiter %d joined after %d", r.Waiter, a.last)
 		case w == nil:
-			w = &auditedWait{lock: c.lock, id: c.identity(), priority: c.priority}
-			a.waits[r.waiter], a.last = w, r.waiter
-		case w.ended || w.lock != c.lock || w.id != c.identity():
-			return fmt.Sprintf("command %d is attached to waiter %d, %+v", i, r.waiter, w)
-		case c.kind == cmdEnqueue:
-			w.priority, w.old = c.priority, false
+			w = &auditedWait{lock: c.Lock, id: c.Caller(), priority: c.Priority}
+			a.waits[r.Waiter], a.last = w, r.Waiter
+		case w.ended || w.lock != c.Lock || w.id != c.Caller():
+			return fmt.Sprintf("command %d is attached to waiter %d, %+v", i, r.Waiter, w)
+		case c.Kind == command.Enqueue:
+			w.priority, w.old = c.Priority, false
 		}
 	}
 	return ""
 }
 
 // leavings: a wait ends once, and a grant by turn goes to the first.
-func (a *auditor) leavings(out *outcome) string {
+func (a *auditor) leavings(out *fsm.Outcome) string {
 	granted := map[string][]uint64{}
-	for _, ev := range out.events {
-		w := a.waits[ev.waiter]
-		if w == nil || w.ended || w.id != ev.id || w.lock != ev.lock.id {
+	for _, ev := range out.Events {
+		w := a.waits[ev.Waiter]
+		if w == nil || w.ended || w.id != ev.ID || w.lock != ev.Lock.ID {
 			return fmt.Sprintf("an end of %+v: %+v", w, ev)
 		}
 		w.ended = true
-		if ev.kind != eventGranted {
+		if ev.Kind != fsm.Granted {
 			continue
 		}
-		if ev.lock.owner != w.id.client || ev.lock.request != w.id.request {
+		if ev.Lock.Owner != w.id.Client || ev.Lock.Request != w.id.Request {
 			return fmt.Sprintf("granted to another: %+v", ev)
 		}
 		if w.old {
-			granted[w.lock] = append(granted[w.lock], ev.waiter)
+			granted[w.lock] = append(granted[w.lock], ev.Waiter)
 		}
 	}
 	for number, o := range a.waits {
@@ -885,15 +888,15 @@ func (a *auditor) queues(more bool) string {
 			}
 			return 1
 		})
-		view, _ := a.table.info(lock)
+		view, _ := a.table.Info(lock)
 		var got []uint64
 		for _, w := range a.table.waiters(lock) {
-			got = append(got, w.number)
+			got = append(got, w.Number)
 		}
-		if !slices.Equal(q, got) || int(view.waiters) != len(q) {
-			return fmt.Sprintf("waiters of %s: %v, %d in the view, should be %v", lock, got, view.waiters, q)
+		if !slices.Equal(q, got) || int(view.Waiters) != len(q) {
+			return fmt.Sprintf("waiters of %s: %v, %d in the view, should be %v", lock, got, view.Waiters, q)
 		}
-		if len(q) > 0 && !view.held() && !more {
+		if len(q) > 0 && !view.Held() && !more {
 			return fmt.Sprintf("%s is free and has waiters: %v", lock, q)
 		}
 	}
@@ -901,43 +904,43 @@ func (a *auditor) queues(more bool) string {
 }
 
 // losses: a grant ends by Release, by Withdraw, or when its end has come.
-func (a *auditor) losses(e *entry, out *outcome) string {
-	grants := map[int64]lockView{}
-	see := func(v lockView) {
-		if v.held() && v.end >= grants[v.version].end {
-			grants[v.version] = v
+func (a *auditor) losses(e *command.Entry, out *fsm.Outcome) string {
+	grants := map[int64]command.Lock{}
+	see := func(v command.Lock) {
+		if v.Held() && v.End >= grants[v.Version].End {
+			grants[v.Version] = v
 		}
 	}
 	for _, v := range a.holds {
 		see(v)
 	}
-	for _, r := range out.results {
-		see(r.lock)
+	for _, r := range out.Results {
+		see(r.Lock)
 	}
-	for _, ev := range out.events {
-		see(ev.lock)
+	for _, ev := range out.Events {
+		see(ev.Lock)
 	}
 	clear(a.holds)
 	for lock := range a.locks {
-		if v, _ := a.table.info(lock); v.held() {
+		if v, _ := a.table.Info(lock); v.Held() {
 			a.holds[lock] = v
-			delete(grants, v.version)
+			delete(grants, v.Version)
 		}
 	}
 	for _, v := range grants {
-		if v.end > a.table.now() && !givenBack(e, out, v) {
-			return fmt.Sprintf("lost before its end, now %d: %+v", a.table.now(), v)
+		if v.End > a.table.Now() && !givenBack(e, out, v) {
+			return fmt.Sprintf("lost before its end, now %d: %+v", a.table.Now(), v)
 		}
 	}
 	return ""
 }
 
-func givenBack(e *entry, out *outcome, v lockView) bool {
-	for i := range e.commands {
-		c := &e.commands[i]
-		released := c.kind == cmdRelease && c.client == v.owner && c.version == v.version && out.results[i].code == pb.ErrorCode_OK
-		withdrawn := c.kind == cmdWithdraw && c.client == v.owner && c.request == v.request
-		if c.lock == v.id && (released || withdrawn) {
+func givenBack(e *command.Entry, out *fsm.Outcome, v command.Lock) bool {
+	for i := range e.Commands {
+		c := &e.Commands[i]
+		released := c.Kind == command.Release && c.Client == v.Owner && c.Version == v.Version && out.Results[i].Code == pb.ErrorCode_OK
+		withdrawn := c.Kind == command.Withdraw && c.Client == v.Owner && c.Request == v.Request
+		if c.Lock == v.ID && (released || withdrawn) {
 			return true
 		}
 	}
@@ -946,18 +949,18 @@ func givenBack(e *entry, out *outcome, v lockView) bool {
 
 // TestTableAtTheEdges compares table and twin where random logs seldom go.
 func TestTableAtTheEdges(t *testing.T) {
-	limits := bounds{lockWaiters: 100, locks: 5000, waiters: 5000}
-	at := func(stamp logTime, commands ...command) entry {
-		return entry{stamp: stamp, wall: int64(stamp), bounds: limits, commands: commands}
+	limits := command.Bounds{LockWaiters: 100, Locks: 5000, Waiters: 5000}
+	at := func(stamp command.Time, commands ...command.Command) command.Entry {
+		return command.Entry{Stamp: stamp, Wall: int64(stamp), Bounds: limits, Commands: commands}
 	}
-	second := logTime(twinSecond)
-	forgotten := []command{
+	second := command.Time(twinSecond)
+	forgotten := []command.Command{
 		takeFor("y", "A", twinSecond, 0),
-		{kind: cmdRelease, lock: "y", client: "A", version: 1},
-		{kind: cmdWithdraw, lock: "y", client: "A", request: "r"},
+		{Kind: command.Release, Lock: "y", Client: "A", Version: 1},
+		{Kind: command.Withdraw, Lock: "y", Client: "A", Request: "r"},
 	}
-	late := command{kind: cmdAcquire, lock: "y", client: "A", request: "r", attempt: 1, ttl: twinSecond}
-	for name, log := range map[string][]entry{
+	late := command.Command{Kind: command.Acquire, Lock: "y", Client: "A", Request: "r", Attempt: 1, TTL: twinSecond}
+	for name, log := range map[string][]command.Entry{
 		"a thousand ends at once": {at(0, takeMany(1000)...), at(second)},
 		"a thousand and one":      {at(0, takeMany(1001)...), at(second), at(second)},
 		// The first free lock ends before the stop, the second at its instant.
@@ -972,18 +975,18 @@ func TestTableAtTheEdges(t *testing.T) {
 		// A key that stood for a lapse stands for a time-out of that instant.
 		"a lapse becomes a time-out": {
 			at(0, takeFor("a", "A", 9*twinSecond, 0), takeFor("a", "B", twinSecond, 9*twinSecond),
-				takeFor("a", "C", twinSecond, 2*twinSecond), command{kind: cmdDetach, lock: "a", client: "B", claim: 1}),
-			at(second, command{kind: cmdEnqueue, lock: "a", client: "B", ttl: twinSecond, timeout: twinSecond}),
+				takeFor("a", "C", twinSecond, 2*twinSecond), command.Command{Kind: command.Detach, Lock: "a", Client: "B", Claim: 1}),
+			at(second, command.Command{Kind: command.Enqueue, Lock: "a", Client: "B", TTL: twinSecond, Timeout: twinSecond}),
 			at(2 * second),
 		},
 		"no end but never": {
 			at(0, takeFor("a", "A", math.MaxInt64, 0), takeFor("a", "B", math.MaxInt64, math.MaxInt64)),
-			at(never - 1),
-			at(never-1, command{kind: cmdRelease, lock: "a", client: "A", version: 1, arrival: never - 1}),
+			at(command.Never - 1),
+			at(command.Never-1, command.Command{Kind: command.Release, Lock: "a", Client: "A", Version: 1, Arrival: command.Never - 1}),
 		},
 		"an arrival beyond the stamp": {
 			at(0, takeFor("a", "A", twinSecond, 0)),
-			at(second-1, command{kind: cmdRelease, lock: "a", client: "A", version: 1, arrival: never}),
+			at(second-1, command.Command{Kind: command.Release, Lock: "a", Client: "A", Version: 1, Arrival: command.Never}),
 		},
 		"lengths of nothing": {
 			at(0, takeFor("a", "A", 0, 0), takeFor("a", "B", 0, 0), takeFor("a", "C", 0, twinSecond)),
@@ -991,12 +994,12 @@ func TestTableAtTheEdges(t *testing.T) {
 		},
 		"no name": {
 			at(0, takeFor("a", "A", twinSecond, 0), takeFor("", "A", twinSecond, 0), takeFor("b", "", twinSecond, 0)),
-			at(second-1, command{kind: cmdRelease, client: "A", version: 1, arrival: second}, command{kind: cmdCancel, lock: "b"}),
+			at(second-1, command.Command{Kind: command.Release, Client: "A", Version: 1, Arrival: second}, command.Command{Kind: command.Cancel, Lock: "b"}),
 		},
 		"promoted and lapsed in one entry": {
 			at(0, takeFor("a", "A", twinSecond, 0), takeFor("a", "B", twinSecond, 9*twinSecond), takeFor("a", "C", twinSecond, 9*twinSecond),
-				command{kind: cmdDetach, lock: "a", client: "B", claim: 1}),
-			at(3*second, command{kind: cmdRenew, lock: "a", client: "A", version: 1, ttl: 1, arrival: second}),
+				command.Command{Kind: command.Detach, Lock: "a", Client: "B", Claim: 1}),
+			at(3*second, command.Command{Kind: command.Renew, Lock: "a", Client: "A", Version: 1, TTL: 1, Arrival: second}),
 		},
 		"much that is over already": churnLog(at),
 	} {
@@ -1006,12 +1009,12 @@ func TestTableAtTheEdges(t *testing.T) {
 	}
 }
 
-func takeFor(lock string, client string, ttl, timeout span) command {
-	return command{kind: cmdAcquire, lock: lock, client: client, wait: true, ttl: ttl, timeout: timeout}
+func takeFor(lock string, client string, ttl, timeout command.Span) command.Command {
+	return command.Command{Kind: command.Acquire, Lock: lock, Client: client, Wait: true, TTL: ttl, Timeout: timeout}
 }
 
 // takeMany takes n locks for a second, the last by name first.
-func takeMany(n int) (commands []command) {
+func takeMany(n int) (commands []command.Command) {
 	for i := range n {
 		commands = append(commands, takeFor(fmt.Sprintf("l%04d", n-i), "A", twinSecond, 0))
 	}
@@ -1020,34 +1023,34 @@ func takeMany(n int) (commands []command) {
 
 // churnLog joins and leaves, takes and frees so often that what is over outweighs
 // what stands, and then lets what stands end.
-func churnLog(at func(logTime, ...command) entry) []entry {
-	setup := []command{takeFor("z", "A", twinSecond, 0), {kind: cmdRelease, lock: "z", client: "A", version: 1}}
+func churnLog(at func(command.Time, ...command.Command) command.Entry) []command.Entry {
+	setup := []command.Command{takeFor("z", "A", twinSecond, 0), {Kind: command.Release, Lock: "z", Client: "A", Version: 1}}
 	token := int64(1)
 	for i := range 20 {
 		token++
-		lock, length := fmt.Sprint("l", i), span(40+i*7%20)*twinSecond
+		lock, length := fmt.Sprint("l", i), command.Span(40+i*7%20)*twinSecond
 		setup = append(setup, takeFor(lock, "A", length, 0), takeFor(lock, "C", twinSecond, length-twinSecond),
-			command{kind: cmdRenew, lock: lock, client: "A", version: token, ttl: length + twinSecond})
+			command.Command{Kind: command.Renew, Lock: lock, Client: "A", Version: token, TTL: length + twinSecond})
 	}
-	log := []entry{at(0, setup...)}
-	for stamp := range logTime(5) {
+	log := []command.Entry{at(0, setup...)}
+	for stamp := range command.Time(5) {
 		e := at(stamp)
 		if stamp == 3 { // until now z was the one freed first
 			token++
-			e.commands = append(e.commands, takeFor("z", "A", twinSecond, 0),
-				command{kind: cmdRelease, lock: "z", client: "A", version: token})
+			e.Commands = append(e.Commands, takeFor("z", "A", twinSecond, 0),
+				command.Command{Kind: command.Release, Lock: "z", Client: "A", Version: token})
 		}
 		for range 1000 {
 			token++
-			e.commands = append(e.commands, takeFor("b", "A", twinSecond, 0),
-				command{kind: cmdRelease, lock: "b", client: "A", version: token},
-				command{kind: cmdEnqueue, lock: "l7", client: "B", ttl: twinSecond, timeout: 60 * twinSecond},
-				command{kind: cmdCancel, lock: "l7", client: "B"})
+			e.Commands = append(e.Commands, takeFor("b", "A", twinSecond, 0),
+				command.Command{Kind: command.Release, Lock: "b", Client: "A", Version: token},
+				command.Command{Kind: command.Enqueue, Lock: "l7", Client: "B", TTL: twinSecond, Timeout: 60 * twinSecond},
+				command.Command{Kind: command.Cancel, Lock: "l7", Client: "B"})
 		}
 		log = append(log, e)
 	}
-	for i := range logTime(130) {
-		log = append(log, at(i*logTime(twinSecond)))
+	for i := range command.Time(130) {
+		log = append(log, at(i*command.Time(twinSecond)))
 	}
 	return log
 }
@@ -1061,16 +1064,16 @@ func TestFreedLocksAreBounded(t *testing.T) {
 	table := newTable()
 	token := int64(0)
 	use := func(first, count int) {
-		e := entry{stamp: 5, bounds: bounds{locks: math.MaxInt64}}
+		e := command.Entry{Stamp: 5, Bounds: command.Bounds{Locks: math.MaxInt64}}
 		for i := range count {
 			token++
 			// The order of freeing is not the order of names.
-			c := command{kind: cmdAcquire, lock: fmt.Sprintf("%06d", 900_000-first-i), client: "A", ttl: twinSecond}
-			e.commands = append(e.commands, c, command{kind: cmdRelease, lock: c.lock, client: "A", version: token})
+			c := command.Command{Kind: command.Acquire, Lock: fmt.Sprintf("%06d", 900_000-first-i), Client: "A", TTL: twinSecond}
+			e.Commands = append(e.Commands, c, command.Command{Kind: command.Release, Lock: c.Lock, Client: "A", Version: token})
 		}
 		table.apply(&e)
 	}
-	known := func(i int) bool { _, ok := table.info(fmt.Sprintf("%06d", 900_000-i)); return ok }
+	known := func(i int) bool { _, ok := table.Info(fmt.Sprintf("%06d", 900_000-i)); return ok }
 	for first := 0; first < twinMaxFreed; first += 1000 {
 		use(first, 1000)
 	}
@@ -1091,17 +1094,17 @@ func TestRememberedRequestsAreBounded(t *testing.T) {
 		t.Skip("a hundred thousand items")
 	}
 	table := newTable()
-	withdraw := func(stamp logTime, clients ...string) {
-		e := entry{stamp: stamp}
+	withdraw := func(stamp command.Time, clients ...string) {
+		e := command.Entry{Stamp: stamp}
 		for _, c := range clients {
-			e.commands = append(e.commands, command{kind: cmdWithdraw, lock: "a", client: c, request: "r"})
+			e.Commands = append(e.Commands, command.Command{Kind: command.Withdraw, Lock: "a", Client: c, Request: "r"})
 		}
 		table.apply(&e)
 	}
 	refused := func(client string) bool {
-		ask := command{kind: cmdAcquire, lock: "a", client: client, request: "r", attempt: 1, ttl: twinSecond}
-		out := table.apply(&entry{commands: []command{ask}, bounds: bounds{locks: 1}})
-		return out.results[0].code == pb.ErrorCode_NOT_WAITING
+		ask := command.Command{Kind: command.Acquire, Lock: "a", Client: client, Request: "r", Attempt: 1, TTL: twinSecond}
+		out := table.apply(&command.Entry{Commands: []command.Command{ask}, Bounds: command.Bounds{Locks: 1}})
+		return out.Results[0].Code == pb.ErrorCode_NOT_WAITING
 	}
 	for first := 0; first < twinMaxRequests; first += 1000 {
 		var clients []string
@@ -1128,10 +1131,10 @@ func TestRememberedRequestsAreBounded(t *testing.T) {
 func TestNoEndIsLost(t *testing.T) {
 	const many = 9_973 // a prime: i*4999%many is each number once
 	table := newTable()
-	limits := bounds{lockWaiters: many, locks: many, waiters: many}
-	e := entry{bounds: limits, commands: []command{takeFor("a", "A", math.MaxInt64, 0)}}
+	limits := command.Bounds{LockWaiters: many, Locks: many, Waiters: many}
+	e := command.Entry{Bounds: limits, Commands: []command.Command{takeFor("a", "A", math.MaxInt64, 0)}}
 	for i := range many {
-		e.commands = append(e.commands, takeFor("a", fmt.Sprint("W", i), twinSecond, span(1+i*4999%many)))
+		e.Commands = append(e.Commands, takeFor("a", fmt.Sprint("W", i), twinSecond, command.Span(1+i*4999%many)))
 	}
 	table.apply(&e)
 	order := map[uint64]int{}
@@ -1139,15 +1142,15 @@ func TestNoEndIsLost(t *testing.T) {
 		order[uint64(i+1)] = i * 4999 % many
 	}
 	for ended := 0; ended < many; {
-		out := table.apply(&entry{stamp: many})
-		for _, ev := range out.events {
-			if order[ev.waiter] != ended || ev.kind != eventTimedOut {
-				t.Fatalf("end %d is the one of number %d", ended, order[ev.waiter])
+		out := table.apply(&command.Entry{Stamp: many})
+		for _, ev := range out.Events {
+			if order[ev.Waiter] != ended || ev.Kind != fsm.TimedOut {
+				t.Fatalf("end %d is the one of number %d", ended, order[ev.Waiter])
 			}
 			ended++
 		}
-		if left := many - ended; len(out.events) != min(1000, left+len(out.events)) || out.more != (left > 0) {
-			t.Fatalf("%d ended, %d are left, more is %v", len(out.events), left, out.more)
+		if left := many - ended; len(out.Events) != min(1000, left+len(out.Events)) || out.More != (left > 0) {
+			t.Fatalf("%d ended, %d are left, more is %v", len(out.Events), left, out.More)
 		}
 	}
 }

@@ -5,6 +5,10 @@ import (
 	"slices"
 
 	"github.com/google/btree"
+
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 )
 
 type waiterFlags uint8
@@ -23,26 +27,28 @@ type waiter struct {
 	lock            string
 	client, request string
 
-	number    uint64  // its place in log order
-	claim     uint64  // the last command that attached a call to it
-	version   int64   // what EnqueueWaiter said
-	ttl       span    // of the grant to come
-	timeout   logTime // the end of the wait itself
-	detachEnd logTime // the end of the window to claim it, if detached
-	joined    int64   // wall clock, µs
-	metadata  *metadata
+	number    uint64       // its place in log order
+	claim     uint64       // the last command that attached a call to it
+	version   int64        // what EnqueueWaiter said
+	ttl       command.Span // of the grant to come
+	timeout   command.Time // the end of the wait itself
+	detachEnd command.Time // the end of the window to claim it, if detached
+	joined    int64        // wall clock, µs
+	metadata  *command.Metadata
 
-	key     logTime // derived: the earliest deadline that stands for it, 0 if none
-	keyKind endKind // derived: of that deadline
+	key     command.Time // derived: the earliest deadline that stands for it, 0 if none
+	keyKind endKind      // derived: of that deadline
 
 	priority int32
 	flags    waiterFlags
 }
 
-func (w *waiter) identity() identity { return identity{w.client, w.request} }
+func (w *waiter) identity() command.Caller {
+	return command.Caller{Client: w.client, Request: w.request}
+}
 
 // detach starts the window in which a call must claim the wait.
-func (w *waiter) detach(end logTime) {
+func (w *waiter) detach(end command.Time) {
 	w.detachEnd = end
 	w.flags |= waiterDetached
 }
@@ -51,9 +57,9 @@ func (w *waiter) detach(end logTime) {
 func (w *waiter) attach() { w.flags &^= waiterDetached | waiterNewTerm | waiterOneCall }
 
 // turnEnd is until when a detached waiter gets a lock that becomes free.
-func (w *waiter) turnEnd() logTime {
+func (w *waiter) turnEnd() command.Time {
 	if w.flags&waiterNewTerm != 0 {
-		return w.detachEnd - logTime(termWindow-detachWindow)
+		return w.detachEnd - command.Time(termWindow-detachWindow)
 	}
 	return w.detachEnd
 }
@@ -64,7 +70,7 @@ func (w *waiter) bytes() int64 {
 }
 
 // end is when the wait is over if nothing happens, and by what.
-func (w *waiter) end() (logTime, endKind) {
+func (w *waiter) end() (command.Time, endKind) {
 	if w.flags&waiterDetached != 0 && w.detachEnd < w.timeout {
 		return w.detachEnd, endDetach
 	}
@@ -72,28 +78,28 @@ func (w *waiter) end() (logTime, endKind) {
 }
 
 // ending is the event of the wait that its end brings about.
-func (w *waiter) ending() eventKind {
+func (w *waiter) ending() fsm.EventKind {
 	if _, kind := w.end(); kind == endDetach {
-		return eventLapsed
+		return fsm.Lapsed
 	}
-	return eventTimedOut
+	return fsm.TimedOut
 }
 
 func (w *waiter) hash() uint64 {
-	h := mixString(hashSeed+2, w.lock)
-	h = mixString(h, w.client)
-	h = mixString(h, w.request)
-	h = mixWord(h, w.number)
-	h = mixWord(h, w.claim)
-	h = mixWord(h, uint64(w.version))
-	h = mixWord(h, uint64(w.ttl))
-	h = mixWord(h, uint64(w.timeout))
+	h := codec.HashString(codec.HashSeed+2, w.lock)
+	h = codec.HashString(h, w.client)
+	h = codec.HashString(h, w.request)
+	h = codec.HashWord(h, w.number)
+	h = codec.HashWord(h, w.claim)
+	h = codec.HashWord(h, uint64(w.version))
+	h = codec.HashWord(h, uint64(w.ttl))
+	h = codec.HashWord(h, uint64(w.timeout))
 	if w.flags&waiterDetached != 0 {
-		h = mixWord(h, uint64(w.detachEnd))
+		h = codec.HashWord(h, uint64(w.detachEnd))
 	}
-	h = mixWord(h, uint64(w.joined))
-	h = mixWord(h, uint64(uint32(w.priority))<<8|uint64(w.flags))
-	return endHash(mixMetadata(h, w.metadata))
+	h = codec.HashWord(h, uint64(w.joined))
+	h = codec.HashWord(h, uint64(uint32(w.priority))<<8|uint64(w.flags))
+	return codec.HashEnd(mixMetadata(h, w.metadata))
 }
 
 // waiterLess orders the waiters of all locks: by lock, then as the queue goes.
@@ -109,6 +115,7 @@ func waiterLess(a, b waiter) bool {
 
 // head and tail are keys before and behind every waiter of a lock.
 func head(lock string) waiter { return waiter{lock: lock, priority: 1<<31 - 1} }
+
 func tail(lock string) waiter { return waiter{lock: lock, priority: -1 << 31, number: 1<<64 - 1} }
 
 // waiterTree holds the waiters of all locks; the queue of one lock is a range
@@ -129,7 +136,7 @@ func (t waiterTree) of(lock string, fn func(w waiter) bool) {
 // seat is what the index finds a waiter by.
 type seat struct {
 	lock string
-	id   identity
+	id   command.Caller
 }
 
 // queuePlace is the rest of a waiter's key in the tree.
@@ -206,7 +213,7 @@ func (q *waitQueue) remove(w *waiter) {
 }
 
 // find returns an identity's waiter at a lock.
-func (q *waitQueue) find(lock string, id identity) (waiter, bool) {
+func (q *waitQueue) find(lock string, id command.Caller) (waiter, bool) {
 	p, ok := q.index[seat{lock, id}]
 	if !ok {
 		return waiter{}, false

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -12,16 +13,16 @@ import (
 func queueUp(tb testing.TB, n int) *table {
 	tb.Helper()
 	tab := newTable()
-	e := &entry{stamp: 1, bounds: bounds{lockWaiters: 1 << 20, locks: 1 << 20, waiters: 1 << 20}}
-	e.commands = append(e.commands, command{kind: cmdAcquire, lock: "L", client: "A", ttl: 1 << 60})
+	e := &command.Entry{Stamp: 1, Bounds: command.Bounds{LockWaiters: 1 << 20, Locks: 1 << 20, Waiters: 1 << 20}}
+	e.Commands = append(e.Commands, command.Command{Kind: command.Acquire, Lock: "L", Client: "A", TTL: 1 << 60})
 	for i := range n {
-		e.commands = append(e.commands, command{
-			kind: cmdAcquire, lock: "L", client: "B", request: fmt.Sprint(i), wait: true, ttl: 1 << 60, timeout: 1 << 60,
+		e.Commands = append(e.Commands, command.Command{
+			Kind: command.Acquire, Lock: "L", Client: "B", Request: fmt.Sprint(i), Wait: true, TTL: 1 << 60, Timeout: 1 << 60,
 		})
 	}
 	out := tab.apply(e)
-	for i, r := range out.results[1:] {
-		if !r.queued || int(r.position) != i {
+	for i, r := range out.Results[1:] {
+		if !r.Queued || int(r.Position) != i {
 			tb.Fatalf("waiter %d: %+v", i, r)
 		}
 	}
@@ -33,13 +34,13 @@ func queueUp(tb testing.TB, n int) *table {
 func TestTenThousandWithdrawals(t *testing.T) {
 	const n = 10_000
 	tab := queueUp(t, n)
-	e := &entry{stamp: 2}
+	e := &command.Entry{Stamp: 2}
 	for i := range n {
-		e.commands = append(e.commands, command{kind: cmdWithdraw, lock: "L", client: "B", request: fmt.Sprint(i * 7919 % n)})
+		e.Commands = append(e.Commands, command.Command{Kind: command.Withdraw, Lock: "L", Client: "B", Request: fmt.Sprint(i * 7919 % n)})
 	}
 	out := tab.apply(e)
-	if len(out.events) != n || tab.waiterCount() != 0 || tab.contestedCount() != 0 || tab.memory.len() != n {
-		t.Fatalf("%d events, %d wait, %d remembered", len(out.events), tab.waiterCount(), tab.memory.len())
+	if len(out.Events) != n || tab.WaiterCount() != 0 || tab.ContestedCount() != 0 || tab.memory.len() != n {
+		t.Fatalf("%d events, %d wait, %d remembered", len(out.Events), tab.WaiterCount(), tab.memory.len())
 	}
 	requireSound(t, tab, "after the withdrawals")
 }
@@ -50,15 +51,15 @@ func TestHandOverInOrder(t *testing.T) {
 	tab := queueUp(t, n)
 	owner, version := "A", int64(1)
 	for i := range n {
-		out := tab.apply(&entry{stamp: 2, commands: []command{{kind: cmdRelease, lock: "L", client: owner, version: version}}})
-		r := out.results[0]
-		if r.code != pb.ErrorCode_OK || !r.promoted || r.lock.request != fmt.Sprint(i) || r.lock.version != version+1 {
+		out := tab.apply(&command.Entry{Stamp: 2, Commands: []command.Command{{Kind: command.Release, Lock: "L", Client: owner, Version: version}}})
+		r := out.Results[0]
+		if r.Code != pb.ErrorCode_OK || !r.Promoted || r.Lock.Request != fmt.Sprint(i) || r.Lock.Version != version+1 {
 			t.Fatalf("hand-over %d: %+v", i, r)
 		}
-		if len(out.events) != 1 || out.events[0].lock.version != r.lock.version {
-			t.Fatalf("hand-over %d: %+v", i, out.events)
+		if len(out.Events) != 1 || out.Events[0].Lock.Version != r.Lock.Version {
+			t.Fatalf("hand-over %d: %+v", i, out.Events)
 		}
-		owner, version = r.lock.owner, r.lock.version
+		owner, version = r.Lock.Owner, r.Lock.Version
 	}
 	requireSound(t, tab, "at the end")
 }
@@ -69,19 +70,19 @@ func TestQueueCloneStandsStill(t *testing.T) {
 	tab := queueUp(t, n)
 	view := tab.clone()
 	before := printState(restore(view))
-	e := &entry{stamp: 3, first: true, bounds: bounds{lockWaiters: 1000, waiters: 1000}}
+	e := &command.Entry{Stamp: 3, First: true, Bounds: command.Bounds{LockWaiters: 1000, Waiters: 1000}}
 	for i := range n / 2 {
-		e.commands = append(e.commands,
-			command{kind: cmdAcquire, lock: "L", client: "B", request: fmt.Sprint(i), wait: true, attempt: 2},
-			command{kind: cmdWithdraw, lock: "L", client: "B", request: fmt.Sprint(n/2 + i)})
+		e.Commands = append(e.Commands,
+			command.Command{Kind: command.Acquire, Lock: "L", Client: "B", Request: fmt.Sprint(i), Wait: true, Attempt: 2},
+			command.Command{Kind: command.Withdraw, Lock: "L", Client: "B", Request: fmt.Sprint(n/2 + i)})
 	}
-	e.commands = append(e.commands, command{kind: cmdRelease, lock: "L", client: "A", version: 1})
+	e.Commands = append(e.Commands, command.Command{Kind: command.Release, Lock: "L", Client: "A", Version: 1})
 	tab.apply(e)
 	if after := printState(restore(view)); after != before {
 		t.Fatalf("the clone changed:\n%s\n%s", before, after)
 	}
-	if len(view.queue.views("L")) != n || tab.waiterCount() != n/2-1 {
-		t.Fatalf("clone %d, table %d", len(view.queue.views("L")), tab.waiterCount())
+	if len(view.queue.views("L")) != n || tab.WaiterCount() != n/2-1 {
+		t.Fatalf("clone %d, table %d", len(view.queue.views("L")), tab.WaiterCount())
 	}
 }
 
@@ -95,7 +96,7 @@ func TestPositionsInLongQueues(t *testing.T) {
 			number++
 			q.put(&waiter{lock: "L", client: fmt.Sprint(number), number: number, priority: int32(rng.IntN(3))})
 			length++
-		} else if w, ok := q.find("L", identity{client: fmt.Sprint(1 + rng.Uint64N(number))}); ok {
+		} else if w, ok := q.find("L", command.Caller{Client: fmt.Sprint(1 + rng.Uint64N(number))}); ok {
 			if rng.IntN(4) == 0 {
 				w, _ = q.first("L")
 			}
@@ -147,7 +148,7 @@ func BenchmarkWithdrawals(b *testing.B) {
 		tab := queueUp(b, n)
 		b.StartTimer()
 		for i := range n {
-			tab.apply(&entry{stamp: 2, commands: []command{{kind: cmdWithdraw, lock: "L", client: "B", request: fmt.Sprint(i)}}})
+			tab.apply(&command.Entry{Stamp: 2, Commands: []command.Command{{Kind: command.Withdraw, Lock: "L", Client: "B", Request: fmt.Sprint(i)}}})
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*n), "ns/withdrawal")
@@ -161,8 +162,8 @@ func BenchmarkClaims(b *testing.B) {
 		tab := queueUp(b, n)
 		b.StartTimer()
 		for i := range n {
-			tab.apply(&entry{stamp: 2, commands: []command{{
-				kind: cmdAcquire, lock: "L", client: "B", request: fmt.Sprint(i), wait: true,
+			tab.apply(&command.Entry{Stamp: 2, Commands: []command.Command{{
+				Kind: command.Acquire, Lock: "L", Client: "B", Request: fmt.Sprint(i), Wait: true,
 			}}})
 		}
 	}

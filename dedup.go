@@ -1,0 +1,116 @@
+package raftlock
+
+import (
+	"github.com/google/btree"
+
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// request is a call that has been answered for good: a late attempt of it must
+// not take the lock for nobody.
+type request struct {
+	end  command.Time
+	lock string
+	id   command.Caller
+	told denial // what a late attempt is told; zero is NOT_WAITING
+}
+
+// denial is why a call did not get the lock.
+type denial struct {
+	code  pb.ErrorCode
+	limit int64 // the bound that was reached, if it was one
+}
+
+func (r *request) hash() uint64 {
+	h := codec.HashString(codec.HashSeed+3, r.lock)
+	h = codec.HashString(h, r.id.Client)
+	h = codec.HashString(h, r.id.Request)
+	if r.told != (denial{}) {
+		h = codec.HashWord(codec.HashWord(h, uint64(r.told.code)), uint64(r.told.limit))
+	}
+	return codec.HashEnd(codec.HashWord(h, uint64(r.end)))
+}
+
+// requestLess orders requests as they are forgotten.
+func requestLess(a, b request) bool {
+	if a.end != b.end {
+		return a.end < b.end
+	}
+	if a.lock != b.lock {
+		return a.lock < b.lock
+	}
+	if a.id.Client != b.id.Client {
+		return a.id.Client < b.id.Client
+	}
+	return a.id.Request < b.id.Request
+}
+
+// requestTree holds the remembered requests, the next to be forgotten first.
+type requestTree struct{ *btree.BTreeG[request] }
+
+func newRequestTree() requestTree { return requestTree{btree.NewG(32, requestLess)} }
+
+func (t requestTree) clone() requestTree { return requestTree{t.Clone()} }
+
+// requestMemory is the requests that the table remembers.
+type requestMemory struct {
+	tree requestTree
+	sum  uint64
+	// index is derived. Every Acquire with a request id asks it.
+	index map[seat]command.Time
+}
+
+func newRequestMemory() requestMemory {
+	return requestMemory{tree: newRequestTree(), index: map[seat]command.Time{}}
+}
+
+func (m *requestMemory) len() int { return len(m.index) }
+
+// find returns what a late attempt of a call is told, if the call is remembered.
+func (m *requestMemory) find(lock string, id command.Caller) (told denial, ok bool) {
+	if len(m.index) == 0 {
+		return denial{}, false
+	}
+	end, ok := m.index[seat{lock, id}]
+	if !ok {
+		return denial{}, false
+	}
+	r, ok := m.tree.Get(request{end: end, lock: lock, id: id})
+	return r.told, ok
+}
+
+// add remembers a request in the place of what was known of it, and forgets the
+// one whose end comes first if there are too many.
+func (m *requestMemory) add(r request) {
+	if old, ok := m.index[seat{r.lock, r.id}]; ok {
+		m.remove(request{end: old, lock: r.lock, id: r.id})
+	}
+	m.tree.ReplaceOrInsert(r)
+	m.index[seat{r.lock, r.id}] = r.end
+	m.sum += r.hash()
+	for m.len() > maxRemembered {
+		first, _ := m.tree.Min()
+		m.remove(first)
+	}
+}
+
+// remove drops a request, of which it needs the key.
+func (m *requestMemory) remove(key request) {
+	if old, had := m.tree.Delete(key); had {
+		m.sum -= old.hash()
+		delete(m.index, seat{key.lock, key.id})
+	}
+}
+
+// forget drops what ends at or before limit.
+func (m *requestMemory) forget(limit command.Time) {
+	for {
+		first, ok := m.tree.Min()
+		if !ok || first.end > limit {
+			return
+		}
+		m.remove(first)
+	}
+}

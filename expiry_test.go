@@ -1,0 +1,396 @@
+package raftlock
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
+)
+
+// script makes a log of bytes: few locks, clients and times, so that everything
+// meets everything.
+type script struct{ rest []byte }
+
+func (s *script) byte() int {
+	if len(s.rest) == 0 {
+		return 0
+	}
+	b := s.rest[0]
+	s.rest = s.rest[1:]
+	return int(b)
+}
+
+const second = 1_000_000_000
+
+// entry makes the next entry; the last one of the script is short.
+func (s *script) entry(now command.Time) *command.Entry {
+	e := &command.Entry{
+		Stamp: now + command.Time(s.byte()%24)*second/4, Wall: int64(s.byte()),
+		Bounds: command.Bounds{LockWaiters: 4, Locks: 7, Waiters: 9},
+	}
+	if s.byte()%16 == 0 {
+		e.First, e.Floor = true, int64(s.byte()*10-100)
+	}
+	if s.byte()%32 == 0 {
+		e.Stamp += 50 * second
+	}
+	for n := s.byte() % 8; n > 0; n-- {
+		e.Commands = append(e.Commands, s.command(e.Stamp))
+	}
+	return e
+}
+
+func (s *script) command(stamp command.Time) command.Command {
+	kinds := []command.Kind{
+		command.Acquire, command.Acquire, command.Acquire, command.Acquire, command.Release, command.Release, command.Renew,
+		command.Enqueue, command.Cancel, command.Withdraw, command.Abandon, command.Detach, command.Detach,
+	}
+	c := command.Command{Kind: kinds[s.byte()%len(kinds)]}
+	who := s.byte()
+	c.Lock = string(rune('a' + who%8))
+	c.Client = string(rune('A' + who/8%4))
+	if req := who / 32 % 4; req > 0 && c.Kind != command.Enqueue && c.Kind != command.Cancel && c.Kind != command.Abandon {
+		c.Request = fmt.Sprint("r", req)
+	}
+	if c.Kind == command.Withdraw && c.Request == "" {
+		c.Request = "r1"
+	}
+	what := s.byte()
+	c.Wait = what%2 == 0
+	c.Attempt = int32(what / 2 % 3)
+	c.Priority = int32(what/8%3 - 1)
+	c.Version = int64(s.byte())
+	c.Claim = uint64(s.byte())
+	c.TTL = command.Span(1+s.byte()%16) * second / 4
+	c.Timeout = command.Span(1+s.byte()%32) * second / 4
+	c.Arrival = stamp - command.Time(s.byte()%8)*second/4
+	if what/32%4 == 0 {
+		c.Metadata = command.Metadata{{Key: "k", Value: fmt.Sprint(what)}}
+	}
+	return c
+}
+
+// aim gives a command the token or claim that it needs to have an effect: a
+// random one nearly never is right.
+func aim(t *table, c *command.Command) {
+	l, ok := t.Info(c.Lock)
+	if !ok {
+		return
+	}
+	switch c.Kind {
+	case command.Release, command.Renew:
+		if c.Version%4 != 0 {
+			c.Client, c.Version = l.Owner, l.Version
+		}
+	case command.Cancel:
+		c.Version %= 2
+	case command.Detach, command.Abandon:
+		for _, w := range t.waiters(c.Lock) {
+			if c.Claim%4 != 0 && (w.Request == "" || c.Kind == command.Detach) {
+				c.Client, c.Request, c.Claim = w.Client, w.Request, w.Claim
+				return
+			}
+		}
+		if c.Kind == command.Detach && c.Claim%2 == 1 { // of a grant that nobody heard of
+			c.Client, c.Request, c.Version = l.Owner, l.Request, l.Version
+		}
+	}
+}
+
+// replay runs a script on three tables: one that runs throughout, one that is
+// loaded anew before an entry now and then, one that reads each entry from its
+// bytes. They must answer alike and be alike, and keep what is promised.
+func replay(tb testing.TB, data []byte) {
+	s := script{data}
+	running, loaded, reading := newTable(), newTable(), newTable()
+	watch := watcher{waiting: map[uint64]command.Caller{}}
+	for n := 0; len(s.rest) > 0; n++ {
+		e := s.entry(running.Now())
+		e.Format, e.Bounds.Bytes = command.Format(1+len(s.rest)/16%2), int64(1500+len(s.rest)%4000)
+		if e.Format == 1 {
+			e.Bounds.Bytes = 0 // it has no place for them
+		}
+		for i := range e.Commands {
+			aim(running, &e.Commands[i])
+		}
+		if s.byte()%4 == 0 {
+			loaded = restore(loaded.clone())
+		}
+		if s.byte()%4 == 0 {
+			running.NextEnd() // moves keys about on one of them
+		}
+		raw := e.Format.AppendEntry(nil, e)
+		decoded, err := command.NewestFormat.DecodeEntry(raw)
+		if err != nil {
+			tb.Fatalf("entry %d: %v", n, err)
+		}
+		out := running.apply(e)
+		watch.see(tb, e, &out)
+		if other := loaded.apply(e); !sameOutcome(&out, &other) {
+			tb.Fatalf("entry %d: a loaded table answers\n%s\nnot\n%s", n, printOutcome(e, other), printOutcome(e, out))
+		}
+		if other := reading.apply(&decoded); !sameOutcome(&out, &other) {
+			tb.Fatalf("entry %d: read from its bytes it is\n%s\nnot\n%s", n, printOutcome(e, other), printOutcome(e, out))
+		}
+		if running.Hash() != loaded.Hash() || running.Hash() != reading.Hash() || printState(running) != printState(loaded) {
+			tb.Fatalf("entry %d: the states differ:\n%s\n%s", n, printState(running), printState(loaded))
+		}
+		for _, t := range []*table{running, loaded} {
+			if err := check(t); err != nil {
+				tb.Fatalf("entry %d: %v\n%s", n, err, printState(t))
+			}
+		}
+		requireNextEnd(tb, running)
+	}
+	if len(watch.waiting) != running.WaiterCount() {
+		tb.Fatalf("%d waits have no event yet, %d wait", len(watch.waiting), running.WaiterCount())
+	}
+}
+
+func sameOutcome(a, b *fsm.Outcome) bool {
+	return slices.EqualFunc(a.Results, b.Results, func(a, b command.Result) bool { return reflect.DeepEqual(a, b) }) &&
+		slices.EqualFunc(a.Events, b.Events, func(a, b fsm.Event) bool { return reflect.DeepEqual(a, b) }) &&
+		a.More == b.More && a.Expired == b.Expired
+}
+
+// watcher holds the outcomes against the promises: tokens grow, each wait has
+// one event.
+type watcher struct {
+	token   int64
+	waiting map[uint64]command.Caller
+}
+
+func (w *watcher) see(tb testing.TB, e *command.Entry, out *fsm.Outcome) {
+	tb.Helper()
+	var tokens []int64
+	for i, r := range out.Results {
+		c := &e.Commands[i]
+		if r.Queued {
+			w.waiting[r.Waiter] = command.Caller{Client: c.Client, Request: c.Request}
+		}
+		tokens = append(tokens, r.Lock.Version)
+		if !r.Lock.Held() && r.Lock.Waiters > 0 {
+			tb.Fatalf("a free lock has waiters: %s", printLock(&r.Lock))
+		}
+	}
+	for _, ev := range out.Events {
+		if id, ok := w.waiting[ev.Waiter]; !ok || id != ev.ID {
+			tb.Fatalf("waiter %d (%v) has an event, but does not wait", ev.Waiter, ev.ID)
+		}
+		delete(w.waiting, ev.Waiter)
+		if ev.Kind == fsm.Granted {
+			if ev.Lock.Version <= w.token && slices.Max(append(tokens, 0)) <= w.token {
+				tb.Fatalf("waiter %d was granted with token %d after %d", ev.Waiter, ev.Lock.Version, w.token)
+			}
+			tokens = append(tokens, ev.Lock.Version)
+		}
+		if !ev.Lock.Held() && ev.Lock.Waiters > 0 {
+			tb.Fatalf("an event shows a free lock with waiters: %s", printLock(&ev.Lock))
+		}
+	}
+	w.token = max(w.token, slices.Max(append(tokens, 0)))
+}
+
+// requireNextEnd compares nextEnd with a look at everything.
+func requireNextEnd(tb testing.TB, t *table) {
+	tb.Helper()
+	want, some := command.Never, false
+	see := func(end command.Time) { want, some = min(want, end), true }
+	t.locks.from("", func(l *lockRecord) bool {
+		if l.held() {
+			see(l.end)
+		}
+		return true
+	})
+	t.queue.tree.Ascend(func(w waiter) bool {
+		end, _ := w.end()
+		see(end)
+		return true
+	})
+	got, ok := t.NextEnd()
+	if ok != some || ok && got != want {
+		tb.Fatalf("next end %d %v, want %d %v", got, ok, want, some)
+	}
+}
+
+func randomScript(seed uint64, n int) []byte {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	data := make([]byte, n)
+	for i := range data {
+		data[i] = byte(rng.Uint32())
+	}
+	return data
+}
+
+func TestSameLogSameState(t *testing.T) {
+	seeds := uint64(60)
+	if testing.Short() {
+		seeds = 15
+	}
+	for seed := range seeds {
+		replay(t, randomScript(seed, 6000))
+		if t.Failed() {
+			t.Fatalf("seed %d", seed)
+		}
+	}
+}
+
+func FuzzTable(f *testing.F) {
+	for seed := range uint64(4) {
+		f.Add(randomScript(seed, 400))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) { replay(t, data[:min(len(data), 4000)]) })
+}
+
+// A lock that is taken and released all the time has one key in the heap and
+// one place among the freed, not one for each grant.
+func TestChurnLeavesNothingBehind(t *testing.T) {
+	tab := newTable()
+	const names, rounds = 10, 20_000
+	for round := range rounds {
+		e := &command.Entry{Stamp: tab.Now() + second/1000, Bounds: command.Bounds{Locks: names}}
+		// Ever shorter grants: the worst there is, each end is earlier than
+		// the last and needs a key.
+		ttl := command.Span(1+rounds-round) * second
+		for i := range names {
+			id := fmt.Sprint("lock", i)
+			e.Commands = append(e.Commands,
+				command.Command{Kind: command.Acquire, Lock: id, Client: "A", TTL: ttl, Arrival: e.Stamp},
+				command.Command{Kind: command.Release, Lock: id, Client: "A", Version: int64(round*names + i + 1), Arrival: e.Stamp})
+		}
+		for _, r := range tab.apply(e).Results {
+			if r.Code != 1 {
+				t.Fatalf("round %d: %v", round, r)
+			}
+		}
+		if n := tab.ends.len(); n > 2*names+1024 {
+			t.Fatalf("round %d: %d keys for %d locks", round, n, names)
+		}
+		if n := len(tab.freed.queue); n > 2*names+1024+2 {
+			t.Fatalf("round %d: %d places for %d locks", round, n, names)
+		}
+	}
+	requireSound(t, tab, "at the end")
+}
+
+// Keys that were left behind by earlier ends go when their time comes; they do
+// not bring forth others.
+func TestStaleKeysDoNotMultiply(t *testing.T) {
+	tab := newTable()
+	e := &command.Entry{Stamp: 1, Bounds: command.Bounds{Locks: 1}}
+	for i := range 100 {
+		ttl := command.Span(200 - i)
+		if i == 99 {
+			ttl = 1000
+		}
+		e.Commands = append(e.Commands,
+			command.Command{Kind: command.Release, Lock: "L", Client: "A", Version: int64(i)},
+			command.Command{Kind: command.Acquire, Lock: "L", Client: "A", TTL: ttl})
+	}
+	tab.apply(e)
+	if tab.ends.len() != 99 {
+		t.Fatalf("%d keys for ends that came ever earlier", tab.ends.len())
+	}
+	tab.apply(&command.Entry{Stamp: 300})
+	if end, ok := tab.NextEnd(); tab.ends.len() != 1 || !ok || end != 1001 {
+		t.Fatalf("%d keys, the next at %d", tab.ends.len(), end)
+	}
+	requireSound(t, tab, "after the stale keys")
+}
+
+// A renewal writes the lock alone.
+func TestRenewalPushesNoKey(t *testing.T) {
+	tab := newTable()
+	tab.apply(&command.Entry{Stamp: 1, Bounds: command.Bounds{Locks: 1}, Commands: []command.Command{{Kind: command.Acquire, Lock: "L", Client: "A", TTL: 10}}})
+	for range 1000 {
+		now := tab.Now() + 5
+		tab.apply(&command.Entry{Stamp: now, Commands: []command.Command{{Kind: command.Renew, Lock: "L", Client: "A", Version: 1, TTL: 10, Arrival: now}}})
+		if tab.ends.len() != 1 {
+			t.Fatalf("%d keys", tab.ends.len())
+		}
+	}
+	if end, _ := tab.NextEnd(); end != tab.Now()+10 {
+		t.Fatalf("next end %d at %d", end, tab.Now())
+	}
+}
+
+// What a million locks needed is given back when they have gone.
+func TestHeapShrinks(t *testing.T) {
+	var h deadlines
+	for i := range 100_000 {
+		h.push(deadline{end: command.Time(i * 7919 % 100_003)})
+	}
+	last := command.Time(-1)
+	for h.len() > 0 {
+		if h.heap[0].end < last {
+			t.Fatal("out of order")
+		}
+		last = h.heap[0].end
+		h.pop()
+	}
+	if cap(h.heap) > 10_000 {
+		t.Fatalf("room for %d keys is left", cap(h.heap))
+	}
+}
+
+// Keys of one instant come in the order of kind, lock and number, however they
+// were pushed.
+func TestKeysOfOneInstant(t *testing.T) {
+	want := []deadline{
+		{end: 1, kind: endDetach, lock: "z", number: 9},
+		{end: 2, kind: endHeld, lock: "a"},
+		{end: 2, kind: endHeld, lock: "b"},
+		{end: 2, kind: endWait, lock: "a", number: 7},
+		{end: 2, kind: endWait, lock: "a", number: 8},
+		{end: 2, kind: endWait, lock: "b", number: 1},
+		{end: 2, kind: endDetach, lock: "a", number: 2},
+	}
+	rng := rand.New(rand.NewPCG(3, 4))
+	for range 100 {
+		var h deadlines
+		for _, i := range rng.Perm(len(want)) {
+			h.push(want[i])
+		}
+		for _, w := range want {
+			if h.heap[0] != w {
+				t.Fatalf("got %v, want %v", h.heap[0], w)
+			}
+			h.pop()
+		}
+	}
+}
+
+// A burst of a thousand deaths at one instant is the same from a log that is
+// applied as it came and from one that begins with a loaded table, byte by byte.
+func TestSweepOfLoadedTable(t *testing.T) {
+	build := func() *table {
+		tab := newTable()
+		fillTable(t, tab, benchIDs(3000), 10*second)
+		e := &command.Entry{Stamp: tab.Now() + second}
+		for i, id := range benchIDs(3000) {
+			if i%3 == 0 { // a third was renewed: their keys are too early
+				e.Commands = append(e.Commands, command.Command{
+					Kind: command.Renew, Lock: id, Client: fmt.Sprintf("client-%09d", i), Version: int64(i + 1),
+					TTL: 10 * second, Arrival: e.Stamp,
+				})
+			}
+		}
+		tab.apply(e)
+		return tab
+	}
+	running := build()
+	loaded := restore(build().clone())
+	for more := true; more; {
+		e := &command.Entry{Stamp: 12 * second}
+		a, b := running.apply(e), loaded.apply(e)
+		if a.Expired != b.Expired || a.More != b.More || !bytes.Equal([]byte(printState(running)), []byte(printState(loaded))) {
+			t.Fatalf("running %d %v, loaded %d %v", a.Expired, a.More, b.Expired, b.More)
+		}
+		more = a.More
+	}
+}

@@ -1,0 +1,396 @@
+package bootstrap
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// Bootstrap makes members into a cluster, once. A member whose storage is empty
+// neither votes nor campaigns before it has met every initial member: if two of
+// three had granted something, one of them were wiped and the other down, the
+// wiped one and the fresh third would otherwise be a second, empty majority.
+//
+// The member with the smallest name, when it has met all and none is of a
+// cluster yet, makes the cluster: its id and the map from names to node ids and
+// incarnations, durable before anybody hears of it. The others take both from
+// whoever has them, if they name all incarnations as they met them. Once all
+// have them, each is Started, and from then on a majority is enough.
+//
+// A member that comes to a running cluster with an empty storage, to a place that
+// was made for it, does not take part in that: one member that is started and
+// names its incarnation tells it all there is to know, and it joins.
+type Bootstrap struct {
+	clock   clock.Clock
+	storage storage.Storage
+	hello   Hello    // without Identity
+	strays  []string // as the last round has met them, see isVoid
+
+	mu struct {
+		sync.Mutex
+		identity storage.Identity
+		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
+		told     map[string]string  // peer addresses, as the member heard that admitted this one
+	}
+}
+
+// errNotYet says that the members do not agree yet.
+var errNotYet = errors.New("not all members are here")
+
+func New(cfg *Config, id storage.Identity) *Bootstrap {
+	a := &Bootstrap{
+		clock: cfg.Clock, storage: cfg.Storage,
+		hello: Hello{
+			Protocol: NewestProtocol, Entries: int(cfg.Newest),
+			Initial: membership.Names(cfg.InitialCluster), ClientAddress: cfg.ClientAddress,
+		},
+	}
+	a.mu.identity = id
+	return a
+}
+
+// Identity is who this member is by now.
+func (a *Bootstrap) Identity() storage.Identity {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.identity
+}
+
+// Hello is this member's hello to target as of now.
+func (a *Bootstrap) Hello(target string, why Purpose) Hello {
+	h := a.hello
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	h.Identity, h.Target = a.mu.identity, target
+	h.Frames, h.Calls, h.Snapshot = why == SendsRaft, why == SendsCalls, why == SendsSnapshot
+	switch {
+	case a.mu.roster != nil:
+		h.Members, h.MembersAt = memberIDs(a.mu.roster), a.mu.roster.Index
+		h.Initial = membership.Names(h.Members)
+	case h.Members != nil:
+		h.MembersAt = max(h.JoinedAt, snapshot.FirstIndex)
+	}
+	return h
+}
+
+// SetMembers sets who belongs to the cluster by now.
+func (a *Bootstrap) SetMembers(now *membership.Roster) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.roster = now
+}
+
+// NewerMembers is who belongs to the cluster by a peer's word, when this member is there
+// and the word is newer than what it knows; otherwise nil. A word that leaves it open
+// where somebody is reached does not count: who believed it could not answer a leader
+// whose address stands in the log that only that leader can send.
+func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	id := &a.mu.identity
+	switch m, known := theirs.Members[theirs.Name]; {
+	case a.mu.roster == nil || theirs.MembersAt <= a.mu.roster.Index,
+		theirs.ClusterName != id.ClusterName || theirs.ClusterID != id.ClusterID,
+		!known || m.Incarnation != theirs.Incarnation || theirs.Members[id.Name] != id.Members[id.Name]:
+		return nil
+	}
+	told := rosterOf(&storage.Identity{Members: theirs.Members, Joined: true, JoinedAt: theirs.MembersAt})
+	for i := range told.Members {
+		m := &told.Members[i]
+		m.Address = theirs.Addresses[m.Name]
+		if m.Address == "" && m.Node != 0 && !slices.Contains(a.hello.Initial, m.Name) {
+			return nil
+		}
+	}
+	return told
+}
+
+// Loading reports whether this member is one of a cluster, but does not know yet
+// who belongs to that by now.
+func (a *Bootstrap) Loading() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.identity.Started && a.mu.roster == nil
+}
+
+// ToldAddress is where this member was told that another one is reached.
+func (a *Bootstrap) ToldAddress(name string) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.told[name]
+}
+
+// memberIDs are the members as a hello says them; a place that waits has no numbers.
+func memberIDs(t *membership.Roster) map[string]storage.MemberID {
+	ids := map[string]storage.MemberID{}
+	for i := range t.Members {
+		r := &t.Members[i]
+		ids[r.Name] = storage.MemberID{NodeID: r.Node, Incarnation: r.Incarnation}
+	}
+	return ids
+}
+
+// rosterOf is the roster that an identity has the members of: all initial
+// members, or what a joined one was told, before it has heard of the log.
+func rosterOf(id *storage.Identity) *membership.Roster {
+	t := &membership.Roster{Index: max(id.JoinedAt, snapshot.FirstIndex)}
+	for _, name := range membership.Names(id.Members) {
+		m := id.Members[name]
+		t.Members = append(t.Members, membership.Member{
+			Name: name, Since: snapshot.FirstIndex, Node: m.NodeID, Incarnation: m.Incarnation, Voter: !id.Joined,
+		})
+	}
+	return t
+}
+
+// RandomID returns a random number other than 0, raft's "nobody", and in the
+// lower half, for raft keeps the highest numbers for its own threads.
+func RandomID() uint64 {
+	for {
+		var b [8]byte
+		_, _ = rand.Read(b[:]) // never fails, says its doc
+		if id := binary.BigEndian.Uint64(b[:]) >> 1; id != 0 {
+			return id
+		}
+	}
+}
+
+// Run asks every member until all agree and this one is Started. It
+// returns early when ctx ends, or this member finds that it lost its disk.
+func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx context.Context, name string) (Hello, error)) error {
+	wait := a.clock.NewTimer(a.listenFirst())
+	defer wait.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-wait.C:
+		}
+		err := a.round(ctx, ask)
+		if err == nil && a.Identity().Started {
+			return nil
+		}
+		if err != nil && !errors.Is(err, errNotYet) {
+			return err
+		}
+		wait.Reset(pause)
+	}
+}
+
+// splitPause is how long a member that was found to be a second cluster listens before
+// it serves again: whoever dials it, at least once a second and for at most
+// handshakeTimeout, has said so again by then. Otherwise a supervisor that starts it
+// again and again would have it grant locks in between.
+const splitPause = 2 * HandshakeTimeout
+
+// listenFirst is how long this member listens before it asks anybody. One that is alone has
+// been started as it got its cluster, so if it is not, that was taken back: see unstart.
+func (a *Bootstrap) listenFirst() time.Duration {
+	if id := a.Identity(); len(id.Members) == 1 && !id.Started {
+		return splitPause
+	}
+	return 0
+}
+
+// MarkSplit notes that this member was found to be a second cluster, for its next start.
+// Nothing else writes to the storage any more.
+func (a *Bootstrap) MarkSplit() error {
+	id := a.Identity()
+	id.Started = false
+	return a.save(id, a.storage.SaveIdentity)
+}
+
+// round meets the others once and takes the next step, if there is one.
+func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string) (Hello, error)) error {
+	mine := a.Identity()
+	met, answers := map[string]Hello{}, map[string]Hello{}
+	missing, vacant := false, false
+	var lost, unsure error
+	names := a.hello.Initial
+	if mine.Members != nil {
+		names = membership.Names(mine.Members) // not those who have a place, and may never come
+	}
+	for _, name := range names {
+		if name == mine.Name {
+			continue
+		}
+		theirs, err := ask(ctx, name)
+		answers[name] = theirs
+		switch {
+		case errors.Is(err, membership.ErrDiskLost), errors.Is(err, membership.ErrRemoved):
+			lost = err // unless another one knows better
+		case errors.Is(err, errUnsure):
+			unsure = fmt.Errorf("%w: %w", membership.ErrDiskLost, err)
+		case errors.Is(err, ErrVacant):
+			vacant = true
+		case err != nil && !isServedBy(&mine, &theirs):
+			missing = true
+		case mine.Members == nil && theirs.Started && theirs.Members[mine.Name].Incarnation == mine.Incarnation:
+			return a.Join(mine, &theirs)
+		default:
+			met[name] = theirs
+		}
+	}
+	switch {
+	case vacant:
+		return errNotYet // who does not know of the place is behind
+	case lost != nil:
+		return lost
+	case unsure != nil && !missing:
+		return unsure // there is nobody left who could know better
+	}
+	if mine.Members != nil {
+		if a.isVoid(&mine, answers) {
+			return a.forget(mine)
+		}
+		return a.conclude(mine, met, missing)
+	}
+	if missing {
+		return errNotYet
+	}
+	return a.form(mine, met)
+}
+
+// isServedBy reports whether a member is started in the cluster of this one, and knows it.
+// It may refuse this one, which does not know it, if it has come in place of another.
+func isServedBy(id *storage.Identity, theirs *Hello) bool {
+	return theirs.Started && id.ClusterID != 0 && theirs.ClusterID == id.ClusterID &&
+		theirs.Members[id.Name].Incarnation == id.Incarnation
+}
+
+// isVoid reports whether this member has a cluster that can never start: a disk was lost
+// during the first start. All others answer, also those that refuse this member, none of
+// them is started in this cluster, and at least one of them cannot be of it. One may be
+// started in the cluster before, that this member has forgotten and belongs to.
+//
+// It takes two rounds that agree. What the second one hears was said after the lost disks
+// were gone. So only these can have been started before, and they were no majority: nobody
+// has been granted anything.
+func (a *Bootstrap) isVoid(mine *storage.Identity, answers map[string]Hello) bool {
+	var strays []string
+	lost := 0
+	for _, name := range membership.Names(mine.Members) {
+		theirs := answers[name]
+		switch {
+		case name == mine.Name:
+		case theirs.Name != name || theirs.ClusterName != mine.ClusterName,
+			theirs.Started && (theirs.ClusterID == mine.ClusterID || theirs.Members[mine.Name].Incarnation != mine.Incarnation):
+			a.strays = nil
+			return false
+		case theirs.Incarnation != mine.Members[name].Incarnation:
+			lost++
+			strays = append(strays, name)
+		case theirs.ClusterID != 0 && theirs.ClusterID != mine.ClusterID:
+			strays = append(strays, name)
+		}
+	}
+	again := len(strays) > 0 && slices.Equal(strays, a.strays)
+	a.strays = strays
+	return again && lost <= len(mine.Members)/2
+}
+
+// forget takes back that this member has a cluster, so that the first start begins anew.
+// It was never started, and has promised nothing to anybody. It stays who it is: if
+// another one was started meanwhile, on older answers, that one counts on it, see join.
+func (a *Bootstrap) forget(mine storage.Identity) error {
+	a.strays = nil
+	mine.ClusterID, mine.Members = 0, nil
+	return a.save(mine, a.storage.SaveIdentity)
+}
+
+// form gives this member the cluster: that of a member that has one, or a new
+// one if it is for this member to make it.
+func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
+	formed := mine
+	formed.Members = map[string]storage.MemberID{mine.Name: {NodeID: mine.Incarnation, Incarnation: mine.Incarnation}}
+	for name, theirs := range met {
+		formed.Members[name] = storage.MemberID{NodeID: theirs.Incarnation, Incarnation: theirs.Incarnation}
+	}
+	for _, name := range membership.Names(met) {
+		theirs := met[name]
+		if theirs.Members == nil {
+			continue
+		}
+		if !sameMembers(theirs.Members, formed.Members) {
+			return errNotYet // somebody lost its disk; it will be told
+		}
+		formed.ClusterID = theirs.ClusterID
+	}
+	if formed.ClusterID == 0 {
+		if mine.Name != a.hello.Initial[0] {
+			return errNotYet
+		}
+		formed.ClusterID = RandomID()
+	}
+	formed.Started = len(met) == 0
+	return a.save(formed, a.storage.Bootstrap)
+}
+
+// Join makes this member one of a running cluster, which has given it a place.
+func (a *Bootstrap) Join(mine storage.Identity, theirs *Hello) error {
+	if theirs.MembersAt <= snapshot.FirstIndex { // a cluster that it has forgotten: there is no snapshot yet that it could begin with
+		mine.ClusterID, mine.Members, mine.Started = theirs.ClusterID, theirs.Members, true
+		return a.save(mine, a.storage.Bootstrap)
+	}
+	joined := mine
+	joined.ClusterID, joined.Members = theirs.ClusterID, map[string]storage.MemberID{}
+	for name, m := range theirs.Members {
+		if m.NodeID != 0 {
+			joined.Members[name] = m
+		}
+	}
+	joined.Joined, joined.JoinedAt, joined.Started, joined.Configured = true, theirs.MembersAt, true, a.hello.Initial
+	a.mu.Lock()
+	a.mu.told = theirs.Addresses
+	a.mu.Unlock()
+	return a.save(joined, a.storage.Join)
+}
+
+// conclude starts this member when all have the cluster, or one is started.
+func (a *Bootstrap) conclude(mine storage.Identity, met map[string]Hello, missing bool) error {
+	all := !missing
+	for _, theirs := range met {
+		if theirs.Started {
+			all = true
+			break
+		}
+		all = all && theirs.Members != nil
+	}
+	if !all {
+		return errNotYet
+	}
+	mine.Started = true
+	return a.save(mine, a.storage.SaveIdentity)
+}
+
+func (a *Bootstrap) save(id storage.Identity, save func(storage.Identity) error) error {
+	if err := save(id); err != nil {
+		return fmt.Errorf("save identity: %w", err)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.identity = id
+	return nil
+}
+
+func sameMembers(a, b map[string]storage.MemberID) bool {
+	if len(a) != len(b) {
+		return false
+	}
+	for name, m := range a {
+		if b[name] != m {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,299 @@
+package bootstrap
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// Hello is the first thing each side of a stream says, in JSON. The dialer says
+// it first; the answer is a hello too, or carries a refusal. Members that are
+// not yet a cluster agree on one through nothing but hellos (see assembly).
+type Hello struct {
+	// Protocol is the newest version of the frames that this member speaks; two
+	// members speak the older one's. Entries is the newest format of log entries,
+	// and of the commands and results in frames, that it reads (format.go).
+	Protocol int `json:"protocol"`
+	Entries  int `json:"entries"`
+
+	// Identity says who the dialler is; its Members are those that it knows by
+	// now. A member whose place waits for it has no incarnation there.
+	storage.Identity
+	// MembersAt is how far in the log Members reach: of two members that know
+	// each other differently, the one whose number is greater is right.
+	MembersAt uint64 `json:"members_at,string,omitempty"`
+	// Addresses are where the members are reached, told by who brings something, and
+	// to one that is admitted or may not know them all.
+	Addresses map[string]string `json:"addresses,omitempty"`
+
+	Target        string   `json:"target"`  // whom the dialer means to reach
+	Initial       []string `json:"initial"` // the names of its InitialCluster, or of Members
+	ClientAddress string   `json:"client_address,omitempty"`
+	// Frames: the dialer will send raft's messages on this stream, and its calls too if
+	// one of the two does not take them apart; Calls: calls; Snapshot: a snapshot.
+	// Otherwise it only asks.
+	Frames   bool `json:"frames,omitempty"`
+	Calls    bool `json:"calls,omitempty"`
+	Snapshot bool `json:"snapshot,omitempty"`
+
+	Refusal *Refusal `json:"refusal,omitempty"` // in an answer
+}
+
+// Refusal says why a stream is not accepted.
+type Refusal struct {
+	// DiskLost: the one who is refused has another incarnation than the one
+	// this cluster knows under its name.
+	DiskLost bool `json:"disk_lost,omitempty"`
+	// Removed: it was a member, and is none any more.
+	Removed bool `json:"removed,omitempty"`
+	// Vacant: a place waits for it, and is not its own yet.
+	Vacant bool `json:"vacant,omitempty"`
+	// Unsure: no majority has confirmed DiskLost. A place may have been made for it
+	// since, of which the one who refuses has not heard.
+	Unsure bool   `json:"unsure,omitempty"`
+	Text   string `json:"text"`
+}
+
+// oldestProtocol and newestProtocol are the versions of the frames that this
+// build speaks. From the second on, calls have a stream of their own.
+const (
+	oldestProtocol = 1
+	NewestProtocol = 2
+)
+
+// TakesCallsApart reports whether a peer takes calls over a stream of their own. One that
+// does not would take such a stream for a question.
+func (h *Hello) TakesCallsApart() bool { return h.Protocol >= 2 }
+
+// CarriesCalls reports whether calls come on a stream, with or without raft's messages.
+func (h *Hello) CarriesCalls() bool { return h.Calls || !h.TakesCallsApart() }
+
+// maxHello bounds a hello's bytes.
+const maxHello = 1 << 20
+
+func (h *Hello) Encode() ([]byte, error) { return json.Marshal(h) }
+
+func DecodeHello(b []byte) (Hello, error) {
+	var h Hello
+	if len(b) > maxHello {
+		return h, fmt.Errorf("hello of %d bytes", len(b))
+	}
+	if err := json.Unmarshal(b, &h); err != nil {
+		return Hello{}, fmt.Errorf("decode hello: %w", err)
+	}
+	return h, nil
+}
+
+// ErrRefused is in the error when a peer refuses this member, or this member a
+// peer. It is tried again: a configuration may be mended while members run.
+var ErrRefused = errors.New("refused")
+
+func Refused(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+}
+
+// verify compares what a peer says with what this member knows. The error is
+// around ErrDiskLost or ErrRemoved when it is this member that has lost its disk
+// or its place, around errDiskLostThere or errRemovedThere when it is the peer,
+// around errVacant when a place waits for the peer, otherwise around errRefused.
+func (h *Hello) verify(theirs *Hello) error {
+	switch {
+	case theirs.Protocol < oldestProtocol:
+		return Refused("%s speaks protocols up to %d, this member %d and newer: upgrade it first", theirs.Name, theirs.Protocol, oldestProtocol)
+	case theirs.Entries < int(command.OldestFormat):
+		return Refused("%s reads log entries up to format %d, this member writes %d and newer: upgrade it first", theirs.Name, theirs.Entries, command.OldestFormat)
+	case theirs.ClusterName != h.ClusterName:
+		return Refused("%s is of cluster %q, this member of %q", theirs.Name, theirs.ClusterName, h.ClusterName)
+	case theirs.Target != h.Name:
+		return Refused("%s means to reach %q, this is %q: check the peer addresses", theirs.Name, theirs.Target, h.Name)
+	case theirs.Name == h.Name, h.Members == nil && !slices.Contains(h.Initial, theirs.Name):
+		return h.Stranger(theirs)
+	}
+	return h.verifyMembers(theirs)
+}
+
+func (h *Hello) Stranger(theirs *Hello) error {
+	return Refused("%q is not another member of this cluster %v", theirs.Name, h.Initial)
+}
+
+func (h *Hello) verifyMembers(theirs *Hello) error {
+	if h.Members != nil && theirs.Members != nil && h.ClusterID != theirs.ClusterID {
+		return h.verifyForeign(theirs)
+	}
+	us, them := h.verifyUs(theirs), h.verifyThem(theirs)
+	switch removed := errors.Is(them, errPeerRemoved); {
+	case us != nil && (!removed || !errors.Is(us, ErrRefused)):
+		return us
+	case them != nil:
+		return them // that it was removed one must hear also who does not know this member
+	}
+	if h.Members == nil && theirs.Members == nil && !slices.Equal(h.Initial, theirs.Initial) {
+		return Refused("%s was given the initial members %v, this member %v", theirs.Name, theirs.Initial, h.Initial)
+	}
+	if theirs.CarriesData() && (h.Members == nil || theirs.Members == nil) {
+		return Refused("the cluster is not formed yet")
+	}
+	return nil
+}
+
+// verifyForeign looks at a member of another cluster of the same name. Neither of the
+// two can tell a wrong address from a second cluster that grants the same locks, but
+// for one case.
+func (h *Hello) verifyForeign(theirs *Hello) error {
+	switch {
+	case h.isSplitFrom(theirs):
+		return fmt.Errorf("%w: %s is of a cluster %q (id %x) that knows member %q, and not with this data directory, which has made "+
+			"a cluster of its own (id %x); with all present members in InitialCluster, %s; if the two have nothing to do with each other, "+
+			"give them other cluster names", ErrSplit, theirs.Name, h.ClusterName, theirs.ClusterID, h.Name, h.ClusterID, diskLostRemedy(h.Name))
+	case theirs.isSplitFrom(h):
+		return fmt.Errorf("%w: the data directory of member %q is not the one that this cluster knows, and has made a cluster of its own (id %x)",
+			ErrPeerDiskLost, theirs.Name, theirs.ClusterID)
+	}
+	return Refused("%s belongs to another cluster %q (id %x) than this member (id %x)",
+		theirs.Name, h.ClusterName, theirs.ClusterID, h.ClusterID)
+}
+
+// isSplitFrom reports whether h looks like the founder of other's cluster that has lost
+// its disk since that has grown, and has founded it again: alone, as the only member
+// that its configuration names. Its place there may have been emptied for it. Who has
+// others, has joined them, or is known to a cluster that never grew, is nobody's lost
+// founder, whatever hello reaches it.
+func (h *Hello) isSplitFrom(other *Hello) bool {
+	for name, m := range h.Members {
+		if name != h.Name && m.Incarnation != 0 {
+			return false
+		}
+	}
+	was, known := other.Members[h.Name]
+	return !h.Joined && other.MembersAt > snapshot.FirstIndex && known && was.Incarnation != h.Incarnation
+}
+
+// verifyUs looks at what a peer knows of this member.
+func (h *Hello) verifyUs(theirs *Hello) error {
+	m, known := theirs.Members[h.Name]
+	switch {
+	case theirs.Members == nil || known && m.Incarnation == h.Incarnation:
+		return nil
+	case h.Members == nil && !known:
+		return Refused("%s knows no member %q, only %v: add it there first", theirs.Name, h.Name, membership.Names(theirs.Members))
+	case h.Members == nil && m.Incarnation == 0:
+		return nil // it keeps a place for this member
+	case h.Members == nil && !theirs.Started:
+		return Refused("%s", anotherDirectory(h.Name))
+	case h.Members == nil || known && theirs.MembersAt == h.MembersAt:
+		return fmt.Errorf("%w: %s knows member %q with another data directory; %s",
+			membership.ErrDiskLost, theirs.Name, h.Name, diskLostRemedy(h.Name))
+	case theirs.MembersAt > h.MembersAt:
+		return fmt.Errorf("%w, says %s: %s", membership.ErrRemoved, theirs.Name, membership.RemovedRemedy)
+	}
+	return Refused("%s does not know this member yet", theirs.Name)
+}
+
+// verifyThem looks at what this member knows of a peer.
+func (h *Hello) verifyThem(theirs *Hello) error {
+	m, known := h.Members[theirs.Name]
+	switch {
+	case h.Members == nil || known && m.Incarnation == theirs.Incarnation:
+		return nil
+	case theirs.Members == nil && !known:
+		return h.Stranger(theirs)
+	case theirs.Members == nil && m.Incarnation == 0:
+		return fmt.Errorf("%w: member %q has not come yet", ErrVacant, theirs.Name)
+	case theirs.Members == nil && !h.Started:
+		return Refused("%s", anotherDirectory(theirs.Name))
+	case theirs.Members == nil || known && theirs.MembersAt == h.MembersAt:
+		return fmt.Errorf("%w: member %q has another data directory than this cluster knows", ErrPeerDiskLost, theirs.Name)
+	case h.MembersAt > theirs.MembersAt:
+		return fmt.Errorf("%w: the member %q of this data directory was removed or replaced", errPeerRemoved, theirs.Name)
+	}
+	return Refused("this member does not know %s yet", theirs.Name)
+}
+
+// In the error of judge: that the peer has lost its disk, that it was removed,
+// that a place waits for it. In that of heed: that a peer which may be behind says
+// that this member has lost its disk.
+var (
+	ErrPeerDiskLost = errors.New("disk lost")
+	errPeerRemoved  = errors.New("removed")
+	ErrVacant       = errors.New("not admitted yet")
+	errUnsure       = errors.New("disk lost, it seems")
+)
+
+// ErrSplit is in the error of judge when this member has founded its cluster again
+// and alone: see isSplitFrom.
+var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost)
+
+// diskLostRemedy is what the operator of a member that lost its disk can do,
+// whichever side finds out.
+func diskLostRemedy(name string) string {
+	return fmt.Sprintf("put that directory back, or call ReplaceMember(%q) at a member that runs "+
+		"(raftlock member replace %s) and start this one again, with an empty data directory", name, name)
+}
+
+// anotherDirectory says of the first start that a disk was lost in it, see isVoid.
+func anotherDirectory(name string) string {
+	return fmt.Sprintf("member %q has another data directory than when this first start began; the first start begins anew by itself "+
+		"when all members are up; if it does not, more than half of the directories are other ones: "+
+		"see \"When a majority of the disks is lost\" in docs/operations.md", name)
+}
+
+// Answer is the hello that answers theirs, and the error that its refusal says.
+func (h Hello) Answer(theirs *Hello) (Hello, error) {
+	h.Target, h.Frames, h.Calls, h.Snapshot = theirs.Name, theirs.Frames, theirs.Calls, theirs.Snapshot
+	err := h.verify(theirs)
+	if err != nil {
+		h.Refusal = &Refusal{
+			Text: err.Error(), DiskLost: errors.Is(err, ErrPeerDiskLost),
+			Removed: errors.Is(err, errPeerRemoved), Vacant: errors.Is(err, ErrVacant),
+		}
+	}
+	return h, err
+}
+
+// CheckAnswer turns an answer into the error that it means for the dialer.
+func (h *Hello) CheckAnswer(answer *Hello, target string) error {
+	switch r := answer.Refusal; {
+	case r == nil:
+	case r.Removed:
+		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrRemoved, target, r.Text, membership.RemovedRemedy)
+	case r.DiskLost && r.Unsure:
+		return fmt.Errorf("%w: by %s: %s, but cannot reach a majority to be sure; %s", errUnsure, target, r.Text, diskLostRemedy(h.Name))
+	case r.DiskLost:
+		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrDiskLost, target, r.Text, diskLostRemedy(h.Name))
+	case r.Vacant:
+		return fmt.Errorf("%w, says %s: %s", ErrVacant, target, r.Text)
+	default:
+		return Refused("by %s: %s", target, r.Text)
+	}
+	if answer.Name != target {
+		return Refused("%q answers at the address of %q", answer.Name, target)
+	}
+	return h.verify(answer)
+}
+
+// Purpose is what a stream is opened for.
+type Purpose uint8
+
+const (
+	Asks Purpose = iota
+	SendsRaft
+	SendsCalls
+	SendsSnapshot
+)
+
+// CarriesData reports whether more comes on the stream than hellos: both sides must be
+// members of a cluster then.
+func (h *Hello) CarriesData() bool { return h.Frames || h.Calls || h.Snapshot }
+
+// Newest is the newest format that a member reads.
+func (h *Hello) Newest() command.Format { return command.Format(min(h.Entries, 255)) }
+
+// HandshakeTimeout bounds the exchange of hellos.
+const HandshakeTimeout = 5 * time.Second

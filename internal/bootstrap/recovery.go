@@ -1,0 +1,240 @@
+package bootstrap
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// Config is what a member is configured with, as far as its start depends on it.
+// raftlock.Config explains the fields.
+type Config struct {
+	Name           string
+	ClusterName    string
+	InitialCluster map[string]string
+	ClientAddress  string
+	Storage        storage.Storage
+
+	Clock    clock.Clock
+	Newest   command.Format     // the newest that this build reads and writes
+	NewTable func() fsm.Machine // makes an empty lock table
+}
+
+// Open reads the storage, and gives an empty one an identity. It refuses a storage
+// that does not fit the configuration.
+func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
+	found, err := cfg.Storage.Load()
+	if err != nil {
+		return nil, nil, fmt.Errorf("load storage: %w", err)
+	}
+	known, err := recall(cfg, found)
+	if err != nil {
+		return nil, nil, fmt.Errorf("load storage: %w", err)
+	}
+	id, err := identityFor(cfg, found.Identity, known.now)
+	if err == nil {
+		err = known.checkNames(cfg)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return New(cfg, id), &known, nil
+}
+
+// Recovered is what a storage holds, with what it says of the members.
+type Recovered struct {
+	storage.Recovered
+	State   *fsm.Loaded        // the snapshot's; nil for one that has no file
+	Members *membership.Roster // at the snapshot; nil before there is one
+	// now is the members as of the last entry that is known to be committed; nil
+	// when the log knows of none.
+	now *membership.Roster
+	// next is the same as of the last entry, which may not be committed.
+	next *membership.Roster
+}
+
+// raiseCommit raises the commit index to what the entries prove to be committed. The
+// index is not synced by itself: a power cut may take it and leave the entries.
+//
+// A change of the members is proposed only when the one before it is applied
+// (mayChange, and raft itself). So every log that has a change has a committed one
+// before it, whoever leads since. The last change alone is in doubt, and the members
+// before and after it have no majorities without a common member. With an older
+// commit index, this member would count the votes of members of several changes ago,
+// and could be elected beside the real leader.
+func raiseCommit(r *storage.Recovered) {
+	var last, proven uint64
+	for _, e := range r.Entries {
+		if e.GetType() == raftpb.EntryConfChangeV2 {
+			last, proven = e.GetIndex(), last
+		}
+	}
+	if proven > r.Hard.GetCommit() {
+		r.Hard = &raftpb.HardState{Term: new(r.Hard.GetTerm()), Vote: new(r.Hard.GetVote()), Commit: new(proven)}
+	}
+}
+
+// recall finds out what a storage says of the members.
+func recall(cfg *Config, found storage.Recovered) (Recovered, error) {
+	raiseCommit(&found)
+	r := Recovered{Recovered: found}
+	switch index := found.Snapshot.GetIndex(); {
+	case found.Snapshot == nil:
+		return r, nil
+	case index > snapshot.FirstIndex:
+		state, err := fsm.Load(cfg.Storage, index, cfg.NewTable())
+		if err == nil {
+			err = state.Fits(found.Identity.ClusterID, cfg.Newest)
+		}
+		if errors.Is(err, codec.ErrMalformed) {
+			err = fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+		}
+		if err != nil {
+			return r, fmt.Errorf("snapshot %d: %w", index, err)
+		}
+		r.State, r.Members = state, &state.Header.Members
+	default:
+		r.Members = rosterOf(found.Identity)
+	}
+	if found.Snapshot.GetIndex() == 0 {
+		return r, nil
+	}
+	r.now, r.next = r.Members, r.Members
+	for _, e := range found.Entries {
+		if e.GetType() != raftpb.EntryConfChangeV2 {
+			continue
+		}
+		committed := e.GetIndex() <= found.Hard.GetCommit()
+		c, _, err := membership.ChangeIn(e)
+		if err != nil && committed {
+			return r, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+		}
+		if err != nil {
+			break // it may never be applied
+		}
+		if next, err := r.next.Apply(&c, e.GetIndex()); err == nil {
+			r.next = next
+		}
+		if committed {
+			r.now = r.next
+		}
+	}
+	return r, nil
+}
+
+// Log returns the log in memory with which a member starts. If the member got its
+// cluster after the storage was read, r becomes what the storage holds now.
+func (r *Recovered) Log(id storage.Identity) (*raft.MemoryStorage, error) {
+	if r.Identity == nil || !r.Identity.Started && (r.Snapshot == nil || r.Identity.ClusterID != id.ClusterID) {
+		*r = begin(id)
+	}
+	if r.Snapshot == nil {
+		return nil, fmt.Errorf("load storage: no snapshot: %w", storage.ErrCorrupt)
+	}
+	log := raft.NewMemoryStorage()
+	if err := r.fill(log); err != nil {
+		return nil, fmt.Errorf("load log: %w", err)
+	}
+	return log, nil
+}
+
+// fill brings a log that is still empty to where the storage is.
+func (r *Recovered) fill(log *raft.MemoryStorage) error {
+	if r.Snapshot.GetIndex() > 0 { // else the log begins at nothing
+		if err := log.ApplySnapshot(&raftpb.Snapshot{Metadata: r.Snapshot}); err != nil {
+			return err
+		}
+	}
+	if !raft.IsEmptyHardState(r.Hard) {
+		if err := log.SetHardState(r.Hard); err != nil {
+			return err
+		}
+	}
+	return log.Append(r.Entries)
+}
+
+// begin is what a storage holds after Bootstrap or Join.
+func begin(id storage.Identity) Recovered {
+	if id.Joined {
+		return Recovered{Recovered: storage.Recovered{Snapshot: storage.AfterJoin()}, Members: rosterOf(&id)}
+	}
+	return Recovered{Recovered: storage.AfterBootstrap(id), Members: rosterOf(&id)}
+}
+
+// identityFor returns the identity in a storage, or makes one where it is
+// empty, and refuses a storage that is not for this configuration. now is who
+// belongs to the cluster as the storage's log knows it, nil if that knows nothing.
+func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (storage.Identity, error) {
+	if found == nil {
+		id := storage.Identity{Name: cfg.Name, ClusterName: cfg.ClusterName, Incarnation: RandomID()}
+		if err := cfg.Storage.SaveIdentity(id); err != nil {
+			return storage.Identity{}, fmt.Errorf("save identity: %w", err)
+		}
+		return id, nil
+	}
+	switch id := *found; {
+	case id.Name != cfg.Name || id.ClusterName != cfg.ClusterName:
+		return storage.Identity{}, fmt.Errorf("%w: the data directory is of member %q of cluster %q, the configuration is of %q of %q",
+			membership.ErrWrongCluster, id.Name, id.ClusterName, cfg.Name, cfg.ClusterName)
+	case now != nil && now.ByNode(id.Members[id.Name].NodeID) == nil:
+		return storage.Identity{}, fmt.Errorf("%w, as its own log says: %s", membership.ErrRemoved, membership.RemovedRemedy)
+	default:
+		return id, nil
+	}
+}
+
+// checkNames refuses a configuration that names neither the members of the first start
+// nor the present ones: one that was away during a change has the old list. The last
+// change counts as made and as not made: the operator may know that it is committed
+// when this member, after a power cut, does not.
+func (r *Recovered) checkNames(cfg *Config) error {
+	if r.now == nil {
+		return nil
+	}
+	names, first := membership.Names(cfg.InitialCluster), firstNames(r.Identity)
+	now, next := membership.Names(memberIDs(r.now)), membership.Names(memberIDs(r.next))
+	if slices.Equal(names, first) || slices.Equal(names, now) || slices.Equal(names, next) {
+		return nil
+	}
+	return fmt.Errorf("%w: InitialCluster names %s, the member was first started with %s, and the cluster has %s by now, as far as this member knows%s",
+		membership.ErrWrongCluster, membership.NameList(names), membership.NameList(first), membership.NameList(next), howToGrow(cfg.InitialCluster, next))
+}
+
+// howToGrow says what to do when a configuration names all present members, and new
+// ones; otherwise it is empty.
+func howToGrow(wanted map[string]string, present []string) string {
+	var stay []string
+	more := membership.Names(wanted)
+	for _, name := range present {
+		if wanted[name] == "" {
+			return ""
+		}
+		stay = append(stay, name+"="+wanted[name])
+		more = slices.DeleteFunc(more, func(one string) bool { return one == name })
+	}
+	if len(more) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(". To add %s: start this member with InitialCluster %s, run `raftlock member add %s %s` (Node.AddMember), and start %s. Add one member after the other",
+		more[0], strings.Join(stay, ","), more[0], wanted[more[0]], more[0])
+}
+
+// firstNames are the names in InitialCluster at the member's first start.
+func firstNames(id *storage.Identity) []string {
+	if len(id.Configured) > 0 {
+		return id.Configured
+	}
+	return membership.Names(id.Members)
+}

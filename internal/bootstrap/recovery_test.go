@@ -1,0 +1,49 @@
+package bootstrap
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// The commit index of the last change may be gone after a power cut. The operator knows
+// that it was made, and has put the present members into the configuration; another
+// member still has the old list.
+func TestStartsWithTheNamesBeforeAndAfterTheLastChange(t *testing.T) {
+	found := storage.Recovered{
+		Identity: &storage.Identity{Name: "n1", Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, "n2": {NodeID: 2, Incarnation: 2}, "n3": {NodeID: 3, Incarnation: 3}, "n4": {NodeID: 4, Incarnation: 4}}},
+		Snapshot: &raftpb.SnapshotMetadata{Index: new(uint64(snapshot.FirstIndex)), Term: new(uint64(1))},
+		Hard:     &raftpb.HardState{Term: new(uint64(2)), Vote: new(uint64(1)), Commit: new(uint64(snapshot.FirstIndex))},
+	}
+	for i, name := range []string{"n4", "n3"} {
+		node := found.Identity.Members[name].NodeID
+		data, err := proto.Marshal((&membership.Change{Kind: membership.Remove, Name: name, Since: snapshot.FirstIndex, Node: node}).ConfChange())
+		if err != nil {
+			t.Fatal(err)
+		}
+		found.Entries = append(found.Entries, &raftpb.Entry{
+			Type: raftpb.EntryConfChangeV2.Enum(), Term: new(uint64(2)), Index: new(uint64(snapshot.FirstIndex + 1 + i)), Data: data,
+		})
+	}
+	known, err := recall(&Config{Newest: command.NewestFormat}, found)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for names, fits := range map[string]bool{"n1 n2 n3 n4": true, "n1 n2 n3": true, "n1 n2": true, "n1": false, "n1 n2 n4": false} {
+		cfg := Config{InitialCluster: map[string]string{}}
+		for _, name := range strings.Fields(names) {
+			cfg.InitialCluster[name] = "x"
+		}
+		if err := known.checkNames(&cfg); (err == nil) != fits || !fits && !errors.Is(err, membership.ErrWrongCluster) {
+			t.Errorf("with %s: %v", names, err)
+		}
+	}
+}

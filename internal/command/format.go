@@ -1,0 +1,25 @@
+package command
+
+import (
+	"github.com/raftlock/raftlock/internal/codec"
+)
+
+// Format is a version of the bytes of entries, commands and results. A build
+// reads every format from oldestFormat to its own newest, and can write them all:
+// what a format brings is written only from that format on.
+type Format uint8
+
+const (
+	OldestFormat Format = 1
+	NewestFormat Format = codec.NewestFormat
+)
+
+// The formats that brought something which code outside the lock table must know about.
+// statemachine.go lists the table's own rules.
+const (
+	BytesLimit     Format = 2 // what the table keeps is bounded in bytes
+	KnowsWhoIsTold Format = 2 // a grant that nobody heard of ends early
+)
+
+// Has reports whether a rule holds for entries of a format.
+func (v Format) Has(rule Format) bool { return v >= rule }

@@ -1,0 +1,55 @@
+package fsm
+
+import (
+	"github.com/raftlock/raftlock/internal/command"
+)
+
+// Query is one call of GetLocks.
+type Query struct {
+	Filter     Filter
+	StartAfter string // the page begins behind this id; "" is the beginning
+	Offset     int    // matches to skip from there
+	Limit      int    // locks on the page; 0 is as many as a page holds
+	MaxBytes   int    // bytes of the page, estimated; 0 is pageBytes
+	Waiters    bool   // list the queues too
+	Uncounted  bool   // total is not asked for: the scan ends with the page
+}
+
+// Filter says which locks are listed: those that meet all of it. The zero
+// value is met by every lock.
+type Filter struct {
+	ID            string // pattern; "" is any
+	Owner         string // pattern; "" is any
+	OnlyHeld      bool
+	OnlyContested bool
+	// Bounds of the end, inclusive. A free lock has no end and meets neither.
+	Before, After       command.Time
+	HasBefore, HasAfter bool
+	Metadata            command.Metadata // pairs that the grant must have, sorted by key
+}
+
+// Page is what a listing answers.
+type Page struct {
+	Locks []Listed // by id
+	Total int      // all that meet the filter, on this page or not
+	More  bool     // the page ended before the matches did
+}
+
+// Listed is one lock of a page.
+type Listed struct {
+	command.Lock
+	Queue []Waiter
+}
+
+// Waiter is a copy of what a waiter's record says.
+type Waiter struct {
+	Client, Request string
+	Number, Claim   uint64
+	Version         int64
+	Joined          int64        // wall clock, µs
+	Timeout         command.Time // the end of the wait itself
+	Priority        int32
+	Position        int32 // how many stand before it
+	Enqueued        bool
+	Detached        bool
+}

@@ -1,0 +1,53 @@
+package fsm
+
+import (
+	"io"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// Machine is the lock table as the code that replicates it sees it. One goroutine
+// owns it. No method blocks, except restore.
+type Machine interface {
+	// ApplyEach does what an entry says. If each is not nil, it gets each command's result
+	// as soon as that is known. The outcome's slices are valid until the next applyEach.
+	ApplyEach(e *command.Entry, each func(i int, r *command.Result)) Outcome
+	// Restore loads a snapshot into an empty table. After an error the table is of no use.
+	Restore(from io.Reader) (*snapshot.Header, error)
+
+	// Now is the stamp of the last entry.
+	Now() command.Time
+	// LastToken is the greatest token that was given.
+	LastToken() int64
+	// NextEnd is when the next grant or wait runs out; false if none will.
+	NextEnd() (command.Time, bool)
+	// NoEndBefore is a cheap bound: nextEnd is not earlier.
+	NoEndBefore() (command.Time, bool)
+	// Refuses reports whether an Acquire at that time would be refused with LOCK_HELD and
+	// change nothing. Then it needs no entry.
+	Refuses(c *command.Command, at command.Time) (command.Lock, bool)
+	// Info describes one lock; false if the table does not know it.
+	Info(id string) (command.Lock, bool)
+	// UsualHold is how long a lock was held lately; 0 if that is not known.
+	UsualHold(id string) command.Span
+
+	HeldCount() int
+	WaiterCount() int
+	ContestedCount() int // locks that have waiters
+
+	// Hash is equal for tables that have applied the same entries.
+	Hash() uint64
+	// View returns the state as it is now. It costs microseconds, whatever the size.
+	View() View
+}
+
+// View is the lock table at one entry. It never changes, and any goroutine may read it.
+type View interface {
+	// List returns one page of the locks that match a query.
+	List(q *Query) Page
+	// Waiters lists a lock's queue in its order.
+	Waiters(id string) []Waiter
+	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
+	WriteSnapshot(w io.Writer, h snapshot.Header) error
+}

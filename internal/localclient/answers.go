@@ -1,0 +1,278 @@
+package localclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/lifetime"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// What the loop replies, in the types of package client. A refused call returns
+// its result, with Error set, and a *client.ClientError.
+
+// refuse makes the answer to a call that did not reach the table.
+func (c *localClient) refuse(op string, f *failure.Failure) (*client.ErrorDetail, error) {
+	err := ErrorOf(op, f, nil)
+	return detailOf(err), err
+}
+
+// ErrorOf is the error of a failure; cause is the error of the call's context,
+// if that ended it.
+func ErrorOf(op string, f *failure.Failure, cause error) error {
+	err := client.ErrorFromCode(f.Code)
+	switch {
+	case f == clientClosed:
+		err = client.ErrClientClosed
+	case f.Closed:
+		err = fmt.Errorf("%w: %w", err, lifetime.ErrClosed)
+	}
+	if field := f.Details["field"]; field != "" {
+		err = fmt.Errorf("%w: %w", err, client.NewValidationError(field, f.Details["value"], f.Message))
+	}
+	if f.Outcome() == failure.OutcomeUnknown {
+		err = fmt.Errorf("%w: %w", err, client.ErrOutcomeUnknown)
+	}
+	if f.Reason != "" {
+		err = fmt.Errorf("%w: %s", err, f.Reason)
+	}
+	if cause != nil {
+		err = fmt.Errorf("%w: %w", err, cause)
+	}
+	return client.NewClientError(op, err, f.Code, f.Details)
+}
+
+// detailOf is the ErrorDetail that goes with an error of errorOf.
+func detailOf(err error) *client.ErrorDetail {
+	var ce *client.ClientError
+	if !errors.As(err, &ce) {
+		return nil
+	}
+	return &client.ErrorDetail{Code: ce.Code, Message: ce.Err.Error(), Details: ce.Details}
+}
+
+// refusalOf is the answer to a command that the table refused.
+func refusalOf(op string, rep *replica.Reply) (*client.ErrorDetail, error) {
+	res := &rep.Result
+	f := &failure.Failure{Code: res.Code, Details: map[string]string{}}
+	version := strconv.FormatInt(res.Lock.Version, 10)
+	switch res.Code {
+	case pb.ErrorCode_LOCK_HELD:
+		f.Details["owner_id"] = res.Lock.Owner
+		f.Details["version"] = version
+		f.Details["retry_after_ms"] = strconv.FormatInt(adviceFor(&res.Lock, rep).InitialBackoff.Milliseconds(), 10)
+	case pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
+		f.Details["version"] = version
+	case pb.ErrorCode_LOCK_NOT_HELD:
+		f.Details["last_version"] = version
+	case pb.ErrorCode_WAIT_QUEUE_FULL:
+		f.Details["depth"] = strconv.Itoa(int(res.Lock.Waiters))
+		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
+	case pb.ErrorCode_TIMEOUT:
+		f.Details[failure.DetailOutcome] = failure.OutcomeNotAcquired
+		if res.Lock.Held() {
+			f.Details["owner_id"], f.Details["version"] = res.Lock.Owner, version
+		}
+	case pb.ErrorCode_RATE_LIMITED:
+		f.Details[failure.DetailOutcome] = failure.OutcomeNotAcquired
+		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
+	}
+	err := ErrorOf(op, f, nil)
+	return detailOf(err), err
+}
+
+func refusedAcquire(op string, rep *replica.Reply) (*client.AcquireResult, error) {
+	detail, err := refusalOf(op, rep)
+	result := &client.AcquireResult{Error: detail}
+	if rep.Result.Code == pb.ErrorCode_LOCK_HELD {
+		result.BackoffAdvice = adviceFor(&rep.Result.Lock, rep)
+	}
+	return result, err
+}
+
+// lockOf is the grant in a reply. Its end counts from an instant before the
+// answer was given, by this process's monotonic clock.
+func lockOf(rep *replica.Reply) *client.Lock {
+	l := &rep.Result.Lock
+	return &client.Lock{
+		LockID:     l.ID,
+		OwnerID:    l.Owner,
+		Version:    l.Version,
+		AcquiredAt: wallTime(l.Acquired),
+		ExpiresAt:  rep.At.Add(time.Duration(rep.Remaining)),
+		Metadata:   l.Metadata.ToMap(),
+	}
+}
+
+// infoOf is a lock as a read at rep.now found it.
+func infoOf(l *command.Lock, queue []fsm.Waiter, rep *replica.Reply) *client.LockInfo {
+	info := &client.LockInfo{
+		LockID:         l.ID,
+		OwnerID:        l.Owner,
+		Version:        l.Version,
+		WaiterCount:    l.Waiters,
+		Metadata:       l.Metadata.ToMap(),
+		LastModifiedAt: wallTime(l.Modified),
+	}
+	if l.Held() {
+		info.AcquiredAt = wallTime(l.Acquired)
+		info.ExpiresAt = instant(rep, l.End)
+	}
+	for i := range queue {
+		w := &queue[i]
+		info.WaitersInfo = append(info.WaitersInfo, &client.WaiterInfo{
+			ClientID:   w.Client,
+			EnqueuedAt: wallTime(w.Joined),
+			TimeoutAt:  instant(rep, w.Timeout),
+			Priority:   w.Priority,
+			Position:   w.Position,
+		})
+	}
+	return info
+}
+
+// queueOf lists the waiters of the lock that was read, if they were asked for.
+func queueOf(rep *replica.Reply) []fsm.Waiter {
+	if rep.Table == nil {
+		return nil
+	}
+	return rep.Table.Waiters(rep.Result.Lock.ID)
+}
+
+// instant is the local instant of a cluster time, as rep saw the two together.
+// What has passed is now.
+func instant(rep *replica.Reply, t command.Time) time.Time {
+	return rep.At.Add(time.Duration(max(0, t-rep.Now)))
+}
+
+func wallTime(us int64) time.Time {
+	if us == 0 {
+		return time.Time{}
+	}
+	return time.UnixMicro(us)
+}
+
+// Advice on how long to stay away from a lock.
+const (
+	minBackoff    = 50 * time.Millisecond
+	freeBackoff   = time.Second // the longest for a free lock
+	heldBackoff   = 30 * time.Second
+	advisedFactor = 1.5
+	advisedJitter = 0.2
+)
+
+// adviceFor advises by what the grant has left, how long the lock is usually
+// held, and how many wait for it: a caller behind a long queue has no reason to
+// come back soon, but no grant is worth waiting for longer than it lasts. What is
+// usual says more than what the holder has asked for, once it is known.
+func adviceFor(l *command.Lock, rep *replica.Reply) *client.BackoffAdvice {
+	advice := &client.BackoffAdvice{
+		InitialBackoff: minBackoff, MaxBackoff: freeBackoff,
+		Multiplier: advisedFactor, JitterFactor: advisedJitter,
+	}
+	remaining := time.Duration(rep.Remaining)
+	if !l.Held() || remaining == 0 {
+		return advice
+	}
+	turn := remaining / 16
+	if usual := time.Duration(rep.Usual); usual > 0 {
+		turn = min(remaining, remaining/64+usual/2)
+	}
+	share := turn * time.Duration(min(int(l.Waiters)+1, 16))
+	advice.InitialBackoff = min(max(minBackoff, share), heldBackoff, remaining)
+	advice.MaxBackoff = min(max(freeBackoff, 4*advice.InitialBackoff), heldBackoff, remaining)
+	return advice
+}
+
+// estimatedWait guesses how long a waiter will wait: each grant before it for
+// as long as the present one still lasts.
+func estimatedWait(rep *replica.Reply) time.Duration {
+	remaining := time.Duration(rep.Remaining)
+	turns := time.Duration(rep.Result.Position) + 1
+	if remaining > longest/turns {
+		return longest
+	}
+	return remaining * turns
+}
+
+func checkListing(req *client.GetLocksRequest) *failure.Failure {
+	fault := cmp.Or(input.Count("limit", req.Limit), input.Count("offset", req.Offset), input.StartAfter(req.StartAfter))
+	if f := req.Filter; f != nil {
+		fault = cmp.Or(fault,
+			input.Pattern("lock_id_pattern", f.LockIDPattern), input.Pattern("owner_id_pattern", f.OwnerIDPattern))
+	}
+	return failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault)
+}
+
+// listingOf scans the clone of the table in a reply. A limit of 0 gathers all
+// pages of it, so that they are of one moment.
+func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply) (*client.GetLocksResult, error) {
+	query := fsm.Query{
+		Filter: filterOf(req.Filter, rep), StartAfter: req.StartAfter,
+		Offset: int(req.Offset), Limit: int(req.Limit), Waiters: req.IncludeWaiters,
+	}
+	result := &client.GetLocksResult{}
+	for first := true; ; first = false {
+		page := rep.Table.List(&query)
+		for i := range page.Locks {
+			l := &page.Locks[i]
+			result.Locks = append(result.Locks, infoOf(&l.Lock, l.Queue, rep))
+		}
+		if first {
+			result.TotalMatching = int32(min(page.Total, 1<<31-1))
+		}
+		result.HasMore = page.More
+		if req.Limit > 0 || !page.More || len(page.Locks) == 0 {
+			return result, nil
+		}
+		if err := ctx.Err(); err != nil {
+			return &client.GetLocksResult{}, ErrorOf(op, failure.EndedBy(err, failure.OutcomeNotProposed), err)
+		}
+		query.StartAfter, query.Offset, query.Uncounted = page.Locks[len(page.Locks)-1].ID, 0, true
+	}
+}
+
+func filterOf(f *client.LockFilter, rep *replica.Reply) fsm.Filter {
+	if f == nil {
+		return fsm.Filter{}
+	}
+	filter := fsm.Filter{
+		ID: f.LockIDPattern, Owner: f.OwnerIDPattern,
+		OnlyHeld: f.OnlyHeld, OnlyContested: f.OnlyContested, Metadata: command.MetadataOf(f.MetadataFilter),
+	}
+	if f.ExpiresBefore != nil {
+		filter.Before, filter.HasBefore = clusterTime(rep, *f.ExpiresBefore), true
+	}
+	if f.ExpiresAfter != nil {
+		filter.After, filter.HasAfter = clusterTime(rep, *f.ExpiresAfter), true
+	}
+	return filter
+}
+
+// clusterTime is the cluster time of a local instant, the inverse of instant.
+func clusterTime(rep *replica.Reply, t time.Time) command.Time {
+	ahead := t.Sub(rep.At)
+	if ahead >= 0 {
+		return rep.Now.Plus(command.Span(ahead))
+	}
+	return max(0, rep.Now+command.Time(max(ahead, -longest)))
+}
+
+// The failures of calls that do not reach the member.
+var (
+	clientClosed = failure.New(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "the client is closed")
+	nilRequest   = failure.New(pb.ErrorCode_INVALID_ARGUMENT, failure.OutcomeNotProposed, "request is nil")
+)
+
+// longest bounds durations that are computed, far below an overflow.
+const longest = 10 * 365 * 24 * time.Hour

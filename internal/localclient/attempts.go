@@ -1,0 +1,204 @@
+package localclient
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// minWait is what a wait that is taken up again asks for at least.
+const minWait = command.Span(time.Millisecond)
+
+// claimWithin is how long a call that may be detached pauses at most: half of
+// detachWindow.
+const claimWithin = time.Second
+
+// run proposes a command and repeats it as far as the policy allows. It returns
+// the attempt that was answered, to be released by the caller, or the error and
+// the outcome that its details tell.
+func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) (a *replica.Call, outcome string, err error) {
+	if c.closed.Load() {
+		return nil, clientClosed.Outcome(), ErrorOf(op, clientClosed, nil)
+	}
+	if f := replica.CheckInput(cmd); f != nil {
+		return nil, f.Outcome(), ErrorOf(op, f, nil)
+	}
+	m := c.member
+	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, patience: m.loop.Patience()}
+	for {
+		a = m.loop.NewCall(r.patience)
+		a.Cmd = *cmd
+		a.Refusal = m.cfg.Limits.Check(cmd)
+		f, ctxErr := m.loop.Await(ctx, a)
+		if f == nil {
+			a.Reply.Unsure = r.unsure
+			return a, "", nil
+		}
+		f = r.note(f, a, cmd)
+		if ctxErr == nil && r.again(f, cmd) {
+			if f.Interrupted {
+				continue
+			}
+			ctxErr = m.life.Pause(ctx, r.pause(f, cmd))
+			if ctxErr == nil {
+				continue
+			}
+		}
+		return nil, f.Outcome(), ErrorOf(op, f, ctxErr)
+	}
+}
+
+// repeats is what a call knows of its failed attempts.
+type repeats struct {
+	member   *Member
+	policy   *client.RetryPolicy
+	timeout  command.Span // the wait that the caller asked for
+	patience time.Duration
+	begun    time.Time // of the first attempt
+	tries    int
+	unsure   bool // an attempt may have been applied
+}
+
+// note takes a failure in, and returns what it means after those before it.
+func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command) *failure.Failure {
+	if r.begun.IsZero() {
+		if r.begun = a.FirstArrival(); r.begun.IsZero() { // it did not get as far as the loop
+			r.begun = r.member.life.Clock.Now()
+		}
+	}
+	switch {
+	case f.Outcome() == failure.OutcomeUnknown:
+		// Only now may another attempt find the traces of an earlier one.
+		r.unsure = true
+		cmd.Attempt++
+	case r.unsure && f.Outcome() == failure.OutcomeNotProposed:
+		f = f.StillUnknown()
+	}
+	if r.member.life.Ctx.Err() != nil {
+		f = f.AtClosing()
+	}
+	return f
+}
+
+// again reports whether the call may be made again. One whose wait was
+// interrupted always may: it keeps its place, and what is left of its wait.
+func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
+	waited := r.member.life.Clock.Now().Sub(r.begun)
+	if cmd.Wait {
+		wanted := r.timeout
+		if wanted == 0 {
+			wanted = command.Span(r.member.cfg.Limits.DefaultWait)
+		}
+		cmd.Timeout = max(wanted-command.Span(waited), minWait)
+	}
+	switch {
+	case f.Closed:
+		return false
+	case f.Interrupted:
+		r.patience = time.Duration(cmd.Timeout) + r.member.cfg.RequestTimeout
+		return true
+	case !cmd.Wait && waited >= r.member.cfg.RequestTimeout:
+		return false
+	}
+	return r.tries < r.policy.MaxRetries && slices.Contains(r.policy.RetryableErrors, f.Code)
+}
+
+// pause is how long to wait before the repeat after a failure; it counts the
+// repeat. A call that may stand in a queue, unknown to its member, comes back
+// while its place is kept, whatever the policy says.
+func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration {
+	d := backoff(r.policy, r.tries)
+	r.tries++
+	if cmd.Wait && f.Outcome() == failure.OutcomeUnknown {
+		d = min(d, claimWithin)
+	}
+	return d
+}
+
+// read makes a linearizable read; a read may always be repeated.
+func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, lock string, waiters bool) (replica.Reply, error) {
+	if c.closed.Load() {
+		return replica.Reply{}, ErrorOf(op, clientClosed, nil)
+	}
+	m, policy := c.member, c.policy.Load()
+	for tries := 0; ; tries++ {
+		a := m.loop.NewCall(m.loop.Patience())
+		a.Cmd.Lock, a.Read, a.WithWaiters = lock, kind, waiters
+		sent := m.life.Clock.Now()
+		f, ctxErr := m.loop.Await(ctx, a)
+		if f == nil {
+			rep := a.Reply
+			rep.At = sent
+			m.loop.Recycle(a)
+			return rep, nil
+		}
+		if m.life.Ctx.Err() != nil {
+			f = f.AtClosing()
+		}
+		if ctxErr != nil || f.Closed || tries >= policy.MaxRetries || !slices.Contains(policy.RetryableErrors, f.Code) {
+			return replica.Reply{}, ErrorOf(op, f, ctxErr)
+		}
+		if err := m.life.Pause(ctx, backoff(policy, tries)); err != nil {
+			return replica.Reply{}, ErrorOf(op, f, err)
+		}
+	}
+}
+
+// confirm asks once more how long a grant has left, when the answer could not
+// say so: it had waited elsewhere, or its leader was out of office. A grant that
+// cannot be confirmed, or is gone, counts as having nothing left. It reports
+// whether the question was answered.
+func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered bool) {
+	if rep.Timed {
+		return true
+	}
+	rep.Remaining = 0
+	grant := &rep.Result.Lock
+	now, err := c.read(ctx, "Acquire", replica.ReadLock, grant.ID, false)
+	if err != nil {
+		return false
+	}
+	if now.Result.Lock.Version == grant.Version && now.Result.Lock.Held() {
+		rep.At, rep.Remaining, rep.Timed = now.At, command.Span(max(0, now.Result.Lock.End-now.Now)), true
+	}
+	return true
+}
+
+// confirmAgain is confirm where this member cannot read, as when its disk hangs:
+// the same call, made once more without waiting, is answered with the grant that
+// it has. It must not be made for a grant that is gone: it would take the lock anew.
+func (c *localClient) confirmAgain(ctx context.Context, acquire *command.Command, rep *replica.Reply) {
+	cmd := *acquire
+	cmd.Wait, cmd.Timeout, cmd.Attempt = false, 0, max(cmd.Attempt, 1)+1
+	a, _, err := c.run(ctx, "Acquire", &cmd)
+	if err != nil {
+		return
+	}
+	defer c.member.loop.Recycle(a)
+	if a.Reply.Timed && a.Reply.Result.Code == pb.ErrorCode_OK {
+		*rep = a.Reply
+	}
+}
+
+// backoff is the pause before the repeat after tries repeats.
+func backoff(p *client.RetryPolicy, tries int) time.Duration {
+	d := float64(p.InitialBackoff)
+	for range tries {
+		d *= p.BackoffMultiplier
+	}
+	d = min(d, float64(p.MaxBackoff))
+	return time.Duration(d * (1 + p.JitterFactor*(2*rand.Float64()-1)))
+}
+
+func lostConnection(ctx context.Context) bool {
+	return errors.Is(context.Cause(ctx), callctx.ErrConnectionLost)
+}

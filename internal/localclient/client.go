@@ -1,0 +1,264 @@
+package localclient
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// localClient is a client.Client that calls a member of this process: a
+// function call on the leader, one hop elsewhere. What a member answers only
+// for itself (a leader was lost, an outcome is unknown) it repeats, with the
+// same identity, as the retry policy says.
+type localClient struct {
+	member *Member
+	closed atomic.Bool
+	policy atomic.Pointer[client.RetryPolicy]
+}
+
+var _ client.Client = (*localClient)(nil)
+
+func newLocalClient(m *Member) *localClient {
+	c := &localClient{member: m}
+	c.SetRetryPolicy(client.DefaultRetryPolicy())
+	return c
+}
+
+// Close closes this client only.
+func (c *localClient) Close() error {
+	c.closed.Store(true)
+	return nil
+}
+
+// Clock is the member's: what is held through this client counts by it.
+func (c *localClient) Clock() clock.Clock { return c.member.life.Clock }
+
+// SetRetryPolicy governs the repeats of calls made from now on.
+func (c *localClient) SetRetryPolicy(policy client.RetryPolicy) {
+	policy.RetryableErrors = slices.Clone(policy.RetryableErrors)
+	c.policy.Store(&policy)
+}
+
+// GetMetrics returns nil: calls in process are not measured.
+func (c *localClient) GetMetrics() client.Metrics { return nil }
+
+// IsConnected reports whether this member runs and knows a leader.
+func (c *localClient) IsConnected() bool {
+	return !c.closed.Load() && c.member.loop.Leader().Lead != 0
+}
+
+// GetLeaderAddress returns the client address of the leader, "" if unknown.
+func (c *localClient) GetLeaderAddress() string {
+	_, address := c.member.cfg.Leader()
+	return address
+}
+
+func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	const op = "Acquire"
+	if req == nil {
+		detail, err := c.refuse(op, nilRequest)
+		return &client.AcquireResult{Error: detail}, err
+	}
+	cmd := command.Command{
+		Kind: command.Acquire, Lock: req.LockID, Client: req.ClientID, Request: req.RequestID,
+		Wait: req.Wait, Attempt: max(req.Attempt, 1), Priority: req.Priority,
+		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
+	}
+	if cmd.Request != "" && c.member.withdraws(&cmd) {
+		return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
+	}
+	a, outcome, err := c.run(ctx, op, &cmd)
+	if err != nil {
+		unsure := outcome == failure.OutcomeUnknown || req.Attempt > 1 // this call, or one that it repeats
+		if cmd.Request != "" && unsure && ctx.Err() != nil && !lostConnection(ctx) {
+			c.member.withdraw(&cmd)
+		}
+		return &client.AcquireResult{Error: detailOf(err)}, err
+	}
+	defer c.member.loop.Recycle(a)
+	rep := &a.Reply
+	if rep.Result.Code != pb.ErrorCode_OK {
+		return refusedAcquire(op, rep)
+	}
+	if !c.confirm(ctx, rep) {
+		c.confirmAgain(ctx, &cmd, rep)
+	}
+	if lostConnection(ctx) { // nobody would hear of the grant
+		res := rep.Result
+		c.member.loop.Do(func(r *replica.Replica) { r.Unheard(&res) })
+		err := ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeUnknown), ctx.Err())
+		return &client.AcquireResult{Error: detailOf(err)}, err
+	}
+	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep)}, nil
+}
+
+func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	const op = "Release"
+	if req == nil {
+		detail, err := c.refuse(op, nilRequest)
+		return &client.ReleaseResult{Error: detail}, err
+	}
+	cmd := command.Command{Kind: command.Release, Lock: req.LockID, Client: req.ClientID, Version: req.Version}
+	a, _, err := c.run(ctx, op, &cmd)
+	if err != nil {
+		return &client.ReleaseResult{Error: detailOf(err)}, err
+	}
+	defer c.member.loop.Recycle(a)
+	rep := &a.Reply
+	if rep.Result.Code == pb.ErrorCode_OK || rep.Unsure && rep.Result.ShowsEndOf(req.Version) {
+		return &client.ReleaseResult{Released: true, WaiterPromoted: rep.Result.Promoted}, nil
+	}
+	detail, err := refusalOf(op, rep)
+	return &client.ReleaseResult{Error: detail}, err
+}
+
+func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	const op = "Renew"
+	if req == nil {
+		detail, err := c.refuse(op, nilRequest)
+		return &client.RenewResult{Error: detail}, err
+	}
+	cmd := command.Command{Kind: command.Renew, Lock: req.LockID, Client: req.ClientID, Version: req.Version, TTL: command.Span(req.NewTTL)}
+	a, _, err := c.run(ctx, op, &cmd)
+	if err != nil {
+		return &client.RenewResult{Error: detailOf(err)}, err
+	}
+	defer c.member.loop.Recycle(a)
+	rep := &a.Reply
+	if rep.Result.Code != pb.ErrorCode_OK {
+		detail, err := refusalOf(op, rep)
+		return &client.RenewResult{Error: detail}, err
+	}
+	c.confirm(ctx, rep)
+	return &client.RenewResult{Renewed: true, Lock: lockOf(rep)}, nil
+}
+
+func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+	const op = "EnqueueWaiter"
+	if req == nil {
+		detail, err := c.refuse(op, nilRequest)
+		return &client.EnqueueResult{Error: detail}, err
+	}
+	cmd := command.Command{
+		Kind: command.Enqueue, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
+		Priority: req.Priority, Timeout: command.Span(req.Timeout),
+	}
+	a, _, err := c.run(ctx, op, &cmd)
+	if err != nil {
+		return &client.EnqueueResult{Error: detailOf(err)}, err
+	}
+	defer c.member.loop.Recycle(a)
+	rep := &a.Reply
+	if rep.Result.Code != pb.ErrorCode_OK && !(rep.Unsure && rep.Result.ShowsGrantTo(&cmd)) {
+		detail, err := refusalOf(op, rep)
+		return &client.EnqueueResult{Error: detail}, err
+	}
+	result := &client.EnqueueResult{Enqueued: true}
+	if rep.Result.Queued {
+		result.Position = rep.Result.Position
+		result.EstimatedWaitDuration = estimatedWait(rep)
+	}
+	return result, nil
+}
+
+func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+	const op = "CancelWait"
+	if req == nil {
+		detail, err := c.refuse(op, nilRequest)
+		return &client.CancelWaitResult{Error: detail}, err
+	}
+	cmd := command.Command{Kind: command.Cancel, Lock: req.LockID, Client: req.ClientID, Version: req.Version}
+	if req.RequestID != "" {
+		cmd.Kind, cmd.Request, cmd.Version = command.Withdraw, req.RequestID, 0
+	}
+	a, _, err := c.run(ctx, op, &cmd)
+	if err != nil {
+		return &client.CancelWaitResult{Error: detailOf(err)}, err
+	}
+	defer c.member.loop.Recycle(a)
+	rep := &a.Reply
+	if rep.Result.Code != pb.ErrorCode_OK && !(rep.Unsure && rep.Result.Code == pb.ErrorCode_NOT_WAITING) {
+		detail, err := refusalOf(op, rep)
+		return &client.CancelWaitResult{Error: detail}, err
+	}
+	return &client.CancelWaitResult{Cancelled: true}, nil
+}
+
+func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	const op = "GetLockInfo"
+	if req == nil {
+		_, err := c.refuse(op, nilRequest)
+		return nil, err
+	}
+	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
+		_, err := c.refuse(op, f)
+		return nil, err
+	}
+	if req.IncludeWaiters {
+		if err := c.beginListing(ctx, op); err != nil {
+			return nil, err
+		}
+		defer c.endListing()
+	}
+	rep, err := c.read(ctx, op, replica.ReadLock, req.LockID, req.IncludeWaiters)
+	if err != nil {
+		return nil, err
+	}
+	if !rep.Found {
+		_, err := c.refuse(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"})
+		return nil, err
+	}
+	return infoOf(&rep.Result.Lock, queueOf(&rep), &rep), nil
+}
+
+func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	const op = "GetLocks"
+	if req == nil {
+		_, err := c.refuse(op, nilRequest)
+		return &client.GetLocksResult{}, err
+	}
+	if f := checkListing(req); f != nil {
+		_, err := c.refuse(op, f)
+		return &client.GetLocksResult{}, err
+	}
+	if err := c.beginListing(ctx, op); err != nil {
+		return &client.GetLocksResult{}, err
+	}
+	defer c.endListing()
+	rep, err := c.read(ctx, op, replica.ReadTable, "", false)
+	if err != nil {
+		return &client.GetLocksResult{}, err
+	}
+	return listingOf(ctx, op, req, &rep)
+}
+
+// maxListings is how many listings a member makes at a time. Each takes the processor and
+// keeps a copy of the table: thousands at once would leave the loop without time.
+const maxListings = 4
+
+// beginListing waits for a place among the listings.
+func (c *localClient) beginListing(ctx context.Context, op string) error {
+	m := c.member
+	limit := m.life.Clock.NewTimer(m.loop.Patience())
+	defer limit.Stop()
+	select {
+	case m.listings <- struct{}{}:
+		return nil
+	case <-limit.C:
+		return ErrorOf(op, failure.Overloaded, nil)
+	case <-m.life.Ctx.Done():
+		return ErrorOf(op, failure.MemberGone, nil)
+	case <-ctx.Done():
+		return ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+	}
+}
+
+func (c *localClient) endListing() { <-c.member.listings }

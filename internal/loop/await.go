@@ -1,0 +1,192 @@
+package loop
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+	"weak"
+
+	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// One attempt of a call from this process: hand it in, wait for the reply, or give up.
+
+// NewCall takes a call from the pool. It may wait for patience to be proposed.
+func (l *Loop) NewCall(patience time.Duration) *replica.Call {
+	c, ok := l.calls.pool.Get().(*replica.Call)
+	if !ok {
+		c = &replica.Call{Done: make(chan struct{}, 1)}
+		l.calls.note(c)
+	}
+	c.Patience = patience
+	return c
+}
+
+// Recycle puts a call back that has succeeded. Do not recycle one that has failed: it may
+// still be in a list of the replica.
+func (l *Loop) Recycle(c *replica.Call) {
+	*c = replica.Call{Done: c.Done}
+	l.calls.pool.Put(c)
+}
+
+// Patience is how long a call of this member usually waits to be proposed.
+func (l *Loop) Patience() time.Duration { return min(replica.HoldLimit, l.cfg.RequestTimeout) }
+
+// Await hands a call to the loop and waits. Without a failure, the reply is in the call.
+// If ctx ends first, the error is ctx's, and the failure says whether the command may
+// have been proposed.
+func (l *Loop) Await(ctx context.Context, c *replica.Call) (*failure.Failure, error) {
+	if err := ctx.Err(); err != nil {
+		return failure.EndedBy(err, failure.OutcomeNotProposed), err
+	}
+	if f, err := l.AwaitRunning(ctx); f != nil {
+		return f, err
+	}
+	l.life.Clock.Await(ctx.Done()) // what comes to a paused process arrives when it goes on
+	if !l.inbox.call(c) {
+		return failure.MemberGone, nil
+	}
+	if !answeredBefore(ctx, c) {
+		return l.giveUp(ctx, c), ctx.Err()
+	}
+	return c.Reply.Failure, nil
+}
+
+// answeredBefore waits for the reply, or for the end of ctx. The loop answers every call,
+// even when it ends. So a call without a deadline needs no select, which costs twice as much.
+func answeredBefore(ctx context.Context, c *replica.Call) bool {
+	if ctx.Done() == nil {
+		<-c.Done
+		return true
+	}
+	select {
+	case <-c.Done:
+		return true
+	case <-ctx.Done():
+	}
+	select {
+	case <-c.Done: // at the same time
+		return true
+	default:
+		return false
+	}
+}
+
+// giveUp leaves a call whose context has ended.
+func (l *Loop) giveUp(ctx context.Context, c *replica.Call) *failure.Failure {
+	if !c.Cancel() {
+		return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed)
+	}
+	how := command.Cancelled
+	if errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
+		how = command.Disconnected
+	}
+	l.Do(func(r *replica.Replica) { r.Leave(c, how) })
+	return failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)
+}
+
+// AwaitRunning waits for the cluster's first start, as long as a call waits for a leader.
+// Its results are those of await.
+func (l *Loop) AwaitRunning(ctx context.Context) (*failure.Failure, error) {
+	if l.IsRunning() {
+		return nil, nil
+	}
+	limit := l.life.Clock.NewTimer(l.Patience())
+	defer limit.Stop()
+	select {
+	case <-l.running:
+		return nil, nil
+	case <-l.life.Ctx.Done():
+		return failure.MemberGone, nil
+	case <-limit.C:
+		return failure.NoLeader.Because(l.WhyNotRunning()), nil
+	case <-ctx.Done():
+		return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed).Because(l.WhyNotRunning()), ctx.Err()
+	}
+}
+
+// ChangeMembers takes a request to the leader. It repeats it while the outcome is unknown
+// and there is time. When it succeeds, the network knows of the change. Its results are
+// those of await.
+func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*failure.Failure, error) {
+	clock := l.life.Clock
+	begun, unsure := clock.Now(), false
+	for {
+		c := l.NewCall(l.cfg.RequestTimeout)
+		c.Change = req
+		f, err := l.Await(ctx, c)
+		if f == nil {
+			l.Recycle(c)
+			_ = l.FinishTurn(ctx) // the change is made, whatever ends this wait
+			return nil, nil
+		}
+		unsure = unsure || f.Outcome() == failure.OutcomeUnknown
+		refused := f.Details[failure.DetailChange] != ""
+		over := err != nil || f.Closed || refused || clock.Now().Sub(begun) >= l.cfg.RequestTimeout
+		if over || f.Code != pb.ErrorCode_UNAVAILABLE && f.Code != pb.ErrorCode_NO_LEADER {
+			if unsure && !refused {
+				f = f.StillUnknown()
+			}
+			return f, err
+		}
+		if err := l.life.Pause(ctx, l.cfg.Tick); err != nil {
+			return f, err
+		}
+	}
+}
+
+// CatchUp waits until this member and its network know all changes of the members that
+// were made before. That takes a majority. False means that ctx or the member has ended.
+func (l *Loop) CatchUp(ctx context.Context) bool {
+	for l.life.Ctx.Err() == nil {
+		c := l.NewCall(l.Patience())
+		c.Read = replica.ReadIndex
+		if f, _ := l.Await(ctx, c); f == nil {
+			l.Recycle(c)
+			return l.FinishTurn(ctx) == nil
+		}
+		if l.life.Pause(ctx, l.cfg.Tick) != nil {
+			break
+		}
+	}
+	return false
+}
+
+// callPool keeps calls for reuse. It also knows all calls that are in use: after a panic
+// of the loop, no list of the replica has them all.
+type callPool struct {
+	pool sync.Pool
+	mu   struct {
+		sync.Mutex
+		made  []weak.Pointer[replica.Call]
+		prune int // len(made) at which those that are gone are dropped
+	}
+}
+
+func (p *callPool) note(c *replica.Call) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.mu.made) >= p.mu.prune {
+		p.mu.made = slices.DeleteFunc(p.mu.made, func(w weak.Pointer[replica.Call]) bool { return w.Value() == nil })
+		p.mu.prune = max(1024, 2*len(p.mu.made))
+	}
+	p.mu.made = append(p.mu.made, weak.Make(c))
+}
+
+// abort ends every call that waits. The loop is gone.
+func (p *callPool) abort() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, w := range p.mu.made {
+		if c := w.Value(); c != nil {
+			c.Abort(failure.MemberClosed)
+		}
+	}
+}

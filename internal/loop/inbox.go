@@ -1,0 +1,250 @@
+package loop
+
+import (
+	"runtime"
+	"sync"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/replica"
+)
+
+// inbox is the one door into the loop. Everything that happens outside lies
+// here until the loop's next turn takes all of it at once.
+type inbox struct {
+	clock clock.Clock
+	// wake has room for one token; a token means that something lies here.
+	// It is never closed.
+	wake chan struct{}
+	room *sync.Cond // signalled when peers' frames have been taken
+
+	crowded int // turns for which gather does not yield; belongs to the loop
+
+	mu struct {
+		sync.Mutex
+		next   arrivals
+		turn   uint64 // counts what the loop has taken
+		closed bool
+	}
+}
+
+// arrivals is what one turn of the loop takes.
+type arrivals struct {
+	calls    []*replica.Call
+	messages []*raftpb.Message // the disk's answers
+	frames   []received
+	requests []func(*replica.Replica) // everything rare
+}
+
+// received is a frame of a peer, or something to be done between the frames: a
+// stream ends when all that came over it has been taken, not before.
+type received struct {
+	frame         frame.Frame
+	do            func(*replica.Replica)
+	from, session uint64
+}
+
+// Stream is a peer's stream as the loop sees it. Each stream has room of its own in the
+// inbox, so raft's messages never wait because of calls.
+type Stream struct {
+	Peer    uint64 // its id in raft
+	Session uint64 // the number of the stream
+
+	bytes int    // that lie in the inbox
+	turn  uint64 // in which they came
+}
+
+// maxInflow is how many bytes of one stream may lie here before its receiver waits, and
+// with it the peer's sender.
+const maxInflow = 16 << 20
+
+func newInbox(c clock.Clock) *inbox {
+	in := &inbox{clock: c, wake: make(chan struct{}, 1)}
+	in.room = sync.NewCond(&in.mu)
+	return in
+}
+
+func (in *inbox) signal() {
+	select {
+	case in.wake <- struct{}{}:
+	default:
+	}
+}
+
+// call puts a call in. It returns false when the member is closed. The instant
+// of arrival is taken under the lock: whatever the loop has not taken yet
+// arrived after the instant of that turn.
+func (in *inbox) call(c *replica.Call) bool {
+	in.mu.Lock()
+	if in.mu.closed {
+		in.mu.Unlock()
+		return false
+	}
+	c.Arrive(in.clock.Now())
+	in.mu.next.calls = append(in.mu.next.calls, c)
+	in.mu.Unlock()
+	in.signal()
+	return true
+}
+
+// request puts in something to be done in the loop. False as in call.
+func (in *inbox) request(do func(*replica.Replica)) bool {
+	in.mu.Lock()
+	if in.mu.closed {
+		in.mu.Unlock()
+		return false
+	}
+	in.mu.next.requests = append(in.mu.next.requests, do)
+	in.mu.Unlock()
+	in.signal()
+	return true
+}
+
+// inOrder puts in something to be done in the loop behind the frames that have
+// come. False as in call.
+func (in *inbox) inOrder(do func(*replica.Replica)) bool {
+	in.mu.Lock()
+	if in.mu.closed {
+		in.mu.Unlock()
+		return false
+	}
+	in.mu.next.frames = append(in.mu.next.frames, received{do: do})
+	in.mu.Unlock()
+	in.signal()
+	return true
+}
+
+// answers puts in what the disk answers to raft.
+func (in *inbox) answers(messages []*raftpb.Message) {
+	if len(messages) == 0 {
+		return
+	}
+	in.mu.Lock()
+	in.mu.next.messages = append(in.mu.next.messages, messages...)
+	in.mu.Unlock()
+	in.signal()
+}
+
+// receive puts in a peer's frame of so many bytes; it blocks while too much of the
+// same stream lies here. False as in call.
+func (in *inbox) receive(f received, flow *Stream, size int) bool {
+	in.mu.Lock()
+	for flow.turn == in.mu.turn && flow.bytes > maxInflow && !in.mu.closed {
+		in.room.Wait()
+	}
+	if in.mu.closed {
+		in.mu.Unlock()
+		return false
+	}
+	if flow.turn != in.mu.turn {
+		flow.bytes, flow.turn = 0, in.mu.turn
+	}
+	flow.bytes += size
+	in.mu.next.frames = append(in.mu.next.frames, f)
+	in.mu.Unlock()
+	in.signal()
+	return true
+}
+
+// gather lets the callers that were just answered come back first, so that their
+// next calls ride together instead of splitting into cohorts that halve the
+// throughput. It yields the processor at least twice, and as long as calls keep
+// coming. When tens of thousands of callers want the processor, the loop gets it back
+// late, and heartbeats with it: then it does not yield for a while.
+func (in *inbox) gather() {
+	const most, late, turns = 16, 10 * time.Millisecond, 100
+	if in.crowded > 0 {
+		in.crowded--
+		return
+	}
+	begun := in.clock.Now()
+	runtime.Gosched()
+	before := in.waiting()
+	for range most {
+		if in.clock.Now().Sub(begun) > late {
+			in.crowded = turns
+			return
+		}
+		runtime.Gosched()
+		now := in.waiting()
+		if now == before {
+			return
+		}
+		before = now
+	}
+}
+
+func (in *inbox) waiting() int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return len(in.mu.next.calls)
+}
+
+// take returns all that lies here and the instant of it, and puts the emptied
+// slices of an earlier turn in its place.
+func (in *inbox) take(empty arrivals) (arrivals, time.Time) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	taken := in.mu.next
+	in.mu.next = empty
+	in.mu.turn++
+	in.room.Broadcast()
+	return taken, in.clock.Now()
+}
+
+// close refuses whatever comes from now on and returns what lies here.
+func (in *inbox) close() arrivals {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.mu.closed = true
+	taken := in.mu.next
+	in.mu.next = arrivals{}
+	in.room.Broadcast()
+	return taken
+}
+
+// reset empties a turn's slices for reuse.
+func (a *arrivals) reset() arrivals {
+	clear(a.calls)
+	clear(a.messages)
+	clear(a.frames)
+	clear(a.requests)
+	return arrivals{a.calls[:0], a.messages[:0], a.frames[:0], a.requests[:0]}
+}
+
+// handIn gives the replica all that has arrived, except the calls.
+func (a *arrivals) handIn(r *replica.Replica) error {
+	for _, request := range a.requests {
+		request(r)
+	}
+	for _, m := range a.messages {
+		if err := r.Step(m); err != nil {
+			return err
+		}
+	}
+	for i := range a.frames {
+		if err := a.frames[i].handIn(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *received) handIn(r *replica.Replica) error {
+	if f.do != nil {
+		f.do(r)
+		return nil
+	}
+	for _, m := range f.frame.Messages {
+		if err := r.Step(m); err != nil {
+			return err
+		}
+	}
+	for _, m := range f.frame.Forwards {
+		r.Receive(f.from, f.session, m)
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package peers
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// directory is the way to every peer, as of the newest roster that this member knows. It
+// never changes: the loop makes a new one when the members change.
+type directory struct {
+	roster *membership.Roster
+	byName map[string]*outbox // the peers of the roster that have come
+	byNode map[uint64]*outbox // the same, and removed ones until removePeers
+	// vacant are the members that have not come yet, each with what stops dialing it.
+	vacant map[string]context.CancelFunc
+}
+
+// learn adds the members that a peer knows and this member's log does not name yet. The
+// leader may be one of them, and the log only grows through the leader.
+func (p *Peers) learn(theirs *bootstrap.Hello) {
+	told := p.bootstrap.NewerMembers(theirs)
+	if told == nil || !p.loop.IsRunning() {
+		return
+	}
+	if _, err := loop.Look(p.life.Ctx, p.loop, func(r *replica.Replica) bool { return r.LearnMembers(told) }); err == nil {
+		_ = p.loop.FinishTurn(p.life.Ctx) // an error is the end of this member
+	}
+}
+
+// AddPeers implements loop.Network. It also dials the members that have not come yet.
+func (p *Peers) AddPeers(now *membership.Roster) {
+	old, self := p.directory.Load(), p.bootstrap.Identity().NodeID()
+	next := &directory{roster: now, byName: map[string]*outbox{}, byNode: map[uint64]*outbox{}, vacant: p.dialVacant(old.vacant, now)}
+	maps.Copy(next.byNode, old.byNode)
+	for i := range now.Members {
+		m := &now.Members[i]
+		if m.Node == 0 || m.Node == self {
+			continue
+		}
+		o := next.byNode[m.Node]
+		if o == nil {
+			o = newOutbox(p, m.Name, m.Node)
+			next.byNode[m.Node] = o
+			p.life.Go("outbox", func() {
+				defer o.cancel()
+				o.run(o.ctx)
+			})
+		}
+		next.byName[m.Name] = o
+	}
+	p.bootstrap.SetMembers(now)
+	p.directory.Store(next)
+}
+
+// RemovePeers implements loop.Network. What is queued for a removed peer may be the answer
+// to the call that removed it.
+func (p *Peers) RemovePeers() {
+	next := *p.directory.Load()
+	next.byNode = maps.Clone(next.byNode)
+	var gone []*outbox
+	p.mu.Lock()
+	for _, node := range slices.Sorted(maps.Keys(next.byNode)) {
+		if o := next.byNode[node]; next.byName[o.name] != o {
+			gone = append(gone, o)
+			delete(next.byNode, node)
+			delete(p.clients, o.name)
+		}
+	}
+	p.mu.Unlock()
+	p.directory.Store(&next)
+	for _, o := range gone {
+		o.closeAfterFlush()
+	}
+}
+
+// Address is where a peer is reached: where the configuration says, or what the
+// log has for a name that the configuration lacks.
+func (p *Peers) Address(name string) (string, error) {
+	if addr := p.cfg.Boot.InitialCluster[name]; addr != "" {
+		return addr, nil
+	}
+	if m := p.directory.Load().roster.Find(name); m != nil && m.Address != "" {
+		return m.Address, nil
+	}
+	if addr := p.bootstrap.ToldAddress(name); addr != "" {
+		return addr, nil
+	}
+	return "", fmt.Errorf("no address of member %q is known: InitialCluster does not name it", name)
+}
+
+// addresses are where all members are reached, as far as this one knows.
+func (p *Peers) addresses() map[string]string {
+	all := map[string]string{}
+	for _, m := range p.directory.Load().roster.Members {
+		if addr, err := p.Address(m.Name); err == nil {
+			all[m.Name] = addr
+		}
+	}
+	return all
+}
+
+// Both must end well within a handshake.
+const (
+	catchUpLimit = bootstrap.HandshakeTimeout / 4
+	admitLimit   = bootstrap.HandshakeTimeout / 2
+)
+
+// catchUp reports whether this member knows all changes of the members that were made
+// before. It asks a majority.
+func (p *Peers) catchUp() bool {
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, catchUpLimit)
+	defer cancel()
+	return p.loop.CatchUp(ctx)
+}
+
+// admit gives the place that waits for it to a member that has come with an
+// empty storage. The place is its own when the log says so, not before.
+func (p *Peers) admit(theirs *bootstrap.Hello) error {
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
+	defer cancel()
+	var since uint64 // the place that it has come to, and not a later one of the name
+	if m := p.directory.Load().roster.Find(theirs.Name); m != nil && m.Since > snapshot.FirstIndex {
+		since = m.Since // a roster that a peer has told has no tenancies
+	}
+	bind := membership.Change{Kind: membership.Bind, Name: theirs.Name, Since: since, Node: theirs.Incarnation}
+	if f, _ := p.loop.ChangeMembers(ctx, &membership.Request{Change: bind}); f != nil { // f says why ctx has ended
+		return fmt.Errorf("admit %s: %s", theirs.Name, f.Message)
+	}
+	return nil
+}

@@ -1,0 +1,15 @@
+// Package peers keeps the streams to and from the other members.
+//
+// Peers is the network of a loop. The transport calls Accept for each stream that comes.
+//
+//	handshake.go        greet a peer, be greeted, receive its frames
+//	directory.go        who the peers are, as members come and go
+//	outbox.go           send to one peer
+//	snapshotsend.go     send a snapshot, on a stream of its own
+//	snapshotreceive.go  receive one
+//	vacant.go           dial members that have not come yet
+//	missing.go          tell whom the first start waits for
+//
+// Sending never blocks the loop. Calls never delay raft's messages. What a peer sends ends
+// its stream at most.
+package peers

@@ -1,0 +1,255 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/lifetime"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/replica"
+)
+
+// The meeting of members: greeting a peer, being greeted, receiving its frames.
+
+// greet opens a stream to a member and shakes hands. It blocks at most
+// handshakeTimeout. The error is around ErrDiskLost when the peer says so. With an error
+// comes the answer of a peer that refuses, if there is one.
+func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (Stream, bootstrap.Hello, error) {
+	ctx, cancel := p.life.Clock.WithTimeout(ctx, bootstrap.HandshakeTimeout)
+	defer cancel()
+	addr, err := p.Address(name)
+	if err != nil {
+		return nil, bootstrap.Hello{}, err
+	}
+	if p.cfg.Dial == nil {
+		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: this member was opened without a Transport", name)
+	}
+	stream, err := p.cfg.Dial(ctx, addr)
+	if err != nil {
+		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+	}
+	mine := p.bootstrap.Hello(name, why)
+	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
+	answer, err := exchange(ctx, stream, &mine)
+	if err == nil {
+		err = mine.CheckAnswer(&answer, name)
+	}
+	if err == nil {
+		p.learn(&answer)
+	}
+	if err != nil {
+		_ = stream.Close() // the handshake's error is the one that matters
+		return nil, answer, fmt.Errorf("handshake with %s: %w", name, err)
+	}
+	return stream, answer, nil
+}
+
+// exchange says hello and takes the answer.
+func exchange(ctx context.Context, stream Stream, mine *bootstrap.Hello) (bootstrap.Hello, error) {
+	stop := context.AfterFunc(ctx, func() { _ = stream.Close() })
+	defer stop()
+	b, err := mine.Encode()
+	if err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
+	}
+	if err := stream.Send(b); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("send hello: %w", err)
+	}
+	if b, err = stream.Recv(); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("receive hello: %w", err)
+	}
+	return bootstrap.DecodeHello(b)
+}
+
+// Ask meets a member without sending frames, as members that are not yet a
+// cluster do.
+func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
+	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+	addr, _ := p.Address(name) // greet has said so if there is none
+	p.loop.Explain(p.missing.note(name, addr, err))
+	if err != nil {
+		if why := plainly(err); p.life.Ctx.Err() == nil && p.logLimit.isNew(name+" "+why) {
+			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)
+		}
+		return answer, err
+	}
+	p.met(name, answer.ClientAddress)
+	return answer, stream.Close()
+}
+
+// Accept serves one stream of a peer: its hello, then its frames, until it ends.
+func (p *Peers) Accept(stream Stream) {
+	session := p.sessions.Add(1) // before the peer hears of it, and can open the next one
+	err := p.life.Guard(func() error {
+		theirs, err := p.welcome(stream)
+		switch {
+		case err != nil:
+			return err
+		case theirs.Snapshot:
+			return p.receiveSnapshot(stream, &theirs)
+		case theirs.Frames, theirs.Calls:
+			return p.receiveFrames(stream, theirs, session)
+		}
+		return nil
+	})
+	if errors.Is(err, bootstrap.ErrSplit) {
+		p.life.End(err) // it asks nobody itself, and grants locks that the first cluster has granted
+	} else if err != nil && !errors.Is(err, errNotStarted) && p.life.Ctx.Err() == nil {
+		why := err.Error()
+		why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
+		if p.logLimit.isNew(why) {
+			p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
+		}
+	}
+}
+
+// maxLine is how much the log says of an error, in bytes: a peer chooses the names in it.
+const maxLine = 1000
+
+// welcome takes a peer's hello and answers it. The error is that of the
+// judgement, also when the peer has been told.
+func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
+	timer := p.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = stream.Close() })
+	defer timer.Stop()
+	b, err := stream.Recv()
+	if err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("receive hello: %w", err)
+	}
+	theirs, err := bootstrap.DecodeHello(b)
+	if err != nil {
+		return bootstrap.Hello{}, err
+	}
+	answer, judged := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
+	if judged == nil {
+		answer, judged = p.reply(&theirs)
+	} else {
+		answer.Refusal = &bootstrap.Refusal{Text: judged.Error()}
+	}
+	if judged != nil && answer.Started {
+		answer = bootstrap.Hello{Refusal: answer.Refusal} // the numbers of members are for members
+	} // before that, who is refused must know what has become of the first start: see isVoid
+	if b, err = answer.Encode(); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
+	}
+	if err := stream.Send(b); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("send hello: %w", err)
+	}
+	if judged != nil {
+		_, _ = stream.Recv() // until the peer has read the answer and goes
+		return bootstrap.Hello{}, fmt.Errorf("handshake with %q: %w", theirs.Name, judged)
+	}
+	p.met(theirs.Name, theirs.ClientAddress)
+	if !theirs.CarriesData() {
+		_, _ = stream.Recv() // likewise
+	}
+	return theirs, nil
+}
+
+// errNotStarted refuses a peer for a moment: members start one after the other.
+var errNotStarted = bootstrap.Refused("this member is not started yet")
+
+// speaksFor refuses who shows the certificate of another than it says it is: a client, for
+// instance, whose certificate is of the same authority. Of one whose address is not known
+// here, the address that it tells has to do; who tells none is nobody.
+func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
+	checked, ok := stream.(interface{ SpeaksFor(addr string) error })
+	if !ok {
+		return nil
+	}
+	addr, err := p.Address(theirs.Name)
+	if err != nil {
+		addr = theirs.Addresses[theirs.Name]
+	}
+	err = checked.SpeaksFor(addr)
+	if err != nil && addr == "" {
+		mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		return mine.Stranger(theirs)
+	}
+	if err != nil {
+		return bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)
+	}
+	return nil
+}
+
+// reply is the answer to a peer's hello, and the error that its refusal says.
+func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+	p.learn(theirs)
+	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the errand
+	answer, judged := mine.Answer(theirs)
+	if p.bootstrap.Loading() || theirs.CarriesData() && judged == nil && !p.loop.IsRunning() {
+		judged = errNotStarted
+		answer.Refusal = &bootstrap.Refusal{Text: judged.Error()}
+		return answer, judged
+	}
+	if errors.Is(judged, bootstrap.ErrPeerDiskLost) && theirs.Members == nil && p.loop.IsRunning() {
+		caughtUp := p.catchUp()
+		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		answer, judged = mine.Answer(theirs)
+		if answer.Refusal != nil {
+			answer.Refusal.Unsure = !caughtUp
+		}
+	}
+	if errors.Is(judged, bootstrap.ErrVacant) {
+		admitted := p.admit(theirs)
+		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		if answer, judged = mine.Answer(theirs); judged != nil && admitted != nil {
+			judged = fmt.Errorf("%w: %v", judged, admitted) // an error of the newcomer's, and none of this member
+			answer.Refusal.Text = judged.Error()
+		}
+	}
+	if judged == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
+		answer.Addresses = p.addresses()
+	}
+	return answer, judged
+}
+
+// receiveFrames brings a peer's frames into the loop. What is not a frame of
+// that peer ends the stream, never the member.
+func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uint64) error {
+	o := p.directory.Load().byName[theirs.Name]
+	if o == nil {
+		return bootstrap.Refused("%q is not a member", theirs.Name)
+	}
+	defer context.AfterFunc(o.ctx, func() { _ = stream.Close() })()
+	id := p.bootstrap.Identity()
+	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
+	p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
+	defer p.loop.DoInOrder(func(r *replica.Replica) { r.InboundDown(o.id, session) })
+	flow := loop.Stream{Peer: o.id, Session: session}
+	for {
+		b, err := stream.Recv()
+		if err != nil { // the outbox warns if the peer stays away
+			p.life.Logger.Debug("a connection from another member has ended", "peer", theirs.Name, "reason", err)
+			return nil
+		}
+		f, err := p.frameOf(b, &theirs, o.id, id.NodeID())
+		if err != nil {
+			return fmt.Errorf("receive from %s: %w", theirs.Name, err)
+		}
+		if !p.loop.Receive(&flow, f, len(b)) {
+			return lifetime.ErrClosed
+		}
+	}
+}
+
+// frameOf reads a frame, and refuses what does not belong on the stream that it came over.
+func (p *Peers) frameOf(b []byte, theirs *bootstrap.Hello, from, self uint64) (frame.Frame, error) {
+	f, err := frame.Decode(b, p.cfg.Boot.Newest)
+	if err != nil {
+		return f, err
+	}
+	if len(f.Messages) > 0 && !theirs.Frames || len(f.Forwards) > 0 && !theirs.CarriesCalls() {
+		return f, fmt.Errorf("%w: raft's messages and calls on one stream", codec.ErrMalformed)
+	}
+	for _, m := range f.Messages {
+		if err := frame.CheckMessage(m, from, self); err != nil {
+			return f, err
+		}
+	}
+	return f, nil
+}

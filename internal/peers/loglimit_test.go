@@ -1,0 +1,78 @@
+package peers
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// Who is no member and comes again and again is refused each time, and logged once a
+// minute.
+func TestRefusedPeersAreLoggedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startMember(t, storage.NewMemoryStorage(), nil)
+		for i := range 150 {
+			for _, name := range []string{"n8", "n9"} {
+				h := bootstrap.Hello{
+					Protocol: bootstrap.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
+					Identity: storage.Identity{Name: name, Incarnation: 7, ClusterName: n.bootstrap.Identity().ClusterName},
+				}
+				b, err := h.Encode()
+				if err != nil {
+					t.Fatal(err)
+				}
+				n.peers.Accept(&recited{frames: [][]byte{b}})
+			}
+			if got, want := n.log.count("is not another member"), 2*(1+i/60); got != want {
+				t.Fatalf("after %d s %d lines about refused peers, want %d", i, got, want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// Peers choose what is logged, and must not choose how much.
+func TestLogLimiterIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := logLimiter{}
+		for minute := range 3 {
+			said := 0
+			for i := range 10 * maxSaid {
+				text := fmt.Sprint(minute, i)
+				if r.isNew(text) {
+					said++
+				}
+				if r.isNew(text) {
+					t.Fatalf("%q is said twice", text)
+				}
+			}
+			if said != maxSaid || len(r.said) > maxSaid {
+				t.Fatalf("%d texts are said in minute %d, %d remembered", said, minute, len(r.said))
+			}
+			time.Sleep(silence)
+		}
+	})
+}
+
+// Nor how long a line is.
+func TestRefusalOfALongNameIsShort(t *testing.T) {
+	b := newBesieged(t)
+	h := b.n2
+	h.Name = strings.Repeat("x", 1<<19)
+	said, err := h.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.node.peers.Accept(&recited{frames: [][]byte{said}})
+	b.node.log.mu.Lock()
+	defer b.node.log.mu.Unlock()
+	if last := b.node.log.lines[len(b.node.log.lines)-1]; !strings.Contains(last, "was refused") || len(last) > 2*maxLine {
+		t.Errorf("%d bytes are logged: %.200s", len(last), last)
+	}
+}

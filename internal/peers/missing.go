@@ -1,0 +1,60 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/membership"
+)
+
+// missing is whom a first start waits for, and why. The first start needs all members
+// at the same time, so its operator must know who is not there.
+type missing struct {
+	mu  sync.Mutex
+	why map[string]string // by member: its address and what went wrong
+}
+
+// note keeps what came of asking a member; a nil error means that it is there. It returns
+// whom the first start waits for now, each with address and reason.
+func (m *missing) note(name, addr string, err error) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.why == nil {
+		m.why = map[string]string{}
+	}
+	if delete(m.why, name); err != nil {
+		m.why[name] = fmt.Sprintf("%s (%s: %s)", name, addr, plainly(err))
+	}
+	if len(m.why) == 0 {
+		return "this member is starting"
+	}
+	var list []string
+	for _, name := range membership.Names(m.why) {
+		list = append(list, m.why[name])
+	}
+	return "the first start waits for " + strings.Join(list, ", ")
+}
+
+// plainly is why a member could not be met, without the layers that the error came
+// through.
+func plainly(err error) string {
+	cause := err
+	for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
+		cause = next
+	}
+	switch cause {
+	case context.DeadlineExceeded:
+		return "no answer"
+	case bootstrap.ErrRefused, bootstrap.ErrVacant, membership.ErrDiskLost, membership.ErrRemoved: // the peer's words stand around them
+		text := err.Error()
+		if _, said, ok := strings.Cut(text, bootstrap.ErrRefused.Error()+": "); ok {
+			return said
+		}
+		return text
+	}
+	return cause.Error()
+}

@@ -1,0 +1,337 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/replica"
+)
+
+// outbox is a way to one peer: a queue that takes without blocking and one
+// goroutine that sends what has gathered as one frame. There are two for each peer:
+// one carries raft's messages, and calls the other, so that a storm of calls never
+// delays a heartbeat or a vote. To a member of an older build both go over one stream.
+//
+// While the stream is down or too slow, raft's messages are dropped, which raft repeats.
+// Calls are never dropped in silence: those that were not sent are given back. For the
+// rest the end of the stream tells both sides that answers may be missing.
+type outbox struct {
+	name  string
+	id    uint64
+	peers *Peers
+	why   bootstrap.Purpose // sendsFrames, or sendsCalls
+	calls *outbox           // the other one, which runs while this one's stream is up; nil in that itself
+	peer  bootstrap.Hello   // as it answered; belongs to run
+	wake  chan struct{}     // room for one token; never closed
+
+	// ctx is that of run; it ends with the peer's membership too.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	mu struct {
+		sync.Mutex
+		up    bool
+		apart bool // the peer takes calls over a stream of their own
+		// closing: the peer is no member any more. What is queued is sent first.
+		closing bool
+		// greeting: a stream is being opened. The peer has it, and counts on
+		// our answers, before we know that it is up.
+		greeting bool
+		queue    frame.Frame
+		bytes    int // of queue.messages
+		room     int // bytes of queue.forwards
+		// overflowed: an answer was dropped, so the peer must see the stream end.
+		overflowed bool
+		end        context.CancelFunc // ends the stream that is up
+	}
+}
+
+const (
+	maxOutboxBytes = 64 << 20 // of raft messages that wait for one peer, and as much of calls
+	maxFrameFill   = 2 << 20  // a frame takes no further message beyond this
+
+	// maxAnswerBytes may wait for a peer that sends calls. One that reads its answers
+	// never has so many.
+	maxAnswerBytes = 2 * maxOutboxBytes
+
+	minRedial = 20 * time.Millisecond
+	maxRedial = time.Second
+)
+
+func newOutbox(p *Peers, name string, id uint64) *outbox {
+	o := &outbox{name: name, id: id, peers: p, why: bootstrap.SendsRaft, wake: make(chan struct{}, 1)}
+	o.ctx, o.cancel = context.WithCancel(p.life.Ctx)
+	o.calls = &outbox{name: name, id: id, peers: p, why: bootstrap.SendsCalls, wake: make(chan struct{}, 1)}
+	o.calls.ctx, o.calls.cancel = context.WithCancel(o.ctx)
+	return o
+}
+
+// closeAfterFlush ends the outbox, as soon as what is queued is sent or cannot be.
+func (o *outbox) closeAfterFlush() {
+	if o.calls != nil {
+		o.calls.closeAfterFlush()
+	}
+	o.mu.Lock()
+	o.mu.closing = true
+	up := o.mu.up
+	o.mu.Unlock()
+	if !up {
+		o.cancel()
+		return
+	}
+	o.peers.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, o.cancel) // Send may be blocked
+	o.signal()
+}
+
+func (o *outbox) signal() {
+	select {
+	case o.wake <- struct{}{}:
+	default:
+	}
+}
+
+var errRemovedPeer = errors.New("the peer is no member any more")
+
+// send queues messages of raft; it does not block.
+func (o *outbox) send(messages []*raftpb.Message) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.mu.up && !o.mu.greeting {
+		return
+	}
+	for _, m := range messages {
+		if o.mu.bytes > maxOutboxBytes {
+			break // raft will send it again
+		}
+		o.mu.bytes += proto.Size(m)
+		o.mu.queue.Messages = append(o.mu.queue.Messages, m)
+	}
+	o.signal()
+}
+
+// forward queues calls, and answers to the peer's; it does not block. It returns the
+// numbers of the calls that it does not take: there is no stream, or no room. A peer that
+// does not read its answers loses the stream.
+func (o *outbox) forward(forwards []frame.Forward) (unsent []uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.mu.apart {
+		return o.calls.forward(forwards)
+	}
+	for i := range forwards {
+		f := &forwards[i]
+		if f.IsCall() && (!o.mu.up || o.mu.room > maxOutboxBytes) {
+			unsent = append(unsent, f.ID)
+		} else if o.mu.room > maxAnswerBytes {
+			o.overflow()
+		} else if o.mu.up || o.mu.greeting {
+			o.mu.room += f.Size()
+			o.mu.queue.Forwards = append(o.mu.queue.Forwards, *f)
+		}
+	}
+	o.signal()
+	return unsent
+}
+
+// overflow ends the stream, so that the peer knows that answers are missing. mu is held.
+func (o *outbox) overflow() {
+	o.mu.overflowed = true
+	if o.mu.end != nil {
+		o.mu.end()
+	}
+}
+
+// run keeps a stream to the peer up until ctx ends.
+func (o *outbox) run(ctx context.Context) {
+	pause := minRedial
+	var away absence
+	for ctx.Err() == nil {
+		stream, err := o.connect(ctx)
+		if err == nil {
+			if away.told != "" {
+				o.peers.life.Logger.Info("a member can be reached again", "peer", o.name)
+			}
+			pause, away = minRedial, absence{}
+			err = o.serve(ctx, stream)
+		}
+		if errors.Is(err, membership.ErrDiskLost) || errors.Is(err, membership.ErrRemoved) {
+			o.peers.life.End(err)
+			return
+		}
+		if errors.Is(err, errRemovedPeer) {
+			return
+		}
+		o.tell(&away, err)
+		timer := o.peers.life.Clock.NewTimer(pause)
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+		}
+		timer.Stop()
+		pause = min(2*pause, maxRedial)
+	}
+}
+
+// absence is how long a peer has been out of reach, and why, as the log has it.
+type absence struct {
+	since time.Time
+	told  string
+}
+
+// tell logs that a peer is out of reach, when that has lasted for longer than members
+// need to start.
+func (o *outbox) tell(away *absence, err error) {
+	now := o.peers.life.Clock.Now()
+	if away.since.IsZero() {
+		away.since = now
+	}
+	if why := plainly(err); why != away.told && now.Sub(away.since) >= maxRedial && o.ctx.Err() == nil {
+		o.peers.life.Logger.Warn("a member cannot be reached: the others go on while they are a majority", "peer", o.name, "reason", why)
+		away.told = why
+	}
+}
+
+// connect opens a stream and shakes hands.
+func (o *outbox) connect(ctx context.Context) (Stream, error) {
+	o.empty(true)
+	stream, answer, err := o.peers.greet(ctx, o.name, o.why)
+	if err == nil && o.why == bootstrap.SendsCalls && !answer.TakesCallsApart() {
+		_ = stream.Close() // it was of no use
+		err = errors.New("the peer has gone back to an older build")
+	}
+	if err != nil {
+		o.empty(false)
+		return nil, err
+	}
+	o.peers.met(o.name, answer.ClientAddress)
+	o.peer = answer
+	return stream, nil
+}
+
+// empty drops what is queued while no stream is up.
+func (o *outbox) empty(greeting bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.greeting, o.mu.overflowed = greeting, false
+	o.mu.queue, o.mu.bytes, o.mu.room = frame.Frame{}, 0, 0
+}
+
+// serve sends over one stream until it breaks, and says so.
+func (o *outbox) serve(ctx context.Context, stream Stream) error {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	o.markUp(end)
+	var watch, calls sync.WaitGroup
+	gone := make(chan struct{})
+	watch.Go(func() { // nothing comes back on this stream but its end
+		defer close(gone)
+		for {
+			if _, err := stream.Recv(); err != nil {
+				return
+			}
+		}
+	})
+	watch.Go(func() { // Send may be blocked: closing the stream ends it
+		select {
+		case <-ctx.Done():
+		case <-gone:
+		}
+		_ = stream.Close() // its error says no more than that it is closed
+	})
+	if o.calls != nil && o.peer.TakesCallsApart() {
+		calls.Go(func() { o.runCalls(ctx) })
+	}
+	err := o.pump(stream, gone)
+	if errors.Is(err, errRemovedPeer) {
+		calls.Wait() // the last answers are on their way
+	}
+	end()
+	o.markDown()
+	calls.Wait()
+	watch.Wait()
+	return err
+}
+
+// runCalls keeps the stream for calls up, as long as raft's is.
+func (o *outbox) runCalls(ctx context.Context) {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	defer context.AfterFunc(o.calls.ctx, end)()
+	err := o.peers.life.Guard(func() error { o.calls.run(ctx); return nil })
+	if err != nil {
+		o.peers.life.End(fmt.Errorf("outbox: %w", err))
+	}
+}
+
+// markUp tells the loop that the stream is up.
+func (o *outbox) markUp(end context.CancelFunc) {
+	raft, calls := o.why == bootstrap.SendsRaft, o.why == bootstrap.SendsCalls || !o.peer.TakesCallsApart()
+	o.mu.Lock()
+	o.mu.up, o.mu.greeting, o.mu.apart, o.mu.end = true, false, !calls, end
+	if !calls {
+		o.mu.queue.Forwards, o.mu.room = nil, 0 // the peer does not count on them
+	} else if o.mu.overflowed {
+		end()
+	}
+	o.mu.Unlock()
+	reads := o.peer.Newest()
+	o.peers.loop.DoInOrder(func(r *replica.Replica) { // after the end of the stream before
+		r.OutboundUp(o.id, replica.Cargo{Raft: raft, Calls: calls}, reads)
+	})
+}
+
+// markDown tells the loop that the stream has ended.
+func (o *outbox) markDown() {
+	o.mu.Lock()
+	var unsent []uint64
+	for i := range o.mu.queue.Forwards {
+		if f := &o.mu.queue.Forwards[i]; f.IsCall() {
+			unsent = append(unsent, f.ID)
+		}
+	}
+	calls := !o.mu.apart
+	o.mu.up, o.mu.apart, o.mu.end, o.mu.queue = false, false, nil, frame.Frame{}
+	o.mu.Unlock()
+	o.peers.loop.DoInOrder(func(r *replica.Replica) { // behind the answers that have come
+		r.Unsent(unsent...)
+		r.OutboundDown(o.id, replica.Cargo{Raft: o.why == bootstrap.SendsRaft, Calls: calls})
+	})
+}
+
+// pump sends what gathers until the stream breaks.
+func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
+	reads := min(o.peer.Newest(), o.peers.cfg.Boot.Newest)
+	for {
+		select {
+		case <-gone:
+			return errors.New("stream to the peer is broken")
+		case <-o.wake:
+		}
+		o.mu.Lock()
+		queue, closing := o.mu.queue, o.mu.closing
+		o.mu.queue, o.mu.bytes, o.mu.room = frame.Frame{}, 0, 0
+		o.mu.Unlock()
+		for !queue.Empty() {
+			f := queue.Cut(maxFrameFill)
+			b, err := f.Encode(reads)
+			if err == nil {
+				err = stream.Send(b)
+			}
+			if err != nil {
+				return fmt.Errorf("send to peer: %w", err)
+			}
+		}
+		if closing {
+			return errRemovedPeer
+		}
+	}
+}

@@ -1,0 +1,116 @@
+package peers
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// An outbox takes no more calls than it has room for, and gives the others back. It takes
+// every answer: the peer counts on it.
+func TestOutboxOverflow(t *testing.T) {
+	data := command.Metadata{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
+	call := frame.Forward{Kind: frame.Call, ID: 7, Cmd: command.Command{Metadata: data}}
+	answer := frame.Forward{Kind: frame.Result, Result: command.Result{Lock: command.Lock{Metadata: data}}}
+	o := &outbox{wake: make(chan struct{}, 1)}
+	o.mu.up = true
+	for range maxOutboxBytes >> 20 {
+		if unsent := o.forward([]frame.Forward{call}); len(unsent) > 0 {
+			t.Fatal("full too early")
+		}
+	}
+	if unsent := o.forward([]frame.Forward{answer, call, answer}); !slices.Equal(unsent, []uint64{7}) {
+		t.Errorf("unsent are %v", unsent)
+	}
+	if got := len(o.mu.queue.Forwards); got != maxOutboxBytes>>20+2 {
+		t.Errorf("%d calls and answers are queued", got)
+	}
+}
+
+// While the stream for calls is being opened, the peer has it already: it counts on
+// answers, and on no calls.
+func TestOutboxKeepsAnswersDuringTheGreeting(t *testing.T) {
+	o := &outbox{wake: make(chan struct{}, 1)}
+	both := []frame.Forward{{Kind: frame.Call, ID: 7}, {Kind: frame.Result, ID: 8}}
+	if unsent := o.forward(both); !slices.Equal(unsent, []uint64{7}) || !o.mu.queue.Empty() {
+		t.Errorf("without a stream: unsent are %v, %d queued", unsent, len(o.mu.queue.Forwards))
+	}
+	o.empty(true)
+	if unsent := o.forward(both); !slices.Equal(unsent, []uint64{7}) || len(o.mu.queue.Forwards) != 1 {
+		t.Errorf("during the greeting: unsent are %v, %d queued", unsent, len(o.mu.queue.Forwards))
+	}
+}
+
+// A peer that sends calls and never reads the answers takes a bounded amount of memory. It
+// loses the stream, which tells it that answers are missing.
+func TestAnswersThatNobodyReadsAreBounded(t *testing.T) {
+	o, ended := &outbox{wake: make(chan struct{}, 1)}, false
+	o.mu.up, o.mu.end = true, func() { ended = true }
+	answer := frame.Forward{Kind: frame.Result, Result: command.Result{Lock: command.Lock{Metadata: command.Metadata{{Key: "k", Value: strings.Repeat("v", 10_000)}}}}}
+	for range 5 * maxOutboxBytes / 10_000 {
+		o.forward([]frame.Forward{answer})
+	}
+	if o.mu.room > maxAnswerBytes+20_000 || !ended {
+		t.Errorf("%d bytes wait, the stream has ended: %t", o.mu.room, ended)
+	}
+}
+
+// A stream that is dialled again while the loop takes nothing in is up in the
+// end: the loop hears of the end of the stream before first.
+func TestStreamThatComesBackWhileTheLoopIsBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const peer = 2
+		m, busy := startMember(t, storage.NewMemoryStorage(), nil), make(chan struct{})
+		m.loop.Do(func(r *replica.Replica) {
+			r.InboundUp(peer, 1, replica.Cargo{Raft: true}, command.NewestFormat)
+			<-busy
+		})
+		synctest.Wait()
+		o := newOutbox(m.peers, "n2", peer)
+		ctx, cancel := context.WithCancel(t.Context())
+		var serving sync.WaitGroup
+		serve := func() *silentStream {
+			s := &silentStream{closed: make(chan struct{})}
+			serving.Go(func() { _ = o.serve(ctx, s) }) // it ends as it is made to
+			synctest.Wait()
+			return s
+		}
+		_ = serve().Close()
+		synctest.Wait()
+		serve()
+		close(busy)
+		if up, _ := loop.LookInOrder(m.loop, func(r *replica.Replica) bool { return r.Connected(peer) }); !up {
+			t.Error("the stream is up, and its member is taken for unreachable")
+		}
+		cancel()
+		serving.Wait()
+	})
+}
+
+// silentStream is a stream that takes everything and says nothing.
+type silentStream struct {
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (s *silentStream) Send([]byte) error { return nil }
+
+func (s *silentStream) Recv() ([]byte, error) {
+	<-s.closed
+	return nil, io.EOF
+}
+
+func (s *silentStream) Close() error {
+	s.once.Do(func() { close(s.closed) })
+	return nil
+}

@@ -1,0 +1,113 @@
+package peers
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/lifetime"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/membership"
+)
+
+// Stream is one stream between two members; see raftlock.PeerStream.
+type Stream interface {
+	Send(frame []byte) error
+	Recv() ([]byte, error)
+	Close() error
+}
+
+// Config is what the peers of a member are made from.
+type Config struct {
+	Life      *lifetime.Lifetime
+	Loop      *loop.Loop
+	Bootstrap *bootstrap.Bootstrap
+	// Boot has the member's name, the configured addresses, its storage and its format.
+	Boot *bootstrap.Config
+	// Dial opens a stream; see raftlock.Transport. It is nil if the member has no network.
+	Dial func(ctx context.Context, addr string) (Stream, error)
+
+	ElectionTimeout time.Duration
+}
+
+// Peers is a member's way to the other members. All methods may be called concurrently,
+// but only the loop adds and removes peers.
+type Peers struct {
+	cfg       Config
+	life      *lifetime.Lifetime
+	loop      *loop.Loop
+	bootstrap *bootstrap.Bootstrap
+
+	directory atomic.Pointer[directory] // never nil
+	sessions  atomic.Uint64             // numbers the streams that peers open
+	incoming  incoming                  // the snapshot that is coming
+	logLimit  logLimiter
+	missing   missing
+
+	mu      sync.Mutex
+	clients map[string]string // where members serve clients, by name
+}
+
+// New makes the peers of a member. There are none until addPeers.
+func New(cfg Config) *Peers {
+	p := &Peers{
+		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
+		logLimit: logLimiter{clock: cfg.Life.Clock},
+		clients:  map[string]string{cfg.Boot.Name: cfg.Boot.ClientAddress},
+	}
+	p.directory.Store(&directory{roster: &membership.Roster{}})
+	return p
+}
+
+// Leader returns the leader's name, and where it serves clients. Both are empty if no
+// leader is known.
+func (p *Peers) Leader() (name, clientAddress string) {
+	lead := p.loop.Leader().Lead
+	if lead == 0 {
+		return "", ""
+	}
+	name = p.directory.Load().roster.NameOf(lead)
+	return name, p.ClientAddress(name)
+}
+
+// ClientAddress is where a member serves clients; empty if that is not known.
+func (p *Peers) ClientAddress(name string) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.clients[name]
+}
+
+// met notes where a member serves clients.
+func (p *Peers) met(name, clientAddress string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.clients[name] = clientAddress
+}
+
+// Send implements loop.Network. It queues each peer's messages together.
+func (p *Peers) Send(messages []*raftpb.Message) {
+	byNode := p.directory.Load().byNode
+	for len(messages) > 0 {
+		to, end := messages[0].GetTo(), 1
+		for end < len(messages) && messages[end].GetTo() == to {
+			end++
+		}
+		if o := byNode[to]; o != nil {
+			o.send(messages[:end])
+		}
+		messages = messages[end:]
+	}
+}
+
+// Forward implements loop.Network.
+func (p *Peers) Forward(to uint64, msgs []frame.Forward) (unsent []uint64) {
+	if o := p.directory.Load().byNode[to]; o != nil {
+		return o.forward(msgs)
+	}
+	return nil
+}

@@ -1,0 +1,187 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/lifetime"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/replica"
+)
+
+// The receiving of a snapshot: it is written aside, loaded as it comes, judged and
+// made durable by the goroutine of its stream. Only then does raft hear of it. When raft takes it,
+// the appender names it in the log, and the loop puts the loaded table in the
+// place of its own.
+
+// incoming lets one snapshot come at a time: the one that was offered last.
+type incoming struct {
+	mu     sync.Mutex
+	stream Stream
+	ended  chan struct{} // closed when stream's snapshot has ended
+}
+
+// take breaks the stream of the snapshot that is coming, waits for its end, and
+// lets another one come; release says that this has ended. A disk that hangs can
+// keep the old one for long: it waits until ctx ends.
+func (in *incoming) take(ctx context.Context, stream Stream) error {
+	for {
+		in.mu.Lock()
+		old, ended := in.stream, in.ended
+		if old == nil {
+			in.stream, in.ended = stream, make(chan struct{})
+			in.mu.Unlock()
+			return nil
+		}
+		in.mu.Unlock()
+		_ = old.Close() // in favour of the newer one
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return errors.New("the snapshot that came before does not end")
+		}
+	}
+}
+
+func (in *incoming) release() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	close(in.ended)
+	in.stream, in.ended = nil, nil
+}
+
+// receiveSnapshot takes a snapshot over a stream of a peer. What goes wrong ends
+// the stream, never the member.
+func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
+	o := p.directory.Load().byName[theirs.Name]
+	if o == nil {
+		return bootstrap.Refused("%q is not a member", theirs.Name)
+	}
+	ctx, cancel := context.WithCancel(o.ctx)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { _ = stream.Close() })()
+	patience := p.life.Clock.AfterFunc(snapshotPatience, cancel)
+	defer patience.Stop()
+	b, err := stream.Recv()
+	if err != nil {
+		return fmt.Errorf("receive offer: %w", err)
+	}
+	offer, err := frame.DecodeOffer(b)
+	if err == nil {
+		err = offer.Check(o.id, p.bootstrap.Identity().NodeID())
+	}
+	if err != nil {
+		return err
+	}
+	if err := p.judgeOffer(offer.Message); err != nil {
+		return err // before it breaks off what the present leader sends
+	}
+	if err := p.incoming.take(ctx, stream); err != nil {
+		return err
+	}
+	defer p.incoming.release()
+	receiver := &snapshotReceiver{stream: stream, offer: &offer, progress: func() { patience.Reset(snapshotPatience) }}
+	err = p.takeOffer(receiver)
+	receiver.end(err)
+	if err != nil {
+		return fmt.Errorf("receive snapshot from %s: %w", theirs.Name, err)
+	}
+	return nil
+}
+
+// takeOffer gives an offered snapshot to raft: whole, or its message alone when
+// this member has all of it, which tells the leader.
+func (p *Peers) takeOffer(s *snapshotReceiver) error {
+	meta := s.offer.Message.GetSnapshot().GetMetadata()
+	wanted, err := loop.LookInOrder(p.loop, func(r *replica.Replica) bool { return meta.GetIndex() > r.Status().Commit })
+	if err != nil {
+		return err
+	}
+	var state *fsm.Loaded
+	if wanted {
+		if state, err = p.receiveState(s, meta); err != nil {
+			return err
+		}
+	}
+	if !p.loop.DoInOrder(func(r *replica.Replica) { r.OfferSnapshot(s.offer.Message, state) }) {
+		return lifetime.ErrClosed
+	}
+	return nil
+}
+
+// judgeOffer refuses what a leader of the past offers.
+func (p *Peers) judgeOffer(m *raftpb.Message) error {
+	term, err := loop.LookInOrder(p.loop, func(r *replica.Replica) uint64 { return r.Status().Term })
+	if err == nil && m.GetTerm() < term {
+		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), term)
+	}
+	return err
+}
+
+func (p *Peers) receiveState(s *snapshotReceiver, meta *raftpb.SnapshotMetadata) (*fsm.Loaded, error) {
+	begun := p.life.Clock.Now()
+	fits := func(state *fsm.Loaded) error { return state.Fits(p.bootstrap.Identity().ClusterID, p.cfg.Boot.Newest) }
+	state, err := fsm.Receive(p.life.Ctx, p.cfg.Boot.Storage, meta, p.cfg.Boot.NewTable(), s.chunk, fits)
+	if err != nil {
+		return nil, err
+	}
+	p.life.Logger.Info("snapshot received", "index", meta.GetIndex(), "bytes", state.Size, "took", p.life.Clock.Now().Sub(begun))
+	return state, nil
+}
+
+// snapshotReceiver is one transfer.
+type snapshotReceiver struct {
+	stream   Stream
+	offer    *frame.Offer
+	came     uint64 // bytes
+	progress func()
+}
+
+// chunk asks for the next chunk and returns it, or io.EOF behind the last one, which is
+// answered by the caller.
+func (s *snapshotReceiver) chunk() ([]byte, error) {
+	left := s.offer.Size - s.came
+	if left == 0 {
+		return nil, io.EOF
+	}
+	if err := s.stream.Send((&frame.Answer{}).Encode()); err != nil {
+		return nil, brokenOff("answer", err)
+	}
+	chunk, err := s.stream.Recv()
+	if err != nil {
+		return nil, brokenOff("receive chunk", err)
+	}
+	s.progress()
+	size := uint64(len(chunk))
+	if size == 0 || size > min(left, snapshotChunk) {
+		return nil, fmt.Errorf("%w: chunk of %d bytes, %d are left", codec.ErrMalformed, size, left)
+	}
+	s.came += size
+	return chunk, nil
+}
+
+// end gives the last answer, and takes what is under way until the peer has read it and
+// goes: one that waits for its chunks to be taken would not hear that they are refused.
+func (s *snapshotReceiver) end(err error) {
+	answer := frame.Answer{Done: true}
+	if err != nil {
+		answer = frame.Answer{Refusal: err.Error()}
+	}
+	err = s.stream.Send(answer.Encode())
+	for err == nil {
+		_, err = s.stream.Recv()
+	}
+}
+
+// brokenOff is the end of a stream before that of the snapshot. It must not be around
+// io.EOF, which is the end of a snapshot.
+func brokenOff(doing string, err error) error { return errors.New(doing + ": " + err.Error()) }

@@ -1,0 +1,164 @@
+package peers
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/storage"
+)
+
+func peerOffer() frame.Offer {
+	return frame.Offer{Size: 300, Message: &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(5)),
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+			Index: new(uint64(77)), Term: new(uint64(4)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}},
+		}},
+	}}
+}
+
+// scriptedPeer is the receiver's end of a stream in the test's own goroutine: it
+// answers what it is asked for, never before something is open.
+type scriptedPeer struct {
+	t       *testing.T
+	got     bytes.Buffer
+	size    int
+	offered bool
+	open    int
+	most    int
+	refuse  string
+}
+
+func (p *scriptedPeer) Send(frame []byte) error {
+	p.open++
+	p.most = max(p.most, p.open)
+	if !p.offered {
+		p.offered = true
+		return nil
+	}
+	if len(frame) > snapshotChunk {
+		p.t.Errorf("chunk of %d bytes", len(frame))
+	}
+	p.got.Write(frame)
+	return nil
+}
+
+func (p *scriptedPeer) Recv() ([]byte, error) {
+	if p.open == 0 {
+		return nil, errors.New("nothing is open")
+	}
+	p.open--
+	a := frame.Answer{Done: p.got.Len() == p.size && p.open == 0, Refusal: p.refuse}
+	return a.Encode(), nil
+}
+
+func (p *scriptedPeer) Close() error { return nil }
+
+// A sender keeps a window of chunks under way, no more, and sends every byte.
+func TestSnapshotSender(t *testing.T) {
+	for _, size := range []int{1, snapshotChunk - 1, snapshotChunk, snapshotChunk + 1, 40 * snapshotChunk, 40*snapshotChunk + 7} {
+		data := bytes.Repeat([]byte("snapshot"), size/8+1)[:size]
+		peer := &scriptedPeer{t: t, size: size}
+		progress := 0
+		s := &snapshotSender{stream: peer, progress: func() { progress++ }}
+		if err := s.run([]byte("offer"), bytes.NewReader(data)); err != nil {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+		if !bytes.Equal(peer.got.Bytes(), data) {
+			t.Errorf("%d bytes: %d have come, or others", size, peer.got.Len())
+		}
+		chunks := (size + snapshotChunk - 1) / snapshotChunk
+		if want := min(chunks, snapshotWindow); peer.most != want {
+			t.Errorf("%d bytes: %d chunks were open, want %d", size, peer.most, want)
+		}
+		if progress != chunks+1 {
+			t.Errorf("%d bytes: progress was seen %d times, want %d", size, progress, chunks+1)
+		}
+	}
+}
+
+func TestSnapshotSenderFails(t *testing.T) {
+	none := func() {}
+	peer := &scriptedPeer{t: t, size: 10, refuse: "no space left"}
+	err := (&snapshotSender{stream: peer, progress: none}).run(nil, strings.NewReader("0123456789"))
+	if !errors.Is(err, bootstrap.ErrRefused) || !strings.Contains(err.Error(), "no space left") || peer.got.Len() > 0 {
+		t.Errorf("refused: %v, after %d bytes", err, peer.got.Len())
+	}
+	broken := fmt.Errorf("read error")
+	peer = &scriptedPeer{t: t, size: 10}
+	err = (&snapshotSender{stream: peer, progress: none}).run(nil, io.MultiReader(strings.NewReader("01234"), iotest.ErrReader(broken)))
+	if !errors.Is(err, broken) {
+		t.Errorf("disk: %v", err)
+	}
+	peer = &scriptedPeer{t: t, size: 11} // it never is done
+	err = (&snapshotSender{stream: peer, progress: none}).run(nil, strings.NewReader("0123456789"))
+	if !errors.Is(err, codec.ErrMalformed) {
+		t.Errorf("short: %v", err)
+	}
+}
+
+// wire is one end of a stream that holds one frame each way.
+type wire struct {
+	out, in chan []byte
+	closed  chan struct{} // by either end
+}
+
+func (w wire) Send(b []byte) error {
+	select {
+	case w.out <- b:
+		return nil
+	case <-w.closed:
+		return io.EOF
+	}
+}
+
+func (w wire) Recv() ([]byte, error) {
+	select {
+	case b := <-w.in:
+		return b, nil
+	case <-w.closed:
+		return nil, io.EOF
+	}
+}
+
+func (w wire) Close() error { return nil }
+
+// A sender hears that its snapshot is refused also when that shows early, and chunks are
+// under way: otherwise it would not look whether its own file is damaged.
+func TestSenderHearsOfAnEarlyRefusal(t *testing.T) {
+	there, back, closed := make(chan []byte, 1), make(chan []byte, 1), make(chan struct{})
+	sender := &snapshotSender{stream: wire{there, back, closed}, progress: func() {}}
+	ended := make(chan error, 1)
+	go func() {
+		ended <- sender.run([]byte("offer"), io.LimitReader(zeros{}, 2*snapshotWindow*snapshotChunk))
+		close(closed)
+	}()
+	receiver := wire{back, there, closed}
+	_, _ = receiver.Recv()
+	s := &snapshotReceiver{stream: receiver, offer: &frame.Offer{Size: 2 * snapshotWindow * snapshotChunk}, progress: func() {}}
+	meta := peerOffer().Message.GetSnapshot().GetMetadata()
+	disk := storage.NewMemoryStorage()
+	startMember(t, disk, nil)
+	_, err := fsm.Receive(t.Context(), disk, meta, NewTable(), s.chunk, func(*fsm.Loaded) error { return nil })
+	if !errors.Is(err, codec.ErrMalformed) || s.came != snapshotChunk {
+		t.Fatalf("refused after %d bytes: %v", s.came, err)
+	}
+	s.end(err)
+	if err := <-ended; !errors.Is(err, bootstrap.ErrRefused) {
+		t.Errorf("the sender hears %v", err)
+	}
+}
+
+type zeros struct{}
+
+func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }

@@ -1,0 +1,237 @@
+package replica
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// HoldLimit is how long a call may wait to be proposed, at each member that it reaches.
+const HoldLimit = 5 * time.Second
+
+// Call is one request on its way through a member. It comes from a caller in this
+// process, from a member that forwards it, or from the replica itself.
+//
+// The caller fills in the exported fields up to patience. From submit on, the replica
+// owns the call: the caller may only wait for done, or cancel.
+type Call struct {
+	Cmd         command.Command     // as the caller made it; kind 0 if the call is no command
+	Read        ReadKind            // 0 if the call is no read
+	WithWaiters bool                // readLock: the reply lists the queue
+	Change      *membership.Request // nil if the call does not change the members
+	// Refusal is what this member's limits say against cmd. It counts only if this
+	// member leads.
+	Refusal *failure.Failure
+	// Patience is how long the call may wait to be proposed.
+	Patience time.Duration
+
+	// Done needs room for one token. It gets the token when reply is set and the
+	// replica is through with the call. It is nil if nobody waits.
+	Done  chan struct{}
+	Reply Reply
+
+	state   atomic.Int32 // callWaits, callTaken, callLeft: shared with the caller
+	awaited atomic.Bool  // the call has arrived, and somebody waits for done
+
+	since   time.Time // when the call first reached this member; never changes
+	arrived time.Time // the same, but renewed when the call comes back from a lost term
+
+	from    uint64 // the member that forwards it; 0 for this one
+	session uint64 // the stream that it came over
+	id      uint64 // its number at the member that forwards it
+
+	lane    lane
+	stage   stage
+	asked   bool              // an Acquire that a round of reads did not refuse
+	waiter  uint64            // at stageAttached: the waiter's number
+	leaving command.Departure // how its caller left while it was proposed; 0 if it has not
+}
+
+// The states of a call. A caller that gives up learns by a swap whether its
+// call may have been proposed.
+const (
+	callWaits int32 = iota // not proposed, not sent
+	callTaken              // proposed or sent: the cluster decides
+	callLeft               // nobody waits for it any more
+)
+
+// stage is where a call is in the replica.
+type stage uint8
+
+const (
+	stageNone      stage = iota // not submitted, or dropped because its caller left
+	stageHeld                   // waits for a leader
+	stageQueued                 // waits for its batch, its round of reads, or room at the leader
+	stageProposed               // in a batch or a round
+	stageAttached               // its command waits in a lock's queue
+	stageForwarded              // sent to the leader
+	stageAway                   // sent to the leader, and waits in a lock's queue there
+	stageAnswered
+)
+
+// Arrive notes that the call reaches this member now. It comes before submit.
+func (c *Call) Arrive(now time.Time) {
+	c.since, c.arrived, c.lane = now, now, laneOf(c)
+	c.awaited.Store(c.Done != nil)
+}
+
+// FirstArrival is when the call reached this member; zero if it never did.
+func (c *Call) FirstArrival() time.Time { return c.since }
+
+// Cancel is for a caller that gives up; any goroutine may call it. It reports whether
+// the call may have been proposed. Then the replica must be told, by leave.
+func (c *Call) Cancel() (proposed bool) {
+	for {
+		if c.state.CompareAndSwap(callWaits, callLeft) {
+			return false
+		}
+		if c.state.CompareAndSwap(callTaken, callLeft) {
+			return true
+		}
+	}
+}
+
+// Abort fails a call for which somebody still waits. The replica must have ended.
+func (c *Call) Abort(f *failure.Failure) {
+	if c.awaited.Load() && c.stage != stageAnswered {
+		c.finish(&Reply{Failure: f})
+	}
+}
+
+// finish gives the call its reply. Whoever waits for it may reuse it at once.
+func (c *Call) finish(rep *Reply) {
+	c.stage = stageAnswered
+	c.Reply = *rep
+	if c.Done != nil {
+		c.Done <- struct{}{}
+	}
+}
+
+// take marks the call as proposed or sent. False means that its caller has left.
+func (c *Call) take() bool { return c.state.CompareAndSwap(callWaits, callTaken) }
+
+// untake undoes take for a call that certainly had no effect. False means that its
+// caller has left.
+func (c *Call) untake() bool { return c.state.CompareAndSwap(callTaken, callWaits) }
+
+// goesFirst reports whether a call comes first in its entry. Such a call also bounds
+// the stamps of entries that leave it behind: they must not expire a lock whose
+// renewal or release reached the leader in time.
+func (c *Call) goesFirst() bool {
+	return c.Cmd.Kind == command.Renew || c.Cmd.Kind == command.Release
+}
+
+// waits reports whether the call waits in a lock's queue if the lock is held.
+func (c *Call) waits() bool { return c.Cmd.Kind == command.Acquire && c.Cmd.Wait }
+
+// returnsGrant reports whether the caller is shown the grant in a result of that code.
+func (c *Call) returnsGrant(code pb.ErrorCode) bool {
+	return code == pb.ErrorCode_OK && (c.Cmd.Kind == command.Acquire || c.Cmd.Kind == command.Renew)
+}
+
+// Reply is the answer to a call: a failure, or what its kind asks for.
+type Reply struct {
+	Failure *failure.Failure
+	Result  command.Result // of a command
+	Unsure  bool           // an earlier attempt of the same call has an unknown outcome
+
+	// Remaining is what a grant in result still had at the instant at, by the
+	// leader's clock. timed is false if no leader could say so. Then the caller
+	// asks once more before it relies on the grant.
+	Remaining command.Span
+	At        time.Time
+	Timed     bool
+	Usual     command.Span // LOCK_HELD: how long that lock is usually held; 0 if not known
+
+	Found bool         // readLock: the table knows the lock; it is in result
+	Table fsm.View     // readTable, and readLock with waiters
+	Now   command.Time // reads: the leader's cluster time
+	index uint64       // readIndex: what must be applied before the read may be served
+}
+
+// exit is a call that a part of the replica is done with. It ends with the failure.
+// Without a failure it is routed again.
+type exit struct {
+	call    *Call
+	failure *failure.Failure
+}
+
+// retry is the exit of a call that was taken and certainly had no effect.
+func retry(c *Call) exit {
+	if c.untake() {
+		return exit{call: c}
+	}
+	return exit{c, failure.NotProposed}
+}
+
+// failAll ends all calls with f. If f is nil, they are routed again.
+func failAll(calls []*Call, f *failure.Failure) (exits []exit) {
+	for _, c := range calls {
+		exits = append(exits, exit{c, f})
+	}
+	return exits
+}
+
+// failProposed adds those calls to exits that still wait for their batch or round.
+func failProposed(exits []exit, calls []*Call, f *failure.Failure) []exit {
+	for _, c := range calls {
+		if c.stage == stageProposed {
+			exits = append(exits, exit{c, f})
+		}
+	}
+	return exits
+}
+
+// moment is what the parts know about time.
+type moment struct {
+	now            time.Time // the local instant of this turn
+	ticks          int       // since the start
+	requestTimeout time.Duration
+}
+
+// tooLate reports whether a call has waited too long to be proposed.
+func (m moment) tooLate(c *Call) bool { return c.lane != laneNone && m.now.Sub(c.since) > c.Patience }
+
+// givenUp reports whether a call that waits to be proposed never will be.
+func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.state.Load() == callLeft }
+
+// overdue reports whether a call has waited too long for its answer.
+func (m moment) overdue(c *Call) bool {
+	return c.lane != laneNone && m.now.Sub(c.since) > m.requestTimeout
+}
+
+// failOverdue adds those calls to exits that have waited too long for their batch or round.
+func (m moment) failOverdue(exits []exit, calls []*Call, f *failure.Failure) []exit {
+	for _, c := range calls {
+		if c.stage == stageProposed && m.overdue(c) {
+			exits = append(exits, exit{c, f})
+		}
+	}
+	return exits
+}
+
+// dropLate takes the calls that are given up out of a queue, and adds them to late.
+func (m moment) dropLate(queue *[]*Call, late []*Call) []*Call {
+	*queue = slices.DeleteFunc(*queue, func(c *Call) bool {
+		drop := m.givenUp(c)
+		if drop {
+			late = append(late, c)
+		}
+		return drop
+	})
+	return late
+}
+
+// shift drops the first n of a queue and keeps its array. So a queue that is
+// drained and filled all the time does not allocate.
+func shift[T any](queue []T, n int) []T {
+	rest := copy(queue, queue[n:])
+	clear(queue[rest:])
+	return queue[:rest]
+}

@@ -1,0 +1,226 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+)
+
+// A disk hangs when it has finished nothing for as long as it is given, however
+// much it is given meanwhile; one that is slow but moves does not.
+func TestDiskWatch(t *testing.T) {
+	w := diskWatch{electionTicks: 10}
+	at := func(tick int, given, done uint64) bool {
+		w.look(tick, given, done)
+		return w.hangs
+	}
+	if at(1, 0, 0) || at(100, 0, 0) {
+		t.Error("an idle disk hangs")
+	}
+	for tick := 101; tick < 200; tick++ { // each write takes 10 ticks, and the next waits already
+		if done := uint64(tick-101) / 10; at(tick, done+1, done) {
+			t.Fatalf("a slow disk hangs at tick %d", tick)
+		}
+	}
+	w = diskWatch{electionTicks: 10}
+	at(1, 1, 0)
+	if at(20, 50, 0) {
+		t.Error("it hangs too early")
+	}
+	if !at(21, 60, 0) {
+		t.Error("it does not hang")
+	}
+	if at(22, 60, 1) {
+		t.Error("it hangs though it moves")
+	}
+}
+
+// hangLeader takes a leader with a lock, and lets its disk hang with a call
+// under way.
+func hangLeader(l *harness) (*testNode, *Call) {
+	l.t.Helper()
+	n := l.leader()
+	l.acquire(n, "kept", "me", time.Hour)
+	n.diskHung = true
+	under := l.submit(n, command.Command{Kind: command.Acquire, Lock: "lost", Client: "me", Attempt: 1, TTL: command.Span(time.Hour)})
+	l.settle()
+	return n, under
+}
+
+// otherLeader lets time pass until another than n leads, and returns how long
+// that took.
+func otherLeader(l *harness, n *testNode, limit time.Duration) (*testNode, time.Duration) {
+	l.t.Helper()
+	begun := l.now
+	for l.now.Sub(begun) < limit {
+		l.pass(testTick)
+		for _, other := range l.nodes {
+			if other != n && other.r.leader.stage == leaderServing && !other.cut {
+				return other, l.now.Sub(begun)
+			}
+		}
+	}
+	l.t.Fatalf("no other leader within %v", limit)
+	return nil, 0
+}
+
+// mend lets a disk answer, and holds the members' tables against each other.
+func mendDisk(l *harness, n *testNode) {
+	l.t.Helper()
+	n.diskHung = false
+	l.pass(3 * testElection)
+	for _, other := range l.nodes {
+		if other.r.applied != n.r.applied || other.r.table.Hash() != n.r.table.Hash() {
+			l.t.Errorf("member %d is at %d with %x, member %d at %d with %x",
+				n.id, n.r.applied, n.r.table.Hash(), other.id, other.r.applied, other.r.table.Hash())
+		}
+	}
+}
+
+// A leader whose disk hangs hands over, at once when it is found out; it does
+// not campaign again, and what was proposed under it stands.
+func TestLeaderWithAHangingDisk(t *testing.T) {
+	l := newHarness(t, 3)
+	n, _ := hangLeader(l)
+	next, took := otherLeader(l, n, 10*testElection)
+	if took < 2*testElection || took > 2*testElection+5*testTick {
+		t.Errorf("the leadership moved after %v", took)
+	}
+	if next.owner("kept") != "me" || next.owner("lost") != "me" {
+		t.Error("what the followers had written is not in the new leader's table")
+	}
+	l.acquire(next, "new", "you", time.Hour)
+	term := next.r.term
+	l.pass(60 * time.Second)
+	if l.leader() != next || next.r.term != term {
+		t.Errorf("the leadership moved again: from term %d to %d", term, next.r.term)
+	}
+	mendDisk(l, n)
+}
+
+// When its successor does not take the leadership, the leader falls silent, and
+// the others elect one.
+func TestLeaderWithAHangingDiskWhoseOfferIsLost(t *testing.T) {
+	l := newHarness(t, 3)
+	n, _ := hangLeader(l)
+	for _, other := range l.nodes {
+		other.refuses = raftpb.MsgTimeoutNow
+	}
+	next, took := otherLeader(l, n, 10*testElection)
+	if took < 3*testElection || took > 6*testElection {
+		t.Errorf("another leads after %v", took)
+	}
+	l.acquire(next, "new", "you", time.Hour)
+	l.pass(10 * testElection)
+	mendDisk(l, n)
+}
+
+// Without a majority of disks that answer nothing can be done. It comes back
+// with the disk.
+func TestHangingDiskThatIsNeeded(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	for _, other := range l.nodes {
+		if other != n {
+			other.cut = true
+			break
+		}
+	}
+	hangLeader(l)
+	l.pass(time.Minute)
+	n.diskHung = false
+	begun := l.now
+	l.leader()
+	if took := l.now.Sub(begun); took > 4*testElection {
+		t.Errorf("a leader after %v", took)
+	}
+	for _, other := range l.nodes {
+		other.cut = false
+	}
+	l.pass(3 * testElection)
+	if l.leader().owner("kept") != "me" {
+		t.Error("the lock is lost")
+	}
+	mendDisk(l, n)
+}
+
+// A follower whose disk hangs harms nobody, and does not campaign when its
+// leader dies; nor does it keep its vote back once its disk answers.
+func TestFollowerWithAHangingDisk(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.leader()
+	hung := l.nodes[leader.id%3]
+	hung.diskHung = true
+	l.acquire(leader, "a", "me", time.Hour)
+	term := leader.r.term
+	l.pass(10 * testElection)
+	if leader.r.leader.stage != leaderServing || leader.r.term != term {
+		t.Fatal("the leader was disturbed")
+	}
+	l.acquire(leader, "b", "me", time.Hour)
+	leader.cut = true
+	l.pass(10 * testElection)
+	if hung.r.role != raft.StateFollower || hung.r.lead != 0 {
+		t.Errorf("the member without a disk is %v, with leader %d", hung.r.role, hung.r.lead)
+	}
+	hung.diskHung = false
+	next, took := otherLeader(l, leader, 4*testElection)
+	if next.owner("a") != "me" || next.owner("b") != "me" {
+		t.Errorf("after %v the locks are %q and %q", took, next.owner("a"), next.owner("b"))
+	}
+	leader.cut = false
+	l.pass(3 * testElection)
+	mendDisk(l, hung)
+}
+
+// A member whose disk hangs says so, instead of letting reads wait for what it
+// cannot apply; commands it passes on.
+func TestCallsAtAHangingDisk(t *testing.T) {
+	l := newHarness(t, 3)
+	n, under := hangLeader(l)
+	waits := l.submit(n, command.Command{Kind: command.Acquire, Lock: "lost", Client: "you", Request: "r", Attempt: 1, Wait: true, TTL: 1e9, Timeout: 60e9})
+	next, _ := otherLeader(l, n, 10*testElection)
+	l.pass(2 * testTick)
+	if rep, ok := repliedTo(under); !ok || rep.Failure != failure.LeaderLost {
+		t.Errorf("the call under way: %+v", rep.Failure)
+	}
+	if waits.stage != stageAway || next.r.table.WaiterCount() != 1 {
+		t.Error("the call that was not proposed does not wait at the new leader")
+	}
+	read := &Call{Read: ReadLock, Cmd: command.Command{Lock: "kept"}, lane: laneUrgent, Done: make(chan struct{}, 1), Patience: HoldLimit, since: l.now}
+	n.r.Submit(read)
+	l.settle()
+	if rep, ok := repliedTo(read); !ok || rep.Failure != failure.DiskHangs || client.ErrorFromCode(rep.Failure.Code) != client.ErrUnavailable {
+		t.Errorf("a read: %+v", rep.Failure)
+	}
+	rep := l.do(n, command.Command{Kind: command.Acquire, Lock: "new", Client: "me", Attempt: 1, TTL: command.Span(time.Hour)})
+	if rep.Failure != nil || next.owner("new") != "me" || !rep.Timed {
+		t.Errorf("an acquire: %+v", rep)
+	}
+	mendDisk(l, n)
+	l.do(next, command.Command{Kind: command.Release, Lock: "lost", Client: "me", Version: lockOn(next, "lost").Version})
+	if rep, ok := repliedTo(waits); !ok || rep.Result.Lock.Owner != "you" {
+		t.Errorf("the call that waits: %+v, %v", rep, ok)
+	}
+}
+
+func lockOn(n *testNode, lock string) command.Lock {
+	v, _ := n.r.table.Info(lock)
+	return v
+}
+
+// repliedTo takes the reply of a call, if it has one.
+func repliedTo(c *Call) (Reply, bool) {
+	select {
+	case <-c.Done:
+		return c.Reply, true
+	default:
+		return Reply{}, false
+	}
+}

@@ -1,0 +1,170 @@
+package replica
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// What the replica does when the leader changes, and how it gives the leadership away.
+
+// refresh asks raft for term and leader, and acts on what has changed.
+func (r *Replica) refresh() {
+	st := r.raw.BasicStatus()
+	old := r.raftState
+	r.raftState = raftState{term: st.GetTerm(), lead: st.Lead, role: st.RaftState, commit: st.GetCommit()}
+	if r.term == old.term && r.lead == old.lead && r.role == old.role {
+		return
+	}
+	if old.leads() && (!r.leads() || r.term != old.term) {
+		r.stepDown()
+	}
+	if !old.leads() && r.leads() {
+		r.beat = r.ticks
+	}
+	if old.lead != 0 && old.lead != r.cfg.Self && old.lead != r.lead {
+		r.failForwards(old.lead)
+	}
+	switch {
+	case r.lead == old.lead:
+	case r.lead == 0:
+		r.cfg.Logger.Info("there is no leader: calls wait for the next one", "term", r.term, "was", r.roster.NameOf(old.lead))
+	default:
+		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.roster.NameOf(r.lead))
+	}
+	r.retryHeld()
+}
+
+// becomeLeader is called when raft's no-op of a term is applied. All that earlier
+// leaders left is in the table now, so cluster time can go on from there.
+func (r *Replica) becomeLeader(term uint64) {
+	if !r.leads() || term != r.term || r.leader.stage != leaderNone {
+		return
+	}
+	r.leader.since = r.ticks
+	r.proposals.last = r.clock.rebase()
+	r.leader.begin(true)
+}
+
+// stepDown ends this member's leadership. Waits are interrupted. Calls that were not
+// proposed go to the next leader.
+func (r *Replica) stepDown() {
+	r.clock.stop()
+	r.leader.stepDown()
+	r.dispatch(r.waiters.interruptAll())
+	r.dispatch(r.proposals.stepDown())
+	r.dispatch(r.reads.takeAll())
+	r.dispatch(r.changes.stepDown())
+}
+
+// campaignFirst spares a new cluster its first election timeout.
+func (r *Replica) campaignFirst() {
+	if !r.cfg.Smallest || r.applied > snapshot.FirstIndex || r.term > 1 || r.lead != 0 || r.role != raft.StateFollower {
+		return
+	}
+	if voters, reached := r.voters(); reached > voters/2 {
+		_ = r.raw.Campaign() // refused if this member may not lead; then another one will
+		r.refresh()
+	}
+}
+
+// voters counts all voters, and those that are connected. This member counts as connected.
+func (r *Replica) voters() (all, reached int) {
+	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) {
+		if kind == raft.ProgressTypePeer {
+			all++
+			if id == r.cfg.Self || r.links.connected(id) {
+				reached++
+			}
+		}
+	})
+	return all, reached
+}
+
+// HandOver begins to give the leadership to another member, if one can take it. An
+// entry goes first, so that the successor knows the cluster time.
+func (r *Replica) HandOver() {
+	if r.leader.serving() && r.successor() != 0 {
+		r.leader.handingOver, r.leader.stampWanted = true, true
+	}
+}
+
+// transfer tells raft to transfer the leadership. The entry of handOver is applied.
+func (r *Replica) transfer() {
+	if to := r.successor(); to != 0 {
+		r.raw.TransferLeader(to)
+		r.leader.transferring = true
+		return
+	}
+	r.leader.handingOver = false
+}
+
+// watchHandOver ends a hand-over that has no successor any more, or that raft gave up.
+func (r *Replica) watchHandOver() {
+	if r.leader.handingOver && (r.successor() == 0 || r.leader.transferring && r.raw.BasicStatus().LeadTransferee == 0) {
+		r.leader.endHandOver()
+	}
+}
+
+// successor is the target of the transfer, if there is one. Otherwise it is the
+// reachable voter that has most of the log. 0 means nobody. raft's own RecentActive is
+// of no use here: raft clears it once in every election timeout.
+func (r *Replica) successor() uint64 {
+	var best, match uint64
+	target := r.leader.target
+	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if kind != raft.ProgressTypePeer || id == r.cfg.Self || !r.links.active(id, r.ticks) || target != 0 && id != target {
+			return
+		}
+		if best == 0 || pr.Match > match || pr.Match == match && id < best {
+			best, match = id, pr.Match
+		}
+	})
+	return best
+}
+
+// watchDisk acts on a disk that hangs; see diskWatch. It runs before raft's tick.
+func (r *Replica) watchDisk(given, done uint64) {
+	if changed := r.disk.look(r.ticks, given, done); changed && r.disk.hangs {
+		r.cfg.Logger.Warn("disk: a write does not end", "leads", r.leads(), "waiting", given-done)
+	} else if changed {
+		r.cfg.Logger.Warn("disk: it answers again", "leads", r.leads(), "waiting", given-done)
+	}
+	switch {
+	case r.disk.hangs && r.leads():
+		r.offerLeadership()
+	case r.disk.hangs:
+		r.disk.endOffer()
+		r.failOver()
+	default:
+		r.disk.endOffer()
+	}
+}
+
+// offerLeadership is what a leader does while its disk hangs. It transfers the
+// leadership without an entry first, because its log takes none. The successor's
+// cluster time may be behind then, which only makes locks last longer.
+func (r *Replica) offerLeadership() {
+	if r.disk.beginOffer(r.ticks) {
+		if to := r.successor(); to != 0 {
+			r.raw.TransferLeader(to)
+			return
+		}
+	}
+	r.disk.checkOffer(r.ticks, r.raw.BasicStatus().LeadTransferee != 0)
+}
+
+// failOver is what a follower does while its disk hangs. It cannot see proposals
+// applied, and cannot serve reads. So it fails those calls, and they try elsewhere.
+func (r *Replica) failOver() {
+	r.dispatch(r.proposals.failFlight(failure.LeaderLost))
+	r.dispatch(r.reads.takeAll())
+	// raft gets no ticks now. So it would believe in a dead leader for ever, and
+	// refuse its vote to others.
+	if r.lead != 0 && r.links.silence(r.lead, r.ticks) > r.cfg.ElectionTicks {
+		_ = r.raw.ForgetLeader() // never fails on a follower
+		r.refresh()
+	}
+}

@@ -1,0 +1,152 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// The way of calls between members: a follower sends them, and the leader answers.
+
+// forwardCalls sends the calls that wait to the leader, or routes them again if
+// there is no way to it any more.
+func (r *Replica) forwardCalls() {
+	if r.leads() || !r.links.takesCalls(r.lead) {
+		r.dispatch(r.forwards.takeQueued())
+		return
+	}
+	r.dispatch(r.forwards.send(r.lead, r.now, &r.out))
+}
+
+// Receive takes a message about a call. It came from a member, over the stream session.
+func (r *Replica) Receive(from, session uint64, m frame.Forward) {
+	switch m.Kind {
+	case frame.Call:
+		c := &Call{Cmd: m.Cmd, from: from, session: session, id: m.ID, Patience: HoldLimit}
+		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
+		if r.admitForwarded(c) && c.waits() {
+			r.waiters.remember(c)
+			r.links.heard[from] = r.ticks // or dropSilent would send it back at every tick
+		}
+	case frame.Read:
+		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit})
+	case frame.Change:
+		r.admitForwarded(&Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout})
+	case frame.Leave:
+		if c := r.waiters.forwarded[forwardedID{from, m.ID}]; c != nil {
+			r.Leave(c, m.How)
+		}
+	case frame.Index:
+		if from == r.lead {
+			r.reads.confirm(m.ID, m.Index, m.Now)
+		}
+	default:
+		r.receiveAnswer(from, &m)
+	}
+}
+
+// admitForwarded submits a call of another member, and reports whether it is still open.
+// A call is never forwarded twice: its own member knows the leader better, or soon will.
+func (r *Replica) admitForwarded(c *Call) bool {
+	c.Arrive(r.now)
+	if r.leads() {
+		r.Submit(c)
+	} else {
+		r.answer(c, Reply{Failure: failure.Elsewhere})
+	}
+	return c.stage != stageAnswered
+}
+
+// receiveAnswer takes the leader's answer to a call of this member.
+func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
+	c := r.forwards.calls[m.ID]
+	if c == nil {
+		r.receiveStray(from, m)
+		return
+	}
+	switch m.Kind {
+	case frame.Queued:
+		if c.stage == stageForwarded {
+			r.intake.uncount(c)
+			r.forwards.queued(c)
+		}
+	case frame.Result:
+		// If the call waited in a queue, remaining does not count from when it was sent.
+		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed && c.stage != stageAway}
+		if m.Result.Code == pb.ErrorCode_LOCK_HELD {
+			rep.Usual = r.table.UsualHold(m.Result.Lock.ID)
+		}
+		r.forwards.remove(c)
+		r.answer(c, rep)
+	case frame.Failed:
+		r.forwardRefused(c, m.Failure)
+	}
+}
+
+// receiveStray takes an answer that belongs to no open call.
+func (r *Replica) receiveStray(from uint64, m *frame.Forward) {
+	switch m.Kind {
+	case frame.Queued: // the call has ended here meanwhile
+		r.tell(from, frame.Forward{Kind: frame.Leave, ID: m.ID, How: command.Disconnected})
+	case frame.Result:
+		r.Unheard(&m.Result)
+	case frame.Failed: // it may be about a round of reads
+		if from == r.lead {
+			r.reads.refuse(m.ID, r.moment, r.cfg.ElectionTicks)
+		}
+	}
+}
+
+// forwardRefused ends a forwarded call. If another leader may take it, it is held instead.
+func (r *Replica) forwardRefused(c *Call, f *failure.Failure) {
+	r.forwards.remove(c)
+	if f.Again && c.untake() {
+		r.intake.hold(c)
+		return
+	}
+	r.answer(c, Reply{Failure: f})
+}
+
+// Unsent takes back calls, by their numbers, that never left this member.
+func (r *Replica) Unsent(ids ...uint64) {
+	for _, id := range ids {
+		if c := r.forwards.calls[id]; c != nil && c.stage == stageForwarded {
+			r.forwardRefused(c, failure.Elsewhere)
+		}
+	}
+}
+
+// failForwards ends the calls that were sent to a leader whose answers may be lost.
+func (r *Replica) failForwards(leader uint64) {
+	exits := r.forwards.lose()
+	for _, e := range exits {
+		r.tell(leader, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: command.Disconnected})
+	}
+	r.dispatch(exits)
+	r.dispatch(r.reads.takeAll())
+}
+
+// dropStream lets go of the waiting calls that came over a stream that is lost.
+func (r *Replica) dropStream(member, session uint64) {
+	for _, c := range r.waiters.ofStream(member, session) {
+		r.Leave(c, command.Disconnected)
+	}
+}
+
+// dropSilent does the same for members that were silent for two election timeouts,
+// although their streams seem to be up. A member that was only paused is told later.
+func (r *Replica) dropSilent() {
+	if !r.leads() || len(r.waiters.forwarded) == 0 {
+		return
+	}
+	for _, member := range slices.Sorted(maps.Keys(r.links.calls)) { // sorted: a simulation must repeat
+		if r.links.silence(member, r.ticks) >= 2*r.cfg.ElectionTicks {
+			r.dropStream(member, r.links.calls[member].in)
+		}
+	}
+}

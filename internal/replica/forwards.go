@@ -1,0 +1,128 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
+)
+
+// forwards holds a follower's calls on their way to the leader, until the answer comes.
+type forwards struct {
+	queue [lanes][]*Call   // until the leader has room for them
+	calls map[uint64]*Call // those that were sent, by number
+	sent  [lanes]load      // what the leader has neither answered nor queued
+
+	// last is the last number given. It begins at random, so that an answer to a call
+	// from before a restart is not taken for the answer to a new one.
+	last uint64
+}
+
+// How much of one lane the leader gets before it has answered. It is more than the leader
+// proposes at a time. The rest waits here, where it delays nobody.
+const (
+	maxSentCalls = 2 * maxInflight * maxBatchCommands
+	maxSentBytes = 2 * maxInflight * maxBatchBytes
+)
+
+func newForwards(seed uint64) forwards { return forwards{calls: map[uint64]*Call{}, last: seed} }
+
+// nextNumber numbers a call or a round of reads. The leader keeps both in one map.
+func (f *forwards) nextNumber() uint64 {
+	f.last++
+	return f.last
+}
+
+func (f *forwards) add(c *Call) {
+	c.stage = stageQueued
+	f.queue[c.lane] = append(f.queue[c.lane], c)
+}
+
+// send puts as many calls into out as the leader has room for.
+func (f *forwards) send(leader uint64, now time.Time, out *Output) (exits []exit) {
+	for lane, queue := range f.queue {
+		taken, sent := 0, &f.sent[lane]
+		for ; taken < len(queue) && sent.calls < maxSentCalls && sent.bytes < maxSentBytes; taken++ {
+			c := queue[taken]
+			if !c.take() {
+				exits = append(exits, exit{c, failure.NotProposed})
+				continue
+			}
+			c.id, c.stage = f.nextNumber(), stageForwarded
+			c.arrived = now // it may have been held; what a grant has left counts from here
+			f.calls[c.id] = c
+			sent.add(c, 1)
+			m := frame.Forward{Kind: frame.Call, ID: c.id, Cmd: c.Cmd}
+			if c.Change != nil {
+				m = frame.Forward{Kind: frame.Change, ID: c.id, Change: c.Change}
+			}
+			out.Forwards = append(out.Forwards, Outgoing{leader, m})
+		}
+		f.queue[lane] = shift(queue, taken)
+	}
+	return exits
+}
+
+// queued notes that a call waits in a lock's queue at the leader. That makes room.
+func (f *forwards) queued(c *Call) {
+	f.sent[c.lane].add(c, -1)
+	c.stage = stageAway
+}
+
+// remove drops a call that was sent: it has its answer, or will get none.
+func (f *forwards) remove(c *Call) {
+	delete(f.calls, c.id)
+	if c.stage == stageForwarded {
+		f.sent[c.lane].add(c, -1)
+	}
+}
+
+// takeQueued returns the calls that were not sent, to be routed again.
+func (f *forwards) takeQueued() (exits []exit) {
+	for lane, queue := range f.queue {
+		exits = append(exits, failAll(queue, nil)...)
+		f.queue[lane] = nil
+	}
+	return exits
+}
+
+// lose ends all calls that were sent. Those that waited come back to claim their places.
+// Of the others, nobody knows whether they were proposed.
+func (f *forwards) lose() (exits []exit) {
+	for _, id := range slices.Sorted(maps.Keys(f.calls)) { // sorted: a simulation must repeat
+		c, why := f.calls[id], failure.LeaderLost
+		if c.stage == stageAway {
+			why = failure.WaitInterrupted
+		}
+		f.remove(c)
+		exits = append(exits, exit{c, why})
+	}
+	return exits
+}
+
+// expire ends the calls whose time is up. They may still be applied.
+func (f *forwards) expire(m moment) (exits []exit) {
+	for _, c := range f.calls {
+		if c.stage == stageForwarded && m.overdue(c) {
+			f.remove(c)
+			exits = append(exits, exit{c, failure.TimedOut})
+		}
+	}
+	slices.SortFunc(exits, func(a, b exit) int { return cmp.Compare(a.call.id, b.call.id) })
+	return exits
+}
+
+func (f *forwards) dropLate(m moment) (late []*Call) {
+	for lane := range f.queue {
+		late = m.dropLate(&f.queue[lane], late)
+	}
+	return late
+}
+
+func (f *forwards) close() []exit {
+	exits := failAll(slices.Collect(maps.Values(f.calls)), failure.MemberClosed)
+	return append(exits, failAll(slices.Concat(f.queue[:]...), failure.MemberGone)...)
+}

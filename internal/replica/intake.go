@@ -1,0 +1,99 @@
+package replica
+
+import (
+	"github.com/raftlock/raftlock/internal/command"
+)
+
+// intake bounds the calls that are under way, and keeps those that wait for a leader.
+type intake struct {
+	load [lanes]load
+	held []*Call
+}
+
+// lane is what a call counts against. Overload in one lane does not touch the others.
+type lane uint8
+
+const (
+	laneNormal lane = iota // acquires, enqueues, listings
+	laneAgain              // repeated acquires, which may claim a wait or a grant; withdrawals; single reads
+	laneUrgent             // renewals, releases, cancels; changes of the members
+	laneNone               // the replica's own calls; no limit
+	lanes
+)
+
+// load is what is under way in a lane.
+type load struct{ calls, bytes int }
+
+// maxPendingBytes bounds the commands of a lane: each may carry 10 kB of metadata.
+const maxPendingBytes = 64 << 20
+
+// add counts a call in, or out with a sign of -1.
+func (l *load) add(c *Call, sign int) {
+	l.calls += sign
+	l.bytes += sign * c.Cmd.Size()
+}
+
+func laneOf(c *Call) lane {
+	switch c.Cmd.Kind {
+	case command.Acquire, command.Enqueue:
+		if c.Cmd.Attempt > 1 {
+			return laneAgain
+		}
+		return laneNormal
+	case command.Withdraw:
+		return laneAgain // thousands come at once when callers give up
+	case command.Release, command.Renew, command.Cancel, command.Abandon, command.Detach:
+		return laneUrgent
+	}
+	switch c.Read {
+	case readNone:
+		return laneUrgent
+	case ReadTable:
+		return laneNormal
+	case ReadProbe:
+		return laneNone
+	}
+	return laneAgain
+}
+
+// admit counts a call in. False means that its lane has limit calls already.
+func (in *intake) admit(c *Call, limit int) bool {
+	if c.lane == laneNone {
+		return true
+	}
+	load := &in.load[c.lane]
+	if load.calls >= limit || load.bytes >= maxPendingBytes {
+		return false
+	}
+	load.add(c, 1)
+	return true
+}
+
+// uncount counts a call out: it is answered, or it waits in a lock's queue.
+func (in *intake) uncount(c *Call) {
+	switch c.stage {
+	case stageHeld, stageQueued, stageProposed, stageForwarded:
+		if c.lane != laneNone {
+			in.load[c.lane].add(c, -1)
+		}
+	}
+}
+
+// pending is how many calls count, in all lanes.
+func (in *intake) pending() (calls int) {
+	for i := range in.load {
+		calls += in.load[i].calls
+	}
+	return calls
+}
+
+// hold keeps a call until there is a leader.
+func (in *intake) hold(c *Call) {
+	c.stage = stageHeld
+	in.held = append(in.held, c)
+}
+
+func (in *intake) takeHeld() (held []*Call) {
+	held, in.held = in.held, nil
+	return held
+}

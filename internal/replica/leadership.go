@@ -1,0 +1,84 @@
+package replica
+
+// leadership is how far this member has come as the leader of its term.
+//
+// An elected leader first applies what earlier leaders left, up to raft's no-op. Then
+// it is starting: it proposes the term's first entry, from which later leaders count
+// time. When that entry is applied, it is serving. A leader whose process was paused
+// is starting again, until one more entry is applied.
+type leadership struct {
+	stage leaderStage
+	start startEntry
+	since int // the tick at which the no-op was applied
+
+	stampWanted bool // an entry is wanted, although no call waits
+
+	handingOver  bool   // the leadership is to go to another member
+	target       uint64 // to which; 0 means the one that has most of the log
+	transferring bool   // raft has been told so
+}
+
+type leaderStage uint8
+
+const (
+	leaderNone     leaderStage = iota // not leader, or the no-op is not applied
+	leaderStarting                    // answers nothing
+	leaderServing                     // proposes and answers
+)
+
+// startEntry is the entry that a starting leader waits for.
+type startEntry struct {
+	number   uint64 // counts the starts: only the entry of the last one counts
+	ofTerm   bool   // it is the first entry of the term
+	proposed bool
+}
+
+func (l *leadership) serving() bool { return l.stage == leaderServing }
+
+// mustPropose reports whether the entry that ends the start is not proposed yet.
+func (l *leadership) mustPropose() bool { return l.stage == leaderStarting && !l.start.proposed }
+
+// begin makes the leader wait for an entry before it answers anything.
+func (l *leadership) begin(ofTerm bool) {
+	l.stage, l.start = leaderStarting, startEntry{number: l.start.number + 1, ofTerm: ofTerm}
+}
+
+// paused takes the news that local time has jumped. It reports whether the leader
+// starts again because of that.
+func (l *leadership) paused() bool {
+	if l.stage == leaderNone || l.start.ofTerm && !l.start.proposed {
+		return false // the term's first entry is still to be stamped, and will do
+	}
+	l.begin(false)
+	return true
+}
+
+// label writes into a batch what it means for the leadership.
+func (l *leadership) label(b *batch) {
+	b.handsOver = l.handingOver
+	if l.stage == leaderStarting {
+		b.starts, b.entry.First = l.start.number, l.start.ofTerm
+	}
+}
+
+// proposed notes that raft has taken a batch.
+func (l *leadership) proposed() {
+	l.stampWanted = false
+	if l.stage == leaderStarting {
+		l.start.proposed = true
+	}
+}
+
+// applied notes that a batch of this term is applied.
+func (l *leadership) applied(b *batch) {
+	if b.starts == l.start.number && l.stage == leaderStarting {
+		l.stage, l.start.ofTerm = leaderServing, false
+	}
+}
+
+// wantStamp asks for an entry, so that other members learn the cluster time.
+func (l *leadership) wantStamp() { l.stampWanted = l.stampWanted || l.serving() }
+
+func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferring = false, 0, false }
+
+func (l *leadership) stepDown() { *l = leadership{start: startEntry{number: l.start.number}} }

@@ -1,0 +1,78 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// learnerHarness is a lab of three that vote, and of a fourth that does not yet, of
+// whom the rosters of the others do not tell.
+func learnerHarness(t *testing.T) *harness {
+	l := &harness{t: t, now: time.Unix(1_000_000, 0)}
+	for id := uint64(1); id <= 4; id++ {
+		log := raft.NewMemoryStorage()
+		err := log.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+			ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}},
+			Index:     new(uint64(snapshot.FirstIndex)), Term: new(uint64(1)),
+		}})
+		if err == nil {
+			err = log.SetHardState(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(snapshot.FirstIndex))})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.nodes = append(l.nodes, &testNode{id: id, log: log})
+	}
+	for i := range l.nodes {
+		l.boot(l.nodes[len(l.nodes)-1-i])
+	}
+	return l
+}
+
+// A member that has no vote is not given the leadership, and no vote before what
+// it lacks of the log is on its way.
+func TestLearnerIsNoSuccessorAndIsPromotedWhenItHasTheLog(t *testing.T) {
+	l := learnerHarness(t)
+	n := l.nodes[0]
+	l.elect(n)
+	l.acquire(n, "a", "me", time.Hour)
+	n.r.Begin(l.now)
+	if n.r.successor() == 0 || !n.r.links.reaches(4, n.r.ticks) {
+		t.Fatal("the members do not reach each other")
+	}
+	n.r.links.raft[2], n.r.links.raft[3] = link{in: 1}, link{in: 1}
+	if to := n.r.successor(); to != 0 {
+		t.Errorf("%d is to lead, which has no vote", to)
+	}
+	n.r.links.raft[2], n.r.links.raft[3] = link{true, 1}, link{true, 1}
+
+	l.nodes[3].cut = true
+	for range promoteBehind + 10 {
+		l.acquire(n, "a", "me", time.Hour)
+	}
+	for _, at := range l.nodes[:3] {
+		told := *at.r.roster
+		told.Members = append(append([]membership.Member(nil), told.Members...), membership.Member{Name: "n4", Since: snapshot.FirstIndex, Node: 4, Incarnation: 4})
+		at.r.roster = &told
+	}
+	tend := func() {
+		n.r.Begin(l.now)
+		n.r.links.heard[4] = n.r.ticks
+		n.r.changes.dirty = true
+		n.r.processChanges()
+	}
+	if tend(); n.r.changes.flight != nil {
+		t.Error("a member that is far behind is let vote")
+	}
+	l.nodes[3].cut = false
+	l.pass(testElection)
+	if tend(); n.r.changes.flight == nil && !n.r.roster.Find("n4").Voter {
+		t.Error("a member that has the log is not let vote")
+	}
+}

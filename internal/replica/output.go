@@ -1,0 +1,63 @@
+package replica
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/frame"
+)
+
+// Output is what a turn wants done, in order within each kind.
+type Output struct {
+	Messages []*raftpb.Message // to peers, at once
+	Appends  []*raftpb.Message // to the disk; their responses go out when they are durable
+	Forwards []Outgoing        // to peers
+	Sends    []SendOrder       // snapshots to peers, each on a stream of its own
+	Snapshot *TakenSnapshot    // to the disk, beside the log; nil if there is none
+
+	// Committed is what the replica applies next. Only a simulation touches it, to
+	// look at the state after each entry.
+	Committed []*raftpb.Message
+}
+
+// Outgoing is a message about a call, for another member.
+type Outgoing struct {
+	To  uint64
+	Msg frame.Forward
+}
+
+// reset empties an output that was carried out, and returns what is to be applied.
+func (o *Output) reset() (committed []*raftpb.Message) {
+	committed = o.Committed
+	clear(o.Messages)
+	clear(o.Appends)
+	clear(o.Forwards)
+	*o = Output{Messages: o.Messages[:0], Appends: o.Appends[:0], Forwards: o.Forwards[:0]}
+	return committed
+}
+
+// send puts a message of raft into the output.
+func (r *Replica) send(m *raftpb.Message) {
+	switch {
+	case m.GetTo() == raft.LocalAppendThread:
+		r.tellCommit(m.GetResponses())
+		r.notices.toDisk(m, r.now, &r.out)
+	case m.GetTo() == raft.LocalApplyThread:
+		r.out.Committed = append(r.out.Committed, m)
+	case r.disk.suppresses(m, r.ticks):
+		if m.GetType() == raftpb.MsgSnap { // raft would wait for its end for ever
+			r.raw.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
+		}
+	case m.GetType() == raftpb.MsgSnap:
+		if order, ok := r.snapshots.send(m); ok {
+			r.out.Sends = append(r.out.Sends, order)
+		}
+	default:
+		r.notices.toPeer(m, r.now, &r.out)
+	}
+}
+
+// tell puts a message about a call into the output.
+func (r *Replica) tell(to uint64, m frame.Forward) {
+	r.out.Forwards = append(r.out.Forwards, Outgoing{to, m})
+}

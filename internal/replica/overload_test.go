@@ -1,0 +1,189 @@
+package replica
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Renewals and releases come before the acquires that were there already, and
+// have places of their own.
+func TestUrgentCallsGoFirst(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	n.limits.Pending = 20
+	l.elect(n)
+	kept := l.acquire(n, "kept", "me", time.Minute).Result.Lock.Version
+	n.diskHung, l.nodes[1].diskHung, l.nodes[2].diskHung = true, true, true
+	l.submit(n, command.Command{Kind: command.Acquire, Lock: "first", Client: "me", Attempt: 1}) // an entry in flight: the rest gathers
+	l.settle()
+	var acquires []*Call
+	for i := range 40 {
+		acquires = append(acquires, l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 1}))
+	}
+	renewal := l.submit(n, command.Command{Kind: command.Renew, Lock: "kept", Client: "me", Version: kept, TTL: command.Span(time.Minute)})
+	refused := 0
+	for _, c := range acquires {
+		if rep, ok := repliedTo(c); ok {
+			if rep.Failure != failure.Overloaded {
+				t.Errorf("an acquire: %+v", rep.Failure)
+			}
+			refused++
+		}
+	}
+	if refused != 21 {
+		t.Errorf("%d acquires are refused, want those beyond 20 with the one in flight", refused)
+	}
+	b, _ := n.r.proposals.fill(n.r.moment, &n.r.clock, &n.limits)
+	if len(b.calls) != 20 || b.calls[0] != renewal {
+		t.Error("the renewal does not come first")
+	}
+	n.r.dispatch(n.r.proposals.putBack(b))
+	for _, m := range l.nodes {
+		m.diskHung = false
+	}
+	l.pass(testTick)
+	if rep, ok := repliedTo(renewal); !ok || rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("the renewal: %+v", rep)
+	}
+	if left := n.r.intake.load; left != ([lanes]load{}) {
+		t.Errorf("the load is %+v when all is done", left)
+	}
+	l.acquire(n, "after", "me", time.Minute)
+}
+
+// Callers that try again and again, as after a change of the leader, leave renewals
+// and releases their places. So do callers that only look.
+func TestRepeatsLeaveRenewalsTheirPlaces(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	n.limits.Pending = 20
+	kept := l.acquire(n, "kept", "me", time.Minute).Result.Lock.Version
+	for _, m := range l.nodes {
+		m.diskHung = true
+	}
+	for i := range 40 {
+		l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 2})
+		l.submit(n, command.Command{Kind: command.Withdraw, Lock: fmt.Sprint(i), Client: "me", Request: "r"})
+		look := &Call{Cmd: command.Command{Lock: "kept"}, Read: ReadLock, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now}
+		look.lane = laneOf(look)
+		n.r.Submit(look)
+	}
+	renewal := l.submit(n, command.Command{Kind: command.Renew, Lock: "kept", Client: "me", Version: kept, TTL: command.Span(time.Minute)})
+	for _, m := range l.nodes {
+		m.diskHung = false
+	}
+	l.pass(testTick)
+	if rep, ok := repliedTo(renewal); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("the renewal: %+v", rep.Failure)
+	}
+}
+
+// Large calls do not wait for the entry in flight when they fill one of their own.
+func TestLargeCallsFillABatch(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	for _, m := range l.nodes {
+		m.diskHung = true
+	}
+	large := command.Metadata{{Key: "k", Value: strings.Repeat("v", 8<<10)}}
+	for i := range 100 { // some 800 kB
+		l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 1, Metadata: large})
+	}
+	n.r.propose()
+	if flight, waiting := len(n.r.proposals.flight), n.r.proposals.waiting(); flight < 3 || waiting == 0 {
+		t.Errorf("%d entries are in flight, %d calls wait", flight, waiting)
+	}
+}
+
+// Long queues are not listed by the loop, which has to see to renewals.
+func TestQueuesAreListedOutsideTheLoop(t *testing.T) {
+	l := newHarness(t, 1)
+	n := l.leader()
+	l.acquire(n, "a", "me", time.Minute)
+	for i := range 2000 {
+		l.submit(n, command.Command{Kind: command.Enqueue, Lock: "a", Client: fmt.Sprint(i), Timeout: command.Span(time.Minute)})
+	}
+	l.settle()
+	var looks []*Call
+	for range 100 {
+		look := &Call{Cmd: command.Command{Lock: "a"}, Read: ReadLock, WithWaiters: true, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now}
+		look.lane = laneOf(look)
+		n.r.Submit(look)
+		looks = append(looks, look)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	l.settle()
+	runtime.ReadMemStats(&after)
+	if grown := after.TotalAlloc - before.TotalAlloc; grown > 8<<20 {
+		t.Errorf("the loop has made %d kB for the answers", grown>>10)
+	}
+	for _, look := range looks {
+		if rep, ok := repliedTo(look); !ok || rep.Failure != nil || rep.Result.Lock.Waiters != 2000 || len(rep.Table.Waiters("a")) != 2000 {
+			t.Fatalf("the answer is %+v", rep)
+		}
+	}
+}
+
+// No entry takes more calls or bytes than others can wait for.
+func TestBatchesAreBounded(t *testing.T) {
+	l := newHarness(t, 1)
+	n := l.leader()
+	n.limits.Pending = 10 * maxBatchCommands
+	filled := func(waiting int, data command.Metadata) (calls, bytes int) {
+		n.r.Begin(l.now)
+		for i := range waiting {
+			n.r.Submit(&Call{
+				Cmd:  command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 1, Metadata: data},
+				lane: laneNormal, arrived: l.now, since: l.now, Patience: time.Minute, Done: make(chan struct{}, 1),
+			})
+		}
+		b, _ := n.r.proposals.fill(n.r.moment, &n.r.clock, &n.limits)
+		calls, bytes = len(b.calls), len(n.r.formats.writes.AppendEntry(nil, &b.entry))
+		n.r.dispatch(n.r.proposals.putBack(b))
+		l.pass(testTick)
+		if left := n.r.proposals.waiting(); left != 0 {
+			t.Errorf("%d calls wait still", left)
+		}
+		return calls, bytes
+	}
+	if calls, _ := filled(maxBatchCommands+1, nil); calls != maxBatchCommands {
+		t.Errorf("a batch of %d calls", calls)
+	}
+	large := command.Metadata{{Key: "k", Value: strings.Repeat("v", 8<<10)}}
+	if calls, bytes := filled(64, large); calls == 0 || calls == 64 || bytes > maxBatchBytes {
+		t.Errorf("a batch of %d large calls, %d bytes", calls, bytes)
+	}
+}
+
+// Commands that are under way are bounded in bytes, too.
+func TestPendingBytes(t *testing.T) {
+	l := newHarness(t, 1)
+	n := l.leader()
+	n.diskHung = true
+	var heavy command.Metadata
+	for i := range input.MaxEntries {
+		heavy = append(heavy, command.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("v", input.MaxValue)})
+	}
+	var calls []*Call
+	for i := range maxPendingBytes/10_000 + 2_000 {
+		calls = append(calls, l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 1, Metadata: heavy}))
+	}
+	refused := 0
+	for _, c := range calls {
+		if rep, ok := repliedTo(c); ok && rep.Failure == failure.Overloaded {
+			refused++
+		}
+	}
+	if under := len(calls) - refused; refused == 0 || under*10_000 > maxPendingBytes*11/10 || under*11_000 < maxPendingBytes {
+		t.Errorf("%d of %d are refused", refused, len(calls))
+	}
+}

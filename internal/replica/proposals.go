@@ -1,0 +1,260 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+)
+
+// Group commit: all calls that wait become one raft entry. That costs one write, one
+// fsync, and one message to each peer.
+const (
+	maxBatchCommands = 1024
+	maxBatchBytes    = 256 << 10
+	maxInflight      = 8 // batches
+
+	// maxCommandBytes bounds one command within its limits, generously.
+	maxCommandBytes = 16 << 10
+)
+
+// proposals holds a leader's commands from their arrival until their entry is applied.
+type proposals struct {
+	first  []*Call // renewals and releases
+	queue  []*Call // the others
+	flight []*batch
+
+	last    command.Time // the last stamp of this term
+	refused bool         // raft took no proposal; the next tick tries again
+
+	spare []*batch // for reuse
+	data  []byte   // scratch for encoding
+}
+
+// batch is one proposed entry, and the calls that wait for its results.
+type batch struct {
+	term, index uint64 // index is 0 until raft has assigned one
+	entry       command.Entry
+	calls       []*Call // calls[i] waits for the result of entry.commands[i]
+	starts      uint64  // the leader's start that is complete with this entry; 0 for none
+	handsOver   bool    // the leadership is transferred once this entry is applied
+}
+
+func (p *proposals) add(c *Call) {
+	c.stage = stageQueued
+	if c.goesFirst() {
+		p.first = append(p.first, c)
+	} else {
+		p.queue = append(p.queue, c)
+	}
+}
+
+func (p *proposals) waiting() int { return len(p.first) + len(p.queue) }
+
+// fillsBatch reports whether the calls that wait are a full batch, by number or bytes.
+func (p *proposals) fillsBatch() bool {
+	if p.waiting() >= maxBatchCommands {
+		return true
+	}
+	size := 0
+	for _, queue := range [...][]*Call{p.first, p.queue} {
+		for _, c := range queue {
+			if size += c.Cmd.Size(); size >= maxBatchBytes-maxCommandBytes {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// fill makes a batch of the calls that wait, renewals and releases first, and stamps
+// it. It also returns the calls that were given up.
+func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batch, late []*Call) {
+	b = p.newBatch()
+	size := 0
+	for _, queue := range [...]*[]*Call{&p.first, &p.queue} {
+		taken := 0
+		for ; taken < len(*queue) && len(b.calls) < maxBatchCommands && size < maxBatchBytes-maxCommandBytes; taken++ {
+			c := (*queue)[taken]
+			if m.tooLate(c) || !c.take() {
+				late = append(late, c)
+				continue
+			}
+			size += b.add(c, limits)
+		}
+		*queue = shift(*queue, taken)
+	}
+	b.entry.Stamp = clock.now()
+	if len(p.first) > 0 {
+		b.entry.Stamp = min(b.entry.Stamp, clock.at(p.first[0].arrived))
+	}
+	b.entry.Stamp = max(b.entry.Stamp, p.last)
+	for i, c := range b.calls {
+		b.entry.Commands[i].Arrival = min(clock.at(c.arrived), b.entry.Stamp)
+	}
+	return b, late
+}
+
+// add puts a call's command into the batch, with its defaults. It returns its size.
+func (b *batch) add(c *Call, limits *Limits) int {
+	c.stage = stageProposed
+	b.calls = append(b.calls, c)
+	b.entry.Commands = append(b.entry.Commands, c.Cmd)
+	cmd := &b.entry.Commands[len(b.entry.Commands)-1]
+	limits.resolve(cmd)
+	if cmd.Kind == command.Acquire || cmd.Kind == command.Enqueue {
+		b.entry.Bounds = limits.bounds()
+	}
+	return cmd.Size()
+}
+
+// encode returns the bytes of a batch in an array of their own: raft keeps them.
+func (p *proposals) encode(b *batch) []byte {
+	p.data = b.entry.Format.AppendEntry(p.data[:0], &b.entry)
+	return append([]byte(nil), p.data...)
+}
+
+// proposed notes that raft has taken a batch.
+func (p *proposals) proposed(b *batch) {
+	p.flight = append(p.flight, b)
+	p.last = b.entry.Stamp
+}
+
+// putBack undoes fill when raft did not take the batch.
+func (p *proposals) putBack(b *batch) (exits []exit) {
+	first, queue := p.first, p.queue
+	p.first, p.queue = nil, nil
+	for _, c := range b.calls {
+		if c.untake() {
+			p.add(c)
+		} else {
+			exits = append(exits, exit{c, failure.NotProposed})
+		}
+	}
+	p.first, p.queue = append(p.first, first...), append(p.queue, queue...)
+	p.recycle(b)
+	return exits
+}
+
+// placed notes the indexes that raft gave to the batches of a term. Its entries with
+// data come in the order of their proposals.
+func (p *proposals) placed(entries []*raftpb.Entry, term uint64) {
+	next := 0
+	for next < len(p.flight) && p.flight[next].index != 0 {
+		next++
+	}
+	for _, e := range entries {
+		if next < len(p.flight) && e.GetTerm() == term && e.GetType() == raftpb.EntryNormal && len(e.GetData()) > 0 && p.flight[next].term == term {
+			p.flight[next].index = e.GetIndex()
+			next++
+		}
+	}
+}
+
+// settle returns the batch that an applied entry is, or nil. It also returns the calls
+// of batches from earlier terms: those can never be committed now.
+func (p *proposals) settle(index, term uint64, now time.Time) (mine *batch, exits []exit) {
+	for len(p.flight) > 0 {
+		b := p.flight[0]
+		switch {
+		case b.term == term && b.index == index:
+			p.flight = shift(p.flight, 1)
+			return b, exits
+		case b.term < term:
+			p.flight = shift(p.flight, 1)
+			exits = b.overwritten(exits, now)
+			p.recycle(b)
+		default:
+			return nil, exits
+		}
+	}
+	return nil, exits
+}
+
+// overwritten adds the calls of a batch to exits that was certainly not applied.
+func (b *batch) overwritten(exits []exit, now time.Time) []exit {
+	for _, c := range b.calls {
+		switch {
+		case c.stage != stageProposed:
+		case c.from != 0:
+			exits = append(exits, exit{c, failure.Elsewhere}) // its own member knows whether anybody still waits
+		case c.lane == laneNone:
+			exits = append(exits, exit{c, failure.NotProposed})
+		default:
+			c.arrived = now
+			exits = append(exits, retry(c))
+		}
+	}
+	return exits
+}
+
+// skipTo ends the batches up to an index that a snapshot has replaced. This member will
+// never see their results.
+func (p *proposals) skipTo(index uint64) (exits []exit) {
+	for len(p.flight) > 0 && p.flight[0].index <= index {
+		b := p.flight[0]
+		p.flight = shift(p.flight, 1)
+		exits = failProposed(exits, b.calls, failure.LeaderLost)
+		p.recycle(b)
+	}
+	return exits
+}
+
+// expire ends the proposed calls whose time is up. They may still be applied.
+func (p *proposals) expire(m moment) (exits []exit) {
+	for _, b := range p.flight {
+		exits = m.failOverdue(exits, b.calls, failure.TimedOut)
+	}
+	return exits
+}
+
+// failFlight ends all proposed calls. They may still be applied.
+func (p *proposals) failFlight(f *failure.Failure) (exits []exit) {
+	for _, b := range p.flight {
+		exits = failProposed(exits, b.calls, f)
+	}
+	return exits
+}
+
+func (p *proposals) dropLate(m moment) (late []*Call) {
+	return m.dropLate(&p.queue, m.dropLate(&p.first, nil))
+}
+
+// stepDown returns the calls that were not proposed, for the next leader. Batches in
+// flight stay until they are applied or overwritten.
+func (p *proposals) stepDown() (exits []exit) {
+	for _, c := range slices.Concat(p.first, p.queue) {
+		if c.lane != laneNone { // those only detach waiters, which the next term does anyway
+			exits = append(exits, exit{call: c})
+		}
+	}
+	p.first, p.queue, p.last = nil, nil, 0
+	return exits
+}
+
+func (p *proposals) close() []exit {
+	return append(p.failFlight(failure.MemberClosed), failAll(slices.Concat(p.first, p.queue), failure.MemberGone)...)
+}
+
+func (p *proposals) newBatch() *batch {
+	if n := len(p.spare); n > 0 {
+		b := p.spare[n-1]
+		p.spare = p.spare[:n-1]
+		return b
+	}
+	return &batch{}
+}
+
+// recycle keeps a batch for reuse, without what it points to.
+func (p *proposals) recycle(b *batch) {
+	if len(p.spare) >= maxInflight {
+		return
+	}
+	clear(b.calls)
+	clear(b.entry.Commands)
+	*b = batch{calls: b.calls[:0], entry: command.Entry{Commands: b.entry.Commands[:0]}}
+	p.spare = append(p.spare, b)
+}

@@ -1,0 +1,96 @@
+package replica
+
+import (
+	"encoding/binary"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// The way of reads: from a round to raft or the leader, and from the table to the callers.
+
+// startReads begins a round for the reads that wait.
+func (r *Replica) startReads() {
+	if !r.reads.mayStart() {
+		return
+	}
+	round, late := r.reads.start(r.moment)
+	r.abandon(late...)
+	if round == nil {
+		return
+	}
+	round.id = r.forwards.nextNumber()
+	if r.leads() {
+		r.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, round.id))
+	} else {
+		r.tell(r.lead, frame.Forward{Kind: frame.Read, ID: round.id})
+	}
+}
+
+func (r *Replica) expireReads() {
+	repeat, exits := r.reads.expire(r.moment, r.cfg.ElectionTicks, r.links.takesCalls(r.lead))
+	for _, id := range repeat {
+		r.tell(r.lead, frame.Forward{Kind: frame.Read, ID: id})
+	}
+	r.dispatch(exits)
+}
+
+// serveReads answers the rounds whose index is applied.
+func (r *Replica) serveReads() {
+	if r.leads() && !r.leader.serving() {
+		return
+	}
+	for round := r.reads.next(r.applied); round != nil; round = r.reads.next(r.applied) {
+		if r.leads() {
+			round.now = r.clock.now()
+		}
+		var view fsm.View // one for all listings of the round
+		for _, c := range round.calls {
+			if (c.Read == ReadTable || c.WithWaiters) && view == nil {
+				view = r.table.View()
+			}
+			r.serve(c, round, view)
+		}
+	}
+}
+
+// serve answers one read from the table. Lists are made by the caller, from the view.
+func (r *Replica) serve(c *Call, round *readRound, view fsm.View) {
+	rep := Reply{Now: round.now, index: round.index}
+	switch c.Read {
+	case readNone:
+		r.serveAcquire(c)
+		return
+	case ReadLock:
+		rep.Result.Lock, rep.Found = r.table.Info(c.Cmd.Lock)
+		if c.WithWaiters {
+			rep.Table = view
+		}
+	case ReadTable:
+		rep.Table = view
+	}
+	r.answer(c, rep)
+}
+
+// asksFirst reports whether an Acquire that does not wait is likely to be refused. Then
+// it joins a round of reads, which costs no write.
+func (r *Replica) asksFirst(c *Call) bool {
+	if c.asked || c.Cmd.Kind != command.Acquire || c.Cmd.Wait || !r.leader.serving() {
+		return false
+	}
+	_, refused := r.table.Refuses(&c.Cmd, r.clock.now())
+	return refused
+}
+
+// serveAcquire refuses such an Acquire if the lock is still held. Otherwise it is
+// proposed after all.
+func (r *Replica) serveAcquire(c *Call) {
+	if held, refused := r.table.Refuses(&c.Cmd, r.clock.now()); refused {
+		r.answerWith(c, &command.Result{Code: pb.ErrorCode_LOCK_HELD, Lock: held})
+		return
+	}
+	c.asked = true
+	r.dispatch([]exit{retry(c)})
+}

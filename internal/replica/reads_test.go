@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+)
+
+// submitRead hands a read of one lock to a node, which does not act on it yet.
+func submitRead(l *harness, n *testNode) *Call {
+	c := &Call{
+		Cmd: command.Command{Lock: "a"}, Read: ReadLock, lane: laneNormal,
+		arrived: l.now, since: l.now, Patience: HoldLimit, Done: make(chan struct{}, 1),
+	}
+	n.r.Begin(l.now)
+	n.r.Submit(c)
+	return c
+}
+
+// What was committed when the round began is in the table before it is read.
+func TestReadWaitsForWhatWasCommitted(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	l.acquire(n, "a", "me", time.Minute)
+	c := submitRead(l, n)
+	n.r.startReads()
+	round := n.r.reads.rounds[0]
+	round.confirmed, round.index = true, n.r.applied+1
+	n.r.serveReads()
+	if rep, ok := repliedTo(c); ok {
+		t.Fatalf("answered before entry %d is applied: %+v", round.index, rep)
+	}
+	l.acquire(n, "b", "me", time.Minute)
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || rep.Result.Lock.Owner != "me" || n.r.applied < round.index {
+		t.Errorf("%+v, %t, applied %d of %d", rep, ok, n.r.applied, round.index)
+	}
+}
+
+// Each round has a context of its own, also one that asks again: a late answer to
+// an earlier one says nothing about what was committed since.
+func TestEachRoundOfReadsHasItsOwnContext(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	n.cut = true
+	seen := map[uint64]bool{}
+	note := func() {
+		t.Helper()
+		n.r.startReads()
+		for _, round := range n.r.reads.rounds {
+			if seen[round.id] {
+				t.Errorf("context %d is used again", round.id)
+			}
+			seen[round.id] = true
+		}
+	}
+	submitRead(l, n)
+	note()
+	n.r.dispatch(n.r.reads.takeAll())
+	submitRead(l, n)
+	note()
+	clear(seen)
+	submitRead(l, n)
+	note()
+	if len(seen) != 2 {
+		t.Errorf("%d rounds are under way", len(seen))
+	}
+}
+
+// The way of calls to the leader may take longer than an election time-out, when many are on
+// it: raft's messages do not wait there, and the leader leads on. Reads are answered late then.
+func TestReadOverASlowWayOfCalls(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	from := l.nodes[n.id%3]
+	l.acquire(n, "a", "me", time.Minute)
+	l.pass(testTick)
+	c := submitRead(l, from)
+	type late struct {
+		calls []testForward
+		due   time.Time
+	}
+	var way []late
+	for range 5 * testElectionTicks {
+		l.now = l.now.Add(testTick)
+		for len(way) > 0 && !way[0].due.After(l.now) {
+			n.calls, way = append(n.calls, way[0].calls...), way[1:]
+		}
+		for _, m := range l.nodes {
+			l.turn(m, 1)
+		}
+		for range 5 {
+			if len(n.calls) > 0 {
+				way, n.calls = append(way, late{n.calls, l.now.Add(2 * testElection)}), nil
+			}
+			for _, m := range l.nodes {
+				l.turn(m, 0)
+			}
+		}
+	}
+	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Lock.Owner != "me" {
+		t.Errorf("after 5 election time-outs, over a way that takes 2: %+v, %t", rep, ok)
+	}
+}

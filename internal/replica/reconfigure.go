@@ -1,0 +1,162 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/raftlock/raftlock/internal/membership"
+)
+
+// The way of membership requests: from the plan into the log, and from there to the roster.
+
+// promoteBehind is how many entries a learner may lack when it is promoted. So few are
+// on their way to it already.
+const promoteBehind = 256
+
+// processChanges takes the next step for the requests that wait.
+func (r *Replica) processChanges() {
+	ch := &r.changes
+	if !ch.dirty {
+		return
+	}
+	ch.dirty = false
+	if c := ch.handing; c != nil && !r.leader.handingOver {
+		ch.handing = nil
+		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
+	}
+	for _, c := range ch.takeWaiting() {
+		switch {
+		case r.givenUp(c):
+			r.abandon(c)
+		case !r.mayChange() || !r.process(c):
+			ch.waiting = append(ch.waiting, c)
+		}
+	}
+	if r.mayChange() {
+		r.promoteLearner()
+	}
+}
+
+// mayChange reports whether a change may be proposed now.
+func (r *Replica) mayChange() bool {
+	return r.leader.serving() && !r.leader.handingOver && !r.proposals.refused && r.changes.flight == nil
+}
+
+// process takes the next step for one request. False means that the request waits on.
+func (r *Replica) process(c *Call) bool {
+	plan := planner{
+		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks,
+		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
+	}
+	switch next := plan.next(c.Change); {
+	case next.action == doWait:
+		return false
+	case next.action == doNothing, next.action == doRefuse:
+		r.answer(c, Reply{Failure: next.refusal})
+	case !c.take():
+		r.abandon(c)
+	case next.action == doTransfer: // the request follows the leadership
+		c.stage, r.changes.handing, r.leader.target = stageProposed, c, next.target
+		r.HandOver()
+		r.changes.dirty = !r.leader.handingOver // nobody can take it
+	case r.proposeChange(&next.change, c):
+		c.stage = stageProposed
+	default:
+		c.untake()
+		return false
+	}
+	return true
+}
+
+// proposeChange puts a change into the log. asker is nil if nobody asked for it.
+func (r *Replica) proposeChange(next *membership.Change, asker *Call) bool {
+	if err := r.raw.ProposeConfChange(next.ConfChange()); err != nil {
+		if !errors.Is(err, raft.ErrProposalDropped) {
+			r.cfg.Logger.Warn("change of the members is not proposed", "error", err)
+		}
+		r.proposals.refused = true
+		return false
+	}
+	r.changes.flight = &proposedChange{term: r.term, call: asker}
+	return true
+}
+
+// promoteLearner makes a voter of a learner that has caught up. Nobody has to ask for it.
+func (r *Replica) promoteLearner() {
+	var ready uint64
+	r.raw.WithProgress(func(node uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if kind == raft.ProgressTypeLearner && pr.State == tracker.StateReplicate && pr.Match > 0 &&
+			pr.Match+promoteBehind >= r.commit && r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) {
+			ready = node
+		}
+	})
+	if m := r.roster.ByNode(ready); m != nil && !m.Voter {
+		r.proposeChange(&membership.Change{Kind: membership.Promote, Name: m.Name, Since: m.Since, Node: m.Node}, nil)
+	}
+}
+
+// applyChange applies an entry that changes the members. asker is the call at this
+// member that asked for it, or nil.
+func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
+	c, cc, err := membership.ChangeIn(e)
+	if err != nil {
+		return err
+	}
+	r.changes.dirty = true
+	next, err := r.roster.Apply(&c, e.GetIndex())
+	if err != nil {
+		r.cfg.Logger.Warn("change of the members does not fit", "error", err)
+		r.dispatch(retryChange(asker))
+		return nil
+	}
+	r.conf = r.raw.ApplyConfChange(cc)
+	r.roster, r.log.floor = next, next.Index
+	r.cfg.Logger.Info(c.Describe(), "changed", c.Name, "address", c.Address, "index", e.GetIndex())
+	// With the next entry, a majority has on disk that this one is committed. An idle
+	// cluster would forget it in a power cut, and need its old majority again.
+	r.leader.stampWanted = r.leader.stampWanted || r.leader.stage != leaderNone
+	if c.Kind == membership.Demote {
+		r.dispatch(retryChange(asker)) // the removal follows
+	} else if asker != nil {
+		r.answer(asker, Reply{})
+	}
+	if c.Node != 0 && r.roster.ByNode(c.Node) == nil {
+		if c.Node == r.cfg.Self {
+			return fmt.Errorf("%w, %s", membership.ErrRemoved, membership.RemovedRemedy)
+		}
+		r.forgetNode(c.Node)
+	}
+	r.agreeOnFormat()
+	return nil
+}
+
+// forgetNode drops what is known about a node that is no member any more.
+func (r *Replica) forgetNode(node uint64) {
+	delete(r.links.heard, node)
+	delete(r.snapshots.failures, node)
+	delete(r.formats.announced, node)
+	delete(r.notices.peers, node)
+}
+
+// KnownMembers is whom this member talks to: the members by its own log, or by a peer
+// whose log is further.
+func (r *Replica) KnownMembers() *membership.Roster {
+	if r.told != nil && r.told.Index > r.roster.Index {
+		return r.told
+	}
+	return r.roster
+}
+
+// LearnMembers takes the members as a peer knows them, and reports whether that is news.
+// The leader may be a member that this member's own log does not name yet.
+func (r *Replica) LearnMembers(told *membership.Roster) bool {
+	if told.Index <= r.KnownMembers().Index {
+		return false
+	}
+	r.told = told
+	return true
+}

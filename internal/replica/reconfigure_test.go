@@ -1,0 +1,72 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/membership"
+)
+
+// A follower has passed a change on, the leader makes it, and its answer is lost. Nobody
+// here knows that it was made: it must not be called "not proposed".
+func TestChangeWhoseAnswerIsLostIsUnknown(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, asked := l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	l.pass(testElection)
+	c := l.ask(asked, membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"})
+	l.turn(asked, 0)
+	asked.deaf = true
+	l.settle()
+	if leader.r.roster.Find("n4") == nil {
+		t.Fatal("the leader has not made the change")
+	}
+	asked.r.Begin(l.now)
+	asked.r.OutboundDown(leader.id, Cargo{Raft: true})
+	l.pass(HoldLimit + testElection)
+	if rep := waitFor(c); rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+		t.Errorf("the caller is told: %+v", rep.Failure)
+	}
+}
+
+// A newcomer has lost its disk again while a member was asking for its place. When the
+// place is emptied once more, that request must not take it: the next newcomer would be
+// refused.
+func TestPlaceIsNotGivenToOneThatWasReplaced(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.nodes[0]
+	l.elect(leader)
+	l.pass(testElection)
+	l.change(leader, membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"})
+	before := leader.r.roster.Find("n4").Since
+	l.change(leader, membership.Change{Kind: membership.Replace, Name: "n4", Since: before})
+	if leader.r.roster.Find("n4").Since == before {
+		t.Fatal("the place is the one from before")
+	}
+	late := l.ask(leader, membership.Change{Kind: membership.Bind, Name: "n4", Since: before, Node: 4})
+	l.settle()
+	if rep := waitFor(late); rep.Failure == nil || leader.r.roster.Find("n4").Node != 0 {
+		t.Errorf("the place is given to the one that was replaced: %+v", leader.r.roster.Find("n4"))
+	}
+}
+
+// A member speaks with whom it was told of only as long as its own log is behind.
+func TestCompany(t *testing.T) {
+	own, told := &membership.Roster{Index: 5}, &membership.Roster{Index: 8}
+	for _, c := range []struct {
+		r    Replica
+		want *membership.Roster
+	}{
+		{Replica{roster: own}, own},
+		{Replica{roster: own, told: told}, told},
+		{Replica{roster: &membership.Roster{Index: 8}, told: told}, nil},
+		{Replica{roster: &membership.Roster{Index: 9}, told: told}, nil},
+	} {
+		if c.want == nil {
+			c.want = c.r.roster
+		}
+		if got := c.r.KnownMembers(); got != c.want {
+			t.Errorf("at %d, told of %v: %+v", c.r.roster.Index, c.r.told, got)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// An Acquire of a lock that another holds is refused by a confirmed read and
+// leaves no trace in the log, on the leader and from a follower.
+func TestRefusedAcquireNeedsNoEntry(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	kept := l.acquire(n, "a", "me", time.Minute).Result.Lock
+	last, _ := n.log.LastIndex()
+	for _, at := range l.nodes {
+		rep := l.do(at, command.Command{Kind: command.Acquire, Lock: "a", Client: "you", Request: "r", Attempt: 1})
+		if rep.Failure != nil || rep.Result.Code != pb.ErrorCode_LOCK_HELD || rep.Result.Lock.Owner != "me" ||
+			rep.Result.Lock.Version != kept.Version || !rep.Timed || rep.Remaining <= 0 {
+			t.Errorf("at %d: %+v", at.id, rep)
+		}
+	}
+	if now, _ := n.log.LastIndex(); now != last {
+		t.Errorf("the log has grown by %d", now-last)
+	}
+	if n.r.intake.load != ([lanes]load{}) {
+		t.Errorf("the load is %+v when all is done", n.r.intake.load)
+	}
+	// A repeat must be remembered, hence be an entry.
+	if rep := l.do(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "you", Request: "r", Attempt: 2}); rep.Result.Code != pb.ErrorCode_LOCK_HELD {
+		t.Errorf("a repeat: %+v", rep)
+	}
+	if now, _ := n.log.LastIndex(); now != last+1 {
+		t.Errorf("a repeat made %d entries", now-last)
+	}
+	// The holder's own call, and one whose lock has run out, go the usual way.
+	if rep := l.do(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1}); rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("the holder's own: %+v", rep)
+	}
+	l.acquire(n, "b", "me", time.Second)
+	l.pass(time.Second + testTick)
+	if rep := l.do(n, command.Command{Kind: command.Acquire, Lock: "b", Client: "you", Attempt: 1}); rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("after the end: %+v", rep)
+	}
+}
+
+// What is confirmed counts, not what was so when the call came: a lock that is
+// given back meanwhile is granted.
+func TestAcquireThatIsNotRefusedAfterAll(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	kept := l.acquire(n, "a", "me", time.Minute).Result.Lock
+	c := l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "you", Attempt: 1})
+	if len(n.r.reads.queue) != 1 {
+		t.Fatal("it does not ask first")
+	}
+	l.submit(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: kept.Version})
+	n.r.propose()
+	n.r.drain() // the release is ahead of the round
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || rep.Failure != nil {
+		t.Fatalf("the call: %+v, %t", rep, ok)
+	} else if rep.Result.Code == pb.ErrorCode_OK && n.owner("a") != "you" || rep.Result.Code != pb.ErrorCode_OK && n.owner("a") != "" {
+		t.Errorf("answered %v, the lock is %q's", rep.Result.Code, n.owner("a"))
+	}
+}
+
+// A leader that was deposed without knowing it refuses nobody: the lock may be
+// free by now.
+func TestDeposedLeaderDoesNotRefuse(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	kept := l.acquire(n, "a", "me", time.Minute).Result.Lock
+	n.cut = true
+	c := l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "you", Attempt: 1})
+	l.settle()
+	if rep, ok := repliedTo(c); ok {
+		t.Fatalf("answered without a majority: %+v", rep)
+	}
+	next, _ := otherLeader(l, n, 10*testElection)
+	if rep := l.do(next, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: kept.Version}); rep.Result.Code != pb.ErrorCode_OK {
+		t.Fatalf("release: %+v", rep)
+	}
+	n.cut = false
+	l.pass(3 * testElection)
+	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("after the mending: %+v, %t", rep, ok)
+	}
+}

@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// What the replica does when a snapshot is taken, sent or installed. Its owner does the I/O.
+
+// snapshotPause is how many election timeouts pass before a failed snapshot is tried again.
+const snapshotPause = 20
+
+// ErrCorruptSnapshot is in the error of a transfer whose snapshot cannot be read back.
+var ErrCorruptSnapshot = errors.New("the own snapshot does not read back")
+
+// startSnapshot puts the state into the output when a snapshot is due, or when a peer
+// needs one.
+func (r *Replica) startSnapshot() {
+	s, p := &r.snapshots, &r.snapshots.policy
+	if s.taking || r.applied <= snapshot.FirstIndex || r.applied < p.replay || r.ticks < p.notBefore || r.disk.hangs {
+		return
+	}
+	if !p.due() && !r.log.wanted || len(s.arriving) > 0 {
+		return
+	}
+	r.log.wanted = false
+	if r.log.snapshot().GetIndex() >= r.applied { // raft cannot use that one; a newer one needs an entry
+		r.leader.wantStamp()
+		return
+	}
+	taken, err := r.freeze()
+	if err != nil {
+		r.cfg.Logger.Error("no snapshot can be taken", "error", err)
+		r.SnapshotFailed()
+		return
+	}
+	s.taking, r.out.Snapshot = true, taken
+}
+
+// freeze returns the state of this replica as it is now.
+func (r *Replica) freeze() (*TakenSnapshot, error) {
+	term, err := r.log.Term(r.applied)
+	if err != nil {
+		return nil, fmt.Errorf("term of entry %d: %w", r.applied, err)
+	}
+	header := snapshot.Header{
+		Format: r.newestApplied, Cluster: r.cfg.Cluster, Index: r.applied, Term: term,
+		Conf: snapshot.ConfOf(r.conf), Members: *r.roster, StampTerm: r.stampTerm,
+	}
+	return &TakenSnapshot{Header: header, view: r.table.View(), total: r.snapshots.policy.total}, nil
+}
+
+// SnapshotTaken takes the news that a snapshot is committed, and cuts the log in memory.
+func (r *Replica) SnapshotTaken(s *TakenSnapshot) {
+	r.snapshots.taking = false
+	r.log.wanted = false // raft asks again if this one does not do
+	if s.Header.Index < r.log.snapshot().GetIndex() {
+		return // the leader has sent a newer one meanwhile
+	}
+	cut := r.snapshots.taken(s)
+	if first, err := r.log.FirstIndex(); err != nil || cut < first {
+		return
+	}
+	if err := r.log.Compact(cut); err != nil && !errors.Is(err, raft.ErrCompacted) {
+		r.cfg.Logger.Error("log is not cut", "index", cut, "error", err)
+	}
+}
+
+// SnapshotFailed takes the news that a snapshot could not be written.
+func (r *Replica) SnapshotFailed() {
+	r.snapshots.taking = false
+	r.snapshots.policy.notBefore = r.ticks + snapshotPause*r.cfg.ElectionTicks
+}
+
+// SnapshotSent takes the end of a transfer to a peer. A snapshot that is corrupt is never
+// sent again: raft gets a newer one.
+func (r *Replica) SnapshotSent(to uint64, err error) {
+	isMember := r.roster.ByNode(to) != nil // nothing is kept about others
+	index := r.snapshots.sent(to, err != nil && isMember)
+	if errors.Is(err, ErrCorruptSnapshot) {
+		r.log.corrupt = max(r.log.corrupt, index)
+	}
+}
+
+// ReportSnapshot tells raft how a transfer ended. raft sends that peer nothing until then.
+func (r *Replica) ReportSnapshot(to uint64, err error) {
+	status := raft.SnapshotFinish
+	if err != nil {
+		status = raft.SnapshotFailure
+	}
+	r.raw.ReportSnapshot(to, status)
+}
+
+// OfferSnapshot gives raft the leader's snapshot, which is on disk and loaded. state is
+// nil if this member's log has all of it.
+func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
+	r.snapshots.offer = state
+	if err := r.Step(m); err != nil {
+		r.cfg.Logger.Error("snapshot of the leader is not taken", "error", err)
+	}
+}
+
+// install replaces the table by the leader's snapshot. The log on disk begins there now.
+func (r *Replica) install(snap *raftpb.Snapshot) error {
+	index := snap.GetMetadata().GetIndex()
+	state, err := r.snapshots.arrived(index)
+	if err != nil {
+		return err
+	}
+	r.dispatch(r.proposals.skipTo(index))
+	r.dispatch(r.changes.skipTo(index))
+	r.restore(state)
+	r.cfg.Logger.Info("snapshot installed", "index", index, "term", state.Header.Term)
+	return nil
+}
+
+// restore makes the state of a snapshot this replica's own.
+func (r *Replica) restore(s *fsm.Loaded) {
+	h := s.Header
+	r.table, r.applied, r.stampTerm, r.newestApplied = s.Table, h.Index, h.StampTerm, h.Format
+	r.commit = max(r.commit, h.Index)
+	r.roster, r.conf = &h.Members, h.Meta().GetConfState()
+	r.log.floor = r.roster.Index
+	r.clock.applied(r.table.Now())
+	r.snapshots.policy.restart(s.Size)
+	for node := range r.links.heard {
+		if r.KnownMembers().ByNode(node) == nil {
+			r.forgetNode(node)
+		}
+	}
+	r.agreeOnFormat()
+}

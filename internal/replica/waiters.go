@@ -1,0 +1,122 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// waiters holds a leader's calls while their commands wait in a lock's queue.
+type waiters struct {
+	attached map[uint64]*attachment // by the waiter's number
+	// forwarded are other members' calls that may wait. Their members can cancel them.
+	forwarded map[forwardedID]*Call
+}
+
+// attachment is a waiter of the table, with the calls that wait for it. Calls of one
+// caller share it. It lives until the wait ends, or until its last call has left.
+type attachment struct {
+	lock  string
+	id    command.Caller
+	claim uint64 // the newest claim of any of the calls
+	calls []*Call
+}
+
+// forwardedID names a forwarded call: its member, and its number there.
+type forwardedID struct{ member, id uint64 }
+
+func newWaiters() waiters {
+	return waiters{attached: map[uint64]*attachment{}, forwarded: map[forwardedID]*Call{}}
+}
+
+// attach keeps a call whose command got res, a place in a queue.
+func (w *waiters) attach(c *Call, res *command.Result) {
+	if w.attached[res.Waiter] == nil {
+		w.attached[res.Waiter] = &attachment{lock: c.Cmd.Lock, id: c.Cmd.Caller()}
+	}
+	w.claim(res)
+	a := w.attached[res.Waiter]
+	a.calls = append(a.calls, c)
+	c.stage, c.waiter = stageAttached, res.Waiter
+}
+
+// claim notes a newer claim on a waiter. False means that no call waits for it.
+func (w *waiters) claim(res *command.Result) bool {
+	a := w.attached[res.Waiter]
+	if a != nil {
+		a.claim = max(a.claim, res.Claim)
+	}
+	return a != nil
+}
+
+// unattach drops a call. If it was the last one of its waiter, it returns the waiter.
+func (w *waiters) unattach(c *Call) (orphan *attachment) {
+	a := w.attached[c.waiter]
+	w.forget(c)
+	c.stage = stageNone
+	a.calls = slices.DeleteFunc(a.calls, func(other *Call) bool { return other == c })
+	if len(a.calls) > 0 {
+		return nil
+	}
+	delete(w.attached, c.waiter)
+	return a
+}
+
+// end returns the calls of a waiter whose wait is over.
+func (w *waiters) end(waiter uint64) []*Call {
+	a := w.attached[waiter]
+	if a == nil {
+		return nil
+	}
+	delete(w.attached, waiter)
+	return a.calls
+}
+
+// interruptAll ends every call, because this member leads no more. The waiters keep
+// their places in the table, and the calls come back to claim them.
+func (w *waiters) interruptAll() (exits []exit) {
+	for _, waiter := range slices.Sorted(maps.Keys(w.attached)) { // sorted: a simulation must repeat
+		exits = append(exits, failAll(w.attached[waiter].calls, failure.WaitInterrupted)...)
+	}
+	*w = newWaiters()
+	return exits
+}
+
+// remember notes a forwarded call that may come to wait.
+func (w *waiters) remember(c *Call) { w.forwarded[forwardedID{c.from, c.id}] = c }
+
+func (w *waiters) forget(c *Call) {
+	if key := (forwardedID{c.from, c.id}); w.forwarded[key] == c {
+		delete(w.forwarded, key)
+	}
+}
+
+// ofStream lists the forwarded calls that came over one stream, in order.
+func (w *waiters) ofStream(member, session uint64) (calls []*Call) {
+	for key, c := range w.forwarded {
+		if key.member == member && c.session == session {
+			calls = append(calls, c)
+		}
+	}
+	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(a.id, b.id) })
+	return calls
+}
+
+// resultOf is the result with which a wait ends.
+func resultOf(ev *fsm.Event) command.Result {
+	res := command.Result{Lock: ev.Lock, Waiter: ev.Waiter, Claim: ev.Claim}
+	switch ev.Kind {
+	case fsm.Granted:
+		res.Code = pb.ErrorCode_OK
+	case fsm.TimedOut, fsm.Lapsed:
+		res.Code = pb.ErrorCode_TIMEOUT
+	default:
+		res.Code = pb.ErrorCode_NOT_WAITING
+	}
+	return res
+}

@@ -1,0 +1,312 @@
+package simulation
+
+import (
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// simOracle sees everything, and knows what must be so: one leader in a term, one
+// entry at an index, one state after it, and cluster time that never runs faster
+// than true time.
+type simOracle struct {
+	s        *sim
+	entries  map[uint64]simEntry
+	states   map[uint64]uint64 // hashes, by the index of the entry that made them
+	leaders  map[uint64]uint64 // nodes, by term
+	stamped  map[simPlace]time.Duration
+	removed  map[uint64]bool // nodes
+	slowest  time.Duration   // the least that a stamp was ahead of true time
+	stamps   int
+	ended    map[uint64]time.Duration // when the leader of a term died or was stopped
+	stamper  simStamp                 // of the last entry
+	last     uint64
+	compared int
+	gaps     int
+	made     []membership.Change // of the members, in order
+	oldRules time.Duration       // when the last entry was applied that the old rules of the table hold for
+
+	left map[simAsk]simLeft // callers who have gone
+	kept map[string]simKept // locks that were granted to them
+}
+
+// simAsk is an identity that asks for a lock.
+type simAsk struct{ lock, client, request string }
+
+// simLeft is a call whose caller has gone.
+type simLeft struct {
+	begun time.Duration
+	last  int64 // the last token by then
+}
+
+// simKept is a grant to a caller who had gone.
+type simKept struct {
+	token int64
+	since command.Time // when it was seen first
+}
+
+type simPlace struct{ term, index uint64 }
+
+// simStamp is an entry with a stamp, and when it was stamped.
+type simStamp struct {
+	term  uint64
+	stamp command.Time
+	at    time.Duration
+}
+
+type simEntry struct {
+	term uint64
+	sum  uint32
+}
+
+// simLastWord is how long a message of a leader may be on its way after its end.
+const simLastWord = 300 * time.Millisecond
+
+// simFastest is how much faster than true time a clock may go, in ppm.
+const simFastest = 500
+
+func newSimOracle(s *sim) *simOracle {
+	return &simOracle{
+		s: s, entries: map[uint64]simEntry{}, states: map[uint64]uint64{}, leaders: map[uint64]uint64{},
+		stamped: map[simPlace]time.Duration{}, removed: map[uint64]bool{},
+		ended: map[uint64]time.Duration{}, left: map[simAsk]simLeft{}, kept: map[string]simKept{},
+	}
+}
+
+// hasMade reports whether a change was made, after the first so many.
+func (o *simOracle) hasMade(c membership.Change, after int) bool {
+	return slices.ContainsFunc(o.made[after:], func(m membership.Change) bool {
+		return m.Kind == c.Kind && m.Name == c.Name && m.Since == c.Since
+	})
+}
+
+func (o *simOracle) wasRemoved(node uint64) bool { return o.removed[node] }
+
+// leads looks at a member after its turn.
+func (o *simOracle) leads(m *simMember) {
+	if !m.r.Status().Leads() {
+		return
+	}
+	node, known := o.leaders[m.r.Status().Term]
+	if !known {
+		o.leaders[m.r.Status().Term] = m.node
+		o.s.tally.Terms++
+	} else if node != m.node {
+		o.s.fail("two leaders in term %d: nodes %d and %d", m.r.Status().Term, node, m.node)
+	}
+}
+
+// proposes notes when a leader stamped what it writes.
+func (o *simOracle) proposes(m *simMember, appends []*raftpb.Message) {
+	if !m.r.Status().Leads() {
+		return
+	}
+	for _, a := range appends {
+		for _, e := range a.GetEntries() {
+			at := simPlace{e.GetTerm(), e.GetIndex()}
+			if _, known := o.stamped[at]; !known && e.GetTerm() == m.r.Status().Term {
+				o.stamped[at] = o.s.now
+			}
+		}
+	}
+}
+
+// stops notes that a member dies or is stopped: when it leads, nobody does from
+// then on, but for what a cut network holds back.
+func (o *simOracle) stops(m *simMember) {
+	if len(o.s.faults.blocked) > 0 {
+		return
+	}
+	if _, old := o.ended[m.r.Status().Term]; m.r.Status().Leads() && !old {
+		o.ended[m.r.Status().Term] = o.s.now
+	}
+}
+
+// goesOn notes that a member runs again that was stopped: if nobody has taken its
+// place yet, it leads as if nothing had been.
+func (o *simOracle) goesOn(m *simMember) {
+	for term := range o.leaders {
+		if term > m.r.Status().Term {
+			return
+		}
+	}
+	if m.r.Status().Leads() {
+		delete(o.ended, m.r.Status().Term)
+	}
+}
+
+// applies looks at an entry that a member is about to apply.
+func (o *simOracle) applies(m *simMember, e *raftpb.Entry) {
+	entry := simEntry{e.GetTerm(), crc32.ChecksumIEEE(e.GetData())}
+	known, old := o.entries[e.GetIndex()]
+	if !old {
+		if e.GetIndex() <= o.last {
+			o.s.fail("%s applies entry %d for the first time after entry %d", m.name, e.GetIndex(), o.last)
+		}
+		o.entries[e.GetIndex()], o.last = entry, e.GetIndex()
+		o.first(m, e)
+	} else if known != entry {
+		o.s.fail("%s applies entry %d of term %d and sum %x, others applied term %d and sum %x", m.name, e.GetIndex(), entry.term, entry.sum, known.term, known.sum)
+	}
+}
+
+// first looks at an entry that nobody has applied before.
+func (o *simOracle) first(m *simMember, e *raftpb.Entry) {
+	switch {
+	case e.GetType() == raftpb.EntryConfChangeV2:
+		c, _, err := membership.ChangeIn(e)
+		m.check(err)
+		o.made = append(o.made, c)
+		if c.Node != 0 && (c.Kind == membership.Remove || c.Kind == membership.Replace) {
+			o.removed[c.Node] = true
+		}
+	case len(e.GetData()) > 0:
+		var decoded command.Entry
+		if err := command.NewestFormat.DecodeEntryInto(e.GetData(), &decoded); err != nil {
+			o.s.fail("%s: entry %d: %w", m.name, e.GetIndex(), err)
+			return
+		}
+		if !decoded.Format.Has(command.KnowsWhoIsTold) {
+			o.oldRules = o.s.now
+		}
+		o.stamp(e, &decoded)
+	}
+}
+
+// stamp holds an entry's stamp against those before it: between two of them no
+// more time may lie than between their stampings, by the fastest clock there is.
+func (o *simOracle) stamp(e *raftpb.Entry, decoded *command.Entry) {
+	at, known := o.stamped[simPlace{e.GetTerm(), e.GetIndex()}]
+	if !known {
+		o.s.fail("entry %d of term %d was never proposed", e.GetIndex(), e.GetTerm())
+		return
+	}
+	ahead := time.Duration(decoded.Stamp) - at - at/1_000_000*simFastest
+	o.stamps++
+	if o.stamps > 1 && ahead > o.slowest+10*time.Microsecond {
+		o.s.fail("cluster time runs ahead: entry %d of term %d, stamped %v at %v, is %v ahead of an earlier one", e.GetIndex(), e.GetTerm(), time.Duration(decoded.Stamp), at, ahead-o.slowest)
+	}
+	if o.stamps == 1 || ahead < o.slowest {
+		o.slowest = ahead
+	}
+	o.gap(e, decoded, at)
+	o.stamper = simStamp{e.GetTerm(), decoded.Stamp, at}
+}
+
+// gap holds that time without a leader does not count: a new leader goes on where
+// the last one's last message left off.
+func (o *simOracle) gap(e *raftpb.Entry, decoded *command.Entry, at time.Duration) {
+	last := o.stamper
+	died, dead := o.ended[last.term]
+	if !dead || e.GetTerm() == last.term || died < last.at {
+		return
+	}
+	for term := last.term + 1; term < e.GetTerm(); term++ {
+		if _, led := o.leaders[term]; led {
+			return // in between another one may have counted
+		}
+	}
+	counted := time.Duration(decoded.Stamp - last.stamp)
+	alive := died - last.at
+	if late := counted - alive - alive/1_000_000*simFastest; late > simLastWord {
+		o.s.fail("time without a leader counts: entry %d of term %d, stamped %v at %v, counts %v since the last entry of term %d at %v, whose leader ended at %v",
+			e.GetIndex(), e.GetTerm(), time.Duration(decoded.Stamp), at, counted, last.term, last.at, died)
+	}
+	o.gaps++
+}
+
+// electorate holds that raft, and the member's next snapshot, have those vote who do
+// by the roster, and those learn who have come and do not vote.
+func (o *simOracle) electorate(m *simMember) {
+	var want snapshot.Conf
+	for i := range m.r.Status().Roster.Members {
+		switch rec := &m.r.Status().Roster.Members[i]; {
+		case rec.Voter:
+			want.Voters = append(want.Voters, rec.Node)
+		case rec.Node != 0:
+			want.Learners = append(want.Learners, rec.Node)
+		}
+	}
+	slices.Sort(want.Voters)
+	slices.Sort(want.Learners)
+	if got := snapshot.ConfOf(m.r.Status().Conf); !slices.Equal(got.Voters, want.Voters) || !slices.Equal(got.Learners, want.Learners) || len(got.Outgoing)+len(got.Next) > 0 || got.AutoLeave {
+		o.s.fail("%s has the voters %v after entry %d, the members have %v", m.name, got, m.r.Status().Applied, want)
+	}
+}
+
+// compare holds a member's state against that of the others after the same entry.
+func (o *simOracle) compare(m *simMember) {
+	index := m.r.Status().Applied
+	if index <= snapshot.FirstIndex || index == m.compared {
+		return
+	}
+	m.compared = index
+	o.electorate(m)
+	hash := m.r.StateHash()
+	known, old := o.states[index]
+	if !old {
+		o.states[index] = hash
+		return
+	}
+	o.compared++
+	if known != hash {
+		o.s.fail("%s has state %x after entry %d, another has %x", m.name, hash, index, known)
+	}
+}
+
+// callerLeft notes that nobody waits for a call any more. The leader knows it at once if
+// it has the call itself, otherwise after a while.
+func (o *simOracle) callerLeft(k *simCall) {
+	ask := k.ask()
+	switch {
+	case k.m == o.s.leader():
+		o.noteLeft(k)
+	case ask.request != "": // otherwise the client may ask again by then, which is the same to the table
+		o.s.after(500*time.Millisecond, func() {
+			if o.s.leader() == nil {
+				o.callerLeft(k)
+			} else {
+				o.noteLeft(k)
+			}
+		})
+	}
+}
+
+func (o *simOracle) noteLeft(k *simCall) {
+	if k.run == nil || !k.run.over || k.run.shared || k.c.Cmd.Kind != command.Acquire || k.run.c.enqueued(k.ask()) {
+		return
+	}
+	o.left[k.ask()] = simLeft{k.run.begun, o.s.leader().r.Table().LastToken()}
+}
+
+// simKeeps is for how long a lock may be kept for a caller who has gone.
+const simKeeps = command.Span(2 * time.Second)
+
+// watchLocks looks now and then for locks that are kept for nobody. By the old rules
+// they are: the calls that these may have been applied to are left out.
+func (o *simOracle) watchLocks() {
+	defer o.s.after(200*time.Millisecond, o.watchLocks)
+	leader := o.s.leader()
+	if leader == nil {
+		return
+	}
+	now := leader.r.Table().Now()
+	for lock := range o.s.shape.locks {
+		v, _ := leader.r.Table().Info(simLock(lock))
+		left, gone := o.left[simAsk{v.ID, v.Owner, v.Request}]
+		if !gone || v.Version <= left.last || left.begun <= o.oldRules {
+			continue
+		}
+		if o.kept[v.ID].token != v.Version {
+			o.kept[v.ID] = simKept{v.Version, now}
+		} else if now > o.kept[v.ID].since.Plus(command.Span(300*time.Millisecond)) && v.End > now.Plus(simKeeps) {
+			o.s.fail("%s is kept for another %v for %q of %s, who had gone when it was granted", v.ID, time.Duration(v.End-now), v.Request, v.Owner)
+		}
+	}
+}

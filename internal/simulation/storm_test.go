@@ -1,0 +1,118 @@
+package simulation
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// simStorm is hundreds of callers at once, who want a lock that another holds, in a
+// cluster in which nothing is broken. The leader stays, and the holder can renew.
+type simStorm struct {
+	s      *sim
+	kind   simStormKind
+	leader *simMember
+	term   uint64
+	token  int64 // the holder's
+	open   int   // calls without an answer
+
+	metadata command.Metadata // as much as a call may have
+}
+
+type simStormKind struct {
+	name    string
+	callers int
+	within  time.Duration // they all come
+	attempt int32
+	full    bool // they have as much metadata as they may
+}
+
+var (
+	simLarge = simStormKind{name: "storm of large calls", callers: 1500, within: time.Millisecond, attempt: 1, full: true}
+	// The holder has as much metadata as a call may have.
+	simRefusals = simStormKind{name: "storm of refusals", callers: 1500, within: time.Millisecond, attempt: 1}
+	// Members take only a few calls at a time.
+	simRepeats = simStormKind{name: "storm of repeats", callers: 300, within: 100 * time.Millisecond, attempt: 2}
+)
+
+// simFull is as much metadata as a call may have.
+func simFull() (m command.Metadata) {
+	for i := range 32 {
+		m = append(m, command.Pair{Key: fmt.Sprintf("%02d%s", i, strings.Repeat("k", 62)), Value: strings.Repeat("v", 256)})
+	}
+	return m
+}
+
+func (s *sim) storm() {
+	st := &simStorm{s: s, kind: simRefusals, leader: s.leader(), metadata: simFull()}
+	if s.shape.limits.Pending < 100 {
+		st.kind = simRepeats
+	} else if s.one(2) {
+		st.kind = simLarge
+	}
+	s.tally.Faults[st.kind.name]++
+	st.term = st.leader.r.Status().Term
+	st.ask(st.leader, command.Command{Kind: command.Acquire, Client: "holder", TTL: command.Span(time.Minute), Metadata: st.metadata}, func(rep *replica.Reply) {
+		st.token = rep.Result.Lock.Version
+	})
+	s.advance(time.Second, func() bool { return st.token != 0 })
+	for range st.kind.callers {
+		s.after(s.draw(st.kind.within), st.call)
+	}
+	for range 50 {
+		s.advance(simTick, nil)
+		st.renew()
+	}
+	s.advance(5*time.Second, func() bool { return st.open == 0 })
+	if st.open > 0 {
+		s.fail("%s: %d calls are not answered", st.kind.name, st.open)
+	}
+}
+
+// ask makes a call at a member.
+func (st *simStorm) ask(m *simMember, cmd command.Command, then func(*replica.Reply)) {
+	cmd.Lock = "stormed"
+	c := &replica.Call{Cmd: cmd, Done: make(chan struct{}, 1), Patience: replica.HoldLimit}
+	st.open++
+	k := &simCall{s: st.s, m: m, c: c, answer: func(*failure.Failure) {
+		st.open--
+		then(&c.Reply)
+	}}
+	k.arrive()
+}
+
+// call is one of the callers, at a member that passes the call on.
+func (st *simStorm) call() {
+	cmd := command.Command{Kind: command.Acquire, Client: "caller", Request: fmt.Sprint(st.open), Attempt: st.kind.attempt, TTL: command.Span(time.Second)}
+	if st.kind.full {
+		cmd.Metadata = st.metadata
+	}
+	living := st.s.living()
+	if m := living[st.s.dice.IntN(len(living))]; m != st.leader {
+		st.ask(m, cmd, func(*replica.Reply) {})
+	}
+}
+
+// renew is a renewal by the holder, in the leader's process.
+func (st *simStorm) renew() {
+	s, begun := st.s, st.s.now
+	if st.leader.r.Status().Term != st.term || !st.leader.r.Status().Serving {
+		s.fail("%s: %s has lost the leadership, and nothing is broken", st.kind.name, st.leader.name)
+		return
+	}
+	st.ask(st.leader, command.Command{Kind: command.Renew, Client: "holder", Version: st.token, TTL: command.Span(time.Minute)}, func(rep *replica.Reply) {
+		switch {
+		case rep.Failure != nil:
+			s.fail("%s: a renewal is refused: %v %s", st.kind.name, rep.Failure.Code, rep.Failure.Message)
+		case rep.Result.Code != pb.ErrorCode_OK:
+			s.fail("%s: a renewal is refused: %v", st.kind.name, rep.Result.Code)
+		case s.now-begun > 500*time.Millisecond:
+			s.fail("%s: a renewal took %v", st.kind.name, s.now-begun)
+		}
+	})
+}

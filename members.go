@@ -1,0 +1,212 @@
+package raftlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/localclient"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Member is one place in the cluster.
+type Member struct {
+	Name string
+	// NodeID is random and never used again: a member that was replaced comes
+	// back with another one. 0: nobody has come to the place yet.
+	NodeID uint64
+	// PeerAddress is where the member that was asked reaches this one: where its
+	// configuration says, otherwise where AddMember said.
+	PeerAddress string
+	// ClientAddress is where it serves programs that do not embed, as far as the
+	// member that was asked has been told; empty when it serves nobody.
+	ClientAddress string
+	// Voter: it takes part in votes. A member that has come anew is a learner
+	// until it has caught up, and is let vote by the leader then.
+	Voter  bool
+	Leader bool
+	// Up: the member that was asked can send to it and receives from it.
+	Up bool
+}
+
+// The errors of changes of the members. Each is together with an error of
+// package client, which says whether a repeat makes sense; all of these mean that
+// nothing was changed.
+var (
+	// ErrNoSuchMember is returned by RemoveMember, ReplaceMember and
+	// TransferLeadership for a name that no member has, or has any more: a removal
+	// whose outcome was unknown had been made. Around client.ErrInvalidArgument.
+	ErrNoSuchMember = errors.New("raftlock: no such member")
+	// ErrMemberExists is returned by AddMember for a name that a member has which
+	// was not added with the same address. Around client.ErrInvalidArgument.
+	ErrMemberExists = errors.New("raftlock: a member of this name exists")
+	// ErrChangeRefused is returned when the change would leave the cluster
+	// without a majority that can be reached, or the member that should lead
+	// cannot. The text says what to do; a repeat after that makes sense. Around
+	// client.ErrUnavailable.
+	ErrChangeRefused = errors.New("raftlock: change of the members refused")
+)
+
+// Members returns who belongs to the cluster, by name. The read is linearizable:
+// it sees every change that was answered before. It blocks until a majority has
+// confirmed it, or ctx ends, and returns errors as Client().GetLockInfo does.
+func (n *Node) Members(ctx context.Context) ([]Member, error) {
+	const op = "Members"
+	if err := n.local.CatchUp(ctx, op); err != nil {
+		return nil, err
+	}
+	members, err := loop.Look(ctx, n.loop, func(r *replica.Replica) (list []Member) {
+		st := r.Status()
+		for _, m := range st.Roster.Members {
+			list = append(list, Member{
+				Name: m.Name, NodeID: m.Node, Voter: m.Voter,
+				Leader: m.Node != 0 && m.Node == st.Lead, Up: r.Connected(m.Node),
+			})
+		}
+		return list
+	})
+	if err != nil {
+		return nil, endedLook(ctx, op)
+	}
+	for i := range members {
+		m := &members[i]
+		m.PeerAddress, _ = n.peers.Address(m.Name) // empty if none is known
+		m.ClientAddress = n.peers.ClientAddress(m.Name)
+	}
+	return members, nil
+}
+
+// endedLook is the error of a look into a member that has ended, or whose caller
+// has gone.
+func endedLook(ctx context.Context, op string) error {
+	if ctx.Err() != nil {
+		return localclient.ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+	}
+	return localclient.ErrorOf(op, failure.MemberGone, nil)
+}
+
+// AddMember makes a place for a new member, which the others reach at
+// peerAddress. It may be started then, with an empty storage and with the other
+// members in its InitialCluster; it is a learner at first, and the leader lets it
+// vote when it has caught up. Until it is there it counts for nothing.
+//
+// The name must be one that no member has; to add it once more with the same
+// address is no error. Errors: ErrMemberExists, and those that are common to all
+// changes:
+//
+// A change may be made at any member and is made by the leader, one at a time;
+// others wait for their turn. It blocks until a majority has the change on disk,
+// or until ctx or RequestTimeout ends: then, and when this member is closed
+// meanwhile, client.ErrOutcomeUnknown is in the error if the change may have been
+// made. To make the same change again is safe, and finds out.
+func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
+	const op = "AddMember"
+	if why := membership.BadName(name); why != "" {
+		return changeFault(op, "name", name, why)
+	}
+	if peerAddress == "" || len(peerAddress) > maxAddressBytes {
+		return changeFault(op, "peer_address", peerAddress, fmt.Sprintf("is required, of at most %d bytes", maxAddressBytes))
+	}
+	if n.cfg.Transport == nil {
+		return fmt.Errorf("%w: %w: this member was opened without a Transport and reaches nobody", ErrChangeRefused, client.ErrUnavailable)
+	}
+	return n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: membership.Add, Name: name, Address: peerAddress}})
+}
+
+// RemoveMember takes a member out of the cluster for good: the one that is there
+// when it is called, under this name. If it runs it ends with ErrRemoved. A leader
+// that is to be removed hands the leadership over first. Errors: ErrNoSuchMember,
+// ErrChangeRefused if without it no majority could be reached, and those of
+// AddMember that are common to all changes.
+func (n *Node) RemoveMember(ctx context.Context, name string) error {
+	return n.vacate(ctx, "RemoveMember", membership.Remove, name)
+}
+
+// ReplaceMember lets a member come back that has lost its disk: it removes the
+// one that is there when it is called, under this name, and keeps its place for
+// the first one that comes with an empty storage. That one is a learner at first,
+// as after AddMember. If the old one comes back instead, it ends with ErrRemoved.
+// To replace the member once more is safe: whoever has come to the place by then, or is
+// on the way, must come anew with an empty storage. Errors as of RemoveMember.
+func (n *Node) ReplaceMember(ctx context.Context, name string) error {
+	return n.vacate(ctx, "ReplaceMember", membership.Replace, name)
+}
+
+// TransferLeadership hands the leadership to a member that votes and can be
+// reached, and returns when it leads. Calls wait meanwhile, for some milliseconds
+// if it has caught up, otherwise for up to an election time-out. Errors:
+// ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
+func (n *Node) TransferLeadership(ctx context.Context, name string) error {
+	const op = "TransferLeadership"
+	if why := membership.BadName(name); why != "" {
+		return changeFault(op, "name", name, why)
+	}
+	return n.ask(ctx, op, &membership.Request{Transfer: name})
+}
+
+// maxAddressBytes bounds a peer address.
+const maxAddressBytes = 512
+
+func changeFault(op, field, value, why string) error {
+	f := failure.New(pb.ErrorCode_INVALID_ARGUMENT, failure.OutcomeNotProposed, "%s %s", field, why)
+	f.Details["field"], f.Details["value"] = field, fmt.Sprintf("%.64q", value)
+	return localclient.ErrorOf(op, f, nil)
+}
+
+// tenancy finds out who has a name now. What is removed or replaced is that one,
+// however often the leader has to be asked.
+func (n *Node) tenancy(ctx context.Context, op, name string) (membership.Member, error) {
+	if err := n.local.CatchUp(ctx, op); err != nil {
+		return membership.Member{}, err
+	}
+	m, err := loop.Look(ctx, n.loop, func(r *replica.Replica) *membership.Member { return r.Status().Roster.Find(name) })
+	switch {
+	case err != nil:
+		return membership.Member{}, endedLook(ctx, op)
+	case m == nil:
+		return membership.Member{}, changeError(op, failure.NoSuchMember(name), nil)
+	}
+	return *m, nil
+}
+
+// ask takes a request to the leader.
+func (n *Node) ask(ctx context.Context, op string, req *membership.Request) error {
+	if f, err := n.loop.ChangeMembers(ctx, req); f != nil {
+		return changeError(op, f, err)
+	}
+	return nil
+}
+
+// vacate removes or replaces the member that has a name now.
+func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind, name string) error {
+	m, err := n.tenancy(ctx, op, name)
+	if err != nil {
+		return err
+	}
+	err = n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: kind, Name: name, Since: m.Since}})
+	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(context.Cause(n.life.Ctx), ErrRemoved) {
+		return nil // this member is what was removed
+	}
+	return err
+}
+
+// changeError is the error that a failed membership request means.
+func changeError(op string, f *failure.Failure, cause error) error {
+	err := localclient.ErrorOf(op, f, cause)
+	switch f.Details[failure.DetailChange] {
+	case failure.ChangeExists:
+		return fmt.Errorf("%w: %s: %w", ErrMemberExists, f.Message, err)
+	case failure.ChangeUnknown:
+		return fmt.Errorf("%w: %s: %w", ErrNoSuchMember, f.Message, err)
+	case failure.ChangeRefused:
+		return fmt.Errorf("%w: %s: %w", ErrChangeRefused, f.Message, err)
+	case failure.ChangeTaken:
+		return fmt.Errorf("%w: %s: %w", ErrDiskLost, f.Message, err)
+	}
+	return err
+}

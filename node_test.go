@@ -1,0 +1,227 @@
+package raftlock
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// What no leader would take is refused by the member that is asked, and not sent: it may
+// be megabytes long.
+func TestInvalidCallIsRefusedWithoutALeader(t *testing.T) {
+	n, err := Open(Config{
+		Name: "n1", Storage: storage.NewMemoryStorage(), Transport: nowhere{}, RequestTimeout: 10 * time.Millisecond,
+		InitialCluster: map[string]string{"n1": "here", "n2": "there", "n3": "there too"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = n.Client().Acquire(t.Context(), &client.AcquireRequest{
+		LockID: "a", ClientID: "me", Metadata: map[string]string{"k": strings.Repeat("v", 1<<20)},
+	})
+	if !errors.Is(err, client.ErrInvalidArgument) {
+		t.Errorf("%v", err)
+	}
+	if err := n.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// nowhere is a transport that reaches nobody.
+type nowhere struct{}
+
+func (nowhere) Serve(func(PeerStream)) error { return nil }
+
+func (nowhere) Dial(context.Context, string) (PeerStream, error) {
+	return nil, errors.New("nobody is there")
+}
+
+func (nowhere) Close() error { return nil }
+
+// Who starts one member of three asks the others at every tick, and is told once a
+// minute why it is alone.
+func TestAbsentMembersAreLoggedOnceAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		n, err := Open(Config{
+			Name: "n1", InitialCluster: map[string]string{"n1": "a", "n2": "b", "n3": "c"},
+			Storage: storage.NewMemoryStorage(), Transport: nowhere{}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(150 * time.Second)
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+		for _, peer := range []string{"n2", "n3"} {
+			if got := strings.Count(log.String(), "peer="+peer); got != 3 {
+				t.Errorf("%d lines about %s in 150 s", got, peer)
+			}
+		}
+	})
+}
+
+// openAlone opens a cluster of one, and closes it when the test ends.
+func openAlone(t *testing.T, disk storage.Storage) *Node {
+	t.Helper()
+	n, err := Open(Config{Name: "n1", Storage: disk, Transport: nowhere{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	<-n.Ready()
+	return n
+}
+
+// A new member may come as soon as AddMember has returned. The handshake must know it by then.
+func TestChangeIsKnownWhenAnswered(t *testing.T) {
+	n := openAlone(t, storage.NewMemoryStorage())
+	known := func() bool {
+		_, ok := n.bootstrap.Hello("n2", bootstrap.Asks).Members["n2"]
+		return ok
+	}
+	for i := range 300 {
+		if err := n.AddMember(t.Context(), "n2", "somewhere"); err != nil {
+			t.Fatal(err)
+		}
+		added := known()
+		if err := n.RemoveMember(t.Context(), "n2"); err != nil {
+			t.Fatal(err)
+		}
+		if removed := !known(); !added || !removed {
+			t.Fatalf("round %d: answered, and not known: added %t, removed %t", i, added, removed)
+		}
+	}
+}
+
+// A peer's stream may ask the loop something while the member ends. The end waits for that
+// stream, so the question must not wait for the end.
+func TestOffersDoNotHoldUpTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := openAlone(t, storage.NewMemoryStorage())
+		leave := make(chan struct{})
+		defer close(leave)
+		n.loop.Do(func(*replica.Replica) { <-leave }) // the last turn
+		synctest.Wait()
+		answer := make(chan error, 1)
+		go func() {
+			_, err := loop.LookInOrder(n.loop, (*replica.Replica).Status)
+			answer <- err
+		}()
+		synctest.Wait()
+		n.life.End(ErrClosed)
+		synctest.Wait()
+		select {
+		case err := <-answer:
+			if !errors.Is(err, ErrClosed) {
+				t.Error(err)
+			}
+		default:
+			t.Error("the question waits for the member's end")
+		}
+	})
+}
+
+// After a restart, answers to calls from before must not be taken for answers to new ones.
+func TestNumbersOfForwardedCallsBeginAtRandom(t *testing.T) {
+	n := openAlone(t, storage.NewMemoryStorage())
+	one, other := n.replicaConfig(nil, &bootstrap.Recovered{}).Seed, n.replicaConfig(nil, &bootstrap.Recovered{}).Seed
+	if apart := one - other; apart < 1<<24 || -apart < 1<<24 {
+		t.Errorf("the numbers of two starts begin at %d and %d", one, other)
+	}
+}
+
+// bornDisk is the disk of n1 when cluster 0xc1 has just been made, of these members.
+func bornDisk(t *testing.T, members map[string]storage.MemberID) *storage.MemoryStorage {
+	t.Helper()
+	disk := storage.NewMemoryStorage()
+	if _, err := disk.Load(); err != nil {
+		t.Fatal(err)
+	}
+	id := storage.Identity{Name: "n1", ClusterName: "c", Incarnation: 1}
+	if err := disk.SaveIdentity(id); err != nil {
+		t.Fatal(err)
+	}
+	id.ClusterID, id.Members = 0xc1, members
+	if err := disk.Bootstrap(id); err != nil {
+		t.Fatal(err)
+	}
+	return disk
+}
+
+// storedDisk is a disk with the sample table as its snapshot, as a member of
+// cluster 0xc1 left it; change spoils what the snapshot says of itself.
+func storedDisk(t *testing.T, change func(*snapshot.Header)) *storage.MemoryStorage {
+	t.Helper()
+	disk := bornDisk(t, map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}})
+	s := snapshotOf(sampleTable())
+	meta := s.header.Meta()
+	var entries []*raftpb.Entry
+	for index := uint64(2); index <= 78; index++ {
+		entries = append(entries, &raftpb.Entry{Term: new(uint64(5)), Index: new(index)})
+	}
+	if err := disk.Append(&raftpb.HardState{Term: new(uint64(5)), Vote: new(uint64(1)), Commit: new(uint64(78))}, entries); err != nil {
+		t.Fatal(err)
+	}
+	change(&s.header)
+	sink, err := disk.CreateSnapshot(meta)
+	if err == nil {
+		err = s.view.WriteSnapshot(sink, s.header)
+	}
+	if err == nil {
+		err = sink.Commit(t.Context())
+	}
+	if err == nil {
+		err = disk.SaveSnapshot(meta)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return disk
+}
+
+// recalledFrom opens a member on such a disk.
+func recalledFrom(t *testing.T, change func(*snapshot.Header)) error {
+	t.Helper()
+	n, err := Open(Config{Name: "n1", ClusterName: "c", Storage: storedDisk(t, change).Reopen(), Transport: nowhere{}})
+	if err != nil {
+		return err
+	}
+	return n.Close()
+}
+
+// What a member cannot go on from is refused at its start, with the right error.
+func TestSnapshotsThatAreRefusedAtTheStart(t *testing.T) {
+	for what, c := range map[string]struct {
+		change func(*snapshot.Header)
+		want   error
+	}{
+		"as it should be":           {func(*snapshot.Header) {}, nil},
+		"entries of a newer format": {func(h *snapshot.Header) { h.Format = command.NewestFormat + 1 }, ErrUnknownFormat},
+		"of another cluster":        {func(h *snapshot.Header) { h.Cluster = 0xc2 }, storage.ErrCorrupt},
+		"of another entry":          {func(h *snapshot.Header) { h.Index++ }, storage.ErrCorrupt},
+	} {
+		if err := recalledFrom(t, c.change); !errors.Is(err, c.want) || (c.want == nil) != (err == nil) {
+			t.Errorf("%s: %v, want %v", what, err, c.want)
+		}
+	}
+}

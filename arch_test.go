@@ -56,6 +56,7 @@ var arrows = map[string][]string{
 	"internal/simulation":      {}, // nothing but tests
 
 	"internal/testsize": {},
+	"internal/testport": {},
 	"internal/certs":    {},
 	"internal/certtest": {"internal/certs"},
 

@@ -39,7 +39,7 @@
 //
 // Linearizable reads, from every member.
 //
-// A guest's manners. A member never ends the process, panics across the border
+// No side effects. A member never ends the process, panics across the border
 // of this package, catches signals, writes to a standard stream, or leaves a
 // goroutine behind; there is no global state, so that any number of members may
 // share a process. What ends a member shows in Node.Done and Node.Err.

@@ -157,7 +157,7 @@ func TestCallDuringAnElection(t *testing.T) {
 }
 
 // The same when the caller's own member becomes the leader, or loses its office.
-func TestCallOverALossOfOffice(t *testing.T) {
+func TestCallOverALossOfLeadership(t *testing.T) {
 	for after := time.Duration(0); after <= 300*time.Millisecond; after += time.Duration(testsize.Pick(75, 30)) * time.Millisecond {
 		eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			apart(c)
@@ -272,7 +272,7 @@ func TestMinorityLeader(t *testing.T) {
 
 // A member that loses its office with a call in flight, and gets it back, lets
 // the call wait on as if nothing had been.
-func TestWaitInFlightOverALossAndReturnOfOffice(t *testing.T) {
+func TestWaitInFlightOverALossAndReturnOfLeadership(t *testing.T) {
 	for i := range 4 {
 		bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
 			leader := c.Leader()

@@ -16,20 +16,17 @@ import (
 	"github.com/raftlock/raftlock/storage"
 )
 
-// Bootstrap makes members into a cluster, once. A member whose storage is empty
-// neither votes nor campaigns before it has met every initial member: if two of
-// three had granted something, one of them were wiped and the other down, the
-// wiped one and the fresh third would otherwise be a second, empty majority.
+// Bootstrap turns members into a cluster, once. The first start has three steps:
 //
-// The member with the smallest name, when it has met all and none is of a
-// cluster yet, makes the cluster: its id and the map from names to node ids and
-// incarnations, durable before anybody hears of it. The others take both from
-// whoever has them, if they name all incarnations as they met them. Once all
-// have them, each is Started, and from then on a majority is enough.
+//  1. Each member meets every other initial member.
+//  2. The member with the smallest name makes the cluster id and the list of members, and
+//     saves them. The others copy both.
+//  3. When all have them, each member is Started. From then on a majority is enough.
 //
-// A member that comes to a running cluster with an empty storage, to a place that
-// was made for it, does not take part in that: one member that is started and
-// names its incarnation tells it all there is to know, and it joins.
+// A majority is not enough in step 1. Say two of three have granted a lock, one of them is
+// wiped, and the other is down. The wiped one and the third would be a new, empty majority.
+//
+// A member that is added later skips these steps: one running member tells it everything.
 type Bootstrap struct {
 	clock   clock.Clock
 	storage storage.Storage
@@ -47,6 +44,7 @@ type Bootstrap struct {
 // errNotYet says that the members do not agree yet.
 var errNotYet = errors.New("not all members are here")
 
+// New returns the bootstrap of a member with this identity. Open calls it.
 func New(cfg *Config, id storage.Identity) *Bootstrap {
 	a := &Bootstrap{
 		clock: cfg.Clock, storage: cfg.Storage,
@@ -90,10 +88,9 @@ func (a *Bootstrap) SetMembers(now *membership.Roster) {
 	a.mu.roster = now
 }
 
-// NewerMembers is who belongs to the cluster by a peer's word, when this member is there
-// and the word is newer than what it knows; otherwise nil. A word that leaves it open
-// where somebody is reached does not count: who believed it could not answer a leader
-// whose address stands in the log that only that leader can send.
+// NewerMembers returns the members as a peer knows them, if the peer is ahead of this member.
+// Otherwise it returns nil. It also returns nil if an address is missing: this member could
+// not answer a leader whose address it does not know.
 func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -115,8 +112,7 @@ func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 	return told
 }
 
-// Loading reports whether this member is one of a cluster, but does not know yet
-// who belongs to that by now.
+// Loading reports whether this member has a cluster, but has not read its members yet.
 func (a *Bootstrap) Loading() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -140,8 +136,8 @@ func memberIDs(t *membership.Roster) map[string]storage.MemberID {
 	return ids
 }
 
-// rosterOf is the roster that an identity has the members of: all initial
-// members, or what a joined one was told, before it has heard of the log.
+// rosterOf is the roster in an identity: the initial members, or those that a joined member
+// was told of.
 func rosterOf(id *storage.Identity) *membership.Roster {
 	t := &membership.Roster{Index: max(id.JoinedAt, snapshot.FirstIndex)}
 	for _, name := range membership.Names(id.Members) {
@@ -187,14 +183,13 @@ func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx c
 	}
 }
 
-// splitPause is how long a member that was found to be a second cluster listens before
-// it serves again: whoever dials it, at least once a second and for at most
-// handshakeTimeout, has said so again by then. Otherwise a supervisor that starts it
-// again and again would have it grant locks in between.
+// splitPause is how long a member listens at its start if it was a second cluster before.
+// The real cluster dials it once a second, and ends it again within that time. Without the
+// pause, it would grant locks each time that its supervisor restarts it.
 const splitPause = 2 * HandshakeTimeout
 
-// listenFirst is how long this member listens before it asks anybody. One that is alone has
-// been started as it got its cluster, so if it is not, that was taken back: see unstart.
+// listenFirst is how long this member waits before it asks anybody. A cluster of one is
+// Started at once. If it is not, MarkSplit has taken that back.
 func (a *Bootstrap) listenFirst() time.Duration {
 	if id := a.Identity(); len(id.Members) == 1 && !id.Started {
 		return splitPause
@@ -261,21 +256,19 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 	return a.form(mine, met)
 }
 
-// isServedBy reports whether a member is started in the cluster of this one, and knows it.
-// It may refuse this one, which does not know it, if it has come in place of another.
+// isServedBy reports whether a peer has started in this member's cluster, and knows this
+// member. That counts even if the handshake failed, because the peer has replaced another.
 func isServedBy(id *storage.Identity, theirs *Hello) bool {
 	return theirs.Started && id.ClusterID != 0 && theirs.ClusterID == id.ClusterID &&
 		theirs.Members[id.Name].Incarnation == id.Incarnation
 }
 
-// isVoid reports whether this member has a cluster that can never start: a disk was lost
-// during the first start. All others answer, also those that refuse this member, none of
-// them is started in this cluster, and at least one of them cannot be of it. One may be
-// started in the cluster before, that this member has forgotten and belongs to.
+// isVoid reports whether the first start can never end, because a disk was lost during it.
+// That is so if all others answer, none has started in this cluster, and at least one has
+// another disk or another cluster id. Those are the strays.
 //
-// It takes two rounds that agree. What the second one hears was said after the lost disks
-// were gone. So only these can have been started before, and they were no majority: nobody
-// has been granted anything.
+// Two rounds must agree. Then only the lost disks can have started. They are no majority,
+// so no lock was granted.
 func (a *Bootstrap) isVoid(mine *storage.Identity, answers map[string]Hello) bool {
 	var strays []string
 	lost := 0
@@ -299,9 +292,8 @@ func (a *Bootstrap) isVoid(mine *storage.Identity, answers map[string]Hello) boo
 	return again && lost <= len(mine.Members)/2
 }
 
-// forget takes back that this member has a cluster, so that the first start begins anew.
-// It was never started, and has promised nothing to anybody. It stays who it is: if
-// another one was started meanwhile, on older answers, that one counts on it, see join.
+// forget drops this member's cluster, so that the first start begins again. The member keeps
+// its incarnation: a peer may have started with it meanwhile. See Join.
 func (a *Bootstrap) forget(mine storage.Identity) error {
 	a.strays = nil
 	mine.ClusterID, mine.Members = 0, nil

@@ -372,7 +372,7 @@ func TestFounderWhoseOthersWereAllReplaced(t *testing.T) {
 	}
 }
 
-func TestAssemblyUnderCrashesAndWipes(t *testing.T) {
+func TestBootstrapUnderCrashesAndWipes(t *testing.T) {
 	seeds := 300
 	if testing.Short() {
 		seeds = 60
@@ -451,7 +451,7 @@ func TestOpenRefusesAnotherConfiguration(t *testing.T) {
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestVerify(t *testing.T) {
 	mine := Hello{
 		Protocol: NewestProtocol, Entries: int(command.NewestFormat), Initial: []string{"a", "b"},
 		Identity: storage.Identity{Name: "a", ClusterName: "c", Incarnation: 1, ClusterID: 9, Members: map[string]storage.MemberID{"a": {NodeID: 1, Incarnation: 1}, "b": {NodeID: 2, Incarnation: 2}}, Started: true},
@@ -492,7 +492,7 @@ func TestJudge(t *testing.T) {
 
 // Members know each other as of different places in the log. The one that is
 // behind must neither send anybody away nor give up itself.
-func TestJudgeByPlaceInTheLog(t *testing.T) {
+func TestVerifyByPlaceInTheLog(t *testing.T) {
 	self := func(name string, incarnation uint64) storage.Identity {
 		return storage.Identity{Name: name, ClusterName: "c", Incarnation: incarnation, ClusterID: 9, Started: true}
 	}
@@ -540,7 +540,7 @@ func TestJudgeByPlaceInTheLog(t *testing.T) {
 
 // Two clusters of one name meet. Only one that its founder has made again, alone, ends;
 // no other hello ends anybody, whatever a wrong address brings together.
-func TestJudgeAnotherCluster(t *testing.T) {
+func TestVerifyAnotherCluster(t *testing.T) {
 	const split, grown = 7, 9
 	at := func(name string, cluster, incarnation, index uint64, members map[string]storage.MemberID) Hello {
 		id := storage.Identity{Name: name, ClusterName: "c", Incarnation: incarnation, ClusterID: cluster, Members: members, Started: true}

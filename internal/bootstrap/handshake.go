@@ -15,11 +15,11 @@ import (
 
 // Hello is the first thing each side of a stream says, in JSON. The dialer says
 // it first; the answer is a hello too, or carries a refusal. Members that are
-// not yet a cluster agree on one through nothing but hellos (see assembly).
+// not yet a cluster agree on one through nothing but hellos (see Bootstrap).
 type Hello struct {
 	// Protocol is the newest version of the frames that this member speaks; two
 	// members speak the older one's. Entries is the newest format of log entries,
-	// and of the commands and results in frames, that it reads (format.go).
+	// and of the commands and results in frames, that it reads.
 	Protocol int `json:"protocol"`
 	Entries  int `json:"entries"`
 
@@ -61,7 +61,7 @@ type Refusal struct {
 	Text   string `json:"text"`
 }
 
-// oldestProtocol and newestProtocol are the versions of the frames that this
+// oldestProtocol and NewestProtocol are the versions of the frames that this
 // build speaks. From the second on, calls have a stream of their own.
 const (
 	oldestProtocol = 1
@@ -99,10 +99,12 @@ func Refused(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// verify compares what a peer says with what this member knows. The error is
-// around ErrDiskLost or ErrRemoved when it is this member that has lost its disk
-// or its place, around errDiskLostThere or errRemovedThere when it is the peer,
-// around errVacant when a place waits for the peer, otherwise around errRefused.
+// verify compares a peer's hello with this member's. The error says who has a problem:
+//
+//   - ErrDiskLost, ErrRemoved: this member
+//   - ErrPeerDiskLost, errPeerRemoved: the peer
+//   - ErrVacant: the peer is expected, but not admitted yet
+//   - ErrRefused: anything else
 func (h *Hello) verify(theirs *Hello) error {
 	switch {
 	case theirs.Protocol < oldestProtocol:
@@ -143,9 +145,8 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 	return nil
 }
 
-// verifyForeign looks at a member of another cluster of the same name. Neither of the
-// two can tell a wrong address from a second cluster that grants the same locks, but
-// for one case.
+// verifyForeign looks at a member of another cluster with the same name. Usually an address
+// is wrong. Only isSplitFrom can show that one of the two is a second cluster.
 func (h *Hello) verifyForeign(theirs *Hello) error {
 	switch {
 	case h.isSplitFrom(theirs):
@@ -160,11 +161,9 @@ func (h *Hello) verifyForeign(theirs *Hello) error {
 		theirs.Name, h.ClusterName, theirs.ClusterID, h.ClusterID)
 }
 
-// isSplitFrom reports whether h looks like the founder of other's cluster that has lost
-// its disk since that has grown, and has founded it again: alone, as the only member
-// that its configuration names. Its place there may have been emptied for it. Who has
-// others, has joined them, or is known to a cluster that never grew, is nobody's lost
-// founder, whatever hello reaches it.
+// isSplitFrom reports whether h is a second cluster that was made by accident. That happens
+// when a cluster of one has grown, and its first member starts alone on an empty disk.
+// Then h has no other member, and other knows h's name with another disk.
 func (h *Hello) isSplitFrom(other *Hello) bool {
 	for name, m := range h.Members {
 		if name != h.Name && m.Incarnation != 0 {
@@ -216,8 +215,8 @@ func (h *Hello) verifyThem(theirs *Hello) error {
 	return Refused("this member does not know %s yet", theirs.Name)
 }
 
-// In the error of judge: that the peer has lost its disk, that it was removed,
-// that a place waits for it. In that of heed: that a peer which may be behind says
+// In the error of verify: that the peer has lost its disk, that it was removed,
+// that a place waits for it. In that of CheckAnswer: that a peer which may be behind says
 // that this member has lost its disk.
 var (
 	ErrPeerDiskLost = errors.New("disk lost")
@@ -226,7 +225,7 @@ var (
 	errUnsure       = errors.New("disk lost, it seems")
 )
 
-// ErrSplit is in the error of judge when this member has founded its cluster again
+// ErrSplit is in the error of verify when this member has founded its cluster again
 // and alone: see isSplitFrom.
 var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost)
 

@@ -36,7 +36,7 @@ func NewReader(b []byte, of string, repeated protowire.Number) Reader {
 	return Reader{b: b, of: of, repeated: repeated}
 }
 
-// Open is newFields for bytes that begin with a format byte. It refuses a format
+// Open is NewReader for bytes that begin with a format byte. It refuses a format
 // above newest.
 func Open(b []byte, newest uint8, of string, repeated protowire.Number) (Reader, error) {
 	f := Reader{of: of, repeated: repeated}

@@ -56,7 +56,7 @@ func (v Format) AppendEntry(dst []byte, e *Entry) []byte {
 	return dst
 }
 
-// DecodeEntry reads what appendEntry wrote. The entry shares no memory with b.
+// DecodeEntry reads what AppendEntry wrote. The entry shares no memory with b.
 func (v Format) DecodeEntry(b []byte) (Entry, error) {
 	var e Entry
 	if err := v.DecodeEntryInto(b, &e); err != nil {
@@ -65,7 +65,7 @@ func (v Format) DecodeEntry(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// DecodeEntryInto is decodeEntry with the array of e's commands used again. After
+// DecodeEntryInto is DecodeEntry with the array of e's commands used again. After
 // an error e holds nothing of use.
 func (v Format) DecodeEntryInto(b []byte, e *Entry) error {
 	*e = Entry{Commands: e.Commands[:0]}
@@ -118,7 +118,7 @@ func (v Format) AppendCommand(dst []byte, c *Command) []byte {
 	return appendCommandFields(dst, c, 0)
 }
 
-// DecodeCommand reads what appendCommand wrote.
+// DecodeCommand reads what AppendCommand wrote.
 func (v Format) DecodeCommand(b []byte) (Command, error) {
 	if _, err := codec.Open(b, uint8(v), "command", 0); err != nil {
 		return Command{}, err
@@ -206,7 +206,7 @@ func (v Format) AppendResult(dst []byte, r *Result) []byte {
 	return codec.CloseMessage(dst, at)
 }
 
-// DecodeResult reads what appendResult wrote. The result shares no memory with
+// DecodeResult reads what AppendResult wrote. The result shares no memory with
 // b.
 func (v Format) DecodeResult(b []byte) (Result, error) {
 	f, err := codec.Open(b, uint8(v), "result", 0)

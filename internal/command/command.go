@@ -5,7 +5,7 @@ import (
 )
 
 // Time is an instant of cluster time: nanoseconds that the cluster has
-// counted since it was made. Only the log carries it (see clock.go); it is
+// counted since it was made. Only the log carries it (see replica/clustertime.go); it is
 // never a wall clock and never a member's own clock.
 type Time int64
 

@@ -5,7 +5,7 @@ import (
 )
 
 // Format is a version of the bytes of entries, commands and results. A build
-// reads every format from oldestFormat to its own newest, and can write them all:
+// reads every format from OldestFormat to its own newest, and can write them all:
 // what a format brings is written only from that format on.
 type Format uint8
 

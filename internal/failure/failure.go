@@ -128,7 +128,7 @@ func Faulty(code pb.ErrorCode, fault *input.Fault) *Failure {
 	return f
 }
 
-// Why a membership request is refused. It stands in the details, under detailChange.
+// Why a membership request is refused. It stands in the details, under DetailChange.
 const (
 	DetailChange = "change"
 

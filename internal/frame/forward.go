@@ -26,7 +26,7 @@ const (
 	// From the leader.
 	Queued Kind = 4 // the call's command waits in a lock's queue
 	Result Kind = 5 // the table's answer
-	Index  Kind = 6 // the answer to forwardRead
+	Index  Kind = 6 // the answer to Read
 	Failed Kind = 7 // no answer of the table
 )
 
@@ -35,15 +35,15 @@ type Forward struct {
 	Kind Kind
 	ID   uint64
 
-	Cmd       command.Command     // forwardCall
-	Change    *membership.Request // forwardChange
-	How       command.Departure   // forwardLeave
-	Result    command.Result      // forwardResult
-	Remaining command.Span        // forwardResult: of the grant, by the leader's clock
-	Timed     bool                // forwardResult: remaining is known
-	Index     uint64              // forwardIndex
-	Now       command.Time        // forwardIndex
-	Failure   *failure.Failure    // forwardFailed
+	Cmd       command.Command     // Call
+	Change    *membership.Request // Change
+	How       command.Departure   // Leave
+	Result    command.Result      // Result
+	Remaining command.Span        // Result: of the grant, by the leader's clock
+	Timed     bool                // Result: remaining is known
+	Index     uint64              // Index
+	Now       command.Time        // Index
+	Failure   *failure.Failure    // Failed
 }
 
 // Size is about how many bytes a forward takes.

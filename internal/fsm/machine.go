@@ -11,7 +11,7 @@ import (
 // owns it. No method blocks, except restore.
 type Machine interface {
 	// ApplyEach does what an entry says. If each is not nil, it gets each command's result
-	// as soon as that is known. The outcome's slices are valid until the next applyEach.
+	// as soon as that is known. The outcome's slices are valid until the next ApplyEach.
 	ApplyEach(e *command.Entry, each func(i int, r *command.Result)) Outcome
 	// Restore loads a snapshot into an empty table. After an error the table is of no use.
 	Restore(from io.Reader) (*snapshot.Header, error)

@@ -52,7 +52,7 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 	return client.NewClientError(op, err, f.Code, f.Details)
 }
 
-// detailOf is the ErrorDetail that goes with an error of errorOf.
+// detailOf is the ErrorDetail that goes with an error of ErrorOf.
 func detailOf(err error) *client.ErrorDetail {
 	var ce *client.ClientError
 	if !errors.As(err, &ce) {

@@ -154,7 +154,7 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 }
 
 // confirm asks once more how long a grant has left, when the answer could not
-// say so: it had waited elsewhere, or its leader was out of office. A grant that
+// say so: it had waited elsewhere, or its leader was not serving. A grant that
 // cannot be confirmed, or is gone, counts as having nothing left. It reports
 // whether the question was answered.
 func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered bool) {

@@ -12,8 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/replica"
 )
 
-// inbox is the one door into the loop. Everything that happens outside lies
-// here until the loop's next turn takes all of it at once.
+// inbox holds all that happens outside the loop, until the next turn takes it at once.
 type inbox struct {
 	clock clock.Clock
 	// wake has room for one token; a token means that something lies here.
@@ -149,11 +148,12 @@ func (in *inbox) receive(f received, flow *Stream, size int) bool {
 	return true
 }
 
-// gather lets the callers that were just answered come back first, so that their
-// next calls ride together instead of splitting into cohorts that halve the
-// throughput. It yields the processor at least twice, and as long as calls keep
-// coming. When tens of thousands of callers want the processor, the loop gets it back
-// late, and heartbeats with it: then it does not yield for a while.
+// gather yields the processor, so that callers who were just answered can call again before
+// the turn. Otherwise they split into two alternating groups, which halves the throughput.
+// It yields at least twice, and as long as calls keep coming.
+//
+// With tens of thousands of callers, yielding takes long and delays heartbeats. Then gather
+// does nothing for the next turns.
 func (in *inbox) gather() {
 	const most, late, turns = 16, 10 * time.Millisecond, 100
 	if in.crowded > 0 {

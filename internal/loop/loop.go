@@ -122,13 +122,13 @@ func (l *Loop) IsRunning() bool { return isClosed(l.running) }
 // committed by then.
 func (l *Loop) Ready() <-chan struct{} { return l.ready }
 
-// IsReady reports whether whenReady is closed.
+// IsReady reports whether Ready is closed.
 func (l *Loop) IsReady() bool { return isClosed(l.ready) }
 
 // Leader says who leads.
 func (l *Loop) Leader() *View { return l.view.Load() }
 
-// Explain sets the text of whyNotRunning.
+// Explain sets the text of WhyNotRunning.
 func (l *Loop) Explain(why string) { l.waitsFor.Store(&why) }
 
 // WhyNotRunning says what the member waits for before it runs. It is empty if the member

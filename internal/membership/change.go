@@ -23,7 +23,7 @@ const (
 	Demote  ChangeKind = 6 // makes a voter a learner, before it goes
 )
 
-// DemoteFormat is the format of the build that knows changeDemote.
+// DemoteFormat is the format of the build that knows Demote.
 const DemoteFormat command.Format = 2
 
 // Describe is a change in the words of the log.
@@ -49,13 +49,13 @@ func (c *Change) Describe() string {
 type Change struct {
 	Kind    ChangeKind
 	Name    string
-	Since   uint64 // the tenancy; 0 for changeAdd
+	Since   uint64 // the tenancy; 0 for Add
 	Node    uint64 // who has the place, or comes to it; 0 for an empty one
-	Address string // changeAdd: where peers will reach the member
+	Address string // Add: where peers will reach the member
 }
 
 // changeFormat is the version of the bytes of a change, which stand in the log
-// beside raft's own words for it, for ever. The rules are those of codec.go: a
+// beside raft's own words for it, for ever. The rules are those of package codec: a
 // format byte, then fields in order, one encoding of a value.
 //
 //	change = 1, { 1 kind, 2 name, 3 since, 4 node, 5 address }

@@ -18,7 +18,7 @@ import (
 type directory struct {
 	roster *membership.Roster
 	byName map[string]*outbox // the peers of the roster that have come
-	byNode map[uint64]*outbox // the same, and removed ones until removePeers
+	byNode map[uint64]*outbox // the same, and removed ones until RemovePeers
 	// vacant are the members that have not come yet, each with what stops dialing it.
 	vacant map[string]context.CancelFunc
 }

@@ -17,7 +17,7 @@ import (
 // The meeting of members: greeting a peer, being greeted, receiving its frames.
 
 // greet opens a stream to a member and shakes hands. It blocks at most
-// handshakeTimeout. The error is around ErrDiskLost when the peer says so. With an error
+// HandshakeTimeout. The error is around ErrDiskLost when the peer says so. With an error
 // comes the answer of a peer that refuses, if there is one.
 func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (Stream, bootstrap.Hello, error) {
 	ctx, cancel := p.life.Clock.WithTimeout(ctx, bootstrap.HandshakeTimeout)
@@ -112,7 +112,7 @@ func (p *Peers) Accept(stream Stream) {
 const maxLine = 1000
 
 // welcome takes a peer's hello and answers it. The error is that of the
-// judgement, also when the peer has been told.
+// refusal, also when the peer has been told.
 func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	timer := p.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = stream.Close() })
 	defer timer.Stop()
@@ -124,13 +124,13 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if err != nil {
 		return bootstrap.Hello{}, err
 	}
-	answer, judged := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
-	if judged == nil {
-		answer, judged = p.reply(&theirs)
+	answer, refused := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
+	if refused == nil {
+		answer, refused = p.reply(&theirs)
 	} else {
-		answer.Refusal = &bootstrap.Refusal{Text: judged.Error()}
+		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 	}
-	if judged != nil && answer.Started {
+	if refused != nil && answer.Started {
 		answer = bootstrap.Hello{Refusal: answer.Refusal} // the numbers of members are for members
 	} // before that, who is refused must know what has become of the first start: see isVoid
 	if b, err = answer.Encode(); err != nil {
@@ -139,9 +139,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if err := stream.Send(b); err != nil {
 		return bootstrap.Hello{}, fmt.Errorf("send hello: %w", err)
 	}
-	if judged != nil {
+	if refused != nil {
 		_, _ = stream.Recv() // until the peer has read the answer and goes
-		return bootstrap.Hello{}, fmt.Errorf("handshake with %q: %w", theirs.Name, judged)
+		return bootstrap.Hello{}, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
 	}
 	p.met(theirs.Name, theirs.ClientAddress)
 	if !theirs.CarriesData() {
@@ -179,33 +179,33 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 // reply is the answer to a peer's hello, and the error that its refusal says.
 func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	p.learn(theirs)
-	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the errand
-	answer, judged := mine.Answer(theirs)
-	if p.bootstrap.Loading() || theirs.CarriesData() && judged == nil && !p.loop.IsRunning() {
-		judged = errNotStarted
-		answer.Refusal = &bootstrap.Refusal{Text: judged.Error()}
-		return answer, judged
+	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
+	answer, refused := mine.Answer(theirs)
+	if p.bootstrap.Loading() || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
+		refused = errNotStarted
+		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
+		return answer, refused
 	}
-	if errors.Is(judged, bootstrap.ErrPeerDiskLost) && theirs.Members == nil && p.loop.IsRunning() {
+	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil && p.loop.IsRunning() {
 		caughtUp := p.catchUp()
 		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
-		answer, judged = mine.Answer(theirs)
+		answer, refused = mine.Answer(theirs)
 		if answer.Refusal != nil {
 			answer.Refusal.Unsure = !caughtUp
 		}
 	}
-	if errors.Is(judged, bootstrap.ErrVacant) {
+	if errors.Is(refused, bootstrap.ErrVacant) {
 		admitted := p.admit(theirs)
 		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
-		if answer, judged = mine.Answer(theirs); judged != nil && admitted != nil {
-			judged = fmt.Errorf("%w: %v", judged, admitted) // an error of the newcomer's, and none of this member
-			answer.Refusal.Text = judged.Error()
+		if answer, refused = mine.Answer(theirs); refused != nil && admitted != nil {
+			refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
+			answer.Refusal.Text = refused.Error()
 		}
 	}
-	if judged == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
+	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
 		answer.Addresses = p.addresses()
 	}
-	return answer, judged
+	return answer, refused
 }
 
 // receiveFrames brings a peer's frames into the loop. What is not a frame of

@@ -62,7 +62,7 @@ func newBesieged(tb testing.TB) *besieged {
 	return b
 }
 
-// says is the frames of a stream of n2: its hello for an errand, then others.
+// says is the frames of a stream of n2: its hello for an purpose, then others.
 func (b *besieged) says(why bootstrap.Purpose, frames ...[]byte) [][]byte {
 	h := b.n2
 	h.Frames, h.Snapshot = why == bootstrap.SendsRaft, why == bootstrap.SendsSnapshot

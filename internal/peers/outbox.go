@@ -28,7 +28,7 @@ type outbox struct {
 	name  string
 	id    uint64
 	peers *Peers
-	why   bootstrap.Purpose // sendsFrames, or sendsCalls
+	why   bootstrap.Purpose // SendsRaft, or SendsCalls
 	calls *outbox           // the other one, which runs while this one's stream is up; nil in that itself
 	peer  bootstrap.Hello   // as it answered; belongs to run
 	wake  chan struct{}     // room for one token; never closed

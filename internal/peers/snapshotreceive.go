@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/replica"
 )
 
-// The receiving of a snapshot: it is written aside, loaded as it comes, judged and
+// The receiving of a snapshot: it is written aside, loaded as it comes, checked and
 // made durable by the goroutine of its stream. Only then does raft hear of it. When raft takes it,
 // the appender names it in the log, and the loop puts the loaded table in the
 // place of its own.
@@ -82,7 +82,7 @@ func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 	if err != nil {
 		return err
 	}
-	if err := p.judgeOffer(offer.Message); err != nil {
+	if err := p.checkOffer(offer.Message); err != nil {
 		return err // before it breaks off what the present leader sends
 	}
 	if err := p.incoming.take(ctx, stream); err != nil {
@@ -118,8 +118,8 @@ func (p *Peers) takeOffer(s *snapshotReceiver) error {
 	return nil
 }
 
-// judgeOffer refuses what a leader of the past offers.
-func (p *Peers) judgeOffer(m *raftpb.Message) error {
+// checkOffer refuses what a leader of the past offers.
+func (p *Peers) checkOffer(m *raftpb.Message) error {
 	term, err := loop.LookInOrder(p.loop, func(r *replica.Replica) uint64 { return r.Status().Term })
 	if err == nil && m.GetTerm() < term {
 		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), term)

@@ -78,7 +78,7 @@ func (p *Peers) resendPause(failures int) time.Duration {
 }
 
 // transfer brings a snapshot to a peer. It returns nil when the peer has it, or
-// has no need of it; the error is around errCorruptSnapshot when nobody could be sent it.
+// has no need of it; the error is around ErrCorruptSnapshot when nobody could be sent it.
 func (p *Peers) transfer(ctx context.Context, name string, m *raftpb.Message) error {
 	index := m.GetSnapshot().GetMetadata().GetIndex()
 	file, err := p.cfg.Boot.Storage.OpenSnapshot(index)

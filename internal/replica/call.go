@@ -23,7 +23,7 @@ const HoldLimit = 5 * time.Second
 type Call struct {
 	Cmd         command.Command     // as the caller made it; kind 0 if the call is no command
 	Read        ReadKind            // 0 if the call is no read
-	WithWaiters bool                // readLock: the reply lists the queue
+	WithWaiters bool                // ReadLock: the reply lists the queue
 	Change      *membership.Request // nil if the call does not change the members
 	// Refusal is what this member's limits say against cmd. It counts only if this
 	// member leads.
@@ -149,10 +149,10 @@ type Reply struct {
 	Timed     bool
 	Usual     command.Span // LOCK_HELD: how long that lock is usually held; 0 if not known
 
-	Found bool         // readLock: the table knows the lock; it is in result
-	Table fsm.View     // readTable, and readLock with waiters
+	Found bool         // ReadLock: the table knows the lock; it is in result
+	Table fsm.View     // ReadTable, and ReadLock with waiters
 	Now   command.Time // reads: the leader's cluster time
-	index uint64       // readIndex: what must be applied before the read may be served
+	index uint64       // ReadIndex: what must be applied before the read may be served
 }
 
 // exit is a call that a part of the replica is done with. It ends with the failure.

@@ -6,34 +6,24 @@ import (
 	"github.com/raftlock/raftlock/internal/command"
 )
 
-// clusterClock is a member's view of cluster time. Cluster time is what the log
-// says it is: it moves only by the stamps of applied entries. Between them each
-// member counts on, by its own monotonic clock, so that the next leader can
-// stamp where the last one stopped.
+// clusterClock is a member's view of cluster time. Cluster time moves only by the stamps of
+// applied entries. Between entries, each member counts on with its own monotonic clock. So
+// the next leader can go on where the last one stopped.
 //
-// Invariant over the log: for entries k before j, stamp(j) − stamp(k) is at most
-// the real time that passed between the two stampings. Hence no end that counts
-// from stamp(k) comes early, whoever leads. The rules that keep it:
+// No lock expires early, because the time between two stamps is never more than the real time
+// between them. These rules see to that; docs/design.md numbers them:
 //
-//   - Every applied stamped entry becomes the anchor, with the instant of
-//     applying it; no anchor is older than the last entry (rules 1, 4).
-//   - Only time in contact with a leader counts: a new leader starts at the
-//     anchor plus the time up to the last message of the old leader, less the
-//     silences in between (rule 2).
-//   - A jump between two turns of the loop counts only up to maxJump: a member
-//     that was stopped has not been in contact (rule 2).
-//   - A leader stamps from its base, which is fixed when the no-op of its term is
-//     applied and stays until the term ends; its own entries do not move it, or
-//     every commit's latency would be lost (rules 3, 4).
+//   - Each applied entry becomes the anchor: its stamp, and the instant of applying it (1, 4).
+//   - Only time in contact with a leader counts. A new leader starts at the anchor, plus the
+//     time until the old leader's last message (2).
+//   - A jump between two turns counts only up to maxJump: a paused member had no contact (2).
+//   - A leader stamps from its base, which is fixed when its no-op is applied. Its own entries
+//     do not move the base, or the latency of each commit would be lost (3, 4).
 //
-// Invariant for answers: a leader says how long a grant lasts only if its clock has
-// counted all the time since it stamped an entry that is committed now. Whoever
-// leads next goes on from that entry, and is not ahead of this clock. So the lock
-// is not given away before the end that was told. After a jump, the clock has
-// missed time, and another entry must be committed first (rule 3). A clock that stood
-// still does not show that; so no follower counts a silence of its leader (rule 2).
-//
-// It is not safe for concurrent use; the loop owns it.
+// A leader tells how long a grant lasts only if its clock has counted all the time since it
+// stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.
+// After a jump the clock has missed time, and another entry must be committed first (3). A
+// clock that stood still shows no jump, so followers do not count their leader's silence (2).
 type clusterClock struct {
 	maxJump time.Duration // two election time-outs
 

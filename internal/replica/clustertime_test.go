@@ -10,7 +10,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// The ten rules of cluster time, each by name. slack says how exact the lab
+// The ten rules of cluster time, each by name. slack says how exact the harness
 // is: one tick for the alarm, one for the commit.
 const slack = 2 * testTick
 

@@ -91,7 +91,7 @@ func (r *Replica) HandOver() {
 	}
 }
 
-// transfer tells raft to transfer the leadership. The entry of handOver is applied.
+// transfer tells raft to transfer the leadership. The entry of HandOver is applied.
 func (r *Replica) transfer() {
 	if to := r.successor(); to != 0 {
 		r.raw.TransferLeader(to)

@@ -9,18 +9,14 @@ import (
 	"github.com/raftlock/raftlock/internal/command"
 )
 
-// formats are what a replica knows of the others' builds.
+// formats decides in which format a leader writes entries during a rolling upgrade.
 //
-// Members are upgraded one after the other, and every member must be able to
-// read every entry. So each says in its hello up to where it reads, and a leader
-// writes the newest format that all members read: the least of what they have
-// announced. What was announced is not kept on disk, where it could only be out of
-// date. One that this member has not met since its own start reads at least what
-// the log has, which was written when all read it. So a member that stays away does
-// not take the others back to an older format. A member that went back to an older
-// build is met again, and the leader writes the older format from then on; what was
-// written before, it cannot read, and it ends with ErrUnknownFormat before it
-// applies it.
+// Each member says in its hello up to which format it reads. A leader writes the newest
+// format that all members read. A member that this one has not met since its start counts
+// as reading what the log has already.
+//
+// If a member goes back to an older build, the leader writes the older format again. That
+// member ends with ErrUnknownFormat if it meets an entry of the newer one.
 type formats struct {
 	own       command.Format
 	announced map[uint64]command.Format // by member

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// withoutQuorum is a lab whose leader gets nothing committed and stays in office:
+// withoutQuorum is a harness whose leader gets nothing committed and stays that serves:
 // one member is stopped, the other one hears it, and its disk hangs.
 func withoutQuorum(t *testing.T) (l *harness, leader, follower *testNode) {
 	l = newHarness(t, 3)
@@ -59,7 +59,7 @@ func TestAnswerToAnEarlierLifeIsNotTaken(t *testing.T) {
 		t.Errorf("%+v, %t", rep, ok)
 	}
 	if leader.r.leader.stage != leaderServing || leader.owner("old") != "old" {
-		t.Errorf("the call of the earlier life did not come through: office %d, owner %q", leader.r.leader.stage, leader.owner("old"))
+		t.Errorf("the call of the earlier life did not come through: stage %d, owner %q", leader.r.leader.stage, leader.owner("old"))
 	}
 }
 

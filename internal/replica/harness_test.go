@@ -22,7 +22,7 @@ import (
 )
 
 // harness runs replicas on one goroutine: the test decides when time passes, whose
-// disk works, and which messages arrive. Time is the lab's own; nothing in it
+// disk works, and which messages arrive. Time is the harness's own; nothing in it
 // reads a clock.
 type harness struct {
 	t     *testing.T
@@ -40,7 +40,7 @@ type testNode struct {
 	id      uint64
 	r       *Replica
 	log     *raft.MemoryStorage
-	build   command.Format // what it reads and writes at most; 0 is newestFormat
+	build   command.Format // what it reads and writes at most; 0 is NewestFormat
 	limits  Limits
 	inbox   []*raftpb.Message
 	calls   []testForward
@@ -242,7 +242,7 @@ func (l *harness) settle() {
 			return
 		}
 	}
-	l.t.Fatal("the lab does not come to rest")
+	l.t.Fatal("the harness does not come to rest")
 }
 
 func (l *harness) busy() bool {
@@ -254,7 +254,7 @@ func (l *harness) busy() bool {
 	return false
 }
 
-// pass lets time pass in ticks; d is a multiple of labTick.
+// pass lets time pass in ticks; d is a multiple of testTick.
 func (l *harness) pass(d time.Duration) {
 	l.t.Helper()
 	for ; d > 0; d -= testTick {
@@ -271,7 +271,7 @@ func (l *harness) jump(d time.Duration) { l.now = l.now.Add(d) }
 
 func (l *harness) clockOf(n *testNode) time.Time { return l.now.Add(-n.slept) }
 
-// elect makes a node the leader and lets it take office, whatever leader the
+// elect makes a node the leader and lets it begin to serve, whatever leader the
 // others believe in: they are asked as in a transfer of the leadership.
 func (l *harness) elect(n *testNode) {
 	l.t.Helper()
@@ -291,7 +291,7 @@ func (l *harness) elect(n *testNode) {
 	}
 }
 
-// leader waits for a leader in office among the nodes that take part.
+// leader waits for a leader that serves among the nodes that take part.
 func (l *harness) leader() *testNode {
 	l.t.Helper()
 	for range 20 * testElectionTicks {

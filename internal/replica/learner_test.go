@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
-// learnerHarness is a lab of three that vote, and of a fourth that does not yet, of
+// learnerHarness is a harness of three that vote, and of a fourth that does not yet, of
 // whom the rosters of the others do not tell.
 func learnerHarness(t *testing.T) *harness {
 	l := &harness{t: t, now: time.Unix(1_000_000, 0)}

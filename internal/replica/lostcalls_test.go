@@ -62,7 +62,7 @@ func TestCallThatWasLeftIsNotProposed(t *testing.T) {
 	}
 }
 
-// waitOfAGuest is a lab in which a call of another member waits at the leader.
+// waitOfAGuest is a harness in which a call of another member waits at the leader.
 func waitOfAGuest(t *testing.T) (l *harness, leader *testNode, from uint64, detached func() bool) {
 	t.Helper()
 	l = newHarness(t, 3)
@@ -175,7 +175,7 @@ func TestWaitOfAnAnsweredCallIsDetached(t *testing.T) {
 	l.flush(other)
 	l.pass(testElection)
 	if n.r.leader.stage != leaderServing || !n.isDetached(&wait) || len(n.r.waiters.attached) != 0 {
-		t.Errorf("office %d, it is detached: %t; %d calls wait", n.r.leader.stage, n.isDetached(&wait), len(n.r.waiters.attached))
+		t.Errorf("stage %d, it is detached: %t; %d calls wait", n.r.leader.stage, n.isDetached(&wait), len(n.r.waiters.attached))
 	}
 }
 

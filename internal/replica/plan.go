@@ -14,7 +14,7 @@ type planner struct {
 	tick   int
 	// isNew: this leader may not have heard from all members that are up.
 	isNew bool
-	// demotes: all members know changeDemote.
+	// demotes: all members know Demote.
 	demotes bool
 }
 

@@ -51,7 +51,7 @@ func TestPlaceIsNotGivenToOneThatWasReplaced(t *testing.T) {
 }
 
 // A member speaks with whom it was told of only as long as its own log is behind.
-func TestCompany(t *testing.T) {
+func TestKnownMembers(t *testing.T) {
 	own, told := &membership.Roster{Index: 5}, &membership.Roster{Index: 8}
 	for _, c := range []struct {
 		r    Replica

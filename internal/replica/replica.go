@@ -232,7 +232,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 // answers what can be answered. An error ends the member.
 //
 // It proposes only once, before it answers. The callers that it answers come back
-// soon, and their next calls can then share an entry. See wantsTurn.
+// soon, and their next calls can then share an entry. See WantsTurn.
 //
 // It gives the output to emit before it applies anything, because to apply a full
 // batch takes longer than to write one. emit must not keep the output's slices.

@@ -22,7 +22,7 @@ type Status struct {
 	// serving: this leader proposes and answers.
 	Serving     bool
 	HandingOver bool
-	// reachesLeader: this follower can forward calls.
+	// ReachesLeader: this follower can forward calls.
 	ReachesLeader bool
 	DiskHangs     bool
 

@@ -12,7 +12,7 @@ import (
 
 // Ticks come on a grid, whenever the loop looks; those that were slept over by
 // plan are made up for, those that were missed otherwise are not.
-func TestMetronome(t *testing.T) {
+func TestTicker(t *testing.T) {
 	begun := time.Unix(1000, 0)
 	m := NewTicker(10*time.Millisecond, begun)
 	for _, step := range []struct {
@@ -42,7 +42,7 @@ func TestMetronome(t *testing.T) {
 	}
 }
 
-// sleepingHarness is a lab whose members sleep as the loop of a Node does.
+// sleepingHarness is a harness whose members sleep as the loop of a Node does.
 type sleepingHarness struct {
 	*harness
 	ticks map[*testNode]*Ticker

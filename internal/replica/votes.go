@@ -6,11 +6,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A power cut may take the commit index from a member that stays while another one is
-// removed. It counts the vote of the other one then, who knows better, does not campaign
-// any more, and refuses its vote if its log is longer. Nobody could lead. So who refuses a
-// vote says what is committed: a message of raft has room for it, and older builds do
-// not look there.
+// A member that refuses a vote says what is committed. Why: a power cut may take the commit
+// index from a member while another one is removed. It then needs the vote of the removed
+// one, which refuses it if its own log is longer. Nobody could lead. raft's message has room
+// for the index, and older builds ignore it.
 
 // refusesVote reports whether a message is the answer of a peer that does not vote for
 // this member.

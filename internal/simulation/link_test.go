@@ -27,7 +27,7 @@ type simLink struct {
 	from *simMember
 	to   uint64
 	name string
-	why  bootstrap.Purpose // sendsFrames, or sendsCalls
+	why  bootstrap.Purpose // SendsRaft, or SendsCalls
 	twin *simLink          // the other one of the two ways to a member
 
 	epoch    int // counts the streams, and their ends

@@ -64,7 +64,7 @@ type simTally struct {
 	Changes  int // of the members
 	Installs int // snapshots that came from a leader
 	Taken    int // snapshots
-	Terms    int // leaders in office
+	Terms    int // leaders that serves
 	Entries  uint64
 	Compared int // state hashes
 	Gaps     int // times without a leader, over which the stamps were compared
@@ -297,7 +297,7 @@ func (s *sim) living() (list []*simMember) {
 	return list
 }
 
-// leader is the member in office with the greatest term, nil if there is none.
+// leader is the member that serves with the greatest term, nil if there is none.
 func (s *sim) leader() (leader *simMember) {
 	for _, m := range s.living() {
 		if m.r.Status().Serving && (leader == nil || m.r.Status().Term > leader.r.Status().Term) {

@@ -15,7 +15,7 @@ import (
 // A snapshot as a file, or as a stream between members:
 //
 //	file  = magic (8 bytes), version (4), checksum of the 12 bytes before it (4), block*
-//	block = length (4), checksum (4), records (length bytes; see snapshot.go)
+//	block = length (4), checksum (4), records (length bytes; see header.go)
 //
 // Numbers have their small end first. A checksum is CRC-32C. That of a block is
 // over its length and its records and goes on from the one before it, so that no
@@ -56,8 +56,8 @@ func NewWriter(w io.Writer, h *Header) *Writer {
 }
 
 // readBlocks gives the blocks of a snapshot to each, which must not keep them,
-// and returns at the end of r. An error is around errMalformed if the bytes are
-// not what was written, or around errUnknownFormat; otherwise it is one of r or
+// and returns at the end of r. An error is around ErrMalformed if the bytes are
+// not what was written, or around ErrUnknownFormat; otherwise it is one of r or
 // each.
 func readBlocks(r io.Reader, each func(block []byte) error) error {
 	var head [snapshotPreamble]byte

@@ -14,7 +14,7 @@ import (
 // The bytes of a snapshot: all that a member must have to go on behind an entry
 // of the log as if it had applied every entry itself. A snapshot is a row of
 // records, cut into blocks. These numbers are part of the disk format: fields
-// are added with a new version of the file (snapshotfile.go), never changed.
+// are added with a new version of the file (file.go), never changed.
 //
 //	snapshot = 1 header, 2 lock*, 3 waiter*, 4 request*, 5 end
 //	header   = { 1 format, 2 cluster, 3 index, 4 term, 5 conf, 6 members, 7 at, 8 token, 9 seq,
@@ -28,7 +28,7 @@ import (
 //	request  = { 1 end, 2 lock, 3 client, 4 request, 5 code, 6 limit }
 //	end      = { 1 locks, 2 waiters, 3 requests, 4 hash }
 //
-// Fields are written as in entries (codec.go), and there is one encoding of a
+// Fields are written by package codec, and there is one encoding of a
 // state: locks by id, waiters by lock and place, requests as they are forgotten,
 // node ids by value (8 bytes each, big end first), members by name. A block ends
 // with the record that fills it. The decoders refuse all else.

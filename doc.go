@@ -78,6 +78,7 @@
 //	waitqueue.go     pure: who waits for what, and in which order
 //	expiry.go        pure: what ends next
 //	dedup.go         pure: request ids that must not come back
+//	quota.go         pure: what each identity has, and may have
 //	query.go         pure: one lock, or a page of them
 //	snapshot.go      pure: the table's part of a snapshot
 //

@@ -122,6 +122,7 @@ type lockTree struct {
 	tree  *btree.BTreeG[lockItem]
 	sum   uint64
 	bytes int64 // derived: of all locks
+	usage usage // derived: of the grants
 	// gen counts the clones. A cell may be written in place iff it has it.
 	gen uint64
 	// recent is a cache of items, by the hash of the id. Names that are locked
@@ -147,7 +148,7 @@ const (
 
 func newLockTree() lockTree {
 	less := func(a, b lockItem) bool { return a.id < b.id }
-	return lockTree{tree: btree.NewG(32, less)}
+	return lockTree{tree: btree.NewG(32, less), usage: usage{}}
 }
 
 func (t *lockTree) len() int { return t.tree.Len() }
@@ -162,12 +163,12 @@ func (t *lockTree) get(id string) (lockRecord, bool) {
 
 func (t *lockTree) put(l *lockRecord) {
 	t.sum += l.hash()
-	t.bytes += l.bytes()
+	t.count(l, 1)
 	item, known := t.find(l.id)
 	if known {
 		old := lockRecord{item.id, item.cell.lockState}
 		t.sum -= old.hash()
-		t.bytes -= old.bytes()
+		t.count(&old, -1)
 		if item.cell.gen == t.gen {
 			item.cell.lockState = l.lockState
 			return
@@ -190,10 +191,17 @@ func (t *lockTree) put(l *lockRecord) {
 	}
 }
 
+// count adds a lock to the derived sums: n is 1, or -1 to take it out again.
+func (t *lockTree) count(l *lockRecord, n int64) {
+	bytes := l.bytes()
+	t.bytes += n * bytes
+	t.usage.add(l.owner, n, bytes)
+}
+
 // load puts a lock into a tree that is being loaded, behind all that are there.
 func (t *lockTree) load(l *lockRecord) {
 	t.sum += l.hash()
-	t.bytes += l.bytes()
+	t.count(l, 1)
 	t.tree.ReplaceOrInsert(lockItem{l.id, &lockCell{l.lockState, t.gen}})
 	if t.recent == nil && t.len() > smallTree {
 		t.recent = make([]lockItem, recentLocks)
@@ -207,7 +215,7 @@ func (t *lockTree) drop(id string) {
 	}
 	l := lockRecord{old.id, old.cell.lockState}
 	t.sum -= l.hash()
-	t.bytes -= l.bytes()
+	t.count(&l, -1)
 	if t.recent != nil {
 		for i, slot := range t.pair(id) {
 			if slot.id == id {

@@ -65,7 +65,7 @@ func (t waiterTree) views(lock string) (vs []fsm.Waiter) {
 // matchesAll reports whether every lock meets the filter.
 func matchesAll(f *fsm.Filter) bool {
 	return (f.ID == "" || f.ID == "*") && (f.Owner == "" || f.Owner == "*") &&
-		!f.OnlyHeld && !f.OnlyContested && !f.HasBefore && !f.HasAfter && len(f.Metadata) == 0
+		!f.OnlyHeld && !f.OnlyContested && !f.HasBefore && !f.HasAfter && len(f.Metadata) == 0 && f.Visible == nil
 }
 
 func matches(f *fsm.Filter, l *command.Lock) bool {
@@ -76,10 +76,18 @@ func matches(f *fsm.Filter, l *command.Lock) bool {
 		f.HasBefore && (!held || l.End > f.Before),
 		f.HasAfter && (!held || l.End < f.After),
 		f.ID != "" && !match(f.ID, l.ID),
-		f.Owner != "" && !match(f.Owner, l.Owner):
+		f.Visible != nil && !f.Visible(l.ID),
+		f.Owner != "" && !matchesOwner(f, l.Owner):
 		return false
 	}
 	return l.Metadata.Has(f.Metadata)
+}
+
+func matchesOwner(f *fsm.Filter, owner string) bool {
+	if f.OwnerName != nil {
+		owner = f.OwnerName(owner)
+	}
+	return match(f.Owner, owner)
 }
 
 // List scans the view. A page holds at least one lock if there is one behind

@@ -273,6 +273,10 @@ func (t *table) take(l *openLock, c *command.Command, id command.Caller, r *comm
 		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
 		return
 	}
+	if limit := t.quotaReached(l, c, false); limit != 0 {
+		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, limit})
+		return
+	}
 	g := grant{id: id, end: t.at.Plus(c.TTL), metadata: keepMetadata(c.Metadata)}
 	if repeated(c) {
 		g.flags = lockRetried
@@ -393,6 +397,10 @@ func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags w
 	}
 	if t.full(l) {
 		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
+		return
+	}
+	if limit := t.quotaReached(l, c, true); limit != 0 {
+		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, limit})
 		return
 	}
 	if repeated(c) {

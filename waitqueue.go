@@ -157,6 +157,7 @@ type waitQueue struct {
 	tree  waiterTree
 	sum   uint64
 	bytes int64 // derived: of all waiters
+	usage usage // derived
 	// index is derived. Without it, a claim or a cancel would walk the queue,
 	// and a thousand callers that go away together cost a million steps.
 	index map[seat]queuePlace
@@ -170,7 +171,7 @@ type waitQueue struct {
 const longQueue = 64
 
 func newWaitQueue() waitQueue {
-	return waitQueue{tree: newWaiterTree(), index: map[seat]queuePlace{}, lines: map[string][]queuePlace{}}
+	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[seat]queuePlace{}, lines: map[string][]queuePlace{}}
 }
 
 func (q *waitQueue) len() int { return q.tree.Len() }
@@ -180,7 +181,7 @@ func (q *waitQueue) put(w *waiter) {
 	old, had := q.tree.ReplaceOrInsert(*w)
 	if had {
 		q.sum -= old.hash()
-		q.bytes -= old.bytes()
+		q.count(&old, -1)
 	} else {
 		q.index[seat{w.lock, w.identity()}] = w.place()
 		if line, kept := q.lines[w.lock]; kept {
@@ -189,7 +190,14 @@ func (q *waitQueue) put(w *waiter) {
 		}
 	}
 	q.sum += w.hash()
-	q.bytes += w.bytes()
+	q.count(w, 1)
+}
+
+// count adds a waiter to the derived sums: n is 1, or -1 to take it out again.
+func (q *waitQueue) count(w *waiter, n int64) {
+	bytes := w.bytes()
+	q.bytes += n * bytes
+	q.usage.add(w.client, n, bytes)
 }
 
 func (q *waitQueue) remove(w *waiter) {
@@ -198,7 +206,7 @@ func (q *waitQueue) remove(w *waiter) {
 		return
 	}
 	q.sum -= old.hash()
-	q.bytes -= old.bytes()
+	q.count(&old, -1)
 	delete(q.index, seat{w.lock, w.identity()})
 	line, kept := q.lines[w.lock]
 	switch i, _ := slices.BinarySearchFunc(line, w.place(), comparePlaces); {

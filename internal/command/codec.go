@@ -16,7 +16,8 @@ import (
 //	entry   = format, { 1 stamp, 2 wall, 3 first, 4 floor, 5 lockWaiters, 6 locks, 7 waiters, 8 command*,
 //	                    9 bytes (since format 2) }
 //	command = format, { 1 kind, 2 wait, 3 attempt, 4 priority, 5 lock, 6 client, 7 request, 8 version,
-//	                    9 ttl, 10 timeout, 11 claim, 12 age, 13 pair* }
+//	                    9 ttl, 10 timeout, 11 claim, 12 age, 13 pair*,
+//	                    16 quota of locks, 17 of waiters, 18 of bytes (since format 3) }
 //	result  = format, { 1 code, 2 queued, 3 promoted, 4 waiter, 5 claim, 6 position, 7 limit, 8 lock }
 //	lock    = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 acquired, 7 modified, 8 waiters, 9 pair* }
 //	pair    = { 1 key, 2 value }
@@ -47,7 +48,7 @@ func (v Format) AppendEntry(dst []byte, e *Entry) []byte {
 	for i := range e.Commands {
 		var at int
 		dst, at = codec.OpenMessage(dst, 8)
-		dst = appendCommandFields(dst, &e.Commands[i], stamp)
+		dst = v.appendCommandFields(dst, &e.Commands[i], stamp)
 		dst = codec.CloseMessage(dst, at)
 	}
 	if v.Has(BytesLimit) {
@@ -97,7 +98,7 @@ func (v Format) DecodeEntryInto(b []byte, e *Entry) error {
 			}
 			e.Commands = append(e.Commands, Command{})
 			c := &e.Commands[len(e.Commands)-1]
-			if err := decodeCommandFields(f.Message(), e.Stamp, names, c); err != nil {
+			if err := e.Format.decodeCommandFields(f.Message(), e.Stamp, names, c); err != nil {
 				f.Fail(err)
 			}
 		case 9:
@@ -115,7 +116,7 @@ func (v Format) DecodeEntryInto(b []byte, e *Entry) error {
 // arrival is left out.
 func (v Format) AppendCommand(dst []byte, c *Command) []byte {
 	dst = append(dst, byte(v))
-	return appendCommandFields(dst, c, 0)
+	return v.appendCommandFields(dst, c, 0)
 }
 
 // DecodeCommand reads what AppendCommand wrote.
@@ -124,13 +125,13 @@ func (v Format) DecodeCommand(b []byte) (Command, error) {
 		return Command{}, err
 	}
 	var c Command
-	if err := decodeCommandFields(b[1:], 0, &RecentNames{}, &c); err != nil {
+	if err := Format(b[0]).decodeCommandFields(b[1:], 0, &RecentNames{}, &c); err != nil {
 		return Command{}, err
 	}
 	return c, nil
 }
 
-func appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
+func (v Format) appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	dst = codec.PutUint(dst, 1, uint64(c.Kind))
 	dst = codec.PutBool(dst, 2, c.Wait)
 	dst = codec.PutUint(dst, 3, uint64(int64(c.Attempt)))
@@ -143,10 +144,33 @@ func appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	dst = codec.PutUint(dst, 10, uint64(c.Timeout))
 	dst = codec.PutUint(dst, 11, c.Claim)
 	dst = codec.PutUint(dst, 12, uint64(stamp-min(max(c.Arrival, 0), stamp)))
-	return PutPairs(dst, 13, c.Metadata)
+	dst = PutPairs(dst, 13, c.Metadata)
+	return v.appendQuota(dst, &c.Quota)
 }
 
-func decodeCommandFields(b []byte, stamp Time, names *RecentNames, c *Command) error {
+func (v Format) appendQuota(dst []byte, q *Quota) []byte {
+	if !v.Has(Quotas) {
+		return dst
+	}
+	dst = codec.PutUint(dst, 16, uint64(q.Locks))
+	dst = codec.PutUint(dst, 17, uint64(q.Waiters))
+	return codec.PutUint(dst, 18, uint64(q.Bytes))
+}
+
+func (v Format) readQuota(f *codec.Reader, q *Quota) {
+	switch {
+	case !v.Has(Quotas):
+		f.Unknown()
+	case f.Num == 16:
+		q.Locks = int64(f.Uint())
+	case f.Num == 17:
+		q.Waiters = int64(f.Uint())
+	default:
+		q.Bytes = int64(f.Uint())
+	}
+}
+
+func (v Format) decodeCommandFields(b []byte, stamp Time, names *RecentNames, c *Command) error {
 	f := codec.NewReader(b, "command", 13)
 	c.Arrival = stamp
 	for f.Next() {
@@ -177,6 +201,8 @@ func decodeCommandFields(b []byte, stamp Time, names *RecentNames, c *Command) e
 			c.Arrival = readArrival(&f, stamp)
 		case 13:
 			c.Metadata = ReadPair(&f, c.Metadata)
+		case 16, 17, 18:
+			v.readQuota(&f, &c.Quota)
 		default:
 			f.Unknown()
 		}

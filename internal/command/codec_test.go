@@ -59,6 +59,7 @@ func goldenEntries() map[string]Entry {
 		e.Format = 1
 		es[name] = e
 	}
+	es["quota"] = Entry{Format: 3, Stamp: 1, Commands: []Command{{Kind: Acquire, Arrival: 1, Quota: Quota{Locks: 1, Waiters: 2, Bytes: 3}}}}
 	es["format-2"] = Entry{
 		Format: 2, Stamp: 1, Bounds: Bounds{LockWaiters: 1, Locks: 2, Waiters: 3, Bytes: 2 << 30},
 		Commands: []Command{{Kind: Detach, Lock: "L", Client: "C", Version: 7, Arrival: 1}},
@@ -109,14 +110,15 @@ func TestDecodersRefuse(t *testing.T) {
 	}{
 		{"no bytes", entries, nil, codec.ErrMalformed},
 		{"format 0", entries, []byte{0}, codec.ErrMalformed},
-		{"format 3", entries, []byte{3}, codec.ErrUnknownFormat},
-		{"format 3 of a command", commands, []byte{3, 0xff}, codec.ErrUnknownFormat},
-		{"format 3 of a result", results, []byte{3}, codec.ErrUnknownFormat},
+		{"format 4", entries, []byte{4}, codec.ErrUnknownFormat},
+		{"format 4 of a command", commands, []byte{4, 0xff}, codec.ErrUnknownFormat},
+		{"format 4 of a result", results, []byte{4}, codec.ErrUnknownFormat},
 		{"field 9 of an entry of format 1", entries, []byte{1, 0x48, 1}, codec.ErrUnknownFormat},
 		{"field 10 of an entry", entries, []byte{2, 0x50, 1}, codec.ErrUnknownFormat},
 		{"field 9 of a result", results, []byte{1, 0x48, 1}, codec.ErrUnknownFormat},
 		{"field 10 of a lock", results, []byte{1, 0x42, 2, 0x50, 1}, codec.ErrUnknownFormat},
 		{"field 14 of a command", commands, inCommand(0x70, 1), codec.ErrUnknownFormat},
+		{"a quota in format 2", commands, []byte{2, 0x08, 1, 0x80, 1, 1}, codec.ErrUnknownFormat},
 		{"field 3 of a pair", commands, inCommand(0x6a, 2, 0x18, 1), codec.ErrUnknownFormat},
 		{"kind 9", commands, []byte{1, 0x08, 9}, codec.ErrUnknownFormat},
 		{"kind 9 in an entry", entries, []byte{1, 0x42, 2, 0x08, 9}, codec.ErrUnknownFormat},
@@ -153,7 +155,7 @@ func TestDecodersRefuse(t *testing.T) {
 			if !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
-			if c.want == codec.ErrUnknownFormat && !strings.Contains(err.Error(), "format 2") {
+			if c.want == codec.ErrUnknownFormat && !strings.Contains(err.Error(), "format 3") {
 				t.Errorf("does not say what this build knows: %v", err)
 			}
 		})

@@ -67,6 +67,16 @@ type Command struct {
 	Arrival Time   // when it reached the leader, never later than the entry's stamp
 
 	Metadata Metadata // Acquire
+
+	Quota Quota // Acquire, Enqueue
+}
+
+// Quota bounds what the identity of a command's client may have in the table. The identity
+// is what stands before "::" in the client's name. 0 is no limit.
+type Quota struct {
+	Locks   int64 // grants and waits together
+	Waiters int64
+	Bytes   int64
 }
 
 func (c *Command) Caller() Caller { return Caller{c.Client, c.Request} }
@@ -135,6 +145,9 @@ func (v *Lock) Held() bool { return v.Owner != "" }
 // Size estimates the bytes of a command in an entry.
 func (c *Command) Size() int {
 	size := 64 + len(c.Lock) + len(c.Client) + len(c.Request)
+	if c.Quota != (Quota{}) {
+		size += 36
+	}
 	for _, p := range c.Metadata {
 		size += 8 + len(p.Key) + len(p.Value)
 	}

@@ -19,6 +19,8 @@ const (
 const (
 	BytesLimit     Format = 2 // what the table keeps is bounded in bytes
 	KnowsWhoIsTold Format = 2 // a grant that nobody heard of ends early
+
+	Quotas Format = 3 // a command can carry the limits of its identity
 )
 
 // Has reports whether a rule holds for entries of a format.

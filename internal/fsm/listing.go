@@ -26,6 +26,11 @@ type Filter struct {
 	Before, After       command.Time
 	HasBefore, HasAfter bool
 	Metadata            command.Metadata // pairs that the grant must have, sorted by key
+
+	// Visible hides the locks that a remote caller may not see. nil shows all.
+	Visible func(id string) bool
+	// OwnerName is the caller's name for an owner, which Owner must match. nil keeps the name.
+	OwnerName func(owner string) string
 }
 
 // Page is what a listing answers.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/fsm"
@@ -221,6 +222,8 @@ func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 		Filter: filterOf(req.Filter, rep), StartAfter: req.StartAfter,
 		Offset: int(req.Offset), Limit: int(req.Limit), Waiters: req.IncludeWaiters,
 	}
+	view := callctx.ViewOf(ctx)
+	query.Filter.Visible, query.Filter.OwnerName = view.Lock, view.Owner
 	result := &client.GetLocksResult{}
 	for first := true; ; first = false {
 		page := rep.Table.List(&query)

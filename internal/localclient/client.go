@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
@@ -71,6 +72,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 		Kind: command.Acquire, Lock: req.LockID, Client: req.ClientID, Request: req.RequestID,
 		Wait: req.Wait, Attempt: max(req.Attempt, 1), Priority: req.Priority,
 		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
+		Quota: command.Quota(callctx.QuotaOf(ctx)),
 	}
 	if cmd.Request != "" && c.member.withdraws(&cmd) {
 		return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
@@ -149,7 +151,7 @@ func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWait
 	}
 	cmd := command.Command{
 		Kind: command.Enqueue, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
-		Priority: req.Priority, Timeout: command.Span(req.Timeout),
+		Priority: req.Priority, Timeout: command.Span(req.Timeout), Quota: command.Quota(callctx.QuotaOf(ctx)),
 	}
 	a, _, err := c.run(ctx, op, &cmd)
 	if err != nil {

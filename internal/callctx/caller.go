@@ -1,0 +1,45 @@
+package callctx
+
+import "context"
+
+// View is the part of the lock table that a remote caller may list. The zero value is all.
+type View struct {
+	// Lock reports whether the caller may see a lock. nil means every lock.
+	Lock func(id string) bool
+	// Owner is the caller's name for an owner. Filters compare with it. nil keeps the name.
+	Owner func(owner string) string
+}
+
+// Shows reports whether the caller may see a lock.
+func (v View) Shows(id string) bool { return v.Lock == nil || v.Lock(id) }
+
+// Quota bounds what the identity of a remote caller may have in the lock table. Zero is
+// no limit.
+type Quota struct{ Locks, Waiters, Bytes int64 }
+
+type (
+	viewKey  struct{}
+	quotaKey struct{}
+)
+
+// WithView limits the listings that are made with the context.
+func WithView(ctx context.Context, view View) context.Context {
+	return context.WithValue(ctx, viewKey{}, view)
+}
+
+// ViewOf returns what WithView has set.
+func ViewOf(ctx context.Context) View {
+	view, _ := ctx.Value(viewKey{}).(View)
+	return view
+}
+
+// WithQuota limits the grants and waits that are made with the context.
+func WithQuota(ctx context.Context, quota Quota) context.Context {
+	return context.WithValue(ctx, quotaKey{}, quota)
+}
+
+// QuotaOf returns what WithQuota has set.
+func QuotaOf(ctx context.Context) Quota {
+	quota, _ := ctx.Value(quotaKey{}).(Quota)
+	return quota
+}

@@ -44,7 +44,7 @@ type wrongCertificate struct {
 	heard [][]byte
 }
 
-func (w *wrongCertificate) SpeaksFor(addr string) error {
+func (w *wrongCertificate) SpeaksFor(_, addr string) error {
 	w.asked = addr
 	return errors.New("certificate is valid for web-1, not somewhere")
 }

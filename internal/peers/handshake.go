@@ -33,6 +33,12 @@ func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (
 	if err != nil {
 		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
 	}
+	if checked, ok := stream.(certified); ok {
+		if err := checked.SpeaksFor(name, addr); err != nil {
+			_ = stream.Close() // the certificate is the error that matters
+			return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+		}
+	}
 	mine := p.bootstrap.Hello(name, why)
 	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
 	answer, err := exchange(ctx, stream, &mine)
@@ -130,6 +136,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	} else {
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 	}
+	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {
+		limited.Trust() // before the peer has the answer, and begins to send
+	}
 	if refused != nil && answer.Started {
 		answer = bootstrap.Hello{Refusal: answer.Refusal} // the numbers of members are for members
 	} // before that, who is refused must know what has become of the first start: see isVoid
@@ -153,11 +162,17 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 // errNotStarted refuses a peer for a moment: members start one after the other.
 var errNotStarted = bootstrap.Refused("this member is not started yet")
 
+// certified is a stream that knows the certificate of its peer.
+type certified interface {
+	// SpeaksFor returns an error if the certificate is not that of this member.
+	SpeaksFor(name, addr string) error
+}
+
 // speaksFor refuses who shows the certificate of another than it says it is: a client, for
 // instance, whose certificate is of the same authority. Of one whose address is not known
 // here, the address that it tells has to do; who tells none is nobody.
 func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
-	checked, ok := stream.(interface{ SpeaksFor(addr string) error })
+	checked, ok := stream.(certified)
 	if !ok {
 		return nil
 	}
@@ -165,7 +180,7 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 	if err != nil {
 		addr = theirs.Addresses[theirs.Name]
 	}
-	err = checked.SpeaksFor(addr)
+	err = checked.SpeaksFor(theirs.Name, addr)
 	if err != nil && addr == "" {
 		mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
 		return mine.Stranger(theirs)

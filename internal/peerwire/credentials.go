@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 
@@ -49,18 +50,36 @@ func (c acceptorCreds) Clone() credentials.TransportCredentials {
 	return acceptorCreds{c.TransportCredentials.Clone()}
 }
 
-// speaksFor holds the certificate that a dialler has shown against the host that it must
-// prove when it is dialled itself. Like there, it must be good for servers: many
-// authorities give clients one that is not. A configuration that does not ask for
-// certificates, or does not verify names, is not stricter here.
-func speaksFor(config *tls.Config, shown []*x509.Certificate, addr string) error {
-	if len(shown) == 0 || config.InsecureSkipVerify {
+// Check says what a peer's certificate must name. Without TLS nothing is checked.
+type Check int
+
+const (
+	// CheckHost wants the host of the member's address, or the ServerName if one is set.
+	CheckHost Check = iota
+	// CheckName wants that, and the member's name as common name or DNS name.
+	CheckName
+	// CheckNothing takes whoever passes the handshake.
+	CheckNothing
+)
+
+// speaksFor checks a peer's certificate against the member that the peer claims to be. The
+// certificate must be valid for servers also if the peer has dialled: many CAs give
+// clients one that is not.
+func (t *Transport) speaksFor(state *tls.ConnectionState, name, addr string) error {
+	if t.check == CheckNothing {
 		return nil
 	}
-	if !isForServers(shown[0]) {
+	if len(state.VerifiedChains) == 0 {
+		return errors.New("it has no verified certificate")
+	}
+	cert := state.VerifiedChains[0][0]
+	if !isForServers(cert) {
 		return errors.New("the certificate is for clients only")
 	}
-	return shown[0].VerifyHostname(dialConfig(config, addr).ServerName)
+	if t.check == CheckName && cert.Subject.CommonName != name && !slices.Contains(cert.DNSNames, name) {
+		return fmt.Errorf("the certificate of %q does not name the member %q", cert.Subject.CommonName, name)
+	}
+	return cert.VerifyHostname(dialConfig(t.tls.Config(), addr).ServerName)
 }
 
 func isForServers(cert *x509.Certificate) bool {

@@ -92,7 +92,8 @@ func (l *link) encrypt(ctx context.Context, config *tls.Config) error {
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return fmt.Errorf("TLS handshake: %w", err)
 	}
-	if conn.ConnectionState().NegotiatedProtocol != alpn {
+	state := conn.ConnectionState()
+	if state.NegotiatedProtocol != alpn {
 		return errors.New("TLS handshake: the acceptor does not speak HTTP/2")
 	}
 	defer context.AfterFunc(ctx, l.hangUp)()
@@ -100,7 +101,7 @@ func (l *link) encrypt(ctx context.Context, config *tls.Config) error {
 	if _, err := conn.Read(first); err != nil {
 		return fmt.Errorf("after the TLS handshake: %w", err)
 	}
-	l.Conn = &peeked{conn, first}
+	l.Conn, l.secured = &peeked{conn, first}, &state
 	return nil
 }
 
@@ -148,7 +149,11 @@ func (t *Transport) open(ctx context.Context, link *link, addr string) (*stream,
 		end()
 		return nil, err
 	}
-	return &stream{call: call, link: link, peer: addr, cancel: end}, nil
+	s := &stream{call: call, link: link, peer: addr, cancel: end, trust: func() {}}
+	if link.secured != nil {
+		s.speaksFor = func(name, addr string) error { return t.speaksFor(link.secured, name, addr) }
+	}
+	return s, nil
 }
 
 // awaitHeader waits for the acceptor's word that the stream is up.

@@ -194,31 +194,32 @@ func TestDialAcceptReturnsAtOnce(t *testing.T) {
 // A dialler is held against the host that it must prove when it is dialled.
 func TestSpeaksFor(t *testing.T) {
 	ca := newAuthority(t)
-	careless, named := ca.mutual(t), ca.mutual(t)
-	careless.InsecureSkipVerify = true
+	named := ca.mutual(t)
 	named.ServerName = "127.0.0.1"
 	both, onlyClients := ca.issue(t), ca.issue(t, x509.ExtKeyUsageClientAuth)
 	for name, c := range map[string]struct {
-		server *tls.Config
-		shown  tls.Certificate
-		addr   string
-		good   bool
+		server     *tls.Config
+		check      Check
+		shown      tls.Certificate
+		name, addr string
+		good       bool
 	}{
-		"its own host":                   {ca.mutual(t), both, "127.0.0.1:7101", true},
-		"another host":                   {ca.mutual(t), both, "10.0.0.2:7101", false},
-		"a host that it does not say":    {ca.mutual(t), both, "", false},
-		"its own host, as a client":      {ca.mutual(t), onlyClients, "127.0.0.1:7101", false},
-		"one name for all":               {named, both, "10.0.0.2:7101", true},
-		"names are not verified":         {careless, both, "10.0.0.2:7101", true},
-		"certificates are not asked for": {ca.oneSided(t), both, "10.0.0.2:7101", true},
-		"no TLS":                         {nil, both, "10.0.0.2:7101", true},
+		"its own host":                   {ca.mutual(t), CheckHost, both, "n1", "127.0.0.1:7101", true},
+		"another host":                   {ca.mutual(t), CheckHost, both, "n1", "10.0.0.2:7101", false},
+		"a host that it does not say":    {ca.mutual(t), CheckHost, both, "n1", "", false},
+		"its own host, as a client":      {ca.mutual(t), CheckHost, onlyClients, "n1", "127.0.0.1:7101", false},
+		"one name for all":               {named, CheckHost, both, "n1", "10.0.0.2:7101", true},
+		"its own name":                   {ca.mutual(t), CheckName, both, "member", "127.0.0.1:7101", true},
+		"another name":                   {ca.mutual(t), CheckName, both, "n1", "127.0.0.1:7101", false},
+		"its own name at another host":   {ca.mutual(t), CheckName, both, "member", "10.0.0.2:7101", false},
+		"certificates are not asked for": {ca.oneSided(t), CheckHost, both, "n1", "127.0.0.1:7101", false},
+		"the check is off":               {ca.oneSided(t), CheckNothing, both, "n1", "10.0.0.2:7101", true},
+		"no TLS":                         {nil, CheckHost, both, "n1", "10.0.0.2:7101", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			server, addr := open(t, "", Config{TLS: sourceOf(t, c.server)}, defaultLimits)
+			server, addr := open(t, "", Config{TLS: sourceOf(t, c.server), Check: c.check}, defaultLimits)
 			said := make(chan error, 1)
-			serve(t, server, func(s raftlock.PeerStream) {
-				said <- s.(interface{ SpeaksFor(string) error }).SpeaksFor(c.addr)
-			})
+			serve(t, server, func(s raftlock.PeerStream) { said <- s.(*stream).SpeaksFor(c.name, c.addr) })
 			config := Config{}
 			if c.server != nil {
 				own := ca.mutual(t)
@@ -233,5 +234,30 @@ func TestSpeaksFor(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		})
+	}
+}
+
+func TestOnlyATrustedPeerMaySendMuch(t *testing.T) {
+	for _, trusted := range []bool{false, true} {
+		server, addr := open(t, "", Config{UntrustedBytes: 64 << 10}, defaultLimits)
+		received := make(chan error, 1)
+		serve(t, server, func(s raftlock.PeerStream) {
+			if trusted {
+				s.(*stream).Trust()
+			}
+			_ = s.Send(nil) // the dialler waits for it
+			_, err := s.Recv()
+			received <- err
+		})
+		client, _ := open(t, "", Config{}, defaultLimits)
+		s, err := dial(t, client, addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = s.Recv()
+		_ = s.Send(make([]byte, 1<<20)) // the acceptor's error tells
+		if err := take(t, "the frame", received); (err == nil) != trusted {
+			t.Errorf("trusted %t: %v", trusted, err)
+		}
 	}
 }

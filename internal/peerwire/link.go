@@ -1,7 +1,9 @@
 package peerwire
 
 import (
+	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"sync"
@@ -27,6 +29,11 @@ type link struct {
 	cause atomic.Pointer[error]
 	// hungUp says that this side wanted the end (gRPC calls Close too).
 	hungUp atomic.Bool
+	// allowance is how many bytes may be read in all; 0 is any number. read counts them.
+	allowance atomic.Int64
+	read      int64
+	// secured is the state of TLS at the dialling end; nil without TLS.
+	secured *tls.ConnectionState
 
 	mu struct {
 		sync.Mutex
@@ -41,6 +48,11 @@ func newLink(tcp net.Conn, forget func(*link)) *link {
 
 func (l *link) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
+	if allowed := l.allowance.Load(); allowed > 0 {
+		if l.read += int64(n); l.read > allowed {
+			n, err = 0, fmt.Errorf("the peer sent more than %d bytes before it was accepted as a member", allowed)
+		}
+	}
 	l.note(err)
 	return n, err
 }

@@ -35,9 +35,9 @@ type stream struct {
 	// cancel ends the call. At the accepting end it does nothing: there the
 	// call ends with its link.
 	cancel context.CancelFunc
-	// speaksFor says whether the peer may be the member at an address; nil when there
-	// is nothing to check, as for one that was dialed there.
-	speaksFor func(addr string) error
+	// speaksFor says whether the peer may be a member; nil without TLS.
+	speaksFor func(name, addr string) error
+	trust     func()
 	// broken is why every further Send and Recv returns an error; nil while
 	// they need not.
 	broken atomic.Pointer[error]
@@ -81,13 +81,17 @@ func (s *stream) Recv() ([]byte, error) {
 	return frame, nil
 }
 
-// SpeaksFor returns an error when the peer has shown a certificate that is not good for
-// the host of addr: it is not the member that is reached there.
-func (s *stream) SpeaksFor(addr string) error {
+// Trust says that the peer is a member. From now on it may send any number of bytes, and
+// other connections do not displace it.
+func (s *stream) Trust() { s.trust() }
+
+// SpeaksFor returns an error when the peer's certificate is not that of the member with
+// this name and address.
+func (s *stream) SpeaksFor(name, addr string) error {
 	if s.speaksFor == nil {
 		return nil
 	}
-	if err := s.speaksFor(addr); err != nil {
+	if err := s.speaksFor(name, addr); err != nil {
 		return fmt.Errorf("peerwire: %s does not speak for the member at %s: %w", s.peer, addr, err)
 	}
 	return nil

@@ -28,6 +28,11 @@ type Config struct {
 	// TLS is used to listen and to dial; nil means plain text. To dial, the
 	// host of the address is the ServerName, unless one is set.
 	TLS *certs.Source
+	// Check says what a peer's certificate must name.
+	Check Check
+	// UntrustedBytes is how much a peer may send until the acceptor calls Trust on its
+	// stream. Then its connection is closed. 0 trusts every stream at once.
+	UntrustedBytes int64
 	// Logger is told of connections that are refused and of a listener that
 	// fails; nil means nobody is.
 	Logger *slog.Logger
@@ -43,6 +48,8 @@ type limits struct {
 	// lingering is how long after its stream's end a connection may stay, so
 	// that the last frames arrive.
 	lingering time.Duration
+	// untrusted is Config.UntrustedBytes.
+	untrusted int64
 }
 
 var defaultLimits = limits{accepted: 256, opening: 10 * time.Second, lingering: time.Second}
@@ -54,6 +61,7 @@ var errForeignConn = errors.New("peerwire: a connection that the listener did no
 type Transport struct {
 	listener net.Listener
 	tls      *certs.Source
+	check    Check
 	log      *slog.Logger
 	limits   limits
 	server   *grpc.Server
@@ -76,7 +84,7 @@ type Transport struct {
 		// links holds every connection; true for accepted ones.
 		links    map[*link]bool
 		accepted int
-		// strangers are the accepted ones that have not opened their stream, the
+		// strangers are the accepted ones that are not trusted yet, the
 		// oldest first.
 		strangers []*link
 		// warned and muted keep a port scanner from filling the log.
@@ -97,7 +105,8 @@ func newTransport(cfg Config, limits limits) (*Transport, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("peerwire: Config.Listener is missing")
 	}
-	t := &Transport{listener: cfg.Listener, tls: cfg.TLS, log: cfg.Logger, limits: limits}
+	limits.untrusted = cfg.UntrustedBytes
+	t := &Transport{listener: cfg.Listener, tls: cfg.TLS, check: cfg.Check, log: cfg.Logger, limits: limits}
 	if t.log == nil {
 		t.log = slog.New(slog.DiscardHandler)
 	}
@@ -142,14 +151,17 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 	if !ok {
 		return errForeignConn
 	}
-	t.isNoStranger(info.link)
+	trust := func() { t.trust(info.link) }
+	if t.limits.untrusted == 0 {
+		trust()
+	}
 	if err := call.SendHeader(nil); err != nil {
 		return status.Error(codes.Unavailable, "peerwire: the stream is gone")
 	}
 	info.link.expireIn(0)
-	s := &stream{call: call, link: info.link, peer: from.Addr.String(), cancel: func() {}}
+	s := &stream{call: call, link: info.link, peer: from.Addr.String(), cancel: func() {}, trust: trust}
 	if shown, ok := info.AuthInfo.(credentials.TLSInfo); ok {
-		s.speaksFor = func(addr string) error { return speaksFor(t.tls.Config(), shown.State.PeerCertificates, addr) }
+		s.speaksFor = func(name, addr string) error { return t.speaksFor(&shown.State, name, addr) }
 	}
 	t.accept(s)
 	// The call may not be used once its handler has returned. The link stays
@@ -227,13 +239,14 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 	link := newLink(conn, t.forget)
 	t.mu.links[link] = accepted
 	if accepted {
+		link.allowance.Store(t.limits.untrusted)
 		t.mu.accepted++
 		t.mu.strangers = append(t.mu.strangers, link)
 	}
 	return link, nil
 }
 
-// makeRoom closes the oldest connection that has opened no stream, if there are as many
+// makeRoom closes the oldest connection that is not trusted, if there are as many
 // connections as there may be: those who only connect must not keep the members out.
 func (t *Transport) makeRoom() {
 	t.mu.Lock()
@@ -243,12 +256,14 @@ func (t *Transport) makeRoom() {
 	}
 	t.mu.Unlock()
 	if oldest != nil {
-		t.warn("close a connection that has opened no stream", oldest.RemoteAddr(), errors.New("too many are open"))
+		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))
 		oldest.hangUp() // takes mu
 	}
 }
 
-func (t *Transport) isNoStranger(link *link) {
+// trust lifts the limits of a stranger from a link.
+func (t *Transport) trust(link *link) {
+	link.allowance.Store(0)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.mu.strangers = without(t.mu.strangers, link)

@@ -60,7 +60,10 @@ var arrows = map[string][]string{
 	"internal/certs":    {},
 	"internal/certtest": {"internal/certs"},
 
-	"internal/lockservice": {"client", "pb", "internal/clock", "internal/callctx"},
+	"access":         {"internal/input"},
+	"internal/guard": {"access", "client", "internal/connlimit"},
+
+	"internal/lockservice": {"internal/guard", "client", "pb", "internal/clock", "internal/callctx"},
 
 	"prommetrics": {"client"},
 	"fence":       {},

@@ -26,6 +26,7 @@ var added = []string{
 	"Do",
 	"ErrLockLost",
 	"ErrOutcomeUnknown",
+	"ErrPermissionDenied",
 	"Held",
 	"Held.Context",
 	"Held.Done",
@@ -52,6 +53,7 @@ var added = []string{
 // addedFields stand behind the published ones of their structs.
 var addedFields = map[string][]string{
 	"AcquireRequest":    {"Attempt int32"},
+	"ReleaseRequest":    {"Force bool", "Reason string"},
 	"CancelWaitRequest": {"RequestID string"},
 	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},
 	"GetLocksResult":    {"Revision int64", "Since int64"},

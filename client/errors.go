@@ -68,6 +68,10 @@ var (
 	// call changed nothing; come back after a pause.
 	ErrRateLimit = errors.New("request rate limited")
 
+	// ErrPermissionDenied is returned by any call that the member's policy does not
+	// allow. The caller got nothing by it. A retry cannot help until the policy changes.
+	ErrPermissionDenied = errors.New("permission denied")
+
 	// ErrClientClosed is returned by every call on a client, or on what was
 	// made from it, after its Close. Calls that were under way may be
 	// ErrOutcomeUnknown too.
@@ -104,6 +108,8 @@ var errorOfCode = map[pb.ErrorCode]error{
 	pb.ErrorCode_RATE_LIMITED:     ErrRateLimit,
 	pb.ErrorCode_UNAVAILABLE:      ErrUnavailable,
 	pb.ErrorCode_INVALID_ARGUMENT: ErrInvalidArgument,
+
+	pb.ErrorCode_PERMISSION_DENIED: ErrPermissionDenied,
 }
 
 // ErrorFromCode returns the error of this package that a code stands for. For

@@ -51,12 +51,13 @@ func TestErrorFromCode(t *testing.T) {
 		pb.ErrorCode_RATE_LIMITED:     ErrRateLimit,
 		pb.ErrorCode_UNAVAILABLE:      ErrUnavailable,
 		pb.ErrorCode_INVALID_ARGUMENT: ErrInvalidArgument,
+
+		pb.ErrorCode_PERMISSION_DENIED: ErrPermissionDenied,
 	}
 	nameOnly := map[pb.ErrorCode]string{
 		pb.ErrorCode_ERROR_CODE_UNSPECIFIED: "error code ERROR_CODE_UNSPECIFIED",
 		pb.ErrorCode_REPLICATION_FAILURE:    "error code REPLICATION_FAILURE",
 		pb.ErrorCode_INTERNAL_ERROR:         "error code INTERNAL_ERROR",
-		pb.ErrorCode_PERMISSION_DENIED:      "error code PERMISSION_DENIED",
 		pb.ErrorCode(999):                   "error code 999",
 		pb.ErrorCode(-1):                    "error code -1",
 	}

@@ -94,8 +94,10 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 	answer := new(pb.ReleaseResponse)
 	f := c.run(ctx, &exchange{
 		op: op, method: pb.RaftLock_Release_FullMethodName, lane: laneUrgent,
-		fault:  faulty(checkIDs(req.LockID, req.ClientID)),
-		ask:    always(&pb.ReleaseRequest{LockId: req.LockID, ClientId: req.ClientID, Version: req.Version}),
+		fault: faulty(checkIDs(req.LockID, req.ClientID)),
+		ask: always(&pb.ReleaseRequest{
+			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: printable(req.Reason, maxReason),
+		}),
 		answer: answer, accepted: answer.GetReleased,
 		converged: func(f *failure) bool { return isOver(f, req.Version) },
 	})
@@ -105,6 +107,9 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 	}
 	return &ReleaseResult{Released: true, WaiterPromoted: answer.GetWaiterPromoted()}, nil
 }
+
+// maxReason is how many bytes of a reason are sent.
+const maxReason = 2048
 
 // isOver reports whether a refused release says that the grant it named has
 // ended, as it has when an earlier attempt of the same release was applied.

@@ -52,6 +52,14 @@ type ReleaseRequest struct {
 
 	// Version is the one of the grant (Lock.Version).
 	Version int64
+
+	// Force ends the grant of somebody else. Set ClientID and Version as GetLockInfo
+	// shows them. Over the network this needs the permission "force", and goes
+	// into the member's audit log.
+	Force bool
+
+	// Reason tells the audit log why the release is forced. The log keeps 512 characters.
+	Reason string
 }
 
 // RenewRequest prolongs a grant.

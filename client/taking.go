@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/pb"
 )
 
 // How Hold and Do get their lock, and what they say when they do not.
@@ -128,7 +127,7 @@ func mayPass(err error) bool {
 // wouldRepeat reports whether the same call would fail in the same way again.
 func wouldRepeat(err error) bool {
 	return errors.Is(err, ErrClientClosed) || errors.Is(err, ErrInvalidArgument) || errors.Is(err, ErrInvalidTTL) ||
-		errors.Is(err, ErrorFromCode(pb.ErrorCode_PERMISSION_DENIED))
+		errors.Is(err, ErrPermissionDenied)
 }
 
 func detailsOf(err error) map[string]string {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/internal/peerwire"
 	"github.com/raftlock/raftlock/internal/walstore"
 )
@@ -50,14 +51,16 @@ type Config struct {
 	// from the call on, whatever comes of it.
 	PeerListener net.Listener
 	// PeerTLS encrypts what goes between members; it is used to listen and to
-	// dial. Set ClientAuth to require certificates of peers: whoever reaches
-	// the port and is accepted can take any lock. Without TLS only addresses of
+	// dial. Set ClientAuth to RequireAndVerifyClientCert: whoever is accepted
+	// at this port can take any lock. Without TLS only addresses of
 	// the loopback interface are allowed, unless Insecure is set.
 	PeerTLS *tls.Config
 	// PeerTLSFiles does the same with files, which are read again when they change.
 	// All three are required. They replace the certificates and CAs of PeerTLS,
 	// which may be nil.
 	PeerTLSFiles TLSFiles
+	// PeerCheck says what a peer's certificate must name. Default: PeerCheckHost.
+	PeerCheck PeerCheck
 	// Insecure allows peers and clients without TLS on any network.
 	Insecure bool
 
@@ -69,8 +72,8 @@ type Config struct {
 	// from the call on, whatever comes of it.
 	ClientListener net.Listener
 	// ClientTLS encrypts what goes between this member and its clients. Set
-	// ClientAuth to require certificates of them: whoever is accepted can take
-	// any lock. Without TLS only addresses of the loopback interface are
+	// ClientAuth to require certificates of them: without Authorize, whoever is
+	// accepted can take any lock. Without TLS only addresses of the loopback interface are
 	// allowed, unless Insecure is set.
 	ClientTLS *tls.Config
 	// ClientTLSFiles does the same with files, which are read again when they change.
@@ -80,6 +83,14 @@ type Config struct {
 	// gRPC service raftlock.Members), beside taking locks. Off by default: whoever
 	// is accepted could then take the cluster apart.
 	ServeMembers bool
+	// Authorize says who makes a call over the network, and what this caller may do:
+	// see package access. It also guards Member.RegisterService. If it is nil, whoever
+	// can connect may do everything. Give all members the same. Calls in this process
+	// (Member.Client) are never checked.
+	Authorize access.Func
+	// Audit gets a line for each forced release, change of the members, and refused
+	// call that comes over the network. If it is nil, Logger gets them.
+	Audit *slog.Logger
 	// ServerOptions are passed to the gRPC server of clients, after the member's
 	// own ones, which they can override: interceptors that check a caller's
 	// credentials, limits, statistics.
@@ -136,6 +147,9 @@ func ParseCluster(s string) (map[string]string, error) {
 }
 
 func (c *Config) setDefaults() {
+	if c.Audit == nil && c.Logger != nil {
+		c.Audit = c.Logger.With("log", "audit")
+	}
 	if c.ListenPeer != "" || c.PeerListener != nil {
 		return
 	}
@@ -179,6 +193,7 @@ func (c *Config) validate() error {
 			fault("PeerTLS", "is required, as member %q is at %s: without TLS only loopback addresses are allowed (or set Insecure)", name, addr)
 		}
 	}
+	c.validatePeerCheck(fault)
 	c.validateStandalone(fault)
 	c.validateListener(fault)
 	c.validateClient(fault)

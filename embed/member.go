@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/internal/peerwire"
 	"github.com/raftlock/raftlock/internal/walstore"
@@ -30,6 +31,10 @@ const (
 	closeLimit = 5 * time.Second
 	drainLimit = time.Second
 )
+
+// helloBytes is what a connection to the peer port may send before its hello is accepted.
+// A TLS handshake and a hello take a few kilobytes.
+const helloBytes = 128 << 10
 
 // Member is a member of a cluster that runs in this process. All methods may be
 // called concurrently.
@@ -77,7 +82,7 @@ func Open(cfg Config) (*Member, error) {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
 	served := lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
-	served.Problem = certs.health
+	served.Problem, served.Gate = certs.health, guard.NewGate(cfg.Authorize, cfg.Audit)
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}
@@ -99,7 +104,10 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, string, erro
 		}
 	}
 	addr := listener.Addr().String()
-	transport, err := peerwire.New(peerwire.Config{Listener: connlimit.Retry(listener, cfg.Logger), TLS: certs.peer, Logger: cfg.Logger})
+	transport, err := peerwire.New(peerwire.Config{
+		Listener: connlimit.Retry(listener, cfg.Logger), Logger: cfg.Logger,
+		TLS: certs.peer, Check: peerChecks[cfg.PeerCheck], UntrustedBytes: helloBytes,
+	})
 	if err != nil {
 		return nil, "", errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}

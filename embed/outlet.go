@@ -1,13 +1,16 @@
 package embed
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/lockservice"
 )
 
@@ -49,7 +52,7 @@ func listenClient(cfg *Config) error {
 func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, fail func(error)) *outlet {
 	options := []grpc.ServerOption{grpc.ConnectionTimeout(greetLimit)}
 	if certs.client != nil {
-		options = append(options, grpc.Creds(certs.client.Credentials(certs.handshakeFailed)))
+		options = append(options, grpc.Creds(grouping{certs.client.Credentials(certs.handshakeFailed)}))
 	}
 	options = append(options, cfg.ServerOptions...)
 	o := &outlet{
@@ -65,6 +68,32 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 		}
 	}()
 	return o
+}
+
+// grouping tells the listener whose each connection is: first by its address, and after the
+// handshake by its certificate. So a flood of connections displaces only its own.
+type grouping struct {
+	credentials.TransportCredentials
+}
+
+func (g grouping) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	accepted, ok := raw.(*connlimit.Conn)
+	if !ok {
+		return g.TransportCredentials.ServerHandshake(raw)
+	}
+	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // "" for a socket of this machine
+	accepted.Group("before TLS, from " + host)
+	conn, info, err := g.TransportCredentials.ServerHandshake(raw)
+	if secured, ok := info.(credentials.TLSInfo); ok {
+		var call guard.Call
+		call.SetTLS(&secured.State)
+		accepted.Group(cmp.Or(call.Name(), "from "+host))
+	}
+	return conn, info, err
+}
+
+func (g grouping) Clone() credentials.TransportCredentials {
+	return grouping{g.TransportCredentials.Clone()}
 }
 
 // close ends the server. The service is drained: what still runs are answers on

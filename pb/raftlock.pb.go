@@ -476,7 +476,12 @@ type ReleaseRequest struct {
 	// The client that holds it.
 	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// The version of the grant.
-	Version       int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	// Ends the grant of somebody else. `client_id` and `version` are those that
+	// GetLockInfo shows. It needs the permission "force", and is audited.
+	Force bool `protobuf:"varint,100,opt,name=force,proto3" json:"force,omitempty"`
+	// Why it is forced, for the audit log.
+	Reason        string `protobuf:"bytes,101,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -530,6 +535,20 @@ func (x *ReleaseRequest) GetVersion() int64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *ReleaseRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *ReleaseRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // ReleaseResponse answers a ReleaseRequest.
@@ -2679,11 +2698,13 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x0ebackoff_advice\x18\x03 \x01(\v2\x17.raftlock.BackoffAdviceR\rbackoffAdvice\x12+\n" +
 	"\x05error\x18\x04 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\x12%\n" +
 	"\x0equeue_position\x18\x05 \x01(\x05R\rqueuePosition\x12Q\n" +
-	"\x17estimated_wait_duration\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x15estimatedWaitDuration\"`\n" +
+	"\x17estimated_wait_duration\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x15estimatedWaitDuration\"\x8e\x01\n" +
 	"\x0eReleaseRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x03R\aversion\"\x83\x01\n" +
+	"\aversion\x18\x03 \x01(\x03R\aversion\x12\x14\n" +
+	"\x05force\x18d \x01(\bR\x05force\x12\x16\n" +
+	"\x06reason\x18e \x01(\tR\x06reason\"\x83\x01\n" +
 	"\x0fReleaseResponse\x12\x1a\n" +
 	"\breleased\x18\x01 \x01(\bR\breleased\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\x12'\n" +

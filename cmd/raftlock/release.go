@@ -23,7 +23,7 @@ when it tries to renew, up to a third of its TTL later, and may go on working
 until then beside the next one: only fencing tokens keep the two apart. Do it when
 you know that the holder is dead, or that it does not matter.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
-  raftlock release nightly-report --force`,
+  raftlock release nightly-report --force --reason "its machine is gone"`,
 		Args: exactly("NAME"),
 		RunE: r.run,
 	}
@@ -31,6 +31,7 @@ you know that the holder is dead, or that it does not matter.`,
 	f.StringVar(&r.clientID, "client-id", "", "`name` of the holder")
 	f.Int64Var(&r.token, "token", 0, "fencing `token` of the grant")
 	f.BoolVar(&r.force, "force", false, "release it whoever holds it")
+	f.StringVar(&r.reason, "reason", "", "why you force it: `text` for the audit log of the member")
 	fromEnvironment(cmd, "client-id")
 	r.register(cmd)
 	r.registerTimeout(cmd)
@@ -42,12 +43,16 @@ type releasing struct {
 	clientID string
 	token    int64
 	force    bool
+	reason   string
 }
 
 func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
 	own := r.clientID != "" && r.token != 0
 	if !own && !r.force {
 		return misuse("say whose grant it is with --client-id and --token, as `raftlock get %s` shows them; or take the lock away from its holder with --force", args[0])
+	}
+	if r.reason != "" && !r.force {
+		return misuse("--reason needs --force")
 	}
 	locks, err := r.dial()
 	if err != nil {
@@ -59,7 +64,7 @@ func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
 			return err
 		}
 	}
-	done, err := locks.Release(cmd.Context(), &client.ReleaseRequest{LockID: args[0], ClientID: r.clientID, Version: r.token})
+	done, err := locks.Release(cmd.Context(), &client.ReleaseRequest{LockID: args[0], ClientID: r.clientID, Version: r.token, Force: r.force, Reason: r.reason})
 	if err != nil {
 		return r.refused(args[0], err)
 	}

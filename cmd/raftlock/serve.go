@@ -53,6 +53,7 @@ type serving struct {
 	cfg          embed.Config
 	cluster      string
 	client, peer papersOf
+	guarding     guarding
 	health       string
 	level        string
 }
@@ -69,14 +70,16 @@ func (s *serving) register(cmd *cobra.Command) {
 	f.StringVar(&s.cfg.ListenPeer, "listen-peer", "", "`address` to listen for the other members at; default: this member's in --initial-cluster")
 	s.client.register(cmd, "client", "programs")
 	s.peer.register(cmd, "peer", "other members")
-	f.BoolVar(&s.cfg.Insecure, "insecure", false, "allow connections without TLS from other machines")
+	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "`what` a peer's certificate must name: host, name (the member's name, too) or off; default: host")
+	s.guarding.register(cmd)
+	f.BoolVar(&s.cfg.Insecure, "insecure", false, "allow connections from other machines without TLS and without a policy")
 	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca) or are on this machine")
 	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "`unit` of raft's time, more than the round trip between members; default: 50ms")
 	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader until a member wants to be one; default: 10")
 	f.StringVar(&s.health, "listen-health", "", "`address` to answer HTTP requests about this member's health at: 200 or 503")
 	f.StringVar(&s.level, "log-level", "info", "least `level` that is logged: debug, info, warn or error")
 	fromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "cluster-name", "listen-client", "advertise-client",
-		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "insecure", "allow-member-changes",
+		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
 		"tick-interval", "election-ticks", "listen-health", "log-level")
 }
 
@@ -119,6 +122,11 @@ func (s *serving) run(cmd *cobra.Command, _ []string) error {
 	if !cmd.Flags().Changed("allow-member-changes") {
 		cfg.ServeMembers = s.trustsClients()
 	}
+	stopGuarding, err := s.guarding.start(&cfg, cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	defer stopGuarding()
 	// Tools send SIGHUP to have a server read its files again. A member that ended
 	// would be missing.
 	hangUp := make(chan os.Signal, 1) // nobody reads it
@@ -189,7 +197,7 @@ func flagged(err error) error {
 		"config: Name:", "--name:", "config: ClusterName:", "--cluster-name:", "config: DataDir:", "--data-dir:",
 		"config: InitialCluster:", "--initial-cluster:", "config: Standalone:", "--standalone:",
 		"InitialCluster", "--initial-cluster", "set Standalone", "give --standalone", "Standalone", "--standalone",
-		"config: ListenPeer:", "--listen-peer:",
+		"config: ListenPeer:", "--listen-peer:", "config: PeerCheck:", "--peer-check:",
 		"config: ListenClient:", "--listen-client:", "config: AdvertiseClient:", "--advertise-client:",
 		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:",
 		"config: TickInterval:", "--tick-interval:", "config: ElectionTicks:", "--election-ticks:",

@@ -255,6 +255,18 @@ func TestServeRefuses(t *testing.T) {
 		"another machine": {
 			append(minimal, "--listen-client", "10.1.2.3:7001"), exitFailed, "--client-cert: is required to listen at 10.1.2.3:7001",
 		},
+		"another machine without a policy": {
+			append(minimal, "--listen-client", "10.1.2.3:7001", "--client-cert", own.cert, "--client-key", own.key, "--client-ca", own.ca), exitUsage, "--policy is required to serve clients at 10.1.2.3:7001",
+		},
+		"another machine, when told so": {
+			append(minimal, "--listen-client", "192.0.2.1:7001", "--client-cert", own.cert, "--client-key", own.key, "--no-policy"), exitFailed, "listen for clients",
+		},
+		"a policy without certificates": {append(minimal, "--policy", "p.json"), exitUsage, "--policy needs --client-ca"},
+		"a policy that is none": {
+			append(minimal, "--client-cert", own.cert, "--client-key", own.key, "--client-ca", own.ca, "--policy", own.ca), exitUsage, "--policy: policy " + own.ca + ": line 1",
+		},
+		"no place for the audit log": {append(minimal, "--audit-log", own.ca+"/audit"), exitUsage, "--audit-log: "},
+		"a check that is none":       {append(minimal, "--peer-check", "no"), exitFailed, `--peer-check: "no" is not host, name or off`},
 		"not of the cluster": {
 			append(minimal, "--initial-cluster", "n2=127.0.0.1:7102"), exitFailed, `--initial-cluster: does not name this member "n1"`,
 		},

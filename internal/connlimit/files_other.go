@@ -5,4 +5,4 @@ package connlimit
 import "net"
 
 // filesRunLow is for systems where a process may open only so many files.
-func filesRunLow(net.Conn) (limit uint64, low bool) { return 0, false }
+func filesRunLow(net.Conn) (limit uint64, tight, low bool) { return 0, false, false }

@@ -1,6 +1,7 @@
 package connlimit
 
 import (
+	"container/list"
 	"log/slog"
 	"net"
 	"sync"
@@ -26,7 +27,8 @@ type Listener struct {
 
 	mu struct {
 		sync.Mutex
-		open    map[*conn]struct{}
+		open    map[*Conn]struct{}
+		groups  map[string]*list.List // of unclaimed connections, the oldest first
 		logged  time.Time
 		refused int // since then
 	}
@@ -43,7 +45,8 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 		logger = slog.New(slog.DiscardHandler)
 	}
 	l := &Listener{Listener: Retry(listener, logger), max: maxOpen, log: logger}
-	l.mu.open = map[*conn]struct{}{}
+	l.mu.open = map[*Conn]struct{}{}
+	l.mu.groups = map[string]*list.List{}
 	return l
 }
 
@@ -71,10 +74,13 @@ func (l *Listener) CloseConns() {
 }
 
 // admit returns nil if there is no room for a connection.
-func (l *Listener) admit(accepted net.Conn) *conn {
-	limit, low := filesRunLow(accepted)
+func (l *Listener) admit(accepted net.Conn) *Conn {
+	limit, tight, low := filesRunLow(accepted)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if tight || len(l.mu.open) >= l.max {
+		l.makeRoom()
+	}
 	switch open := len(l.mu.open); {
 	case low:
 		l.refuse(accepted, "this process has few files left to open: raise its limit (ulimit -n), or look for clients that open too many connections",
@@ -82,7 +88,7 @@ func (l *Listener) admit(accepted net.Conn) *conn {
 	case open >= l.max:
 		l.refuse(accepted, "too many are open: look for clients that open too many", "open_connections", open)
 	default:
-		c := &conn{Conn: accepted, listener: l}
+		c := &Conn{Conn: accepted, listener: l}
 		l.mu.open[c] = struct{}{}
 		return c
 	}
@@ -96,17 +102,4 @@ func (l *Listener) refuse(refused net.Conn, why string, more ...any) {
 		l.log.Warn("refuse a client connection: "+why, append(more, "client", refused.RemoteAddr(), "refused", l.mu.refused)...)
 		l.mu.logged, l.mu.refused = now, 0
 	}
-}
-
-// conn leaves its listener when it is closed.
-type conn struct {
-	net.Conn
-	listener *Listener
-}
-
-func (c *conn) Close() error {
-	c.listener.mu.Lock()
-	delete(c.listener.mu.open, c)
-	c.listener.mu.Unlock()
-	return c.Conn.Close()
 }

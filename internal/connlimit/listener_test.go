@@ -86,3 +86,28 @@ func TestCloseConns(t *testing.T) {
 		t.Errorf("the client reads %v, want %v", err, io.EOF)
 	}
 }
+
+// A flood of connections displaces its own oldest ones. It does not displace those of
+// another group, or one that has carried a call.
+func TestAFloodDisplacesItself(t *testing.T) {
+	l, _ := listen(t, 2*spared)
+	join := func(group string) *Conn {
+		c := dial(t, l).server.(*Conn)
+		c.Group(group)
+		return c
+	}
+	released := 0
+	idle, claimed, oldest := join("healthy"), join("flood"), join("flood")
+	claimed.Claim(func() (func(), bool) { return func() { released++ }, true })
+	for range 4 * spared {
+		join("flood") // Accept would not return if there was no room
+	}
+	for c, want := range map[*Conn]bool{idle: true, claimed: true, oldest: false} {
+		if _, err := c.Write([]byte("x")); (err == nil) != want {
+			t.Errorf("a connection of %q, claimed %t: %v", c.group, c.claimed.Load(), err)
+		}
+	}
+	if _, _ = claimed.Close(), claimed.Close(); released != 1 {
+		t.Errorf("the claim was released %d times", released)
+	}
+}

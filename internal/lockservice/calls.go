@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -78,6 +79,7 @@ func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.Rele
 	err := s.carry(ctx, false, func(ctx context.Context) error {
 		result, err := s.locks.Release(ctx, &client.ReleaseRequest{
 			LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(),
+			Force: req.GetForce(), Reason: req.GetReason(),
 		})
 		if result != nil {
 			answer.Released, answer.WaiterPromoted = result.Released, result.WaiterPromoted
@@ -236,7 +238,11 @@ func (s *Service) GetStatus(ctx context.Context, req *pb.GetStatusRequest) (*pb.
 // Health says whether the member can serve. That it cannot is an answer, not an
 // error.
 func (s *Service) Health(ctx context.Context, _ *pb.HealthRequest) (*pb.HealthResponse, error) {
-	status := health(s.look(ctx))
+	found, err := guard.Health(ctx, s.look(ctx))
+	if err != nil {
+		return nil, statusOf(s.detailOf(err))
+	}
+	status := health(found)
 	return &pb.HealthResponse{Status: status.GetStatus(), Message: status.GetMessage(), HealthInfo: status}, nil
 }
 

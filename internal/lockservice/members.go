@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -59,7 +60,7 @@ func (f membersFace) Add(ctx context.Context, req *pb.AddMemberRequest) (*pb.Add
 			return missing("peer_address")
 		}
 		return f.members.Add(ctx, req.GetName(), req.GetPeerAddress())
-	})
+	}, "address", req.GetPeerAddress())
 	return new(pb.AddMemberResponse), err
 }
 
@@ -81,17 +82,19 @@ func (f membersFace) Transfer(ctx context.Context, req *pb.TransferLeadershipReq
 	return new(pb.TransferLeadershipResponse), err
 }
 
-// change carries out a call that names a member.
-func (f membersFace) change(ctx context.Context, name string, run func(context.Context) error) error {
+// change carries out a call that names a member. The audit log gets the facts.
+func (f membersFace) change(ctx context.Context, name string, run func(context.Context) error, facts ...any) error {
 	return f.service.carry(ctx, false, func(ctx context.Context) error {
 		if name == "" {
 			return missing("name")
 		}
+		done := guard.Audit(ctx, "members", append([]any{"member", name}, facts...)...)
 		err := run(ctx)
 		if err != nil && ctx.Err() != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
 			// The caller is gone, or out of time, while the change was under way.
-			return fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, err)
+			err = fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, err)
 		}
+		done(err)
 		return err
 	})
 }

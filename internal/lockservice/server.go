@@ -52,9 +52,9 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 	if config != nil {
 		own = append(own, grpc.Creds(credentials.NewTLS(config)))
 	}
-	server := grpc.NewServer(slices.Concat(own, options)...)
+	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options)...)
 	s.Register(server)
-	healthpb.RegisterHealthServer(server, healthService{service: s})
-	reflection.Register(server)
+	healthpb.RegisterHealthServer(guarded{server, s}, healthService{service: s})
+	reflection.Register(guarded{server, s})
 	return server
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -49,6 +51,9 @@ type Config struct {
 	// own state, or "". If it is fatal, the member counts as not serving.
 	Problem func() (text string, fatal bool)
 
+	// Gate admits each call. nil admits all, and keeps no audit log.
+	Gate *guard.Gate
+
 	// Logger gets what no caller can mend: panics. nil is silent.
 	Logger *slog.Logger
 }
@@ -59,7 +64,8 @@ type Service struct {
 	pb.UnimplementedRaftLockServer
 
 	cfg   Config
-	locks client.Client
+	gate  *guard.Gate
+	locks guard.Client
 	clock clock.Clock
 
 	logger *slog.Logger
@@ -82,14 +88,17 @@ type Service struct {
 
 // New returns a service. It starts nothing.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, locks: cfg.Client, clock: clock.Of(cfg.Client), logger: cfg.Logger}
+	s := &Service{cfg: cfg, gate: cfg.Gate, locks: guard.NewClient(cfg.Client), clock: clock.Of(cfg.Client), logger: cfg.Logger}
 	if s.logger == nil {
 		s.logger = slog.New(slog.DiscardHandler)
+	}
+	if s.gate == nil {
+		s.gate = guard.NewGate(nil, nil)
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.watch.init()
 	s.unread = newUnread()
-	s.locks.SetRetryPolicy(onceMore)
+	cfg.Client.SetRetryPolicy(onceMore)
 	return s
 }
 
@@ -108,37 +117,52 @@ func (s *Service) Register(registrar grpc.ServiceRegistrar) {
 	}
 }
 
-// wrap gives each method of a service what no interceptor could: a decoder that
-// says what is wrong with a message, and headers on every answer.
+// wrap gives each method of a service what no interceptor could: the gate, also on
+// a server of the host's own, a decoder that says what is wrong with a message, and
+// headers on every answer.
 func (s *Service) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	methods := make([]grpc.MethodDesc, len(desc.Methods))
 	for i, method := range desc.Methods {
-		methods[i] = grpc.MethodDesc{MethodName: method.MethodName, Handler: s.wrapMethod(method.Handler)}
+		name := "/" + desc.ServiceName + "/" + method.MethodName
+		methods[i] = grpc.MethodDesc{MethodName: method.MethodName, Handler: s.wrapMethod(name, method.Handler)}
 	}
-	desc.Methods = methods
+	desc.Methods, desc.Streams = methods, slices.Clone(desc.Streams)
+	for i, stream := range desc.Streams {
+		desc.Streams[i].Handler = s.wrapStream("/"+desc.ServiceName+"/"+stream.StreamName, stream.Handler)
+	}
 	return &desc
 }
 
-func (s *Service) wrapMethod(handle grpc.MethodHandler) grpc.MethodHandler {
+func (s *Service) wrapMethod(name string, handle grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (answer any, err error) {
+		known := s.gate.AdmitsAll()
 		defer func() {
 			if p := recover(); p != nil {
-				s.logger.Error("panic in a call", "value", p, "stack", string(debug.Stack()))
-				answer, err = nil, statusOf(&pb.ErrorDetail{
-					Code: pb.ErrorCode_INTERNAL_ERROR, Message: fmt.Sprintf("panic: %v", p),
-					Details: map[string]string{detailOutcome: outcomeUnknown},
-				})
+				answer, err = nil, s.panicked(p)
 			}
 			if _, locks := srv.(*Service); locks && err != nil && !isOurs(ctx) {
 				err = forOthers(err)
 			}
-			s.sign(ctx)
+			if known {
+				s.sign(ctx)
+			}
 		}()
-		if err := s.checkCluster(ctx); err != nil {
-			return nil, err
-		}
-		return handle(srv, ctx, decoder(decode), interceptor)
+		return s.serve(ctx, name, &known, func(ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
+			return handle(srv, ctx, decode, i)
+		}, decode, interceptor)
 	}
+}
+
+// panicked logs a panic, and returns the error for the caller.
+func (s *Service) panicked(p any) error {
+	s.logger.Error("panic in a call", "value", p, "stack", string(debug.Stack()))
+	message := fmt.Sprintf("panic: %v", p)
+	if !s.gate.AdmitsAll() { // it may come from Authorize, and tell secrets
+		message = "panic: the log of the member says more"
+	}
+	return statusOf(&pb.ErrorDetail{
+		Code: pb.ErrorCode_INTERNAL_ERROR, Message: message, Details: map[string]string{detailOutcome: outcomeUnknown},
+	})
 }
 
 // checkCluster refuses a call that was meant for another cluster: its caller would

@@ -1,0 +1,181 @@
+package access
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Policy is a JSON file that gives rights to the names in client certificates:
+//
+//	{
+//	  "billing": {"lock": ["invoices/*"], "look": ["*"], "limits": {"locks": 500}},
+//	  "oncall":  {"force": ["*"], "administer": true}
+//	}
+//
+// A name that is not in the file may do nothing. A limit that is left out has a default:
+// 100 000 locks, 5 000 waiters, 64 MiB, 10 000 calls per second, 2 000 connections.
+// All methods may be called concurrently.
+type Policy struct {
+	file      string
+	reloading sync.Mutex
+	current   atomic.Pointer[version]
+}
+
+// version is the content of the file at one time.
+type version struct {
+	sum     [sha256.Size]byte
+	rights  map[string]Rights
+	changed chan struct{}
+}
+
+func defaultLimits() Limits {
+	return Limits{Locks: 100_000, Waiters: 5_000, Bytes: 64 << 20, CallsPerSecond: 10_000, Connections: 2_000}
+}
+
+// OpenPolicy reads a policy file.
+func OpenPolicy(file string) (*Policy, error) {
+	p := &Policy{file: file}
+	if _, err := p.Reload(); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// Authorize is a Func. It looks up the name in the caller's certificate.
+func (p *Policy) Authorize(_ context.Context, call Call) (Rights, error) {
+	if call.Certificate == nil {
+		return Rights{}, errors.New("the caller has no certificate")
+	}
+	rights, ok := p.current.Load().rights[call.Name()]
+	if !ok {
+		return Rights{}, errors.New("the policy does not name this identity")
+	}
+	return rights, nil
+}
+
+// Reload reads the file again, and reports whether it has changed. After an error, the
+// policy stays as it was.
+func (p *Policy) Reload() (changed bool, err error) {
+	p.reloading.Lock()
+	defer p.reloading.Unlock()
+	text, err := os.ReadFile(p.file)
+	if err != nil {
+		return false, fmt.Errorf("read policy: %w", err)
+	}
+	old, next := p.current.Load(), &version{sum: sha256.Sum256(text), changed: make(chan struct{})}
+	if old != nil && old.sum == next.sum {
+		return false, nil
+	}
+	if next.rights, err = parse(text, next.changed); err != nil {
+		return false, fmt.Errorf("policy %s: %w", p.file, err)
+	}
+	p.current.Store(next)
+	if old != nil {
+		close(old.changed)
+	}
+	return true, nil
+}
+
+// Watch calls Reload every second, until ctx ends. It tells both logs which version is
+// in use, and when it cannot use a new one. Either log may be nil.
+func (p *Policy) Watch(ctx context.Context, logger, audit *slog.Logger) {
+	tell := func(level slog.Level, text, result string, more ...any) {
+		more = append(more, "file", p.file)
+		if logger != nil {
+			logger.Log(ctx, level, text, more...)
+		}
+		if audit != nil {
+			audit.Log(ctx, level, "policy", append(more, "result", result)...)
+		}
+	}
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
+	var told *version
+	for fault := ""; ; {
+		switch _, err := p.Reload(); {
+		case err == nil:
+			fault = ""
+		case err.Error() != fault:
+			fault = err.Error()
+			tell(slog.LevelError, "cannot use the changed policy: the old one stays in use until you repair the file", "rejected", "error", err)
+		}
+		if now := p.current.Load(); now != told {
+			told = now
+			tell(slog.LevelInfo, "a policy is in use", "in use", "sha256", fmt.Sprintf("%x", now.sum), "identities", len(now.rights))
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func parse(text []byte, changed <-chan struct{}) (map[string]Rights, error) {
+	var entries map[string]json.RawMessage
+	if err := json.Unmarshal(text, &entries); err != nil {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), err)
+		}
+		return nil, errors.New(`it must be a JSON object, such as {"billing": {"lock": ["invoices/*"]}}`)
+	}
+	if err := checkKeys(json.NewDecoder(bytes.NewReader(text)), true); err != nil {
+		return nil, err
+	}
+	all := make(map[string]Rights, len(entries))
+	for name, entry := range entries {
+		rights := Rights{Identity: name, Limits: defaultLimits(), Changed: changed}
+		decoder := json.NewDecoder(bytes.NewReader(entry))
+		decoder.DisallowUnknownFields()
+		if err := decoder.Decode(&rights); err != nil {
+			return nil, fmt.Errorf("identity %q: %w", name, err)
+		}
+		if err := rights.Validate(); err != nil {
+			return nil, err
+		}
+		all[name] = rights
+	}
+	return all, nil
+}
+
+// checkKeys reads one JSON value, and refuses an object that has a key twice. Package
+// json would take the last one, and an edit of the first would silently do nothing.
+// Only the names of identities are case-sensitive.
+func checkKeys(d *json.Decoder, identities bool) error {
+	open, err := d.Token()
+	if _, nested := open.(json.Delim); err != nil || !nested {
+		return err
+	}
+	seen := map[string]bool{}
+	for d.More() {
+		if open == json.Delim('{') {
+			token, err := d.Token()
+			if err != nil {
+				return err
+			}
+			key := fmt.Sprint(token)
+			if !identities {
+				key = strings.ToLower(key)
+			}
+			if seen[key] {
+				return fmt.Errorf("%q comes twice", key)
+			}
+			seen[key] = true
+		}
+		if err := checkKeys(d, false); err != nil {
+			return err
+		}
+	}
+	_, err = d.Token()
+	return err
+}

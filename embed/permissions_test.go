@@ -1,0 +1,322 @@
+package embed_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
+)
+
+func TestPermissionsOfEveryMethod(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{
+		"billing": {"lock": ["report", "invoices/*"]},
+		"auditor": {"look": ["report", "payroll"]},
+		"oncall":  {"force": ["invoices/*"], "administer": true}
+	}`)
+	// A column for each identity; the policy does not name the last one. In a column, a
+	// letter for each lock that the call is allowed for.
+	identities, locks := []string{"billing", "auditor", "oncall", "stranger"}, []string{"report", "invoices/7", "payroll"}
+	table := map[string]string{
+		"RaftLock/Acquire":          "ri- --- --- ---",
+		"RaftLock/Renew":            "ri- --- --- ---",
+		"RaftLock/Release":          "ri- --- --- ---",
+		"RaftLock/Release force":    "--- --- -i- ---",
+		"RaftLock/EnqueueWaiter":    "ri- --- --- ---",
+		"RaftLock/CancelWait":       "ri- --- --- ---",
+		"RaftLock/GetLockInfo":      "ri- r-p -i- ---",
+		"RaftLock/GetBackoffAdvice": "ri- r-p -i- ---",
+		"RaftLock/GetLocks":         "rip rip rip ---",
+		"RaftLock/GetLocks one":     "--- r-p -i- ---",
+		"RaftLock/GetStatus":        "rip rip rip ---",
+		"RaftLock/Health":           "rip rip rip ---",
+		"RaftLock/Ping":             "rip rip rip ---",
+		"Members/List":              "--- --- rip ---",
+		"Members/Add":               "--- --- rip ---",
+		"Members/Remove":            "--- --- rip ---",
+		"Members/Replace":           "--- --- rip ---",
+		"Members/Transfer":          "--- --- rip ---",
+	}
+	if methods := len(pb.RaftLock_ServiceDesc.Methods) + len(pb.Members_ServiceDesc.Methods); len(table) != methods+2 {
+		t.Errorf("the table has %d rows for %d methods", len(table), methods)
+	}
+	var conns []*grpc.ClientConn
+	for _, identity := range identities {
+		conns = append(conns, g.conn(identity, "n1"))
+	}
+	for row, want := range table {
+		method, _, _ := strings.Cut(row, " ")
+		var got strings.Builder
+		for _, conn := range conns {
+			for _, lock := range locks {
+				err := conn.Invoke(t.Context(), "/raftlock."+method, requestFor(row, lock), new(emptypb.Empty), grpc.WaitForReady(true))
+				if status.Code(err) == codes.PermissionDenied {
+					lock = "-"
+				}
+				got.WriteString(lock[:1])
+			}
+			got.WriteString(" ")
+		}
+		if strings.TrimSpace(got.String()) != want {
+			t.Errorf("%s: allowed are %q, want %q", row, got.String(), want)
+		}
+	}
+	for _, words := range [][]string{
+		{"refused", "identity=billing", "from=127.0.0.1:", "RaftLock/Acquire", "lock=payroll", "lacks the permission"},
+		{"refused", "identity=stranger", "the policy does not name"},
+		{"msg=members", "identity=oncall", "Members/Remove", "member=nobody", "result=asked"},
+		{"msg=members", "identity=oncall", "Members/Add", "member=nobody", "result=failed"},
+	} {
+		if !g.audit.says(words...) {
+			t.Errorf("no line of the audit log has %q", words)
+		}
+	}
+}
+
+// requestFor makes a request that names the lock, if the method takes one.
+func requestFor(method, lock string) proto.Message {
+	switch method {
+	case "RaftLock/GetLocks", "RaftLock/GetStatus", "RaftLock/Health", "RaftLock/Ping":
+		return new(emptypb.Empty)
+	case "RaftLock/GetLocks one":
+		return &pb.GetLocksRequest{Filter: &pb.LockFilter{LockIdPattern: lock}}
+	case "RaftLock/Release", "RaftLock/Release force":
+		return &pb.ReleaseRequest{LockId: lock, ClientId: "c", Version: 1, Force: strings.HasSuffix(method, "force")}
+	}
+	if strings.HasPrefix(method, "Members/") {
+		return &pb.RemoveMemberRequest{Name: "nobody"} // all have the name in their first field
+	}
+	return &pb.CancelWaitRequest{LockId: lock} // likewise the lock; without a ClientID nothing changes
+}
+
+// Two identities may take the same lock. One knows the other's ClientID, RequestID and token.
+func TestNobodyActsForAnotherIdentity(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 3, `{"ada": {"lock": ["*"]}, "eve": {"lock": ["*"], "look": ["*"]}}`)
+	ctx, ada := t.Context(), g.dial("ada", "n1")
+	held := g.take(ada, "a", "web")
+	g.enqueue(ada, "a", "next")
+	inProcess := acquire(t, g.members["n1"], "b", "web")
+	if held.OwnerID != "web" {
+		t.Errorf("ada's grant has the owner %q", held.OwnerID)
+	}
+
+	attack := func(eve client.Client) {
+		for lock, token := range map[string]int64{"a": held.Version, "b": inProcess} {
+			for _, id := range []string{"web", "ada::web", "::web", "::ada::web"} {
+				wantError(t, "release as "+id, errorOf(eve.Release(ctx, &client.ReleaseRequest{LockID: lock, ClientID: id, Version: token})), client.ErrNotLockOwner)
+				wantError(t, "renew as "+id, errorOf(eve.Renew(ctx, &client.RenewRequest{LockID: lock, ClientID: id, Version: token, NewTTL: time.Hour})), client.ErrNotLockOwner)
+				wantError(t, "take over as "+id, errorOf(eve.Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: id})), client.ErrLockHeld)
+			}
+		}
+		if errorOf(eve.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "web", RequestID: "r"})) == nil {
+			t.Error("eve gets the grant by its RequestID")
+		}
+		g.must(errorOf(eve.CancelWait(ctx, &client.CancelWaitRequest{LockID: "a", ClientID: "web", RequestID: "r"})))
+		_, _ = eve.CancelWait(ctx, &client.CancelWaitRequest{LockID: "a", ClientID: "next"}) // the queue below tells
+		wantError(t, "force", errorOf(eve.Release(ctx, &client.ReleaseRequest{LockID: "a", ClientID: "ada::web", Version: held.Version, Force: true})), client.ErrPermissionDenied)
+		if info := g.look(eve, "a"); info.OwnerID != "ada::web" || info.Version != held.Version || info.WaiterCount != 1 || info.WaitersInfo[0].ClientID != "ada::next" {
+			t.Errorf("after the attack the lock is %+v", info)
+		}
+	}
+	attack(g.dial("eve", "n2"))
+	closeAll(t, g.members)
+	g.members = g.start(names(3)...)
+	attack(g.dial("eve", "n3"))
+
+	ada = g.dial("ada", "n2")
+	if again := g.take(ada, "a", "web"); again.Version != held.Version {
+		t.Errorf("ada's repeated call gets token %d, not %d", again.Version, held.Version)
+	}
+	g.must(errorOf(ada.Release(ctx, &client.ReleaseRequest{LockID: "a", ClientID: "web", Version: held.Version})))
+	if info := g.look(ada, "a"); info.OwnerID != "next" {
+		t.Errorf("after the release the owner is %q", info.OwnerID)
+	}
+}
+
+func TestForceIsAudited(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "oncall": {"lock": ["*"], "force": ["*"]}}`)
+	oncall := g.dial("oncall", "n1")
+	g.take(g.dial("ada", "n1"), "foreign", "web")
+	g.take(oncall, "own", "web")
+	acquire(t, g.members["n1"], "in-process", "web")
+	for lock, holder := range map[string]string{"foreign": "ada::web", "own": "oncall::web", "in-process": "web"} {
+		info := g.look(oncall, lock)
+		g.must(errorOf(oncall.Release(t.Context(), &client.ReleaseRequest{
+			LockID: lock, ClientID: info.OwnerID, Version: info.Version, Force: true, Reason: "it hangs",
+		})))
+		words := []string{"msg=force identity=oncall from=127.0.0.1:", fmt.Sprintf(`lock=%s holder=%s token=%d reason="it hangs" result=done`, lock, holder, info.Version)}
+		if owner := g.look(oncall, lock).OwnerID; owner != "" || !g.audit.says(words...) {
+			t.Errorf("%s has the owner %q; the audit log:\n%s", lock, owner, g.audit)
+		}
+	}
+}
+
+func TestListsShowOnlyWhatMayBeSeen(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "look": ["b*", "d"]}, "bob": {"lock": ["*"]}}`)
+	ada, bob := g.dial("ada", "n1"), g.dial("bob", "n1")
+	for _, lock := range []string{"a", "b1", "c", "d", "e"} {
+		g.take(bob, lock, "web")
+	}
+	g.take(ada, "b2", "web")
+	for want, req := range map[string]client.GetLocksRequest{
+		"b1 b2 d of 3":     {},
+		"b1 b2 of 3, more": {Limit: 2},
+		"d of 3":           {Limit: 1, StartAfter: "b2"},
+		"b2 d of 3":        {Limit: 2, Offset: 1},
+		" of 0":            {Filter: &client.LockFilter{LockIDPattern: "c*"}},
+		"b2 of 1":          {Filter: &client.LockFilter{OwnerIDPattern: "web"}},
+		"b1 d of 2":        {Filter: &client.LockFilter{OwnerIDPattern: "bob::*"}},
+		"b1 of 3, more":    {Limit: 1, Filter: &client.LockFilter{MetadataFilter: map[string]string{"of": "web"}}},
+	} {
+		page, err := ada.GetLocks(t.Context(), &req)
+		g.must(err)
+		var ids []string
+		for _, info := range page.Locks {
+			ids = append(ids, info.LockID)
+		}
+		got := fmt.Sprint(strings.Join(ids, " "), " of ", page.TotalMatching)
+		if page.HasMore {
+			got += ", more"
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestAnswersHideOtherIdentities(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"], "look": ["*"]}, "oncall": {"administer": true}}`)
+	ctx, ada, bob := t.Context(), g.dial("ada", "n1"), g.dial("bob", "n1")
+	g.take(bob, "a", "secret-holder")
+	g.enqueue(bob, "a", "secret-waiter")
+	g.enqueue(ada, "a", "web")
+
+	info := g.look(ada, "a")
+	if info.OwnerID != "(hidden)" || len(info.Metadata) > 0 || info.WaiterCount != 1 || len(info.WaitersInfo) != 1 || info.WaitersInfo[0].ClientID != "web" {
+		t.Errorf("ada sees %+v", info)
+	}
+	raw := pb.NewRaftLockClient(g.conn("ada", "n1"))
+	for _, answer := range []string{
+		fmt.Sprint(raw.GetLockInfo(ctx, &pb.GetLockInfoRequest{LockId: "a", IncludeWaiters: true})),
+		fmt.Sprint(raw.GetLocks(ctx, &pb.GetLocksRequest{IncludeWaiters: true})),
+		fmt.Sprint(raw.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "c"})),
+		fmt.Sprint(ada.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "c", Wait: true, WaitTimeout: time.Millisecond})),
+	} {
+		if strings.Contains(answer, "secret") || strings.Contains(answer, "bob") {
+			t.Errorf("ada is told %s", answer)
+		}
+	}
+	g.take(ada, "b", "web")
+	_, err := bob.Acquire(ctx, &client.AcquireRequest{LockID: "b", ClientID: "c"})
+	if refused, ok := errors.AsType[*client.ClientError](err); !ok || refused.Details["owner_id"] != "ada::web" {
+		t.Errorf("bob may look, and is told %v", err)
+	}
+
+	for identity, want := range map[string][]bool{"ada": {false, false, false, false}, "bob": {true, true, true, false}, "oncall": {true, true, true, true}} {
+		locks := g.dial(identity, "n1")
+		status, err := locks.GetStatus(ctx, &client.GetStatusRequest{})
+		g.must(err)
+		health, err := locks.Health(ctx, &client.HealthRequest{})
+		g.must(err)
+		counts := status.LockStats != nil && status.LockStats.ActiveLocksCount > 0
+		if got := []bool{counts, status.Health.CurrentActiveLocks > 0, health.CurrentTotalWaiters > 0, status.RaftStatus.CommitIndex > 0}; !slices.Equal(got, want) {
+			t.Errorf("%s sees counts and the log's index: %v, want %v", identity, got, want)
+		}
+	}
+}
+
+func TestPolicyChangesWhileCallsWait(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"]}, "probe": {}}`)
+	m := g.members["n1"]
+	token := acquire(t, m, "a", "holder")
+	ended := map[string]chan error{"ada": make(chan error, 1), "bob": make(chan error, 1)}
+	for i, identity := range []string{"ada", "bob"} {
+		locks := g.dial(identity, "n1")
+		go func() {
+			ended[identity] <- errorOf(locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "web", RequestID: "r", Wait: true, TTL: longTTL}))
+		}()
+		eventually(t, identity+" waits", func() bool { return lockInfo(t, m, "a").WaiterCount == int32(i+1) })
+	}
+	watch, err := healthpb.NewHealthClient(g.conn("probe", "n1")).Watch(t.Context(), &healthpb.HealthCheckRequest{})
+	g.must(err)
+	g.must(errorOf(watch.Recv()))
+
+	g.setPolicy(`{"ada": {"lock": ["b"]}, "bob": {"lock": ["a"]}}`)
+	wantError(t, "ada's wait", <-ended["ada"], client.ErrPermissionDenied)
+	for err == nil {
+		_, err = watch.Recv()
+	}
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("the stream of an identity that was removed ends with %v", err)
+	}
+	release(t, m, "a", "holder", token)
+	wantError(t, "bob's wait", <-ended["bob"], nil)
+}
+
+func TestConnectionsOfAnIdentityAreLimited(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"limits": {"connections": 2}}, "bob": {"limits": {"connections": 1}}}`)
+	ping := func(conn *grpc.ClientConn) codes.Code {
+		return status.Code(errorOf(pb.NewRaftLockClient(conn).Ping(t.Context(), &pb.PingRequest{}, grpc.WaitForReady(true))))
+	}
+	first, third := g.conn("ada", "n1"), g.conn("ada", "n1")
+	got := []codes.Code{ping(first), ping(g.conn("ada", "n1")), ping(third), ping(first), ping(g.conn("bob", "n1"))}
+	if want := []codes.Code{codes.OK, codes.OK, codes.ResourceExhausted, codes.OK, codes.OK}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	g.must(first.Close())
+	eventually(t, "a closed connection makes room", func() bool { return ping(third) == codes.OK })
+}
+
+// The calls come at the same time, and to all members.
+func TestLimitsHoldForTheWholeCluster(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 3, `{"ada": {"lock": ["*"], "limits": {"locks": 10}}, "bob": {"lock": ["*"], "limits": {"waiters": 1}}}`)
+	var granted atomic.Int32
+	var calls sync.WaitGroup
+	for _, member := range names(3) {
+		ada := pb.NewRaftLockClient(g.conn("ada", member)) // it stays at this member
+		for i := range 10 {
+			calls.Go(func() {
+				req := &pb.AcquireRequest{LockId: fmt.Sprint(member, i), ClientId: "web", Ttl: durationpb.New(longTTL)}
+				answer, err := ada.Acquire(t.Context(), req)
+				for tries := 0; status.Code(err) == codes.Unavailable && tries < 10; tries++ { // an election
+					answer, err = ada.Acquire(t.Context(), req)
+				}
+				if answer.GetAcquired() {
+					granted.Add(1)
+				} else if !strings.Contains(fmt.Sprint(err), `"ada" has reached its limit of 10 locks in the cluster`) {
+					t.Errorf("a refusal says %v", err)
+				}
+			})
+		}
+	}
+	calls.Wait()
+	if granted.Load() != 10 || !g.audit.says("refused", "identity=ada", "limit of 10 locks") {
+		t.Errorf("%d locks are granted; the audit log:\n%s", granted.Load(), g.audit)
+	}
+	bob := g.dial("bob", "n2")
+	g.take(bob, "a", "first")
+	g.enqueue(bob, "a", "second")
+	wantError(t, "a second wait", errorOf(bob.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "third"})), client.ErrRateLimit)
+}

@@ -1,0 +1,133 @@
+package connlimit
+
+import (
+	"container/list"
+	"context"
+	"net"
+	"sync/atomic"
+
+	"google.golang.org/grpc/peer"
+)
+
+// spared is how many unclaimed connections each group may always keep.
+const spared = 16
+
+// Conn is a connection of a Listener. It is unclaimed until a call on it is accepted.
+type Conn struct {
+	net.Conn
+	listener *Listener
+	claimed  atomic.Bool
+
+	// These belong to the listener's mutex.
+	group  string
+	place  *list.Element // in its group, while it is unclaimed
+	closed func()        // of the claim
+}
+
+// localAddr leads from a gRPC call back to its connection.
+type localAddr struct {
+	net.Addr
+	conn *Conn
+}
+
+// LocalAddr implements net.Conn.
+func (c *Conn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
+
+// Of returns the connection of a gRPC call, or nil if it does not come from a Listener.
+func Of(ctx context.Context) *Conn {
+	from, ok := peer.FromContext(ctx)
+	if !ok {
+		return nil
+	}
+	addr, _ := from.LocalAddr.(localAddr)
+	return addr.conn
+}
+
+// Group says whose connection this is, as far as that is known. When room runs out, the
+// listener closes the oldest unclaimed connections of the largest group. It never closes
+// one that has no group.
+func (c *Conn) Group(name string) {
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, open := l.mu.open[c]; !open || c.claimed.Load() {
+		return
+	}
+	c.leaveGroup()
+	if l.mu.groups[name] == nil {
+		l.mu.groups[name] = list.New()
+	}
+	c.group, c.place = name, l.mu.groups[name].PushBack(c)
+}
+
+// leaveGroup needs the listener's mutex.
+func (c *Conn) leaveGroup() {
+	if c.place == nil {
+		return
+	}
+	groups := c.listener.mu.groups
+	groups[c.group].Remove(c.place)
+	if c.place = nil; groups[c.group].Len() == 0 {
+		delete(groups, c.group)
+	}
+}
+
+// Claim reports whether the connection may carry calls. Until it is claimed, Claim asks
+// count, which must not block. The function that count returns is called when the
+// connection closes. A nil Conn may carry calls.
+func (c *Conn) Claim(count func() (closed func(), ok bool)) bool {
+	if c == nil || c.claimed.Load() {
+		return true
+	}
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, open := l.mu.open[c]; !open || c.claimed.Load() {
+		return true
+	}
+	closed, ok := count()
+	if ok {
+		c.closed = closed
+		c.claimed.Store(true)
+		c.leaveGroup()
+	}
+	return ok
+}
+
+// Close implements net.Conn.
+func (c *Conn) Close() error {
+	c.listener.mu.Lock()
+	c.forget()
+	c.listener.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// forget needs the listener's mutex.
+func (c *Conn) forget() {
+	delete(c.listener.mu.open, c)
+	c.leaveGroup()
+	if c.closed != nil {
+		c.closed()
+		c.closed = nil
+	}
+}
+
+// makeRoom closes unclaimed connections of the largest group. It closes two for each new
+// one, so that the files that are free move away from the limit. The caller has mu.
+func (l *Listener) makeRoom() {
+	var largest *list.List
+	for _, group := range l.mu.groups {
+		if largest == nil || group.Len() > largest.Len() {
+			largest = group
+		}
+	}
+	for range 2 {
+		if largest == nil || largest.Len() <= spared {
+			return
+		}
+		oldest := largest.Front().Value.(*Conn)
+		l.refuse(oldest, "room runs out, and it has made no call: look for clients that open too many connections", "group", oldest.group)
+		oldest.forget()
+		_ = oldest.Conn.Close() // its user may have closed it
+	}
+}

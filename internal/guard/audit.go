@@ -1,0 +1,58 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// Audit writes to the audit log that an admitted call is about to change something. It
+// returns the function that writes the result. There are two lines, so that a crash
+// between them leaves a trace.
+func Audit(ctx context.Context, event string, facts ...any) (done func(error)) {
+	c, err := callerOf(ctx)
+	if err != nil {
+		return func(error) {}
+	}
+	for i, fact := range facts {
+		if text, ok := fact.(string); ok {
+			facts[i] = short(text)
+		}
+	}
+	log := c.gate.audit.With(c.who()...).With(facts...)
+	log.Info(event, "result", "asked")
+	return func(err error) {
+		switch {
+		case err == nil:
+			log.Info(event, "result", "done")
+		case errors.Is(err, client.ErrOutcomeUnknown):
+			log.Warn(event, "result", "unknown", "error", short(err.Error()))
+		default:
+			log.Warn(event, "result", "failed", "error", short(err.Error()))
+		}
+	}
+}
+
+// refused writes a refusal to the audit log, unless this caller has just caused many.
+func (c *caller) refused(why error) {
+	if skipped, ok := c.gate.accounts.refusal(c.name()); ok {
+		c.gate.audit.Warn("refused", append(c.who(), "why", short(why.Error()), "not_logged_before", skipped)...)
+	}
+}
+
+// name is the identity, or for an unknown caller the name in its certificate.
+func (c *caller) name() string { return cmp.Or(c.identity, c.call.Name()) }
+
+func (c *caller) who() []any {
+	who := []any{"identity", short(c.name()), "from", c.call.From, "method", c.call.Method}
+	if c.call.Lock != "" {
+		who = append(who, "lock", short(c.call.Lock))
+	}
+	return who
+}
+
+// short bounds a text that a caller has chosen.
+func short(text string) string { return fmt.Sprintf("%.512s", text) }

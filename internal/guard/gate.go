@@ -1,0 +1,212 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// ErrUnknownCaller is in the error of Admit for a caller that Authorize does not accept.
+// Such a caller is told nothing else, not even who leads.
+var ErrUnknownCaller = errors.New("this member does not accept the caller")
+
+// Gate admits calls. All methods may be called concurrently.
+type Gate struct {
+	authorize access.Func
+	audit     *slog.Logger
+	accounts  accounts
+}
+
+// NewGate returns a gate. Without authorize, everybody may do everything. audit may be nil.
+func NewGate(authorize access.Func, audit *slog.Logger) *Gate {
+	if audit == nil {
+		audit = slog.New(slog.DiscardHandler)
+	}
+	return &Gate{authorize: authorize, audit: audit}
+}
+
+// AdmitsAll reports whether the gate has no Authorize.
+func (g *Gate) AdmitsAll() bool { return g.authorize == nil }
+
+// caller is who makes a call that was admitted.
+type caller struct {
+	gate     *Gate
+	call     Call
+	identity string // "" without Authorize
+
+	mu     sync.Mutex
+	latest *access.Rights // nil without Authorize
+}
+
+type callerKey struct{}
+
+// callerOf fails for a context that does not come from Admit.
+func callerOf(ctx context.Context) (*caller, error) {
+	c, ok := ctx.Value(callerKey{}).(*caller)
+	if !ok {
+		return nil, refusal(pb.ErrorCode_PERMISSION_DENIED, errors.New("the call was not admitted"))
+	}
+	return c, nil
+}
+
+// Admit decides about a call. It returns the context to make it with, or a
+// *client.ClientError around ErrPermissionDenied or ErrRateLimit.
+func (g *Gate) Admit(ctx context.Context, call Call) (context.Context, error) {
+	c := &caller{gate: g, call: call}
+	if g.AdmitsAll() {
+		connlimit.Of(ctx).Claim(func() (func(), bool) { return func() {}, true })
+		return context.WithValue(ctx, callerKey{}, c), nil
+	}
+	rights, err := c.ask(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.identity, c.latest = rights.Identity, rights
+	if err := c.charge(ctx, rights.Limits); err != nil {
+		return nil, err
+	}
+	if err := c.check(rights); err != nil {
+		return nil, err
+	}
+	return context.WithValue(ctx, callerKey{}, c), nil
+}
+
+// ask asks Authorize for the caller's rights.
+func (c *caller) ask(ctx context.Context) (*access.Rights, error) {
+	rights, err := c.gate.authorize(ctx, c.call.Call)
+	if err == nil {
+		err = rights.Validate()
+	}
+	if err == nil && c.identity != "" && rights.Identity != c.identity {
+		err = fmt.Errorf("the identity has changed to %q during the call", rights.Identity)
+	}
+	if err == nil {
+		return &rights, nil
+	}
+	c.refused(err)
+	told := ErrUnknownCaller
+	if name := c.call.Name(); name != "" {
+		told = fmt.Errorf("%w %s", told, input.Quoted(name))
+	}
+	return nil, refusal(pb.ErrorCode_PERMISSION_DENIED, fmt.Errorf("%w: its audit log says why", told))
+}
+
+// check compares the call with the rights. Its refusal does not depend on the lock's state.
+func (c *caller) check(rights *access.Rights) error {
+	rule, ok := c.call.rule()
+	allowed := func(verb access.Verb) bool { return rights.Allow(verb, c.call.Lock) }
+	switch {
+	case !ok:
+		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "the method %s has no rule", c.call.Method)
+	case len(rule.verbs) == 0 || slices.ContainsFunc(rule.verbs, allowed):
+		return nil
+	case rule.verbs[0] == access.Administer:
+		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"administer\"", c.identity)
+	}
+	return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission %q for the lock %s",
+		c.identity, rule.verbs[0], input.Quoted(c.call.Lock))
+}
+
+// charge counts the call, and its connection, against the limits of the identity.
+func (c *caller) charge(ctx context.Context, limits access.Limits) error {
+	accounts := &c.gate.accounts
+	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, limits.Connections) }) {
+		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
+	}
+	if rule, _ := c.call.rule(); !accounts.call(c.identity, rule.urgent, limits.CallsPerSecond) {
+		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d calls per second at this member", c.identity, limits.CallsPerSecond)
+	}
+	return nil
+}
+
+// rights returns the rights as they are now, and an error if they no longer allow the call.
+func (c *caller) rights(ctx context.Context) (*access.Rights, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !isClosed(c.latest.Changed) {
+		return c.latest, nil
+	}
+	rights, err := c.ask(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.check(rights); err != nil {
+		return nil, err
+	}
+	if rights.Changed == c.latest.Changed {
+		rights.Changed = nil // a fault of Authorize must not make the call spin
+	}
+	c.latest = rights
+	return rights, nil
+}
+
+// WhileAllowed returns a context for an admitted call that waits. The context ends when
+// the caller loses the permission for the call, and its cause is the refusal. Call stop
+// when the call is over.
+func WhileAllowed(ctx context.Context) (_ context.Context, stop func()) {
+	c, err := callerOf(ctx)
+	if err == nil && c.identity == "" {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	if err != nil {
+		cancel(err)
+		return ctx, func() {}
+	}
+	var watching sync.WaitGroup
+	watching.Go(func() { cancel(c.awaitRefusal(ctx)) })
+	return ctx, func() {
+		cancel(nil)
+		watching.Wait()
+	}
+}
+
+// awaitRefusal returns when the rights no longer allow the call, or nil when ctx ends.
+func (c *caller) awaitRefusal(ctx context.Context) (err error) {
+	defer func() { // no handler of gRPC is above this goroutine
+		if p := recover(); p != nil {
+			err = c.refuse(pb.ErrorCode_PERMISSION_DENIED, "Authorize has panicked")
+		}
+	}()
+	for {
+		rights, err := c.rights(ctx)
+		if err != nil {
+			return err
+		}
+		select {
+		case <-rights.Changed:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// refuse writes a refusal to the audit log, and returns it for the caller.
+func (c *caller) refuse(code pb.ErrorCode, format string, args ...any) error {
+	why := fmt.Errorf(format, args...)
+	c.refused(why)
+	return refusal(code, why)
+}
+
+func refusal(code pb.ErrorCode, why error) *client.ClientError {
+	err := fmt.Errorf("%w: %w", client.ErrorFromCode(code), why)
+	return client.NewClientError("Authorize", err, code, map[string]string{"outcome": "not_proposed"})
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,46 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// quota is the part of the identity's limits that the lock table enforces. So they are
+// exact, whichever members take the calls.
+func (c *caller) quota() callctx.Quota {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	limits := c.latest.Limits
+	return callctx.Quota{Locks: limits.Locks, Waiters: limits.Waiters, Bytes: limits.Bytes}
+}
+
+func (c *caller) withQuota(ctx context.Context) context.Context {
+	if c.identity == "" {
+		return ctx
+	}
+	return callctx.WithQuota(ctx, c.quota())
+}
+
+// overQuota says which limit of the identity was reached, and writes that to the audit log.
+// It returns other errors as they are. The table tells only the value of the limit.
+func (c *caller) overQuota(err error) error {
+	refused, ok := errors.AsType[*client.ClientError](err)
+	if !ok || refused.Code != pb.ErrorCode_RATE_LIMITED {
+		return err
+	}
+	limit, notANumber := strconv.ParseInt(refused.Details["limit"], 10, 64)
+	quota := c.quota()
+	unit := map[int64]string{quota.Bytes: "bytes", quota.Waiters: "waiters", quota.Locks: "locks"}[limit]
+	if notANumber != nil || unit == "" {
+		return err
+	}
+	why := fmt.Errorf("%q has reached its limit of %d %s in the cluster", c.identity, limit, unit)
+	c.refused(why)
+	return client.NewClientError(refused.Op, fmt.Errorf("%w: %w", refused.Err, why), refused.Code, refused.Details)
+}

@@ -1,0 +1,114 @@
+package lockservice
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
+)
+
+// admit asks the gate about a call. request is nil if the call has none, or a broken one.
+// known is false for a caller that must learn nothing about the cluster.
+func (s *Service) admit(ctx context.Context, method string, request any) (_ context.Context, known bool, err error) {
+	ctx, err = s.gate.Admit(ctx, guard.CallOf(ctx, method, request))
+	if err != nil {
+		return nil, !errors.Is(err, guard.ErrUnknownCaller), statusOf(s.detailOf(err))
+	}
+	return ctx, true, nil
+}
+
+// serve runs a unary call: decode it, run the server's interceptors, ask the gate, check the
+// cluster, run the method. The gate comes after the interceptors, so they can tell it who
+// calls, and cannot change a request that it has checked. serve sets known as admit does.
+func (s *Service) serve(ctx context.Context, name string, known *bool, run runner, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
+	var broken error
+	answer, err := run(ctx, func(v any) error {
+		broken = decoder(decode)(v)
+		return broken
+	}, func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
+		admitted := func(ctx context.Context, request any) (_ any, err error) {
+			if ctx, *known, err = s.admit(ctx, name, request); err != nil {
+				return nil, err
+			}
+			if err := s.checkCluster(ctx); err != nil {
+				return nil, err
+			}
+			return method(ctx, request)
+		}
+		if outer == nil {
+			return admitted(ctx, request)
+		}
+		return outer(ctx, request, info, admitted)
+	})
+	if broken != nil { // it counts as a call, and an unknown caller is told nothing about it
+		var refused error
+		if _, *known, refused = s.admit(ctx, name, nil); !*known {
+			err = refused
+		}
+	}
+	return answer, err
+}
+
+// runner is the generated handler of a method, bound to its server.
+type runner func(context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error)
+
+// wrapStream asks the gate about a stream, and ends the stream's context when the caller
+// loses its permission.
+func (s *Service) wrapStream(name string, handle grpc.StreamHandler) grpc.StreamHandler {
+	return func(srv any, stream grpc.ServerStream) (err error) {
+		defer func() {
+			if p := recover(); p != nil {
+				err = s.panicked(p)
+			}
+		}()
+		ctx, _, err := s.admit(stream.Context(), name, nil)
+		if err != nil {
+			return err
+		}
+		ctx, stop := guard.WhileAllowed(ctx)
+		defer stop()
+		err = handle(srv, &admittedStream{ServerStream: stream, ctx: ctx, again: func() error {
+			_, _, err := s.admit(stream.Context(), name, nil)
+			return err
+		}})
+		if why := context.Cause(ctx); errors.Is(why, client.ErrPermissionDenied) {
+			return statusOf(s.detailOf(why))
+		}
+		return err
+	}
+}
+
+// admittedStream counts each request after the first as another call.
+type admittedStream struct {
+	grpc.ServerStream
+	ctx      context.Context
+	again    func() error
+	received bool
+}
+
+func (s *admittedStream) Context() context.Context { return s.ctx }
+
+func (s *admittedStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	if s.received {
+		return s.again()
+	}
+	s.received = true
+	return nil
+}
+
+// guarded is a server at which every service gets the gate.
+type guarded struct {
+	*grpc.Server
+	service *Service
+}
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (g guarded) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	g.Server.RegisterService(g.service.wrap(*desc), impl)
+}

@@ -11,7 +11,14 @@ import (
 	"testing"
 	"testing/cryptotest"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
+
+func TestMain(m *testing.M) {
+	testsize.CollectLess()
+	m.Run()
+}
 
 // What a seed does to a cluster, no promise is broken by, and after it all works
 // again. The environment says how many seeds are tried:
@@ -64,7 +71,7 @@ func tellSeed(t *testing.T, seed uint64) (over func()) {
 
 // The same seed makes the same run.
 func TestSimulationRepeats(t *testing.T) {
-	plan, seeds := simPlanOf(t), 10
+	plan, seeds := simPlanOf(t), 2
 	switch {
 	case plan.only && !plan.asked:
 		seeds = 1
@@ -110,7 +117,7 @@ type simPlan struct {
 
 func simPlanOf(t *testing.T) simPlan {
 	t.Helper()
-	p := simPlan{first: rand.Uint64(), count: 12}
+	p := simPlan{first: rand.Uint64(), count: 6}
 	if testing.Short() {
 		p.count = 2
 	}

@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"container/heap"
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
@@ -249,7 +248,7 @@ func (s *sim) advance(d time.Duration, enough func() bool) {
 	until := s.now + d
 	look := s.now
 	for len(s.queue) > 0 && s.queue[0].at <= until && s.wrong == nil {
-		e := heap.Pop(&s.queue).(simEvent)
+		e := s.queue.take()
 		s.now = e.at
 		e.do()
 		if enough != nil && s.now >= look {
@@ -267,7 +266,7 @@ func (s *sim) advance(d time.Duration, enough func() bool) {
 // after has something done after d.
 func (s *sim) after(d time.Duration, do func()) {
 	s.placed++
-	heap.Push(&s.queue, simEvent{at: s.now + max(0, d), placed: s.placed, do: do})
+	s.queue.put(simEvent{at: s.now + max(0, d), placed: s.placed, do: do})
 }
 
 // draw is a random time below d.
@@ -361,25 +360,38 @@ type simEvent struct {
 	do     func()
 }
 
-// simQueue is the heap of what will happen.
-type simQueue []simEvent
-
-func (q simQueue) Len() int { return len(q) }
-
-func (q simQueue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-
-func (q simQueue) Less(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].placed < q[j].placed
+func (e *simEvent) before(other *simEvent) bool {
+	return e.at < other.at || e.at == other.at && e.placed < other.placed
 }
 
-func (q *simQueue) Push(e any) { *q = append(*q, e.(simEvent)) }
+// simQueue is a binary heap of what will happen. Package container/heap would
+// allocate twice for each event, which is a tenth of a seed's time.
+type simQueue []simEvent
 
-func (q *simQueue) Pop() any {
-	old := *q
-	e := old[len(old)-1]
-	old[len(old)-1] = simEvent{}
-	*q = old[:len(old)-1]
-	return e
+func (q *simQueue) put(e simEvent) {
+	*q = append(*q, e)
+	h := *q
+	for i := len(h) - 1; i > 0 && h[i].before(&h[(i-1)/2]); i = (i - 1) / 2 {
+		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
+	}
+}
+
+// take removes the earliest event.
+func (q *simQueue) take() simEvent {
+	h, last := *q, len(*q)-1
+	first := h[0]
+	h[0], h[last] = h[last], simEvent{}
+	h, *q = h[:last], h[:last]
+	for i, child := 0, 1; child < len(h); i, child = child, 2*child+1 {
+		if child+1 < len(h) && h[child+1].before(&h[child]) {
+			child++
+		}
+		if !h[child].before(&h[i]) {
+			break
+		}
+		h[i], h[child] = h[child], h[i]
+	}
+	return first
 }
 
 // simTrace is a hash over all that happened, in order.

@@ -39,24 +39,24 @@ func TestTorture(t *testing.T) {
 	if *tortureFlag == 0 {
 		t.Skip("runs with -e2e.torture: make torture")
 	}
-	long, kinds := *tortureFlag/3, map[string]int{} // the last third is TestKillAll's
+	long := *tortureFlag / 3 // the last third is TestKillAll's
 	bin, traced := buildCommand(t), findTracer(t)
+	missing := map[string]bool{} // the kinds of fault that must still happen
+	for _, f := range faults() {
+		if *tortureFlag >= time.Minute && (traced != "" || !f.traces) {
+			missing[f.name] = true
+		}
+	}
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			a := newArena(t, bin, traced, size)
-			a.run(long)
-			for kind, n := range a.struck {
-				kinds[kind] += n
+			// The last cluster goes on until every kind has happened, however slow the machine is.
+			for end := time.Now().Add(long); !t.Failed() && (time.Now().Before(end) || size == 5 && len(missing) > 0); a.rounds++ {
+				a.round()
+				maps.DeleteFunc(missing, func(kind string, _ bool) bool { return a.struck[kind] > 0 })
 			}
+			a.finish()
 		})
-	}
-	if *tortureFlag < time.Minute || t.Failed() {
-		return
-	}
-	for _, f := range faults() {
-		if kinds[f.name] == 0 && (traced != "" || !f.traces) {
-			t.Errorf("%v were too short for %q, which never happened", *tortureFlag, f.name)
-		}
 	}
 }
 
@@ -165,11 +165,8 @@ func (a *arena) awaitAll() {
 	}
 }
 
-// run lets faults happen for a while, and judges.
-func (a *arena) run(long time.Duration) {
-	for end := time.Now().Add(long); time.Now().Before(end) && !a.t.Failed(); a.rounds++ {
-		a.round()
-	}
+// finish ends all processes, and judges what they saw and left behind.
+func (a *arena) finish() {
 	a.awaitAll()
 	a.settle()
 	for _, g := range a.customers {

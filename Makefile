@@ -7,6 +7,7 @@ SHELL := bash
 GO        ?= go
 FUZZTIME  ?= 10s
 FUZZ      ?= .
+FUZZBUILD ?= -fuzz=.
 DURATION  ?= 10m
 BENCH     ?= .
 BENCHPKGS ?= ./...
@@ -110,7 +111,7 @@ fuzz: ## run the fuzz targets (FUZZ=regexp), four at a time, for FUZZTIME each (
 	grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z0-9_]+' . | sed -E 's,/[^/]*:func , ,' | sort | \
 	{ grep -E '$(FUZZ)' || true; } >"$$bins/targets"; \
 	cut -d ' ' -f 1 "$$bins/targets" | uniq | while read -r dir; do \
-		$(GO) test -c -fuzz=. -o "$$bins/$${dir//\//_}.test" "$$dir"; \
+		$(GO) test -c $(FUZZBUILD) -o "$$bins/$${dir//\//_}.test" "$$dir"; \
 	done; \
 	export bins cache; xargs -P 4 -n 2 bash -c ' \
 		if (cd "$$0" && "$$bins/$${0//\//_}.test" -test.run="^\$$" -test.fuzz="^$$1\$$" -test.fuzztime=$(FUZZTIME) \
@@ -130,7 +131,7 @@ sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the 
 	@mkdir -p bin; rm -f bin/sim-*.log
 	@$(GO) test -c -o bin/replicas.test ./internal/simulation
 	@$(GO) test -c -o bin/stack.test ./testcluster
-	@export GOGC=400 RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 1) / 2)); \
+	@export GOMAXPROCS=1 RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 1) / 2)); \
 	one=$(FIRST); other=$(if $(FIRST),$$(($(FIRST) + RAFTLOCK_SIM_SEEDS))); \
 	{ RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 9) / 10)) bin/stack.test $(SIM) '^TestSimulation$$' >bin/sim-stack.log 2>&1 && \
 	RAFTLOCK_SIM_SEED=$$one bin/replicas.test $(SIM) '^TestSimulation$$' >bin/sim-1.log 2>&1; } & half=$$!; failed=; \

@@ -96,6 +96,7 @@ var unlinked = map[string][]string{
 
 // TestArrows holds which package may know which.
 func TestArrows(t *testing.T) {
+	t.Parallel()
 	for _, p := range modulePackages(t) {
 		place := p.name
 		if strings.HasPrefix(place, "examples/") {

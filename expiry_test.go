@@ -228,6 +228,7 @@ func randomScript(seed uint64, n int) []byte {
 }
 
 func TestSameLogSameState(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(60)
 	if testing.Short() {
 		seeds = 15

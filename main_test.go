@@ -4,8 +4,11 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 func TestMain(m *testing.M) {
+	testsize.CollectLess()
 	goleak.VerifyTestMain(m)
 }

@@ -16,6 +16,7 @@ const maxFunction = 70
 
 // TestFunctionLength keeps functions readable; tests are not counted.
 func TestFunctionLength(t *testing.T) {
+	t.Parallel()
 	eachFile(t, isProduct, func(s *source, _ string, file *ast.File) {
 		for _, decl := range file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
@@ -33,6 +34,7 @@ func TestFunctionLength(t *testing.T) {
 // testing/synctest a sleep is a wait for all others, and costs nothing: there it
 // is allowed, in functions that are called from nowhere else too.
 func TestNoSleep(t *testing.T) {
+	t.Parallel()
 	for _, dir := range goDirs(t) {
 		s := parse(t, dir, func(string) bool { return true })
 		b := findBubbles(s)
@@ -140,6 +142,7 @@ var processes = []string{
 // TestNoSideEffects holds a guest's manners: whoever links the library, or opens
 // a member, keeps his process to himself. Programs own theirs.
 func TestNoSideEffects(t *testing.T) {
+	t.Parallel()
 	eachFile(t, isProduct, func(s *source, dir string, file *ast.File) {
 		if isProgram(dir) || dir == filepath.Join("internal", "testsize") { // only tests import that
 			return
@@ -180,6 +183,7 @@ var knownVariables = map[string]string{
 // TestNoVariables holds that packages keep no state: what is declared at their
 // top is never written, nor made to be.
 func TestNoVariables(t *testing.T) {
+	t.Parallel()
 	for _, dir := range goDirs(t) {
 		s := parse(t, dir, isProduct)
 		known := func(name string) bool {

@@ -30,6 +30,7 @@ import (
 //
 // A command arrives (at=) when its entry is stamped unless it says otherwise.
 func TestTableConversations(t *testing.T) {
+	t.Parallel()
 	datadriven.Walk(t, "testdata/table", func(t *testing.T, path string) {
 		c := &conversation{t: t, table: newTable()}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

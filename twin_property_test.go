@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -431,12 +432,7 @@ func shrinkList[T any](items []T, fails func([]T) bool) []T {
 var logTimes = flag.Uint64("logs", 1, "how many times the usual number of random logs to try")
 
 // logCount is how many random logs a property looks at.
-func logCount(full, short uint64) uint64 {
-	if testing.Short() {
-		return short * *logTimes
-	}
-	return full * *logTimes
-}
+func logCount(long, usual uint64) uint64 { return testsize.Pick(usual, long) * *logTimes }
 
 // forLogs checks a property on one log of each seed. check says what is wrong, or
 // nothing; a panic is wrong too. The first log that fails is made small and
@@ -463,6 +459,7 @@ func forLogs(t *testing.T, logs uint64, makeLog func(uint64) []command.Entry, ch
 }
 
 func TestTableAgreesWithTwin(t *testing.T) {
+	t.Parallel()
 	seen := map[string]int{}
 	check := func(log []command.Entry) string { return disagreement(log, seen) }
 	forLogs(t, logCount(1500, 400), makeLog, check)

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/internal/walstore"
 )
 
@@ -36,10 +37,7 @@ func TestIdleClusterOnlyBeats(t *testing.T) {
 			return disk
 		},
 	}
-	span := 20 * time.Minute
-	if testing.Short() {
-		span = 10 * time.Minute
-	}
+	span := testsize.Pick(2*time.Minute, 10*time.Minute)
 	for name, disk := range disks {
 		for use, prepare := range map[string]func(*idleCluster){"free": func(*idleCluster) {}, "held": (*idleCluster).occupy} {
 			t.Run(name+", "+use, func(t *testing.T) {

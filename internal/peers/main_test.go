@@ -7,9 +7,11 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/peers"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 func TestMain(m *testing.M) {
 	peers.NewTable = raftlock.NewStateMachine
+	testsize.CollectLess()
 	goleak.VerifyTestMain(m)
 }

@@ -34,8 +34,9 @@ var arrows = map[string][]string{
 	"internal/clock":   {},
 	"internal/callctx": {},
 	"internal/input":   {},
-	"client":           {"pb", "internal/certs", "internal/clock", "internal/callctx", "internal/input"},
+	"client":           {"pb", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
 
+	"internal/withdrawal":      {},
 	"internal/codec":           {},
 	"internal/codec/codectest": {"internal/codec"},
 	"internal/lifetime":        {"internal/clock"},

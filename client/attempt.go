@@ -34,9 +34,6 @@ type exchange struct {
 	// converged reports whether a refusal shows that an earlier attempt of the
 	// call did what was asked; nil for never.
 	converged func(*failure) bool
-	// abandoned is told how a call failed while the client still waits for it;
-	// nil for nobody.
-	abandoned func(*failure)
 
 	// What is known when it is answered: when the answered attempt was sent, how
 	// long it took, how the cluster refused it, nil if it did not, and whether an

@@ -86,9 +86,6 @@ func (c *remote) attend(ctx context.Context, x *exchange) *failure {
 	if f == nil {
 		f = x.outcome()
 	}
-	if f != nil && x.abandoned != nil {
-		x.abandoned(f)
-	}
 	return f
 }
 

@@ -20,19 +20,21 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		detail, err := c.count(op, nilRequest()).refuse(op)
 		return &AcquireResult{Error: detail}, err
 	}
-	if req.RequestID != "" && c.withdraws(req) {
+	call, ok := c.track(req)
+	if !ok {
 		detail, err := c.count(op, &failure{code: pb.ErrorCode_NOT_WAITING, final: true}).refuse(op)
 		return &AcquireResult{Error: detail}, err
 	}
+	defer call.end()
 	answer := new(pb.AcquireResponse)
 	x := &exchange{
 		op: op, method: pb.RaftLock_Acquire_FullMethodName, lane: laneCalls, fault: faulty(checkAcquire(req)),
 		wait: req.Wait, timeout: req.WaitTimeout, first: req.Attempt,
 		answer: answer, accepted: func() bool { return answer.GetAcquired() && answer.GetLock() != nil },
-		ask:       func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, attempt, left) },
-		abandoned: func(f *failure) { c.withdrawIfCancelled(ctx, req, f) },
+		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, attempt, left) },
 	}
 	f := c.run(ctx, x)
+	call.note(ctx, f)
 	result := &AcquireResult{
 		Acquired:              f == nil,
 		QueuePosition:         answer.GetQueuePosition(),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 )
 
 // remote is the Client that Dial returns: it talks to a cluster over the
@@ -21,6 +22,8 @@ type remote struct {
 	metrics   *counters // nil when off
 	endpoints *endpoints
 
+	withdrawals withdrawal.Tracker
+
 	// life ends with the client, and with it every call; afterlife, a bounded
 	// time later, ends the withdrawals of those calls.
 	life, afterlife       context.Context
@@ -31,8 +34,6 @@ type remote struct {
 		closed  bool
 		running int           // calls and withdrawals
 		idle    chan struct{} // closed by the last of them once closed is set
-
-		withdrawals map[callKey]struct{} // that are under way
 	}
 	closing sync.Once
 }

@@ -35,6 +35,9 @@ type AcquireRequest struct {
 	// with the same ClientID and different RequestIDs exclude each other; a
 	// call that is repeated with its RequestID gets its own grant back. Empty
 	// is a value like any other.
+	//
+	// Use a new one for each call, and never repeat one that was cancelled or
+	// granted: a cancelled call is withdrawn, which ends the grant of its RequestID.
 	RequestID string
 
 	// Attempt counts the attempts of this call from 1; zero means unknown. The

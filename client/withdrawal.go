@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -14,48 +15,60 @@ import (
 // wait, or the grant that nobody claimed.
 const withdrawLimit = 10 * time.Second
 
-// callKey names a call with a RequestID over all its attempts.
-type callKey struct{ lock, client, request string }
-
-// withdraws reports whether an earlier call of the same identity is being taken back.
-// A grant made meanwhile would be taken back with it.
-func (c *remote) withdraws(req *AcquireRequest) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, underWay := c.mu.withdrawals[callKey{req.LockID, req.ClientID, req.RequestID}]
-	return underWay
+// trackedCall is an Acquire from its beginning to its end. One with a RequestID is
+// withdrawn behind its caller's back if it was cancelled without an answer: its wait,
+// or the grant that won the race. Package withdrawal decides when.
+type trackedCall struct {
+	client  *remote // nil if there is nothing to track
+	key     withdrawal.Key
+	outcome withdrawal.Outcome
 }
 
-// withdrawIfCancelled withdraws a call with a RequestID that was cancelled without an answer,
-// behind its caller's back: its wait, or the grant that won the race. A call
-// that only ran out of attempts or time is left alone, since its caller may
-// repeat it; so is one whose caller was itself a server that lost a connection.
-func (c *remote) withdrawIfCancelled(ctx context.Context, req *AcquireRequest, f *failure) {
-	if req.RequestID == "" || !f.unknown() {
+// track begins a call. It returns false while an earlier call with the same RequestID
+// is being withdrawn: a grant made meanwhile would be withdrawn with it.
+func (c *remote) track(req *AcquireRequest) (call *trackedCall, ok bool) {
+	if req.RequestID == "" || c.begin() != nil { // a closed client sends nothing
+		return &trackedCall{}, true
+	}
+	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
+	if !c.withdrawals.Begin(key) {
+		c.end()
+		return nil, false
+	}
+	return &trackedCall{client: c, key: key}, true
+}
+
+// note takes how the call has ended; nil is a grant. A call that only ran out of attempts
+// or time is left alone, since its caller may repeat it. So is one whose caller is a
+// server that lost a connection.
+func (t *trackedCall) note(ctx context.Context, f *failure) {
+	if f == nil {
+		t.outcome = withdrawal.Granted
 		return
 	}
 	cancelled := ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost)
 	if !cancelled && !f.closed {
 		return
 	}
-	message := &pb.CancelWaitRequest{LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID}
-	call := callKey{req.LockID, req.ClientID, req.RequestID}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if _, underWay := c.mu.withdrawals[call]; underWay {
+	if f.unknown() {
+		t.outcome = withdrawal.Cancelled
+	}
+}
+
+// end ends the call, and starts the withdrawal if one is due. Close waits for that.
+func (t *trackedCall) end() {
+	c := t.client
+	if c == nil {
 		return
 	}
-	if c.mu.withdrawals == nil {
-		c.mu.withdrawals = map[callKey]struct{}{}
-	}
-	c.mu.withdrawals[call] = struct{}{}
-	c.mu.running++ // the call itself still counts, so that Close waits
-	go func() {
-		c.withdraw(message)
-		c.mu.Lock()
-		delete(c.mu.withdrawals, call)
-		c.mu.Unlock()
+	if !c.withdrawals.End(t.key, t.outcome) {
 		c.end()
+		return
+	}
+	go func() {
+		defer c.end()
+		defer c.withdrawals.Done(t.key)
+		c.withdraw(&pb.CancelWaitRequest{LockId: t.key.Lock, ClientId: t.key.Client, RequestId: t.key.Request})
 	}()
 }
 

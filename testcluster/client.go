@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -24,7 +25,9 @@ type Client struct {
 	machine *machine
 	remote  client.Client // nil unless it goes over gRPC
 	seen    client.Client // this one, watched
-	logger  *slog.Logger
+
+	withdrawals withdrawal.Tracker
+	logger      *slog.Logger
 
 	mu struct {
 		sync.Mutex
@@ -33,9 +36,6 @@ type Client struct {
 		node   *raftlock.Node // the one that local is of
 		closed bool
 		policy *client.RetryPolicy
-		// withdrawals are those under way: a call that is made again must not be granted
-		// what they end.
-		withdrawals map[client.CancelWaitRequest]struct{}
 	}
 }
 
@@ -146,10 +146,28 @@ func detailOf(err error) *client.ErrorDetail {
 }
 
 func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	if req != nil && c.withdraws(withdrawalOf(req)) {
+	if req == nil || req.RequestID == "" || c.remote != nil {
+		return c.acquire(ctx, req)
+	}
+	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
+	if !c.withdrawals.Begin(key) {
 		err := client.NewClientError("Acquire", client.ErrNotWaiting, pb.ErrorCode_NOT_WAITING, nil)
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
+	result, err := c.acquire(ctx, req)
+	outcome := withdrawal.Failed
+	if err == nil {
+		outcome = withdrawal.Granted
+	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
+		outcome = withdrawal.Cancelled
+	}
+	if c.withdrawals.End(key, outcome) {
+		c.withdraw(key)
+	}
+	return result, err
+}
+
+func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	p := &passage{client: c.Client, op: "Acquire", waits: req != nil && req.Wait}
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.AcquireResult, error) {
 		if repeats == 0 || req == nil {
@@ -159,10 +177,6 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		repeat.Attempt = max(req.Attempt, 1) + int32(repeats)
 		return cl.Acquire(ctx, &repeat)
 	})
-	cancelled := err != nil && ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost)
-	if cancelled && c.remote == nil && req != nil && req.RequestID != "" {
-		c.withdraw(withdrawalOf(req))
-	}
 	if result == nil {
 		result = &client.AcquireResult{Error: detailOf(err)}
 	}
@@ -170,30 +184,11 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	return result, err
 }
 
-func withdrawalOf(req *client.AcquireRequest) client.CancelWaitRequest {
-	return client.CancelWaitRequest{LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID}
-}
-
-func (c *Client) withdraws(call client.CancelWaitRequest) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, underWay := c.mu.withdrawals[call]
-	return underWay
-}
-
 // withdraw takes a call back behind its caller's back.
-func (c *Client) withdraw(call client.CancelWaitRequest) {
-	c.mu.Lock()
-	if c.mu.withdrawals == nil {
-		c.mu.withdrawals = map[client.CancelWaitRequest]struct{}{}
-	}
-	c.mu.withdrawals[call] = struct{}{}
-	c.mu.Unlock()
+func (c *Client) withdraw(key withdrawal.Key) {
 	c.cluster.behind(func() {
-		_, _ = c.CancelWait(context.Background(), &call)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.mu.withdrawals, call)
+		defer c.withdrawals.Done(key)
+		_, _ = c.CancelWait(context.Background(), &client.CancelWaitRequest{LockID: key.Lock, ClientID: key.Client, RequestID: key.Request})
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -74,14 +75,19 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
 		Quota: command.Quota(callctx.QuotaOf(ctx)),
 	}
-	if cmd.Request != "" && c.member.withdraws(&cmd) {
-		return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
+	ended := withdrawal.Failed
+	if cmd.Request != "" {
+		key := withdrawal.Key{Lock: cmd.Lock, Client: cmd.Client, Request: cmd.Request}
+		if !c.member.withdrawals.Begin(key) {
+			return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
+		}
+		defer func() { c.member.endAcquire(key, ended) }()
 	}
 	a, outcome, err := c.run(ctx, op, &cmd)
 	if err != nil {
 		unsure := outcome == failure.OutcomeUnknown || req.Attempt > 1 // this call, or one that it repeats
-		if cmd.Request != "" && unsure && ctx.Err() != nil && !lostConnection(ctx) {
-			c.member.withdraw(&cmd)
+		if unsure && ctx.Err() != nil && !lostConnection(ctx) {
+			ended = withdrawal.Cancelled
 		}
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
@@ -99,6 +105,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 		err := ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeUnknown), ctx.Err())
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
+	ended = withdrawal.Granted
 	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep)}, nil
 }
 

@@ -2,7 +2,6 @@ package localclient
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -10,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 )
 
 // Config is what the clients of a member are made from.
@@ -33,14 +33,7 @@ type Member struct {
 
 	listings chan struct{} // has a token for each listing that is being made
 
-	mu          sync.Mutex
-	withdrawals map[withdrawal]struct{} // that are under way
-}
-
-// withdrawal names the call that is being withdrawn.
-type withdrawal struct {
-	lock   string
-	caller command.Caller
+	withdrawals withdrawal.Tracker
 }
 
 // withdrawLimit is how long a withdrawal is repeated. After that, a new term or the TTL
@@ -51,7 +44,7 @@ const withdrawLimit = 30 * time.Second
 func New(cfg Config) *Member {
 	return &Member{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, started: cfg.Life.Clock.Now(),
-		listings: make(chan struct{}, maxListings), withdrawals: map[withdrawal]struct{}{},
+		listings: make(chan struct{}, maxListings),
 	}
 }
 
@@ -65,24 +58,19 @@ func (m *Member) CatchUp(ctx context.Context, op string) error {
 	return err
 }
 
-// withdraw takes back an Acquire with a RequestID that ended without an answer: its wait,
-// or the grant that won the race. It does so in the background.
-func (m *Member) withdraw(acquire *command.Command) {
-	cmd := command.Command{Kind: command.Withdraw, Lock: acquire.Lock, Client: acquire.Client, Request: acquire.Request}
-	key := withdrawal{cmd.Lock, cmd.Caller()}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, underWay := m.withdrawals[key]; underWay || len(m.withdrawals) >= m.cfg.Limits.Pending {
-		return // beyond the limit, its own timeout or TTL ends it
+// endAcquire ends an Acquire with a RequestID. If calls with that RequestID were cancelled,
+// it withdraws them in the background: their wait, or the grant that won the race.
+func (m *Member) endAcquire(key withdrawal.Key, outcome withdrawal.Outcome) {
+	if !m.withdrawals.End(key, outcome) {
+		return
 	}
-	started := m.life.Go("withdraw a call", func() {
-		m.repeatWithdrawal(&cmd)
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		delete(m.withdrawals, key)
+	// Beyond the limit, the call's own timeout or TTL ends it.
+	started := m.withdrawals.Withdrawals() <= m.cfg.Limits.Pending && m.life.Go("withdraw a call", func() {
+		defer m.withdrawals.Done(key)
+		m.repeatWithdrawal(&command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request})
 	})
-	if started {
-		m.withdrawals[key] = struct{}{}
+	if !started {
+		m.withdrawals.Done(key)
 	}
 }
 
@@ -98,13 +86,4 @@ func (m *Member) repeatWithdrawal(cmd *command.Command) {
 		}
 		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
 	}
-}
-
-// withdraws reports whether an earlier call of the same caller is being withdrawn. A grant
-// that is made meanwhile would be withdrawn with it.
-func (m *Member) withdraws(acquire *command.Command) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	_, underWay := m.withdrawals[withdrawal{acquire.Lock, acquire.Caller()}]
-	return underWay
 }

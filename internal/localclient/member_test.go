@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -68,12 +69,12 @@ func TestWithdrawalsAreBounded(t *testing.T) {
 		synctest.Wait()
 		underWay := func() int {
 			synctest.Wait()
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			return len(m.withdrawals)
+			return m.withdrawals.Withdrawals()
 		}
 		for i := range 10 {
-			m.withdraw(&command.Command{Lock: "a", Client: "me", Request: fmt.Sprint(i)})
+			key := withdrawal.Key{Lock: "a", Client: "me", Request: fmt.Sprint(i)}
+			m.withdrawals.Begin(key)
+			m.endAcquire(key, withdrawal.Cancelled)
 		}
 		if n := underWay(); n != 3 {
 			t.Errorf("%d are under way", n)

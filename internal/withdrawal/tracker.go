@@ -1,0 +1,97 @@
+// Package withdrawal decides when a client may withdraw a cancelled Acquire.
+//
+// A withdrawal ends whatever its RequestID has: a wait, or a grant. Calls with the same
+// RequestID share both. So a client withdraws only when the last of these calls has
+// ended, and only if none of them was granted the lock. While it withdraws, it refuses
+// new calls with that RequestID.
+//
+//	if !tracker.Begin(key) {
+//		return refused
+//	}
+//	outcome := acquire()
+//	if tracker.End(key, outcome) {
+//		go func() { withdraw(key); tracker.Done(key) }()
+//	}
+package withdrawal
+
+import "sync"
+
+// Key is what calls with one RequestID have in common.
+type Key struct{ Lock, Client, Request string }
+
+// Outcome is how a call has ended.
+type Outcome uint8
+
+const (
+	// Failed means that the call has no grant, and needs no withdrawal.
+	Failed Outcome = iota
+	// Cancelled means that its caller gave up, and that it may have left a wait or a grant.
+	Cancelled
+	// Granted means that its caller is told of a grant.
+	Granted
+)
+
+// Tracker knows the calls and withdrawals of one client that are under way. The zero
+// value is ready. Its methods may be called concurrently, and do not block.
+type Tracker struct {
+	mu          sync.Mutex
+	calls       map[Key]overlap
+	withdrawals map[Key]struct{}
+}
+
+// overlap is the calls of one key since none of them was running.
+type overlap struct {
+	running int
+	outcome Outcome // the greatest of those that have ended
+}
+
+// Begin counts a call in. It returns false while the key is being withdrawn: the
+// caller must refuse the call then, and must not call End.
+func (t *Tracker) Begin(key Key) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, underWay := t.withdrawals[key]; underWay {
+		return false
+	}
+	if t.calls == nil {
+		t.calls, t.withdrawals = map[Key]overlap{}, map[Key]struct{}{}
+	}
+	o := t.calls[key]
+	o.running++
+	t.calls[key] = o
+	return true
+}
+
+// End counts a call out. If it returns true, the caller must withdraw the key, and
+// call Done afterwards.
+func (t *Tracker) End(key Key, outcome Outcome) (withdraw bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	o := t.calls[key]
+	o.running--
+	o.outcome = max(o.outcome, outcome)
+	if o.running > 0 {
+		t.calls[key] = o
+		return false
+	}
+	delete(t.calls, key)
+	if o.outcome != Cancelled {
+		return false
+	}
+	t.withdrawals[key] = struct{}{}
+	return true
+}
+
+// Done says that the withdrawal of a key has ended, or was given up.
+func (t *Tracker) Done(key Key) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.withdrawals, key)
+}
+
+// Withdrawals is how many are under way.
+func (t *Tracker) Withdrawals() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.withdrawals)
+}

@@ -1,0 +1,85 @@
+package testcluster_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// Two calls with one RequestID run at once through one client. The cancel of one
+// takes neither the wait nor the grant from the other.
+func TestTwoCallsWithOneRequestID(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		clients := map[string]client.Client{"given": cl}
+		if !isRemote(cl) {
+			clients["member"] = c.Node(follower(c)).Client() // here the member withdraws
+		}
+		for name, cl := range clients {
+			cancelOneOfTwoWaits(t, cl, name+" wait")
+			cancelOneOfTwoGrants(t, c, cl, name+" grant")
+			cancelBothWaits(t, cl, name+" both")
+		}
+	})
+}
+
+func twinRequest(lock string) client.AcquireRequest {
+	return client.AcquireRequest{LockID: lock, ClientID: "me", RequestID: "r", TTL: longTTL}
+}
+
+func cancelOneOfTwoWaits(t *testing.T, cl client.Client, lock string) {
+	t.Helper()
+	held := hold(t, cl, lock, "other")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	first, second := waiting(ctx, cl, twinRequest(lock)), waiting(t.Context(), cl, twinRequest(lock))
+	time.Sleep(100 * time.Millisecond)
+	cancel()
+	ended(t, first, time.Second)
+	time.Sleep(100 * time.Millisecond)
+	if _, err := cl.Release(t.Context(), releaseOf(held)); err != nil {
+		t.Fatal(err)
+	}
+	if o := ended(t, second, time.Second); o.err != nil {
+		t.Errorf("%s: the call that was not cancelled: %v", lock, o.err)
+	}
+}
+
+// Both calls are on their way to the disk when one is cancelled.
+func cancelOneOfTwoGrants(t *testing.T, c *testcluster.Cluster, cl client.Client, lock string) {
+	t.Helper()
+	for i := range 3 {
+		c.DelayDisk(i, 20*time.Millisecond, 0)
+		defer c.MendDisk(i)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	second, first := waiting(t.Context(), cl, twinRequest(lock)), waiting(ctx, cl, twinRequest(lock))
+	cancel()
+	ended(t, first, time.Second)
+	if o := ended(t, second, time.Second); o.err != nil {
+		t.Fatalf("%s: the call that was not cancelled: %v", lock, o.err)
+	}
+	time.Sleep(200 * time.Millisecond)
+	if owner := look(t, cl, lock).OwnerID; owner != "me" {
+		t.Errorf("%s is held by %q after it was granted", lock, owner)
+	}
+}
+
+func cancelBothWaits(t *testing.T, cl client.Client, lock string) {
+	t.Helper()
+	hold(t, cl, lock, "other")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	first, second := waiting(ctx, cl, twinRequest(lock)), waiting(ctx, cl, twinRequest(lock))
+	time.Sleep(100 * time.Millisecond)
+	cancel()
+	ended(t, first, time.Second)
+	ended(t, second, time.Second)
+	time.Sleep(100 * time.Millisecond)
+	if queue := queueOf(t, cl, lock); len(queue) > 0 {
+		t.Errorf("%s: %v still waits", lock, queue)
+	}
+}

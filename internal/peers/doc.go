@@ -5,6 +5,7 @@
 //	handshake.go        greet a peer, be greeted, receive its frames
 //	directory.go        who the peers are, as members come and go
 //	outbox.go           send to one peer
+//	inbound.go          close streams from a peer that a later one has replaced
 //	snapshotsend.go     send a snapshot, on a stream of its own
 //	snapshotreceive.go  receive one
 //	vacant.go           dial members that have not come yet

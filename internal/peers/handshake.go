@@ -233,6 +233,8 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 	defer context.AfterFunc(o.ctx, func() { _ = stream.Close() })()
 	id := p.bootstrap.Identity()
 	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
+	o.inbound.add(session, stream, carries)
+	defer o.inbound.remove(session)
 	p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
 	defer p.loop.DoInOrder(func(r *replica.Replica) { r.InboundDown(o.id, session) })
 	flow := loop.Stream{Peer: o.id, Session: session}
@@ -248,6 +250,9 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 		}
 		if !p.loop.Receive(&flow, f, len(b)) {
 			return lifetime.ErrClosed
+		}
+		if carries.Calls && o.inbound.callsMoved(session) {
+			return nil // ends the stream
 		}
 	}
 }

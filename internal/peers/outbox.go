@@ -33,6 +33,8 @@ type outbox struct {
 	peer  bootstrap.Hello   // as it answered; belongs to run
 	wake  chan struct{}     // room for one token; never closed
 
+	inbound inbound // the streams from the same peer; unused in the outbox for calls
+
 	// ctx is that of run; it ends with the peer's membership too.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -90,6 +92,12 @@ func (o *outbox) closeAfterFlush() {
 	}
 	o.peers.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, o.cancel) // Send may be blocked
 	o.signal()
+}
+
+func (o *outbox) isClosing() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.closing
 }
 
 func (o *outbox) signal() {
@@ -167,7 +175,7 @@ func (o *outbox) run(ctx context.Context) {
 			o.peers.life.End(err)
 			return
 		}
-		if errors.Is(err, errRemovedPeer) {
+		if o.isClosing() { // the address may be that of a new member by now
 			return
 		}
 		o.tell(&away, err)

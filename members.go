@@ -46,9 +46,9 @@ var (
 	// was not added with the same address. Around client.ErrInvalidArgument.
 	ErrMemberExists = errors.New("raftlock: a member of this name exists")
 	// ErrChangeRefused is returned when the change would leave the cluster
-	// without a majority that can be reached, or the member that should lead
-	// cannot. The text says what to do; a repeat after that makes sense. Around
-	// client.ErrUnavailable.
+	// without a majority that can be reached or with too many members, or the
+	// member that should lead cannot. The text says what to do; a repeat after
+	// that makes sense. Around client.ErrUnavailable.
 	ErrChangeRefused = errors.New("raftlock: change of the members refused")
 )
 
@@ -96,8 +96,8 @@ func endedLook(ctx context.Context, op string) error {
 // vote when it has caught up. Until it is there it counts for nothing.
 //
 // The name must be one that no member has; to add it once more with the same
-// address is no error. Errors: ErrMemberExists, and those that are common to all
-// changes:
+// address is no error. Errors: ErrMemberExists, ErrChangeRefused if the cluster has
+// 32 members already, and those that are common to all changes:
 //
 // A change may be made at any member and is made by the leader, one at a time;
 // others wait for their turn. It blocks until a majority has the change on disk,

@@ -50,15 +50,22 @@ func (p *planner) next(req *membership.Request) step {
 	m := p.roster.Find(c.Name)
 	switch c.Kind {
 	case membership.Add:
-		return planAdd(c, m)
+		return p.add(c, m)
 	case membership.Bind:
 		return planBind(c, m)
 	}
 	return p.remove(c, m)
 }
 
-func planAdd(c membership.Change, m *membership.Member) step {
+// maxMembers bounds the members, also those that have not come yet. Every handshake names
+// them all, and each needs connections at the others. Only the leader checks it, so that
+// logs with more members still apply.
+const maxMembers = 32
+
+func (p *planner) add(c membership.Change, m *membership.Member) step {
 	switch {
+	case m == nil && len(p.roster.Members) >= maxMembers:
+		return refuse(notNow("a cluster has at most %d members: remove one first, such as one that has never come", maxMembers))
 	case m == nil:
 		return step{action: doPropose, change: c}
 	case m.Address == c.Address:

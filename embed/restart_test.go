@@ -194,10 +194,9 @@ func TestTwoEmptiedMembersAreRefused(t *testing.T) {
 		}
 	}
 	first, second, third := s.open("n1"), s.open("n2"), s.open("n3")
-	// When one has ended, the other may wait for it: it could know better.
-	eventually(t, "an emptied member ends", func() bool { return isClosed(first.Done()) || isClosed(second.Done()) })
 	for _, m := range []*embed.Member{first, second} {
-		if err := m.Err(); isClosed(m.Ready()) || err != nil && !errors.Is(err, raftlock.ErrDiskLost) {
+		awaitDone(t, m)
+		if err := m.Err(); isClosed(m.Ready()) || !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Errorf("an emptied member: ready %t, err %v", isClosed(m.Ready()), err)
 		}
 	}

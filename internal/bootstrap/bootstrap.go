@@ -38,6 +38,7 @@ type Bootstrap struct {
 		identity storage.Identity
 		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
 		told     map[string]string  // peer addresses, as the member heard that admitted this one
+		empty    map[string]bool    // initial members that had no cluster when last heard
 	}
 }
 
@@ -209,7 +210,8 @@ func (a *Bootstrap) MarkSplit() error {
 func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string) (Hello, error)) error {
 	mine := a.Identity()
 	met, answers := map[string]Hello{}, map[string]Hello{}
-	missing, vacant := false, false
+	var missing []string
+	vacant := false
 	var lost, unsure error
 	names := a.hello.Initial
 	if mine.Members != nil {
@@ -229,7 +231,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		case errors.Is(err, ErrVacant):
 			vacant = true
 		case err != nil && !isServedBy(&mine, &theirs):
-			missing = true
+			missing = append(missing, name)
 		case mine.Members == nil && theirs.Started && theirs.Members[mine.Name].Incarnation == mine.Incarnation:
 			return a.Join(mine, &theirs)
 		default:
@@ -241,16 +243,16 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return errNotYet // who does not know of the place is behind
 	case lost != nil:
 		return lost
-	case unsure != nil && !missing:
+	case unsure != nil && a.allEmpty(missing):
 		return unsure // there is nobody left who could know better
 	}
 	if mine.Members != nil {
 		if a.isVoid(&mine, answers) {
 			return a.forget(mine)
 		}
-		return a.conclude(mine, met, missing)
+		return a.conclude(mine, met, len(missing) > 0)
 	}
-	if missing {
+	if len(missing) > 0 {
 		return errNotYet
 	}
 	return a.form(mine, met)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock"
 )
@@ -26,4 +27,27 @@ func TestMembersThatNeverCome(t *testing.T) {
 		c.open(follower, c.wires[follower].disk.(*raftlock.MemoryStorage).Reopen())
 		c.requireService(follower)
 	})
+}
+
+// Two of three members have lost their disks. The one that hears of it last must not
+// wait for the other, who has ended and could not know better.
+func TestEmptiedMemberDoesNotWaitForAnother(t *testing.T) {
+	for name, blocked := range map[string][]string{"it has asked the other": {"n3"}, "the other has asked it": {"n2", "n3"}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newTrio(t)
+				_, _ = c.nodes["n1"].Close(), c.nodes["n2"].Close()
+				last, first := c.open("n1", raftlock.NewMemoryStorage(), blocked...), c.open("n2", raftlock.NewMemoryStorage())
+				time.Sleep(5 * time.Second)
+				if !errors.Is(first.Err(), raftlock.ErrDiskLost) || last.Err() != nil {
+					t.Fatalf("before n1 reaches n3: n2 says %v, n1 says %v", first.Err(), last.Err())
+				}
+				c.wires["n1"].blocked.Clear()
+				time.Sleep(5 * time.Second)
+				if !errors.Is(last.Err(), raftlock.ErrDiskLost) {
+					t.Errorf("n1 says %v, want ErrDiskLost", last.Err())
+				}
+			})
+		})
+	}
 }

@@ -84,6 +84,7 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 		}
 		return answer, err
 	}
+	p.bootstrap.NoteHello(&answer)
 	p.met(name, answer.ClientAddress)
 	return answer, stream.Close()
 }
@@ -138,6 +139,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	}
 	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {
 		limited.Trust() // before the peer has the answer, and begins to send
+	}
+	if refused == nil {
+		p.bootstrap.NoteHello(&theirs) // before the answer, on which the peer may end
 	}
 	if refused != nil && answer.Started {
 		answer = bootstrap.Hello{Refusal: answer.Refusal} // the numbers of members are for members

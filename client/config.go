@@ -69,7 +69,8 @@ type Config struct {
 	DialOptions []grpc.DialOption
 
 	// Logger gets the failures that no call returns: Lead logs there that it
-	// cannot reach the cluster. Nil is silent.
+	// cannot reach the cluster. It also gets TLSFiles that are renewed, broken, or
+	// about to expire. Nil is silent.
 	Logger *slog.Logger
 
 	// TLSFiles secures the connections with certificates that are read again when

@@ -38,7 +38,7 @@ func Dial(cfg Config) (Client, error) {
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	cfg.DialOptions = slices.Clone(cfg.DialOptions)
 	if cfg.TLSFiles != (TLSFiles{}) {
-		source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+		source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), cfg.Logger)
 		if err != nil {
 			return nil, fmt.Errorf("dial: %w: TLSFiles: %w", ErrInvalidArgument, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"time"
 
 	"google.golang.org/grpc/credentials"
 )
@@ -33,6 +34,7 @@ type reloading struct {
 }
 
 func (r *reloading) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	r.source.CheckExpiry(time.Now()) // a client has no goroutine that would
 	return credentials.NewTLS(r.source.Config()).ClientHandshake(ctx, authority, conn)
 }
 

@@ -140,6 +140,15 @@ func TestAProbeIsNoFailure(t *testing.T) {
 	}
 }
 
+func TestAClientLogsThatItsCertificateHasExpired(t *testing.T) {
+	ca := certtest.NewCA(t, "ca")
+	server, _ := open(t, ca.Files(t, certtest.Leaf{Name: "n1"}))
+	client, log := open(t, ca.Files(t, certtest.Leaf{Name: "c", Expires: time.Now().Add(-time.Hour)}))
+	if err := handshake(t, server, client); err == nil || !strings.Contains(log.String(), "has expired") {
+		t.Errorf("the handshake ends with %v; the log says %q", err, log)
+	}
+}
+
 func TestExpiry(t *testing.T) {
 	end := time.Now().Add(100 * 24 * time.Hour).Truncate(time.Second)
 	ca := certtest.NewCA(t, "ca")

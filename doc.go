@@ -103,7 +103,8 @@
 //	lifetime     starts and ends goroutines
 //
 // The others in internal are adapters: walstore is the disk, peerwire the network between
-// members, and lockservice the gRPC service for clients.
+// members, and lockservice the gRPC service for clients. guard checks their permissions,
+// and certs reads certificates.
 //
 // docs/locktable.md specifies the table. docs/design.md gives the reasons.
 // docs/guarantees.md names the tests of each promise.

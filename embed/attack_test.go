@@ -20,6 +20,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/peerwire"
@@ -39,7 +40,7 @@ func TestLongAttacks(t *testing.T) {
 	g := newGuarded(t, 3, `{
 		"healthy": {"lock": ["*"]},
 		"eve": {"lock": ["eve/*"], "look": ["eve/*"], "limits": {"locks": 200, "waiters": 50, "calls_per_second": 300, "connections": 20}}
-	}`)
+	}`, func(cfg *embed.Config) { cfg.TickInterval = 0 }) // the default: the attackers take much processor time
 	healthy := g.dial("healthy", "n1")
 	kept := g.take(healthy, "kept", "web")
 	source := func(files certs.Files) *certs.Source {

@@ -27,7 +27,7 @@ type guarded struct {
 	members map[string]*embed.Member
 }
 
-func newGuarded(t *testing.T, size int, policy string) *guarded {
+func newGuarded(t *testing.T, size int, policy string, more ...func(*embed.Config)) *guarded {
 	t.Helper()
 	g := &guarded{site: newSite(t, names(size)...), ca: certtest.NewCA(t, "ca"), file: filepath.Join(t.TempDir(), "policy.json"), audit: &logBook{}}
 	g.must(os.WriteFile(g.file, []byte(policy), 0o600))
@@ -38,6 +38,9 @@ func newGuarded(t *testing.T, size int, policy string) *guarded {
 		files := embed.TLSFiles(g.ca.Files(t, certtest.Leaf{Name: cfg.Name}))
 		cfg.ListenClient, cfg.PeerTLSFiles, cfg.ClientTLSFiles, cfg.ServeMembers = "127.0.0.1:0", files, files, true
 		cfg.Authorize, cfg.Audit = g.policy.Authorize, slog.New(slog.NewTextHandler(g.audit, nil))
+		for _, adjust := range more {
+			adjust(cfg)
+		}
 	}
 	g.members = g.start(names(size)...)
 	return g

@@ -262,6 +262,7 @@ func TestPolicyChangesWhileCallsWait(t *testing.T) {
 	g.must(errorOf(watch.Recv()))
 
 	g.setPolicy(`{"ada": {"lock": ["b"]}, "bob": {"lock": ["a"]}}`)
+	eventually(t, "ada's wait ends", func() bool { return len(ended["ada"]) > 0 })
 	wantError(t, "ada's wait", <-ended["ada"], client.ErrPermissionDenied)
 	for err == nil {
 		_, err = watch.Recv()

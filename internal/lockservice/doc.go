@@ -7,6 +7,8 @@
 //	server := lockservice.NewServer(service, tlsConfig)
 //	go server.Serve(listener)
 //
+// Every call passes a guard.Gate first, also health and reflection.
+//
 // # Answers
 //
 // What the table of locks decides is part of the answer, with gRPC status OK;

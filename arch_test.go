@@ -52,7 +52,8 @@ var arrows = map[string][]string{
 	"internal/replica":         {"internal/fsm", "internal/frame", "internal/raftlog"},
 	"internal/loop":            {"internal/replica", "internal/lifetime", "internal/callctx"},
 	"internal/peers":           {"internal/loop", "internal/bootstrap"},
-	"internal/localclient":     {"internal/loop", "client"},
+	"internal/watchlog":        {"internal/lifetime"},
+	"internal/localclient":     {"internal/loop", "internal/watchlog", "client"},
 	"":                         {"internal/peers", "internal/localclient"},
 	"internal/simulation":      {}, // nothing but tests
 

@@ -85,7 +85,8 @@ type Limits struct {
 	// Pending is how many calls may be under way that are not yet applied; a
 	// wait in a queue does not count. Renewals, releases and cancels have as many
 	// places of their own, and so have repeated acquires. Default 65 536, at most
-	// 1 million; and 64 MiB of commands of each of the three kinds.
+	// 1 million; and 64 MiB of commands of each of the three kinds. As many
+	// calls of GetLocks may wait for changes.
 	Pending int
 }
 

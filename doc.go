@@ -88,6 +88,7 @@
 // The packages in internal replicate the table. Each imports only those below it:
 //
 //	localclient  the client in process: repeats, results, error details
+//	watchlog     which locks have changed lately, for calls that wait for a change
 //	peers        streams to and from the other members
 //	loop         the goroutine that runs a replica
 //	replica      the core: raft, heartbeats, group commit, reads, a disk that hangs

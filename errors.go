@@ -10,8 +10,9 @@ import (
 // The errors of a member itself. What a lock call returns is in package client.
 var (
 	// ErrClosed is the cause in the error of a call that was pending when the
-	// member was closed, or came later. The call may go to another member; what
-	// had been proposed is unknown (client.ErrOutcomeUnknown is in the error then).
+	// member was closed, or came later. That error is client.ErrClientClosed, too.
+	// The call may go to another member; what had
+	// been proposed is unknown (client.ErrOutcomeUnknown is in the error then).
 	ErrClosed = lifetime.ErrClosed
 
 	// ErrDiskLost is what a member ends with (Done, Err) when the others know

@@ -276,14 +276,15 @@ func (t *lockTree) from(id string, fn func(l *lockRecord) bool) {
 // gets there only by a grant.
 type openLock struct {
 	lockRecord
-	known bool
-	dirty bool
+	known    bool
+	dirty    bool
+	revision int64 // of the table when the lock was opened
 }
 
 func (t *table) open(id string) *openLock {
 	l := &t.work
 	l.lockRecord, l.known = t.locks.get(id)
-	l.dirty = false
+	l.dirty, l.revision = false, t.Revision()
 	if !l.known {
 		l.id = id
 	}
@@ -291,6 +292,9 @@ func (t *table) open(id string) *openLock {
 }
 
 func (t *table) close(l *openLock) {
+	if t.Revision() != l.revision {
+		t.changed = append(t.changed, l.id)
+	}
 	if l.dirty {
 		t.standLock(&l.lockRecord)
 		t.locks.put(&l.lockRecord)

@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/peers"
 	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/watchlog"
 )
 
 // Node is one member of a lock cluster. All methods may be called concurrently.
@@ -33,6 +34,7 @@ import (
 //	receiver     1 per stream that a peer opens    the Transport
 //	transfer     1 per snapshot that is sent       internal/peers
 //	dialer       1 per member that has not come    internal/peers
+//	matcher      1 while patterns are watched      internal/watchlog
 //	withdrawal   1 per call that was given up      internal/localclient
 type Node struct {
 	cfg       Config
@@ -41,6 +43,7 @@ type Node struct {
 	loop      *loop.Loop
 	peers     *peers.Peers
 	local     *localclient.Member
+	watchers  *watchlog.Log
 
 	done chan struct{} // closed when everything has ended
 
@@ -99,9 +102,10 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		network.Dial = func(ctx context.Context, addr string) (peers.Stream, error) { return cfg.Transport.Dial(ctx, addr) }
 	}
 	n.peers = peers.New(network)
+	n.watchers = watchlog.New(n.life, cfg.Limits.Pending, match)
 	n.local = localclient.New(localclient.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
-		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader,
+		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 	})
 	if cfg.Transport != nil {
 		if err := cfg.Transport.Serve(func(s PeerStream) { n.peers.Accept(s) }); err != nil {
@@ -242,7 +246,7 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, found *bootstrap.Recovered
 		Log: log, Table: NewStateMachine(), State: found.State, Roster: found.Members,
 		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
 		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: replica.Compaction(n.cfg.Snapshots),
-		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger,
+		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger, Watchers: n.watchers,
 	}
 }
 

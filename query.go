@@ -90,6 +90,13 @@ func matchesOwner(f *fsm.Filter, owner string) bool {
 	return match(f.Owner, owner)
 }
 
+// Revision grows with each grant, which takes a token, and with each end of a grant that is
+// followed by none, which takes a place in the order of freeing.
+func (t *table) Revision() int64 { return t.token + int64(t.freeings) }
+
+// Revision is the table's when the view was made.
+func (v *tableView) Revision() int64 { return v.token + int64(v.freeings) }
+
 // List scans the view. A page holds at least one lock if there is one behind
 // its start, however large.
 func (v *tableView) List(q *fsm.Query) fsm.Page {
@@ -100,6 +107,10 @@ func (v *tableView) List(q *fsm.Query) fsm.Page {
 	}
 	if q.MaxBytes > 0 {
 		s.room = min(q.MaxBytes, s.room)
+	}
+	if q.Only != nil {
+		s.visitEach(q.Only)
+		return s.page
 	}
 	if matchesAll(&s.filter) {
 		// Nothing to count: a listing of a million locks page by page must
@@ -149,6 +160,15 @@ func (s *scan) visit(l *lockRecord) bool {
 		s.take(view)
 	}
 	return !s.counted || !s.page.More
+}
+
+// visitEach visits those of some locks that the table knows.
+func (s *scan) visitEach(ids []string) {
+	for _, id := range ids {
+		if l, known := s.v.locks.get(id); known && !s.visit(&l) {
+			return
+		}
+	}
 }
 
 // take puts a lock on the page, or ends the page before it.

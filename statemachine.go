@@ -75,6 +75,7 @@ type table struct {
 	heldFor int64 // µs
 	results []command.Result
 	events  []fsm.Event
+	changed []string
 	work    openLock // the lock of the command or end at hand
 }
 
@@ -143,7 +144,7 @@ func (t *table) ApplyEach(e *command.Entry, each func(i int, r *command.Result))
 	}
 	more := t.sweep()
 	return fsm.Outcome{
-		Results: t.results, Events: t.events, More: more, Expired: t.expired,
+		Results: t.results, Events: t.events, Changed: t.changed, More: more, Expired: t.expired,
 		Granted: t.granted, Ended: t.ended, HeldFor: t.heldFor,
 	}
 }
@@ -161,6 +162,11 @@ func (t *table) begin(e *command.Entry) {
 	if cap(t.events) > keep {
 		t.events = nil
 	}
+	if cap(t.changed) > keep {
+		t.changed = nil
+	}
+	clear(t.changed)
+	t.changed = t.changed[:0]
 	clear(t.events)
 	t.results, t.events = t.results[:0], t.events[:0]
 }

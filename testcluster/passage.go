@@ -94,10 +94,20 @@ func goes[T any](ctx context.Context, p *passage, call func(ctx context.Context,
 			return a.result, p.unlessUnsure(a.err)
 		}
 		if ce := (*client.ClientError)(nil); ctx.Err() != nil && errors.As(a.err, &ce) {
-			return a.result, client.NewClientError(ce.Op, fmt.Errorf("%w: %w", ce.Err, ctx.Err()), ce.Code, ce.Details)
+			return a.result, crashedUnder(ce, ctx.Err())
 		}
 		p.unsure = p.unsure || errors.Is(a.err, client.ErrOutcomeUnknown)
 	}
+}
+
+// crashedUnder is the error of a call whose context ended while its member was crashed. It is
+// no client.ErrClientClosed: this client goes on at another member.
+func crashedUnder(ce *client.ClientError, cause error) error {
+	err := fmt.Errorf("%w: %w", client.ErrorFromCode(ce.Code), raftlock.ErrClosed)
+	if errors.Is(ce, client.ErrOutcomeUnknown) {
+		err = fmt.Errorf("%w: %w", err, client.ErrOutcomeUnknown)
+	}
+	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", err, cause), ce.Code, ce.Details)
 }
 
 // carry makes one attempt over the machine's line. What a member does with it goes

@@ -7,12 +7,13 @@ import (
 // Query is one call of GetLocks.
 type Query struct {
 	Filter     Filter
-	StartAfter string // the page begins behind this id; "" is the beginning
-	Offset     int    // matches to skip from there
-	Limit      int    // locks on the page; 0 is as many as a page holds
-	MaxBytes   int    // bytes of the page, estimated; 0 is pageBytes
-	Waiters    bool   // list the queues too
-	Uncounted  bool   // total is not asked for: the scan ends with the page
+	Only       []string // if not nil, no other locks are listed; sorted
+	StartAfter string   // the page begins behind this id; "" is the beginning
+	Offset     int      // matches to skip from there
+	Limit      int      // locks on the page; 0 is as many as a page holds
+	MaxBytes   int      // bytes of the page, estimated; 0 is pageBytes
+	Waiters    bool     // list the queues too
+	Uncounted  bool     // total is not asked for: the scan ends with the page
 }
 
 // Filter says which locks are listed: those that meet all of it. The zero

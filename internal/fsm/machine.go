@@ -20,6 +20,8 @@ type Machine interface {
 	Now() command.Time
 	// LastToken is the greatest token that was given.
 	LastToken() int64
+	// Revision grows with each grant and each end of a grant.
+	Revision() int64
 	// NextEnd is when the next grant or wait runs out; false if none will.
 	NextEnd() (command.Time, bool)
 	// NoEndBefore is a cheap bound: nextEnd is not earlier.
@@ -46,6 +48,8 @@ type Machine interface {
 type View interface {
 	// List returns one page of the locks that match a query.
 	List(q *Query) Page
+	// Revision is the table's at that entry.
+	Revision() int64
 	// Waiters lists a lock's queue in its order.
 	Waiters(id string) []Waiter
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.

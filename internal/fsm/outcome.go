@@ -29,6 +29,7 @@ type Event struct {
 type Outcome struct {
 	Results []command.Result
 	Events  []Event
+	Changed []string // the locks that were granted or freed; one may come several times
 	// more: the sweep stopped at its cap with ends still due; another entry
 	// must follow at once.
 	More bool

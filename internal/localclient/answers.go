@@ -36,7 +36,7 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 	case f == clientClosed:
 		err = client.ErrClientClosed
 	case f.Closed:
-		err = fmt.Errorf("%w: %w", err, lifetime.ErrClosed)
+		err = fmt.Errorf("%w: %w", err, closedMember{})
 	}
 	if field := f.Details["field"]; field != "" {
 		err = fmt.Errorf("%w: %w", err, client.NewValidationError(field, f.Details["value"], f.Message))
@@ -52,6 +52,13 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 	}
 	return client.NewClientError(op, err, f.Code, f.Details)
 }
+
+// closedMember is why a call fails at a member that has ended. Its clients are closed with
+// it: they cannot go to another member, so a retry cannot help.
+type closedMember struct{}
+
+func (closedMember) Error() string   { return lifetime.ErrClosed.Error() }
+func (closedMember) Unwrap() []error { return []error{lifetime.ErrClosed, client.ErrClientClosed} }
 
 // detailOf is the ErrorDetail that goes with an error of ErrorOf.
 func detailOf(err error) *client.ErrorDetail {
@@ -212,19 +219,19 @@ func checkListing(req *client.GetLocksRequest) *failure.Failure {
 		fault = cmp.Or(fault,
 			input.Pattern("lock_id_pattern", f.LockIDPattern), input.Pattern("owner_id_pattern", f.OwnerIDPattern))
 	}
-	return failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault)
+	return failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, cmp.Or(fault, input.Changes(req.After, req.Wait, beyondNames(req.Filter))))
 }
 
 // listingOf scans the clone of the table in a reply. A limit of 0 gathers all
-// pages of it, so that they are of one moment.
-func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply) (*client.GetLocksResult, error) {
+// pages of it, so that they are of one moment. If only is not nil, no other locks are listed.
+func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply, only []string) (*client.GetLocksResult, error) {
 	query := fsm.Query{
-		Filter: filterOf(req.Filter, rep), StartAfter: req.StartAfter,
+		Filter: filterOf(req.Filter, rep), Only: only, StartAfter: req.StartAfter,
 		Offset: int(req.Offset), Limit: int(req.Limit), Waiters: req.IncludeWaiters,
 	}
 	view := callctx.ViewOf(ctx)
 	query.Filter.Visible, query.Filter.OwnerName = view.Lock, view.Owner
-	result := &client.GetLocksResult{}
+	result := &client.GetLocksResult{Revision: rep.Table.Revision()}
 	for first := true; ; first = false {
 		page := rep.Table.List(&query)
 		for i := range page.Locks {

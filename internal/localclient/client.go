@@ -2,6 +2,7 @@ package localclient
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 
@@ -42,6 +43,9 @@ func (c *localClient) Close() error {
 
 // Clock is the member's: what is held through this client counts by it.
 func (c *localClient) Clock() clock.Clock { return c.member.life.Clock }
+
+// Logger is the member's, for client.Lead.
+func (c *localClient) Logger() *slog.Logger { return c.member.life.Logger }
 
 // SetRetryPolicy governs the repeats of calls made from now on.
 func (c *localClient) SetRetryPolicy(policy client.RetryPolicy) {
@@ -238,6 +242,14 @@ func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest)
 		_, err := c.refuse(op, f)
 		return &client.GetLocksResult{}, err
 	}
+	if req.After != 0 {
+		return c.awaitChanges(ctx, op, req)
+	}
+	return c.list(ctx, op, func(rep *replica.Reply) (*client.GetLocksResult, error) { return listingOf(ctx, op, req, rep, nil) })
+}
+
+// list reads the table, and lets scan make a listing of it.
+func (c *localClient) list(ctx context.Context, op string, scan func(*replica.Reply) (*client.GetLocksResult, error)) (*client.GetLocksResult, error) {
 	if err := c.beginListing(ctx, op); err != nil {
 		return &client.GetLocksResult{}, err
 	}
@@ -246,7 +258,7 @@ func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest)
 	if err != nil {
 		return &client.GetLocksResult{}, err
 	}
-	return listingOf(ctx, op, req, &rep)
+	return scan(&rep)
 }
 
 // maxListings is how many listings a member makes at a time. Each takes the processor and

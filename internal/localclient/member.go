@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/watchlog"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 )
 
@@ -18,6 +19,7 @@ type Config struct {
 	Life           *lifetime.Lifetime
 	Loop           *loop.Loop
 	Limits         *replica.Limits
+	Watchers       *watchlog.Log
 	Tick           time.Duration
 	RequestTimeout time.Duration
 	// Leader returns the leader's name and its address for clients. It must not block.

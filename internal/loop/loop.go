@@ -72,6 +72,9 @@ type View struct {
 	serving, handingOver bool
 }
 
+// Outdated is closed when there is a newer view.
+func (v *View) Outdated() <-chan struct{} { return v.changed }
+
 // New makes a loop. Calls wait until run is called.
 func New(cfg Config) *Loop {
 	l := &Loop{

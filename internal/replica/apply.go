@@ -148,6 +148,9 @@ func (r *Replica) count(out *fsm.Outcome) {
 		Granted: out.Granted, Ended: out.Ended, Expired: out.Expired,
 		Held: time.Duration(out.HeldFor) * time.Microsecond,
 	})
+	if w := r.cfg.Watchers; w != nil {
+		w.Record(r.table.Revision(), out.Changed)
+	}
 	if out.More {
 		r.leader.wantStamp()
 	}

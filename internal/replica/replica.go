@@ -36,6 +36,16 @@ type Config struct {
 	Newest         command.Format // the newest that this build reads and writes
 	Seed           uint64         // where the numbers of forwarded calls begin; random
 	Logger         *slog.Logger
+	Watchers       Watchers // may be nil
+}
+
+// Watchers is told how the table changes, before any read sees it. Its methods must not
+// block, or keep a slice.
+type Watchers interface {
+	// Record tells the revision after an entry, and the locks that it has granted or freed.
+	Record(revision int64, ids []string)
+	// Reset tells the revision of a snapshot that has replaced the table.
+	Reset(revision int64)
 }
 
 // Replica is the synchronous core of a member. Its owner begins a turn, hands in

@@ -129,6 +129,9 @@ func (r *Replica) restore(s *fsm.Loaded) {
 	r.log.floor = r.roster.Index
 	r.clock.applied(r.table.Now())
 	r.snapshots.policy.restart(s.Size)
+	if w := r.cfg.Watchers; w != nil {
+		w.Reset(r.table.Revision())
+	}
 	for node := range r.links.heard {
 		if r.KnownMembers().ByNode(node) == nil {
 			r.forgetNode(node)

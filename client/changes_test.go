@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// A member of an older build ignores After and Wait, and has no revisions.
+func TestWatchOfAnOldMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		begun := time.Now()
+		f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
+			locks := []*pb.LockInfo{{LockId: "a", OwnerId: "one", Version: 1}, {LockId: "b", Version: 2}}
+			switch since := time.Since(begun); {
+			case since > 4500*time.Millisecond:
+				locks = nil
+			case since > 2500*time.Millisecond:
+				locks[0].Version = 3
+			}
+			return &pb.GetLocksResponse{Locks: locks}, nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		var got []string
+		for lock, err := range Watch(ctx, f.client(nil, n1), "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, fmt.Sprintf("%v %s=%s,%d", time.Since(begun), lock.LockID, lock.OwnerID, lock.Version))
+		}
+		if want := []string{"0s a=one,1", "0s b=,2", "3s a=one,3", "5s a=,3"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+// All pages of one answer are changes, or all are the whole list. Only the first one waits.
+func TestPagesOfChanges(t *testing.T) {
+	for _, test := range []struct {
+		remembers []bool // at each call
+		since     int64
+		revision  int64
+		locks     []string
+	}{
+		{[]bool{true, true}, 5, 10, []string{"b", "d"}},
+		{[]bool{false, true, true, true}, 0, 10, []string{"a", "b", "c", "d"}},
+		{[]bool{true, false, true, true, true, true}, 0, 12, []string{"a", "b", "c", "d"}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, calls := newFleet(t), 0
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				r := req.(*pb.GetLocksRequest)
+				if waits := r.GetWait().AsDuration() > 0; waits != (calls == 0) {
+					t.Errorf("call %d waits for %v", calls+1, r.GetWait().AsDuration())
+				}
+				ids, since := []string{"a", "b", "c", "d"}, int64(0)
+				if r.GetAfter() != 0 && test.remembers[calls] {
+					ids, since = []string{"b", "d"}, r.GetAfter()
+				}
+				answer, err := pages(ids, 1)(ctx, method, req)
+				answer.(*pb.GetLocksResponse).Since, answer.(*pb.GetLocksResponse).Revision = since, int64(10+calls)
+				calls++
+				return answer, err
+			})
+			res, err := f.client(nil, n1).GetLocks(t.Context(), &GetLocksRequest{After: 5, Wait: time.Second})
+			if err != nil || res.Since != test.since || res.Revision != test.revision || !slices.Equal(idsOf(res.Locks), test.locks) {
+				t.Errorf("%v: %+v, %v, %v", test.remembers, res, idsOf(res.Locks), err)
+			}
+		})
+	}
+}

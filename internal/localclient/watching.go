@@ -1,0 +1,96 @@
+package localclient
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/watchlog"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// awaitChanges is GetLocks with After. Each answer comes from a linearizable read, also the
+// empty one at the end of the wait. While the call waits, it takes no place among the listings.
+func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	pattern := ""
+	if req.Filter != nil {
+		pattern = req.Filter.LockIDPattern
+	}
+	watch, admitted := c.member.cfg.Watchers.Start(pattern)
+	if !admitted {
+		return &client.GetLocksResult{}, ErrorOf(op, failure.Overloaded, nil)
+	}
+	defer watch.End()
+	clock := c.member.life.Clock
+	end := clock.Now().Add(req.Wait)
+	for quietUntil := req.After; ; {
+		res, err := c.list(ctx, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
+			return changesOf(ctx, op, req, rep, watch, quietUntil)
+		})
+		left := end.Sub(clock.Now())
+		if err != nil || res.Since == 0 || res.TotalMatching > 0 || left <= 0 {
+			return res, err
+		}
+		quietUntil = res.Revision
+		if err := c.sleep(ctx, op, watch.Next(quietUntil), left); err != nil {
+			return &client.GetLocksResult{}, err
+		}
+	}
+}
+
+// changesOf lists the locks that have changed since req.After. None has until quietUntil. It
+// lists all locks if the member does not know all changes.
+func changesOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply, watch *watchlog.Watch, quietUntil int64) (*client.GetLocksResult, error) {
+	if ids, known := watch.Between(quietUntil, rep.Table.Revision()); known {
+		if visible := callctx.ViewOf(ctx).Lock; visible != nil { // a hidden lock must not end the wait
+			ids = slices.DeleteFunc(ids, func(id string) bool { return !visible(id) })
+		}
+		res, err := listingOf(ctx, op, req, rep, append([]string{}, ids...))
+		if err != nil {
+			return res, err
+		}
+		if int(res.TotalMatching) == len(ids) { // otherwise the table has forgotten a lock that was freed
+			res.Since = req.After
+			return res, nil
+		}
+	}
+	return listingOf(ctx, op, req, rep, nil)
+}
+
+// sleep waits for a change, at most for d. A member without a leader hears of no change, and
+// must not let its caller believe that there is none.
+func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struct{}, d time.Duration) error {
+	m := c.member
+	timer := m.life.Clock.NewTimer(d)
+	defer timer.Stop()
+	for view := m.loop.Leader(); view.Lead != 0; view = m.loop.Leader() {
+		select {
+		case <-view.Outdated():
+		case <-changed:
+			return nil
+		case <-timer.C:
+			return nil
+		case <-m.life.Ctx.Done():
+			return ErrorOf(op, failure.MemberGone, nil)
+		case <-ctx.Done():
+			return ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+		}
+	}
+	if m.life.Ctx.Err() != nil {
+		return ErrorOf(op, failure.MemberGone, nil)
+	}
+	return ErrorOf(op, &failure.Failure{
+		Code: pb.ErrorCode_NO_LEADER, Reason: "this member has lost its leader while the call waited for changes",
+		Details: map[string]string{"outcome": failure.OutcomeNotProposed},
+	}, nil)
+}
+
+// beyondNames reports whether a filter has more than a LockIDPattern.
+func beyondNames(f *client.LockFilter) bool {
+	return f != nil && (f.OwnerIDPattern != "" || f.OnlyHeld || f.OnlyContested ||
+		f.ExpiresBefore != nil || f.ExpiresAfter != nil || len(f.MetadataFilter) > 0)
+}

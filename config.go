@@ -67,7 +67,7 @@ type Config struct {
 // smallest allowed one, or above the largest, is refused by Open.
 type Limits struct {
 	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms
-	MaxTTL      time.Duration // longest TTL; default 24 h, at most 10 years
+	MaxTTL      time.Duration // longest TTL; default 31 days, at most 10 years
 	DefaultTTL  time.Duration // for a TTL of 0; default 30 s, within the two
 	DefaultWait time.Duration // for a wait time-out of 0; default 60 s, at most MaxWait
 	MaxWait     time.Duration // longest wait time-out; default 24 h, at most 10 years
@@ -117,7 +117,7 @@ func (c *Config) setDefaults() {
 
 func (l *Limits) setDefaults() {
 	setDefault(&l.MinTTL, 100*time.Millisecond)
-	setDefault(&l.MaxTTL, 24*time.Hour)
+	setDefault(&l.MaxTTL, 31*24*time.Hour)
 	setDefault(&l.DefaultTTL, 30*time.Second)
 	setDefault(&l.DefaultWait, time.Minute)
 	setDefault(&l.MaxWait, 24*time.Hour)

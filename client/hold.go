@@ -19,7 +19,7 @@ type holdOptions struct {
 
 // WithTTL sets how long the lock outlives a holder that has died, and how long a
 // holder may be cut off without losing it. It is renewed every third of that.
-// The default is 30 s; the cluster takes 100 ms to 24 h unless it is told
+// The default is 30 s; the cluster takes 100 ms to 31 days unless it is told
 // otherwise (ErrInvalidTTL).
 func WithTTL(ttl time.Duration) HoldOption {
 	return func(o *holdOptions) {

@@ -13,7 +13,7 @@ type AcquireRequest struct {
 	ClientID string
 
 	// TTL is how long the grant lasts unless it is renewed. Zero means the
-	// cluster's default (30 s). Out of bounds (100 ms to 24 h): ErrInvalidTTL.
+	// cluster's default (30 s). Out of bounds (100 ms to 31 days): ErrInvalidTTL.
 	TTL time.Duration
 
 	// Wait says whether to join the queue when the lock is held.
@@ -77,7 +77,7 @@ type RenewRequest struct {
 	Version int64
 
 	// NewTTL is how long the grant lasts from now on. Zero and anything else
-	// out of bounds (100 ms to 24 h): ErrInvalidTTL.
+	// out of bounds (100 ms to 31 days): ErrInvalidTTL.
 	NewTTL time.Duration
 }
 

@@ -154,12 +154,12 @@ func fieldInputs() []badInput {
 		return badInput{name: "Acquire: " + name, call: acquireOf(edit), code: code, field: field, value: value, min: low, max: high}
 	}
 	return []badInput{
-		acquire("ttl too short", "ttl", `"99ms"`, "100ms", "24h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 99 * time.Millisecond }),
-		acquire("ttl a nanosecond too short", "ttl", "", "100ms", "24h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 100*time.Millisecond - 1 }),
-		acquire("ttl negative", "ttl", `"-1s"`, "100ms", "24h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = -time.Second }),
-		acquire("ttl too long", "ttl", "", "100ms", "24h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = day + 1 }),
-		acquire("ttl endless", "ttl", "", "100ms", "24h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 1<<63 - 1 }),
-		acquire("ttl of the distant past", "ttl", "", "100ms", "24h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = -1 << 63 }),
+		acquire("ttl too short", "ttl", `"99ms"`, "100ms", "744h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 99 * time.Millisecond }),
+		acquire("ttl a nanosecond too short", "ttl", "", "100ms", "744h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 100*time.Millisecond - 1 }),
+		acquire("ttl negative", "ttl", `"-1s"`, "100ms", "744h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = -time.Second }),
+		acquire("ttl too long", "ttl", "", "100ms", "744h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 31*day + 1 }),
+		acquire("ttl endless", "ttl", "", "100ms", "744h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = 1<<63 - 1 }),
+		acquire("ttl of the distant past", "ttl", "", "100ms", "744h0m0s", ttl, func(r *client.AcquireRequest) { r.TTL = -1 << 63 }),
 		acquire("wait negative", "wait_timeout", `"-1ns"`, "0s", "24h0m0s", argument, func(r *client.AcquireRequest) { r.Wait, r.WaitTimeout = true, -1 }),
 		acquire("wait too long", "wait_timeout", "", "0s", "24h0m0s", argument, func(r *client.AcquireRequest) { r.Wait, r.WaitTimeout = true, day+1 }),
 		acquire("priority too low", "priority", `"-1001"`, "-1000", "1000", argument, func(r *client.AcquireRequest) { r.Priority = -1001 }),
@@ -179,10 +179,10 @@ func fieldInputs() []badInput {
 		acquire("metadata with broken UTF-8", "metadata", "", "", "", argument, func(r *client.AcquireRequest) {
 			r.Metadata = map[string]string{"k": "\xff"}
 		}),
-		{name: "Renew: new_ttl zero", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = 0 }), code: ttl, field: "new_ttl", value: `"0s"`, min: "100ms", max: "24h0m0s"},
-		{name: "Renew: new_ttl too short", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = 1 }), code: ttl, field: "new_ttl", value: `"1ns"`, min: "100ms", max: "24h0m0s"},
-		{name: "Renew: new_ttl negative", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = -1 }), code: ttl, field: "new_ttl", value: `"-1ns"`, min: "100ms", max: "24h0m0s"},
-		{name: "Renew: new_ttl too long", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = day + 1 }), code: ttl, field: "new_ttl", min: "100ms", max: "24h0m0s"},
+		{name: "Renew: new_ttl zero", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = 0 }), code: ttl, field: "new_ttl", value: `"0s"`, min: "100ms", max: "744h0m0s"},
+		{name: "Renew: new_ttl too short", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = 1 }), code: ttl, field: "new_ttl", value: `"1ns"`, min: "100ms", max: "744h0m0s"},
+		{name: "Renew: new_ttl negative", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = -1 }), code: ttl, field: "new_ttl", value: `"-1ns"`, min: "100ms", max: "744h0m0s"},
+		{name: "Renew: new_ttl too long", call: renewOf(func(r *client.RenewRequest) { r.NewTTL = 31*day + 1 }), code: ttl, field: "new_ttl", min: "100ms", max: "744h0m0s"},
 		{name: "EnqueueWaiter: priority", call: enqueueOf(func(r *client.EnqueueWaiterRequest) { r.Priority = 1001 }), code: argument, field: "priority", value: `"1001"`, min: "-1000", max: "1000"},
 		{name: "EnqueueWaiter: timeout negative", call: enqueueOf(func(r *client.EnqueueWaiterRequest) { r.Timeout = -1 }), code: argument, field: "timeout", value: `"-1ns"`, min: "0s", max: "24h0m0s"},
 		{name: "EnqueueWaiter: timeout too long", call: enqueueOf(func(r *client.EnqueueWaiterRequest) { r.Timeout = day + 1 }), code: argument, field: "timeout", min: "0s", max: "24h0m0s"},
@@ -256,7 +256,7 @@ func TestGoodInputAtTheBounds(t *testing.T) {
 			{LockID: long, ClientID: long, RequestID: strings.Repeat("r", 128), Metadata: metadata},
 			{LockID: unicode, ClientID: unicode, RequestID: unicode, Metadata: map[string]string{unicode: "\x00\n"}},
 			{LockID: "a", ClientID: "me", TTL: 100 * time.Millisecond, Priority: 1000, WaitTimeout: -1},
-			{LockID: "b", ClientID: "me", TTL: 24 * time.Hour, Priority: -1000, Wait: true, WaitTimeout: 24 * time.Hour},
+			{LockID: "b", ClientID: "me", TTL: 31 * 24 * time.Hour, Priority: -1000, Wait: true, WaitTimeout: 24 * time.Hour},
 			{LockID: "c", ClientID: "me", Attempt: -1 << 31},
 			{LockID: "d", ClientID: "me", Attempt: 1<<31 - 1},
 		} {

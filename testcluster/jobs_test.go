@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -109,5 +110,22 @@ func TestDiningPhilosophers(t *testing.T) {
 			})
 		}
 		table.Wait()
+	})
+}
+
+func TestOnceLongPeriod(t *testing.T) {
+	eachPlace(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
+		const month = 31 * 24 * time.Hour
+		runs := 0
+		count := func(context.Context, int64) error { runs++; return nil }
+		ran, err := client.Once(t.Context(), cl, "invoices", month+1, count)
+		wantError(t, err, client.ErrInvalidTTL, pb.ErrorCode_INVALID_TTL, "max", month.String())
+		if ran || runs != 0 {
+			t.Error("a job ran whose success could not have been recorded")
+		}
+		if ran, err := client.Once(t.Context(), cl, "invoices", month, count); !ran || err != nil {
+			t.Errorf("a monthly job: %v, %v", ran, err)
+		}
+		within(t, "what is left of the period", time.Until(look(t, cl, "invoices:done").ExpiresAt), month-time.Second, month)
 	})
 }

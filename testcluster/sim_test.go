@@ -132,6 +132,7 @@ type lab struct {
 	record  *history.Recorder
 	guard   fence.Guard // of what the locks protect
 	holders *holders
+	jobs    jobLog
 	desks   []*desk
 	nemesis *nemesis
 	report  *history.Report // in the end

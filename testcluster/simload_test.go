@@ -183,6 +183,11 @@ func workloads() []workload {
 		{"burst", (*worker).burst},
 		{"list", (*worker).list},
 		{"status", (*worker).status},
+		{"set", (*worker).set},
+		{"lead", (*worker).lead},
+		{"scheduled job", (*worker).job},
+		{"watch", (*worker).watch},
+		{"changes", (*worker).changes},
 	}
 }
 

@@ -221,6 +221,8 @@ func (c *child) do(req *request) (a answer, err error) {
 		a.Index, a.Hash, err = c.member.Node().StateHash(ctx)
 	case "hold":
 		a, err = c.hold(req)
+	case "instance":
+		err = c.startInstance(req.Version)
 	case "look":
 		err = c.look()
 	case "work":

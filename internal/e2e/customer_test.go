@@ -77,10 +77,15 @@ func (s *customer) run() (err error) {
 	}
 	d := rand.New(rand.NewPCG(s.cfg.Seed, workers))
 	work.Go(func() { s.repeat(func() { s.look(d) }) })
+	var wrong error
+	work.Go(func() {
+		d := rand.New(rand.NewPCG(s.cfg.Seed, workers+1))
+		s.repeat(func() { wrong = errors.Join(wrong, s.watch(s.lock(d))) })
+	})
 	_, err = io.Copy(io.Discard, os.Stdin)
 	s.over.Store(true)
 	work.Wait()
-	return errors.Join(err, c.Close(), s.c.finish())
+	return errors.Join(err, wrong, c.Close(), s.c.finish())
 }
 
 func (s *customer) repeat(turn func()) {
@@ -132,6 +137,8 @@ func (w *worker) turn() {
 		w.stale(ctx)
 	case 4:
 		w.take(ctx, &client.AcquireRequest{LockID: lock})
+	case 5, 6:
+		w.job(ctx, lock)
 	default:
 		w.take(ctx, &client.AcquireRequest{
 			LockID: lock, Wait: true, WaitTimeout: time.Second + w.upTo(4*time.Second), Priority: int32(w.d.IntN(4)) - 1,

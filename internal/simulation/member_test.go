@@ -188,6 +188,7 @@ func (m *simMember) start(id storage.Identity, found *bootstrap.Recovered) {
 		Tick: simTick, ElectionTicks: simElectionTicks, RequestTimeout: 10 * time.Second,
 		Limits: &m.s.shape.limits, Compaction: m.s.shape.snapshots,
 		Newest: m.cfg.Newest, Seed: m.s.dice.Uint64() >> 1, Logger: slog.New(slog.DiscardHandler),
+		Watchers: &simWatcher{m: m},
 	})
 	if err != nil {
 		m.s.fail("%s: %w", m.name, err)

@@ -4,16 +4,20 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/snapshot"
@@ -224,4 +228,60 @@ func TestSnapshotsThatAreRefusedAtTheStart(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, err, c.want)
 		}
 	}
+}
+
+// A member that starts from a snapshot, and later gets the leader's, keeps one table and not two.
+func TestReplacedTableLeavesMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := storage.NewMemoryStorage()
+		first, err := Open(Config{Name: "n1", Storage: disk, Snapshots: Snapshots{MinLogBytes: 1 << 10}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range 20 {
+			if _, err := first.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: strconv.Itoa(i), ClientID: "me"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		if err := first.Close(); err != nil {
+			t.Fatal(err)
+		}
+		n := openAlone(t, disk.Reopen())
+		loaded, err := loop.Look(t.Context(), n.loop, func(r *replica.Replica) weak.Pointer[table] {
+			if begin, _, _ := r.LogRange(); begin.GetIndex() <= snapshot.FirstIndex {
+				t.Error("the member did not start from a snapshot")
+			}
+			offerEmptyTable(t, n, r)
+			return weak.Make(r.Table().(*table))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if held, err := loop.Look(t.Context(), n.loop, func(r *replica.Replica) int { return r.Table().HeldCount() }); held != 0 || err != nil {
+			t.Fatalf("the snapshot is not installed: %d locks, %v", held, err)
+		}
+		runtime.GC()
+		if loaded.Value() != nil {
+			t.Error("the table of the start is still in memory")
+		}
+	})
+}
+
+// offerEmptyTable offers a snapshot without locks, as a leader of the next term would.
+func offerEmptyTable(t *testing.T, n *Node, r *replica.Replica) {
+	id, st := n.bootstrap.Identity(), r.Status()
+	h := &snapshot.Header{
+		Format: command.NewestFormat, Cluster: id.ClusterID, Index: st.Applied + 100, Term: st.Term + 1,
+		Conf: snapshot.ConfOf(st.Conf), Members: *st.Roster,
+	}
+	size, err := fsm.Save(t.Context(), n.cfg.Storage, h, NewStateMachine().View())
+	if err != nil {
+		t.Error(err)
+	}
+	r.OfferSnapshot(&raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: new(id.NodeID() + 1), To: new(id.NodeID()), Term: new(h.Term),
+		Snapshot: &raftpb.Snapshot{Metadata: h.Meta()},
+	}, &fsm.Loaded{Header: h, Table: NewStateMachine(), Size: size})
 }

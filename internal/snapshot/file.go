@@ -122,5 +122,6 @@ func Read(r io.Reader, take func(num Record, record []byte) error) (_ *Header, h
 	if err != nil {
 		return nil, 0, err
 	}
-	return &walker.header, walker.end.hash, nil
+	// A copy: a pointer into the walker would keep take, and the table behind it, in memory.
+	return new(walker.header), walker.end.hash, nil
 }

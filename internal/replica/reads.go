@@ -120,7 +120,7 @@ func (rd *reads) expire(m moment, electionTicks int, mayRepeat bool) (repeat []u
 	stale := false
 	for _, round := range rd.rounds {
 		switch late := !round.confirmed && m.ticks-round.begun > electionTicks; {
-		case late && mayRepeat && !slices.ContainsFunc(round.calls, m.tooLate):
+		case late && mayRepeat && len(round.calls) > 0 && !slices.ContainsFunc(round.calls, m.tooLate):
 			round.begun = m.ticks
 			repeat = append(repeat, round.id)
 		case late:

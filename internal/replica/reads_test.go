@@ -103,3 +103,29 @@ func TestReadOverASlowWayOfCalls(t *testing.T) {
 		t.Errorf("after 5 election time-outs, over a way that takes 2: %+v, %t", rep, ok)
 	}
 }
+
+// A round whose reads have all timed out is not asked about again. It would keep its place
+// among the few that may be unconfirmed, and new reads would wait behind it.
+func TestRoundEndsWithItsLastRead(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	from := l.nodes[n.id%3]
+	from.r.requestTimeout = testElection / 2
+	for range maxReadRounds {
+		submitRead(l, from).Patience = from.r.requestTimeout
+		l.turn(from, 0)
+	}
+	for range 3 * testElectionTicks {
+		l.now = l.now.Add(testTick)
+		for _, m := range l.nodes {
+			n.calls = nil // the leader answers no question, but its heartbeats arrive
+			l.turn(m, 1)
+		}
+	}
+	n.calls = nil
+	c := submitRead(l, from)
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || rep.Failure != nil {
+		t.Errorf("a new read waits behind %d rounds: %+v", len(from.r.reads.rounds), rep.Failure)
+	}
+}

@@ -130,15 +130,15 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 		unsure = unsure || f.Outcome() == failure.OutcomeUnknown
 		refused := f.Details[failure.DetailChange] != ""
 		over := err != nil || f.Closed || refused || clock.Now().Sub(begun) >= l.cfg.RequestTimeout
-		if over || f.Code != pb.ErrorCode_UNAVAILABLE && f.Code != pb.ErrorCode_NO_LEADER {
-			if unsure && !refused {
-				f = f.StillUnknown()
+		if !over && (f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_NO_LEADER) {
+			if err = l.life.Pause(ctx, l.cfg.Tick); err == nil {
+				continue
 			}
-			return f, err
 		}
-		if err := l.life.Pause(ctx, l.cfg.Tick); err != nil {
-			return f, err
+		if unsure && !refused {
+			f = f.StillUnknown()
 		}
+		return f, err
 	}
 }
 

@@ -1,0 +1,38 @@
+package loop
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/lifetime"
+	"github.com/raftlock/raftlock/internal/membership"
+)
+
+// The first attempt may have changed the members. The caller must hear that, also if
+// its context ends in the pause after a later attempt that was not proposed.
+func TestChangeStaysUnknownWhenCancelledInAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		life := lifetime.New(clock.Clock{}, slog.New(slog.DiscardHandler))
+		l := New(Config{Life: life, Tick: time.Second, RequestTimeout: time.Minute})
+		close(l.running)
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			defer cancel()
+			for _, f := range []*failure.Failure{failure.LeaderLost, failure.NotProposed} {
+				<-l.inbox.wake
+				in, _ := l.inbox.take(arrivals{})
+				in.calls[0].Abort(f)
+			}
+			synctest.Wait()
+		}()
+		f, err := l.ChangeMembers(ctx, &membership.Request{Transfer: "n2"})
+		if err == nil || f.Outcome() != failure.OutcomeUnknown {
+			t.Errorf("outcome %q, error %v", f.Outcome(), err)
+		}
+	})
+}

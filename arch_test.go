@@ -34,7 +34,8 @@ var arrows = map[string][]string{
 	"internal/clock":   {},
 	"internal/callctx": {},
 	"internal/input":   {},
-	"client":           {"pb", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
+	"metrics":          {},
+	"client":           {"pb", "metrics", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
 
 	"internal/withdrawal":      {},
 	"internal/codec":           {},
@@ -49,11 +50,14 @@ var arrows = map[string][]string{
 	"internal/raftlog":         {"storage"},
 	"internal/frame":           {"internal/snapshot", "internal/failure"},
 	"internal/bootstrap":       {"internal/fsm", "internal/clock"},
-	"internal/replica":         {"internal/fsm", "internal/frame", "internal/raftlog"},
+	"internal/loglimit":        {},
+	"internal/buildinfo":       {},
+	"internal/observe":         {"internal/fsm", "internal/loglimit", "internal/clock", "internal/callctx", "internal/input", "metrics"},
+	"internal/replica":         {"internal/observe", "internal/fsm", "internal/frame", "internal/raftlog"},
 	"internal/loop":            {"internal/replica", "internal/lifetime", "internal/callctx"},
 	"internal/peers":           {"internal/loop", "internal/bootstrap"},
 	"internal/watchlog":        {"internal/lifetime"},
-	"internal/localclient":     {"internal/loop", "internal/watchlog", "client"},
+	"internal/localclient":     {"internal/loop", "internal/watchlog", "internal/buildinfo", "client"},
 	"":                         {"internal/peers", "internal/localclient"},
 	"internal/simulation":      {}, // nothing but tests
 
@@ -67,9 +71,12 @@ var arrows = map[string][]string{
 
 	"internal/lockservice": {"internal/guard", "client", "pb", "internal/clock", "internal/callctx"},
 
-	"prommetrics": {"client"},
-	"fence":       {},
-	"history":     {"client", "pb", "internal/clock"},
+	"prommetrics":         {"client"},
+	"oteltrace":           {"client"},
+	"internal/statuspage": {"internal/overview"},
+	"internal/overview":   {"client"},
+	"fence":               {},
+	"history":             {"client", "pb", "internal/clock"},
 
 	"internal/walstore":      {""},
 	"internal/peerwire":      {""},
@@ -77,11 +84,11 @@ var arrows = map[string][]string{
 	"internal/storagetest":   {""},
 	"internal/transporttest": {""},
 	"testcluster":            {"", "client", "history", "internal/lockservice", "internal/memnet"},
-	"embed":                  {"", "client", "internal/walstore", "internal/peerwire", "internal/lockservice", "internal/connlimit"},
+	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/lockservice", "internal/connlimit"},
 	"internal/connlimit":     {},
 	"internal/e2e":           {}, // nothing but tests
 	"internal/supervise":     {},
-	"cmd/raftlock":           {"", "client", "embed", "history", "internal/supervise", "internal/connlimit"},
+	"cmd/raftlock":           {"", "client", "embed", "history", "prommetrics", "internal/overview", "internal/supervise", "internal/connlimit"},
 	"examples/":              {"", "client", "embed", "fence"}, // each of them
 }
 
@@ -89,10 +96,10 @@ var arrows = map[string][]string{
 // when it is, and drags in a logger. Package fence is for programs that need
 // nothing else of this module.
 var unlinked = map[string][]string{
-	"pb":          {"go.etcd.io/", "go.uber.org/", "github.com/prometheus/"},
-	"client":      {"go.etcd.io/", "go.uber.org/", "github.com/prometheus/", "github.com/google/btree"},
-	"":            {"go.etcd.io/etcd/", "go.uber.org/", "github.com/prometheus/"},
-	"testcluster": {"go.etcd.io/etcd/", "go.uber.org/", "github.com/prometheus/"},
+	"pb":          {"go.etcd.io/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
+	"client":      {"go.etcd.io/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/", "github.com/google/btree"},
+	"":            {"go.etcd.io/etcd/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
+	"testcluster": {"go.etcd.io/etcd/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
 	"fence":       {"github.com/", "go.", "golang.org/", "google.golang.org/"}, // the standard library is all
 }
 

@@ -61,6 +61,10 @@ type Config struct {
 
 	// Snapshots bound the log, on disk and in memory.
 	Snapshots Snapshots
+
+	// Warnings, if set, returns what only the host knows to break soon, such as a
+	// certificate that expires. The status page shows it. It must not block for long.
+	Warnings func() []string
 }
 
 // Limits are bounds on input. Zero means the default; a value below the

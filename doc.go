@@ -92,6 +92,7 @@
 //	peers        streams to and from the other members
 //	loop         the goroutine that runs a replica
 //	replica      the core: raft, heartbeats, group commit, reads, a disk that hangs
+//	observe      counts for the metrics, and log lines about locks and disks
 //	bootstrap    identity, handshake, first start
 //	raftlog      writes the log
 //	frame        what members send to each other
@@ -105,7 +106,7 @@
 //
 // The others in internal are adapters: walstore is the disk, peerwire the network between
 // members, and lockservice the gRPC service for clients. guard checks their permissions,
-// and certs reads certificates.
+// and certs reads certificates. overview and statuspage show a cluster to people.
 //
 // docs/locktable.md specifies the table. docs/design.md gives the reasons.
 // docs/guarantees.md names the tests of each promise.

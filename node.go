@@ -17,9 +17,11 @@ import (
 	"github.com/raftlock/raftlock/internal/localclient"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/internal/peers"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/watchlog"
+	"github.com/raftlock/raftlock/metrics"
 )
 
 // Node is one member of a lock cluster. All methods may be called concurrently.
@@ -36,6 +38,7 @@ import (
 //	dialer       1 per member that has not come    internal/peers
 //	matcher      1 while patterns are watched      internal/watchlog
 //	withdrawal   1 per call that was given up      internal/localclient
+//	survey       1 per member, for a status        internal/localclient
 type Node struct {
 	cfg       Config
 	life      *lifetime.Lifetime
@@ -44,6 +47,7 @@ type Node struct {
 	peers     *peers.Peers
 	local     *localclient.Member
 	watchers  *watchlog.Log
+	recorder  *observe.Recorder
 
 	done chan struct{} // closed when everything has ended
 
@@ -93,9 +97,13 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	}
 	n := &Node{cfg: cfg, bootstrap: start, done: make(chan struct{})}
 	n.life = lifetime.New(boot.Clock, cfg.Logger.With("member", cfg.Name))
-	n.loop = loop.New(loop.Config{Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout})
+	n.recorder = observe.New(n.life.Clock, n.life.Logger)
+	n.loop = loop.New(loop.Config{
+		Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Recorder: n.recorder,
+	})
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot,
+		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
 		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval,
 	}
 	if cfg.Transport != nil {
@@ -106,6 +114,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	n.local = localclient.New(localclient.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
+		AskPeer: n.peers.AskForReport, Warnings: cfg.Warnings, Recorder: n.recorder,
 	})
 	if cfg.Transport != nil {
 		if err := cfg.Transport.Serve(func(s PeerStream) { n.peers.Accept(s) }); err != nil {
@@ -164,6 +173,10 @@ func (n *Node) ClusterID() string {
 	}
 	return fmt.Sprintf("%016x", id)
 }
+
+// Metrics returns what this member has measured. Give the node to prommetrics.NewMember
+// to export that to Prometheus. It also works after Close, and returns when ctx ends.
+func (n *Node) Metrics(ctx context.Context) metrics.Member { return n.local.Metrics(ctx) }
 
 // StateHash returns a hash of the lock table and the members, and the index of the
 // last entry in it: at one index it is equal on all members. It returns ctx's error, or
@@ -246,7 +259,7 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, found *bootstrap.Recovered
 		Log: log, Table: NewStateMachine(), State: found.State, Roster: found.Members,
 		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
 		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: replica.Compaction(n.cfg.Snapshots),
-		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger, Watchers: n.watchers,
+		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
 	}
 }
 

@@ -1,6 +1,7 @@
 package raftlock
 
 import (
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -37,6 +38,21 @@ func (t *table) Info(id string) (command.Lock, bool) {
 
 // Waiters lists a lock's queue in its order.
 func (v *tableView) Waiters(id string) []fsm.Waiter { return v.queue.views(id) }
+
+// OldestWaiter implements fsm.View.
+func (v *tableView) OldestWaiter(except string) (joined int64, ok bool) {
+	v.queue.Ascend(func(w waiter) bool {
+		if (!ok || w.joined < joined) && !hasKey(w.metadata, except) {
+			joined, ok = w.joined, true
+		}
+		return true
+	})
+	return joined, ok
+}
+
+func hasKey(m *command.Metadata, key string) bool {
+	return m != nil && slices.ContainsFunc(*m, func(p command.Pair) bool { return p.Key == key })
+}
 
 // readView is view, except that a grant whose end has come is read as ended,
 // though the entry that ends it is still to be applied.

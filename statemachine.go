@@ -76,6 +76,8 @@ type table struct {
 	results []command.Result
 	events  []fsm.Event
 	changed []string
+	endings []fsm.End
+	waits   []int64
 	work    openLock // the lock of the command or end at hand
 }
 
@@ -145,7 +147,7 @@ func (t *table) ApplyEach(e *command.Entry, each func(i int, r *command.Result))
 	more := t.sweep()
 	return fsm.Outcome{
 		Results: t.results, Events: t.events, Changed: t.changed, More: more, Expired: t.expired,
-		Granted: t.granted, Ended: t.ended, HeldFor: t.heldFor,
+		Granted: t.granted, Ended: t.ended, HeldFor: t.heldFor, Ends: t.endings, Waits: t.waits,
 	}
 }
 
@@ -156,6 +158,8 @@ func (t *table) begin(e *command.Entry) {
 	const keep = 4096
 	t.format, t.wall, t.bounds = e.Format, e.Wall, e.Bounds
 	t.expired, t.granted, t.ended, t.heldFor = 0, 0, 0, 0
+	clear(t.endings)
+	t.endings, t.waits = t.endings[:0], t.waits[:0]
 	if cap(t.results) > keep {
 		t.results = nil
 	}
@@ -238,6 +242,7 @@ func (t *table) expire(l *openLock, due command.Time) {
 		l.flags &^= lockRetried // its caller may not have been told, and be on its way
 	}
 	t.expired++
+	t.noteEnd(l, fsm.Expired)
 	t.free(l, due)
 }
 
@@ -437,6 +442,7 @@ func (t *table) queued(w *waiter, position int, r *command.Result) {
 
 func (t *table) release(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	if r.Code = l.refusal(c); r.Code == pb.ErrorCode_OK {
+		t.noteEnd(l, fsm.Released)
 		r.Promoted = t.free(l, due)
 	}
 }
@@ -507,6 +513,7 @@ func (t *table) withdraw(l *openLock, c *command.Command, due command.Time, r *c
 		t.leave(l, &w, fsm.Cancelled)
 	}
 	if l.held() && l.heldBy(id) {
+		t.noteEnd(l, fsm.Withdrawn)
 		r.Promoted = t.free(l, due)
 	}
 	if id.Request != "" {
@@ -577,8 +584,14 @@ func (t *table) free(l *openLock, due command.Time) (promoted bool) {
 	return promoted
 }
 
+// noteEnd puts a grant that is about to end into the outcome.
+func (t *table) noteEnd(l *openLock, how fsm.EndKind) {
+	t.endings = append(t.endings, fsm.End{Lock: l.id, Owner: l.owner, Token: l.version, Held: max(0, t.wall-l.since), How: how})
+}
+
 // promote makes a waiter the holder.
 func (t *table) promote(l *openLock, w *waiter) {
+	t.waits = append(t.waits, max(0, t.wall-w.joined))
 	g := grant{id: w.identity(), end: t.at.Plus(w.ttl), metadata: w.metadata}
 	if w.flags&waiterRetried != 0 {
 		g.flags = lockRetried

@@ -38,6 +38,7 @@ var added = []string{
 	"HoldOption",
 	"Lead",
 	"Locks",
+	"MemberStatus",
 	"NewClientID",
 	"NoWait",
 	"Once",
@@ -58,6 +59,8 @@ var addedFields = map[string][]string{
 	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},
 	"GetLocksResult":    {"Revision int64", "Since int64"},
 	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles"},
+	"GetStatusRequest":  {"IncludeMembers bool"},
+	"ClusterStatus":     {"Members []*MemberStatus"},
 }
 
 func TestExportedNamesAreTheIntendedOnes(t *testing.T) {

@@ -135,7 +135,18 @@ func statusOf(r *pb.GetStatusResponse) *ClusterStatus {
 		RaftStatus: raftOf(r.GetRaftStatus()),
 		LockStats:  statsOf(r.GetLockStats()),
 		Health:     healthOf(r.GetHealth()),
+		Members:    membersOf(r.GetMembers()),
 	}
+}
+
+func membersOf(members []*pb.MemberStatus) (list []*MemberStatus) {
+	for _, m := range members {
+		list = append(list, &MemberStatus{
+			Name: m.GetName(), Role: m.GetRole(), Answers: m.GetAnswers(), Problem: m.GetProblem(), Warnings: m.GetWarnings(),
+			LagKnown: m.GetLagKnown(), Lag: m.GetLag(), DiskLatency: m.GetDiskLatency().AsDuration(), Version: m.GetVersion(),
+		})
+	}
+	return list
 }
 
 func raftOf(r *pb.RaftStatus) *RaftStatus {

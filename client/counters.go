@@ -3,6 +3,8 @@ package client
 import (
 	"sync"
 	"time"
+
+	"github.com/raftlock/raftlock/metrics"
 )
 
 // counters is the Metrics of one client.
@@ -12,6 +14,7 @@ type counters struct {
 		operations  map[string]*operation
 		redirects   uint64
 		connections int
+		locksLost   uint64
 	}
 }
 
@@ -21,7 +24,7 @@ var _ Metrics = (*counters)(nil)
 // from the calls' ends, so that they have a count of their own.
 type operation struct {
 	OperationMetrics
-	observed uint64
+	durations metrics.Histogram
 }
 
 func newCounters() *counters {
@@ -59,7 +62,7 @@ func (o *operation) end(ok bool) {
 }
 
 func (o *operation) observe(d time.Duration) {
-	o.observed++
+	o.durations.Observe(d)
 	o.Latency += d
 	o.MaxLatency = max(o.MaxLatency, d)
 }
@@ -109,10 +112,10 @@ func (c *counters) GetSuccessRate(name string) float64 {
 
 func (c *counters) GetAverageLatency(name string) time.Duration {
 	o := c.get(name)
-	if o.observed == 0 {
+	if o.durations.Count == 0 {
 		return 0
 	}
-	return o.Latency / time.Duration(o.observed)
+	return o.Latency / time.Duration(o.durations.Count)
 }
 
 func (c *counters) GetMaxLatency(name string) time.Duration { return c.get(name).MaxLatency }
@@ -133,7 +136,7 @@ func (c *counters) Reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.mu.operations)
-	c.mu.redirects, c.mu.connections = 0, 0
+	c.mu.redirects, c.mu.connections, c.mu.locksLost = 0, 0, 0
 }
 
 func (c *counters) Snapshot() MetricsSnapshot {
@@ -148,4 +151,22 @@ func (c *counters) Snapshot() MetricsSnapshot {
 		s.Operations[name] = o.OperationMetrics
 	}
 	return s
+}
+
+func (c *counters) lockLost() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.locksLost++
+}
+
+// Measured implements metrics.ClientSource. The interface Metrics cannot get new
+// methods: users have mocks of it.
+func (c *counters) Measured() metrics.Client {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m := metrics.Client{LocksLost: c.mu.locksLost, Calls: make(map[string]metrics.Histogram, len(c.mu.operations))}
+	for name, o := range c.mu.operations {
+		m.Calls[name] = o.durations
+	}
+	return m
 }

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/input"
 )
 
 const (
@@ -39,6 +41,7 @@ const (
 // token. So send the token with every write.
 //
 // The options are those of Hold. NoWait and WithWait are ErrInvalidArgument: use Do.
+// Lead adds raftlock_lead=true to the metadata, so that its waiters cause no alert.
 func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	o, err := optionsOf(c, name, opts)
 	switch {
@@ -49,6 +52,7 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 	case !o.req.Wait || o.req.WaitTimeout != 0:
 		return badArgument("Lead", "wait", o.req.WaitTimeout, "Lead waits until its context ends; use Do with NoWait or WithWait")
 	}
+	o.req.Metadata = markedAsLead(o.req.Metadata)
 	candidate := candidate{options: o, client: c, clock: clock.Of(c)}
 	for {
 		h, err := candidate.await(ctx)
@@ -61,6 +65,17 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 		}
 		candidate.failure = loss
 	}
+}
+
+// markedAsLead returns a copy of metadata with the entry that tells alerts and the status
+// page that a long wait is normal here. Full metadata stays as it is.
+func markedAsLead(metadata map[string]string) map[string]string {
+	if len(metadata) >= input.MaxEntries {
+		return metadata
+	}
+	marked := map[string]string{input.LeadKey: "true"}
+	maps.Copy(marked, metadata)
+	return marked
 }
 
 // serveTerm calls fn under a hold and releases it, also when fn panics.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -289,6 +290,9 @@ func (l *lease) endLocked(cause error) {
 		cancel(cause)
 	}
 	l.mu.cancels = nil
+	if counter, ok := l.client.(metrics.LossCounter); ok && errors.Is(cause, ErrLockLost) {
+		counter.CountLostLock()
+	}
 }
 
 // renew lets the grant last for ttl from now. It returns at the lease's end, too.

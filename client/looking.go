@@ -129,7 +129,7 @@ func (c *remote) GetStatus(ctx context.Context, req *GetStatusRequest) (*Cluster
 	answer := new(pb.GetStatusResponse)
 	f := c.run(ctx, &exchange{
 		op: op, method: pb.RaftLock_GetStatus_FullMethodName, lane: laneCalls, reads: true, itself: true,
-		ask:    always(&pb.GetStatusRequest{IncludeReplicationDetails: req.IncludeReplicationDetails}),
+		ask:    always(&pb.GetStatusRequest{IncludeReplicationDetails: req.IncludeReplicationDetails, IncludeMembers: req.IncludeMembers}),
 		answer: answer, accepted: func() bool { return answer.GetRaftStatus() != nil },
 	})
 	if f != nil {

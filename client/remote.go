@@ -142,6 +142,13 @@ func (c *remote) GetMetrics() Metrics {
 	return c.metrics
 }
 
+// CountLostLock implements metrics.LossCounter.
+func (c *remote) CountLostLock() {
+	if c.metrics != nil {
+		c.metrics.lockLost()
+	}
+}
+
 // GetLeaderAddress returns the leader that the last answer named.
 func (c *remote) GetLeaderAddress() string { return c.endpoints.leader() }
 

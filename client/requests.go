@@ -171,6 +171,10 @@ type GetStatusRequest struct {
 	// IncludeReplicationDetails asks how far each peer has come. Only the
 	// leader knows.
 	IncludeReplicationDetails bool
+
+	// IncludeMembers has the member ask all other members how they are. That takes
+	// up to a second when one of them does not answer.
+	IncludeMembers bool
 }
 
 // HealthRequest asks a member whether it can serve.

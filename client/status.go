@@ -12,6 +12,42 @@ type ClusterStatus struct {
 
 	// Health says whether that member can serve.
 	Health *HealthStatus
+
+	// Members are all members, ordered by name, if IncludeMembers was set. Members
+	// of older versions leave it empty.
+	Members []*MemberStatus
+}
+
+// MemberStatus is what one member says about itself, or why it says nothing. It
+// can be a second old.
+type MemberStatus struct {
+	// Name is the member's name.
+	Name string
+
+	// Role is Leader, Follower, Candidate or Learner. It is empty if the member does
+	// not answer.
+	Role string
+
+	// Answers reports whether it answered the member that was asked.
+	Answers bool
+
+	// Problem says why it does not answer, or cannot serve. It is empty if it serves.
+	Problem string
+
+	// Warnings say what will break next, such as a slow disk.
+	Warnings []string
+
+	// LagKnown reports whether the leader has told the Lag.
+	LagKnown bool
+
+	// Lag is how many log entries the member lacks.
+	Lag uint64
+
+	// DiskLatency is how long its recent writes to the log took, on average.
+	DiskLatency time.Duration
+
+	// Version is its version of raftlock.
+	Version string
 }
 
 // RaftStatus is the raft group as one member sees it. Members may differ by

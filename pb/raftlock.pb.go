@@ -190,7 +190,7 @@ func (x HealthStatus_ServingStatus) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealthStatus_ServingStatus.Descriptor instead.
 func (HealthStatus_ServingStatus) EnumDescriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{31, 0}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // ErrorDetail explains a refusal.
@@ -1431,8 +1431,10 @@ type GetStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the answer tells how far each peer has come (known to the leader).
 	IncludeReplicationDetails bool `protobuf:"varint,1,opt,name=include_replication_details,json=includeReplicationDetails,proto3" json:"include_replication_details,omitempty"`
-	unknownFields             protoimpl.UnknownFields
-	sizeCache                 protoimpl.SizeCache
+	// Whether the member asks all other members how they are. That takes up to a second.
+	IncludeMembers bool `protobuf:"varint,100,opt,name=include_members,json=includeMembers,proto3" json:"include_members,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetStatusRequest) Reset() {
@@ -1472,6 +1474,13 @@ func (x *GetStatusRequest) GetIncludeReplicationDetails() bool {
 	return false
 }
 
+func (x *GetStatusRequest) GetIncludeMembers() bool {
+	if x != nil {
+		return x.IncludeMembers
+	}
+	return false
+}
+
 // GetStatusResponse answers a GetStatusRequest.
 type GetStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1480,7 +1489,9 @@ type GetStatusResponse struct {
 	// Counts over the table of locks.
 	LockStats *LockManagerStats `protobuf:"bytes,2,opt,name=lock_stats,json=lockStats,proto3" json:"lock_stats,omitempty"`
 	// Whether this member can serve.
-	Health        *HealthStatus `protobuf:"bytes,3,opt,name=health,proto3" json:"health,omitempty"`
+	Health *HealthStatus `protobuf:"bytes,3,opt,name=health,proto3" json:"health,omitempty"`
+	// All members, by name, if they were asked for.
+	Members       []*MemberStatus `protobuf:"bytes,100,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1536,6 +1547,131 @@ func (x *GetStatusResponse) GetHealth() *HealthStatus {
 	return nil
 }
 
+func (x *GetStatusResponse) GetMembers() []*MemberStatus {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// MemberStatus is what one member says about itself, or why it says nothing.
+type MemberStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member's name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Leader, Follower, Candidate or Learner. Empty if it does not answer.
+	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	// Whether it answered the member that was asked.
+	Answers bool `protobuf:"varint,3,opt,name=answers,proto3" json:"answers,omitempty"`
+	// Why it does not answer, or cannot serve. Empty if it serves.
+	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	// What will break next, such as a slow disk.
+	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Whether the leader has told the lag.
+	LagKnown bool `protobuf:"varint,6,opt,name=lag_known,json=lagKnown,proto3" json:"lag_known,omitempty"`
+	// How many log entries it lacks.
+	Lag uint64 `protobuf:"varint,7,opt,name=lag,proto3" json:"lag,omitempty"`
+	// How long its recent writes to the log took, on average.
+	DiskLatency *durationpb.Duration `protobuf:"bytes,8,opt,name=disk_latency,json=diskLatency,proto3" json:"disk_latency,omitempty"`
+	// Its version of raftlock.
+	Version       string `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberStatus) Reset() {
+	*x = MemberStatus{}
+	mi := &file_pb_raftlock_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberStatus) ProtoMessage() {}
+
+func (x *MemberStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_pb_raftlock_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
+func (*MemberStatus) Descriptor() ([]byte, []int) {
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *MemberStatus) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MemberStatus) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *MemberStatus) GetAnswers() bool {
+	if x != nil {
+		return x.Answers
+	}
+	return false
+}
+
+func (x *MemberStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *MemberStatus) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *MemberStatus) GetLagKnown() bool {
+	if x != nil {
+		return x.LagKnown
+	}
+	return false
+}
+
+func (x *MemberStatus) GetLag() uint64 {
+	if x != nil {
+		return x.Lag
+	}
+	return 0
+}
+
+func (x *MemberStatus) GetDiskLatency() *durationpb.Duration {
+	if x != nil {
+		return x.DiskLatency
+	}
+	return nil
+}
+
+func (x *MemberStatus) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
 // HealthRequest asks a member whether it can serve.
 type HealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1547,7 +1683,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_pb_raftlock_proto_msgTypes[19]
+	mi := &file_pb_raftlock_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1695,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[19]
+	mi := &file_pb_raftlock_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1708,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{19}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HealthRequest) GetServiceName() string {
@@ -1597,7 +1733,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_pb_raftlock_proto_msgTypes[20]
+	mi := &file_pb_raftlock_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1745,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[20]
+	mi := &file_pb_raftlock_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1758,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{20}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HealthResponse) GetStatus() HealthStatus_ServingStatus {
@@ -1655,7 +1791,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_pb_raftlock_proto_msgTypes[21]
+	mi := &file_pb_raftlock_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1803,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[21]
+	mi := &file_pb_raftlock_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1816,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{21}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{22}
 }
 
 // PingResponse says that it does.
@@ -1694,7 +1830,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_pb_raftlock_proto_msgTypes[22]
+	mi := &file_pb_raftlock_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +1842,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[22]
+	mi := &file_pb_raftlock_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +1855,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{22}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PingResponse) GetHasLeader() bool {
@@ -1752,7 +1888,7 @@ type LockFilter struct {
 
 func (x *LockFilter) Reset() {
 	*x = LockFilter{}
-	mi := &file_pb_raftlock_proto_msgTypes[23]
+	mi := &file_pb_raftlock_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1900,7 @@ func (x *LockFilter) String() string {
 func (*LockFilter) ProtoMessage() {}
 
 func (x *LockFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[23]
+	mi := &file_pb_raftlock_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1913,7 @@ func (x *LockFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockFilter.ProtoReflect.Descriptor instead.
 func (*LockFilter) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{23}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LockFilter) GetLockIdPattern() string {
@@ -1853,7 +1989,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_pb_raftlock_proto_msgTypes[24]
+	mi := &file_pb_raftlock_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +2001,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[24]
+	mi := &file_pb_raftlock_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +2014,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{24}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Lock) GetLockId() string {
@@ -1959,7 +2095,7 @@ type LockInfo struct {
 
 func (x *LockInfo) Reset() {
 	*x = LockInfo{}
-	mi := &file_pb_raftlock_proto_msgTypes[25]
+	mi := &file_pb_raftlock_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2107,7 @@ func (x *LockInfo) String() string {
 func (*LockInfo) ProtoMessage() {}
 
 func (x *LockInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[25]
+	mi := &file_pb_raftlock_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2120,7 @@ func (x *LockInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockInfo.ProtoReflect.Descriptor instead.
 func (*LockInfo) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{25}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LockInfo) GetLockId() string {
@@ -2076,7 +2212,7 @@ type WaiterInfo struct {
 
 func (x *WaiterInfo) Reset() {
 	*x = WaiterInfo{}
-	mi := &file_pb_raftlock_proto_msgTypes[26]
+	mi := &file_pb_raftlock_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2088,7 +2224,7 @@ func (x *WaiterInfo) String() string {
 func (*WaiterInfo) ProtoMessage() {}
 
 func (x *WaiterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[26]
+	mi := &file_pb_raftlock_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2101,7 +2237,7 @@ func (x *WaiterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterInfo.ProtoReflect.Descriptor instead.
 func (*WaiterInfo) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{26}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WaiterInfo) GetClientId() string {
@@ -2156,7 +2292,7 @@ type BackoffAdvice struct {
 
 func (x *BackoffAdvice) Reset() {
 	*x = BackoffAdvice{}
-	mi := &file_pb_raftlock_proto_msgTypes[27]
+	mi := &file_pb_raftlock_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2304,7 @@ func (x *BackoffAdvice) String() string {
 func (*BackoffAdvice) ProtoMessage() {}
 
 func (x *BackoffAdvice) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[27]
+	mi := &file_pb_raftlock_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2317,7 @@ func (x *BackoffAdvice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackoffAdvice.ProtoReflect.Descriptor instead.
 func (*BackoffAdvice) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{27}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BackoffAdvice) GetInitialBackoff() *durationpb.Duration {
@@ -2243,7 +2379,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_pb_raftlock_proto_msgTypes[28]
+	mi := &file_pb_raftlock_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2391,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[28]
+	mi := &file_pb_raftlock_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2404,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{28}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RaftStatus) GetNodeId() string {
@@ -2369,7 +2505,7 @@ type PeerState struct {
 
 func (x *PeerState) Reset() {
 	*x = PeerState{}
-	mi := &file_pb_raftlock_proto_msgTypes[29]
+	mi := &file_pb_raftlock_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2517,7 @@ func (x *PeerState) String() string {
 func (*PeerState) ProtoMessage() {}
 
 func (x *PeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[29]
+	mi := &file_pb_raftlock_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2530,7 @@ func (x *PeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerState.ProtoReflect.Descriptor instead.
 func (*PeerState) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{29}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PeerState) GetNextIndex() uint64 {
@@ -2462,7 +2598,7 @@ type LockManagerStats struct {
 
 func (x *LockManagerStats) Reset() {
 	*x = LockManagerStats{}
-	mi := &file_pb_raftlock_proto_msgTypes[30]
+	mi := &file_pb_raftlock_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +2610,7 @@ func (x *LockManagerStats) String() string {
 func (*LockManagerStats) ProtoMessage() {}
 
 func (x *LockManagerStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[30]
+	mi := &file_pb_raftlock_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +2623,7 @@ func (x *LockManagerStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockManagerStats.ProtoReflect.Descriptor instead.
 func (*LockManagerStats) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{30}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LockManagerStats) GetActiveLocksCount() int32 {
@@ -2568,7 +2704,7 @@ type HealthStatus struct {
 
 func (x *HealthStatus) Reset() {
 	*x = HealthStatus{}
-	mi := &file_pb_raftlock_proto_msgTypes[31]
+	mi := &file_pb_raftlock_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +2716,7 @@ func (x *HealthStatus) String() string {
 func (*HealthStatus) ProtoMessage() {}
 
 func (x *HealthStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[31]
+	mi := &file_pb_raftlock_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +2729,7 @@ func (x *HealthStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthStatus.ProtoReflect.Descriptor instead.
 func (*HealthStatus) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{31}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HealthStatus) GetStatus() HealthStatus_ServingStatus {
@@ -2762,15 +2898,27 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x14BackoffAdviceRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\"H\n" +
 	"\x15BackoffAdviceResponse\x12/\n" +
-	"\x06advice\x18\x01 \x01(\v2\x17.raftlock.BackoffAdviceR\x06advice\"R\n" +
+	"\x06advice\x18\x01 \x01(\v2\x17.raftlock.BackoffAdviceR\x06advice\"{\n" +
 	"\x10GetStatusRequest\x12>\n" +
-	"\x1binclude_replication_details\x18\x01 \x01(\bR\x19includeReplicationDetails\"\xb5\x01\n" +
+	"\x1binclude_replication_details\x18\x01 \x01(\bR\x19includeReplicationDetails\x12'\n" +
+	"\x0finclude_members\x18d \x01(\bR\x0eincludeMembers\"\xe7\x01\n" +
 	"\x11GetStatusResponse\x125\n" +
 	"\vraft_status\x18\x01 \x01(\v2\x14.raftlock.RaftStatusR\n" +
 	"raftStatus\x129\n" +
 	"\n" +
 	"lock_stats\x18\x02 \x01(\v2\x1a.raftlock.LockManagerStatsR\tlockStats\x12.\n" +
-	"\x06health\x18\x03 \x01(\v2\x16.raftlock.HealthStatusR\x06health\"2\n" +
+	"\x06health\x18\x03 \x01(\v2\x16.raftlock.HealthStatusR\x06health\x120\n" +
+	"\amembers\x18d \x03(\v2\x16.raftlock.MemberStatusR\amembers\"\x8d\x02\n" +
+	"\fMemberStatus\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\tR\x04role\x12\x18\n" +
+	"\aanswers\x18\x03 \x01(\bR\aanswers\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x1b\n" +
+	"\tlag_known\x18\x06 \x01(\bR\blagKnown\x12\x10\n" +
+	"\x03lag\x18\a \x01(\x04R\x03lag\x12<\n" +
+	"\fdisk_latency\x18\b \x01(\v2\x19.google.protobuf.DurationR\vdiskLatency\x12\x18\n" +
+	"\aversion\x18\t \x01(\tR\aversion\"2\n" +
 	"\rHealthRequest\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\"\xa1\x01\n" +
 	"\x0eHealthResponse\x12<\n" +
@@ -2938,7 +3086,7 @@ func file_pb_raftlock_proto_rawDescGZIP() []byte {
 }
 
 var file_pb_raftlock_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_pb_raftlock_proto_goTypes = []any{
 	(ErrorCode)(0),                  // 0: raftlock.ErrorCode
 	(HealthStatus_ServingStatus)(0), // 1: raftlock.HealthStatus.ServingStatus
@@ -2961,108 +3109,111 @@ var file_pb_raftlock_proto_goTypes = []any{
 	(*BackoffAdviceResponse)(nil),   // 18: raftlock.BackoffAdviceResponse
 	(*GetStatusRequest)(nil),        // 19: raftlock.GetStatusRequest
 	(*GetStatusResponse)(nil),       // 20: raftlock.GetStatusResponse
-	(*HealthRequest)(nil),           // 21: raftlock.HealthRequest
-	(*HealthResponse)(nil),          // 22: raftlock.HealthResponse
-	(*PingRequest)(nil),             // 23: raftlock.PingRequest
-	(*PingResponse)(nil),            // 24: raftlock.PingResponse
-	(*LockFilter)(nil),              // 25: raftlock.LockFilter
-	(*Lock)(nil),                    // 26: raftlock.Lock
-	(*LockInfo)(nil),                // 27: raftlock.LockInfo
-	(*WaiterInfo)(nil),              // 28: raftlock.WaiterInfo
-	(*BackoffAdvice)(nil),           // 29: raftlock.BackoffAdvice
-	(*RaftStatus)(nil),              // 30: raftlock.RaftStatus
-	(*PeerState)(nil),               // 31: raftlock.PeerState
-	(*LockManagerStats)(nil),        // 32: raftlock.LockManagerStats
-	(*HealthStatus)(nil),            // 33: raftlock.HealthStatus
-	nil,                             // 34: raftlock.ErrorDetail.DetailsEntry
-	nil,                             // 35: raftlock.AcquireRequest.MetadataEntry
-	nil,                             // 36: raftlock.LockFilter.MetadataFilterEntry
-	nil,                             // 37: raftlock.Lock.MetadataEntry
-	nil,                             // 38: raftlock.LockInfo.MetadataEntry
-	nil,                             // 39: raftlock.RaftStatus.ReplicationEntry
-	(*durationpb.Duration)(nil),     // 40: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 41: google.protobuf.Timestamp
+	(*MemberStatus)(nil),            // 21: raftlock.MemberStatus
+	(*HealthRequest)(nil),           // 22: raftlock.HealthRequest
+	(*HealthResponse)(nil),          // 23: raftlock.HealthResponse
+	(*PingRequest)(nil),             // 24: raftlock.PingRequest
+	(*PingResponse)(nil),            // 25: raftlock.PingResponse
+	(*LockFilter)(nil),              // 26: raftlock.LockFilter
+	(*Lock)(nil),                    // 27: raftlock.Lock
+	(*LockInfo)(nil),                // 28: raftlock.LockInfo
+	(*WaiterInfo)(nil),              // 29: raftlock.WaiterInfo
+	(*BackoffAdvice)(nil),           // 30: raftlock.BackoffAdvice
+	(*RaftStatus)(nil),              // 31: raftlock.RaftStatus
+	(*PeerState)(nil),               // 32: raftlock.PeerState
+	(*LockManagerStats)(nil),        // 33: raftlock.LockManagerStats
+	(*HealthStatus)(nil),            // 34: raftlock.HealthStatus
+	nil,                             // 35: raftlock.ErrorDetail.DetailsEntry
+	nil,                             // 36: raftlock.AcquireRequest.MetadataEntry
+	nil,                             // 37: raftlock.LockFilter.MetadataFilterEntry
+	nil,                             // 38: raftlock.Lock.MetadataEntry
+	nil,                             // 39: raftlock.LockInfo.MetadataEntry
+	nil,                             // 40: raftlock.RaftStatus.ReplicationEntry
+	(*durationpb.Duration)(nil),     // 41: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 42: google.protobuf.Timestamp
 }
 var file_pb_raftlock_proto_depIdxs = []int32{
 	0,  // 0: raftlock.ErrorDetail.code:type_name -> raftlock.ErrorCode
-	34, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
-	40, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	40, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
-	35, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
-	26, // 5: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
-	29, // 6: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
+	35, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
+	41, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	41, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
+	36, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
+	27, // 5: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
+	30, // 6: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
 	2,  // 7: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
-	40, // 8: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	41, // 8: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
 	2,  // 9: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
-	40, // 10: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
-	26, // 11: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
+	41, // 10: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
+	27, // 11: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
 	2,  // 12: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
-	27, // 13: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
+	28, // 13: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
 	2,  // 14: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
-	25, // 15: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	40, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
-	27, // 17: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	40, // 18: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	40, // 19: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	26, // 15: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
+	41, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	28, // 17: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
+	41, // 18: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	41, // 19: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
 	2,  // 20: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
 	2,  // 21: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	29, // 22: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	30, // 23: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	32, // 24: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	33, // 25: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
-	1,  // 26: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	33, // 27: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	41, // 28: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	41, // 29: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	36, // 30: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	41, // 31: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	41, // 32: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	37, // 33: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	40, // 34: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	41, // 35: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	41, // 36: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	28, // 37: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	38, // 38: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	41, // 39: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	40, // 40: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	41, // 41: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	41, // 42: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	40, // 43: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	40, // 44: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	39, // 45: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	41, // 46: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	40, // 47: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 48: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	40, // 49: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	41, // 50: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	31, // 51: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 52: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 53: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 54: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 55: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 56: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 57: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 58: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 59: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 60: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	21, // 61: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	23, // 62: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 63: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 64: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 65: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 66: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 67: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 68: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 69: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 70: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 71: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	22, // 72: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	24, // 73: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	63, // [63:74] is the sub-list for method output_type
-	52, // [52:63] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	30, // 22: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	31, // 23: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	33, // 24: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	34, // 25: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	21, // 26: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
+	41, // 27: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	1,  // 28: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	34, // 29: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	42, // 30: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	42, // 31: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	37, // 32: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	42, // 33: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	42, // 34: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	38, // 35: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	41, // 36: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	42, // 37: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	42, // 38: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	29, // 39: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	39, // 40: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	42, // 41: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	41, // 42: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	42, // 43: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	42, // 44: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	41, // 45: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	41, // 46: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	40, // 47: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	42, // 48: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	41, // 49: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 50: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	41, // 51: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	42, // 52: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	32, // 53: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 54: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 55: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 56: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 57: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 58: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 59: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 60: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 61: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 62: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	22, // 63: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	24, // 64: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 65: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 66: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 67: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 68: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 69: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 70: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 71: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 72: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 73: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	23, // 74: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	25, // 75: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	65, // [65:76] is the sub-list for method output_type
+	54, // [54:65] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }
@@ -3076,7 +3227,7 @@ func file_pb_raftlock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_raftlock_proto_rawDesc), len(file_pb_raftlock_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

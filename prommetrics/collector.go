@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/metrics"
 )
 
 // Collector is a prometheus.Collector over the counts of one client. It may be
@@ -14,7 +15,7 @@ import (
 type Collector struct {
 	metrics client.Metrics
 
-	calls, retries, latency, slowest, redirects, connections *prometheus.Desc
+	calls, retries, latency, slowest, redirects, connections, durations, lost *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*Collector)(nil)
@@ -33,12 +34,14 @@ func New(metrics client.Metrics) *Collector {
 		slowest:     desc("call_seconds_max", "How long the slowest call took.", "operation"),
 		redirects:   desc("leader_redirects_total", "Calls that a member sent on to the leader."),
 		connections: desc("connections", "Connections that stand."),
+		durations:   desc("call_duration_seconds", "How long calls took, including retries and the wait for the lock.", "operation"),
+		lost:        desc("locks_lost_total", "Locks that ended while this client's holder still needed them."),
 	}
 }
 
 // Describe tells what Collect may send.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.calls, c.retries, c.latency, c.slowest, c.redirects, c.connections} {
+	for _, d := range []*prometheus.Desc{c.calls, c.retries, c.latency, c.slowest, c.redirects, c.connections, c.durations, c.lost} {
 		out <- d
 	}
 }
@@ -65,4 +68,19 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 	counter(c.redirects, s.LeaderRedirects)
 	gauge(c.connections, float64(s.Connections))
+	if source, ok := c.metrics.(metrics.ClientSource); ok {
+		m := source.Measured()
+		counter(c.lost, m.LocksLost)
+		for name, h := range m.Calls {
+			out <- histogram(c.durations, &h, strings.ToValidUTF8(name, "\uFFFD"))
+		}
+	}
+}
+
+func histogram(d *prometheus.Desc, h *metrics.Histogram, labels ...string) prometheus.Metric {
+	buckets := map[float64]uint64{}
+	for bound, count := range h.Buckets() {
+		buckets[bound.Seconds()] = count
+	}
+	return prometheus.MustNewConstHistogram(d, h.Count, h.Seconds, buckets, labels...)
 }

@@ -62,6 +62,7 @@ func TestCollector(t *testing.T) {
 		`raftlock_client_call_seconds_sum{operation="Acquire"} 3.5`,
 		`raftlock_client_call_seconds_count{operation="Acquire"} 3`,
 		`raftlock_client_call_seconds_max{operation="Acquire"} 2`,
+		`raftlock_client_call_duration_seconds_bucket{operation="Acquire",le="1"} 2`,
 		`raftlock_client_leader_redirects_total 1`,
 		`raftlock_client_connections 2`,
 		`# TYPE raftlock_client_calls_total counter`,
@@ -104,7 +105,7 @@ func TestSeveralClients(t *testing.T) {
 			t.Errorf("%d series", len(f.GetMetric()))
 		}
 	}
-	if len(families) != 6 {
+	if len(families) != 8 {
 		t.Errorf("%d families", len(families))
 	}
 }
@@ -123,10 +124,12 @@ func ExampleNew() {
 		fmt.Println(f.GetName())
 	}
 	// Output:
+	// raftlock_client_call_duration_seconds
 	// raftlock_client_call_seconds
 	// raftlock_client_call_seconds_max
 	// raftlock_client_calls_total
 	// raftlock_client_connections
 	// raftlock_client_leader_redirects_total
+	// raftlock_client_locks_lost_total
 	// raftlock_client_retries_total
 }

@@ -43,6 +43,10 @@ type Hello struct {
 	Calls    bool `json:"calls,omitempty"`
 	Snapshot bool `json:"snapshot,omitempty"`
 
+	// WantsReport asks how the member is, and Report answers. Older builds ignore both.
+	WantsReport bool            `json:"wants_report,omitempty"`
+	Report      json.RawMessage `json:"report,omitempty"`
+
 	Refusal *Refusal `json:"refusal,omitempty"` // in an answer
 }
 
@@ -285,6 +289,7 @@ const (
 	SendsRaft
 	SendsCalls
 	SendsSnapshot
+	AsksForReport
 )
 
 // CarriesData reports whether more comes on the stream than hellos: both sides must be

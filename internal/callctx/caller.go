@@ -43,3 +43,21 @@ func QuotaOf(ctx context.Context) Quota {
 	quota, _ := ctx.Value(quotaKey{}).(Quota)
 	return quota
 }
+
+// Origin is who makes a remote call, for the log.
+type Origin struct{ Name, Address string }
+
+type originKey struct{}
+
+// WithOrigin names the caller of the calls that are made with the context.
+func WithOrigin(ctx context.Context, origin Origin) context.Context {
+	return context.WithValue(ctx, originKey{}, origin)
+}
+
+// OriginOf returns what WithOrigin has set. Without it, the caller is in this process.
+func OriginOf(ctx context.Context) Origin {
+	if origin, ok := ctx.Value(originKey{}).(Origin); ok {
+		return origin
+	}
+	return Origin{Name: "the host program", Address: "this process"}
+}

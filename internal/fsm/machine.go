@@ -52,6 +52,9 @@ type View interface {
 	Revision() int64
 	// Waiters lists a lock's queue in its order.
 	Waiters(id string) []Waiter
+	// OldestWaiter is when the oldest waiter joined its queue, by the wall clock in µs. It
+	// skips waiters whose metadata has the key except. False if there is none.
+	OldestWaiter(except string) (joined int64, ok bool)
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
 	WriteSnapshot(w io.Writer, h snapshot.Header) error
 }

@@ -38,4 +38,25 @@ type Outcome struct {
 	// leaders' wall clocks.
 	Granted, Ended, Expired int
 	HeldFor                 int64
+	// Ends has each grant that ended. Waits has, for each grant to a waiter, how long it
+	// had waited, in µs. Both are only for metrics and the log.
+	Ends  []End
+	Waits []int64
 }
+
+// End is a grant that has ended.
+type End struct {
+	Lock, Owner string
+	Token       int64
+	Held        int64 // µs
+	How         EndKind
+}
+
+// EndKind says why a grant has ended.
+type EndKind uint8
+
+const (
+	Released  EndKind = 1
+	Expired   EndKind = 2
+	Withdrawn EndKind = 3 // its caller gave up the Acquire that won it
+)

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -95,7 +96,8 @@ func (g Client) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 		own.ClientID = c.resolve(req.ClientID)
 	}
 	done := Audit(ctx, "force", "holder", own.ClientID, "token", req.Version, "reason", req.Reason)
-	result, err := g.locks.Release(ctx, &own)
+	origin := callctx.Origin{Name: cmp.Or(short(c.name()), "a client without a certificate"), Address: c.call.From}
+	result, err := g.locks.Release(callctx.WithOrigin(ctx, origin), &own)
 	done(err)
 	return result, err
 }

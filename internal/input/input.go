@@ -27,6 +27,14 @@ const (
 	MaxValue   = 256
 )
 
+// Names by which metrics and the log know the locks of client.Once and client.Lead.
+const (
+	// DoneSuffix ends the name of the lock that records a job's success. It is meant to expire.
+	DoneSuffix = ":done"
+	// LeadKey is in the metadata of Lead's calls. They are meant to wait for a long time.
+	LeadKey = "raftlock_lead"
+)
+
 // Fault is what is wrong with a field.
 type Fault struct {
 	Field string // by its name on the wire

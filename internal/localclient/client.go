@@ -127,6 +127,9 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 	defer c.member.loop.Recycle(a)
 	rep := &a.Reply
 	if rep.Result.Code == pb.ErrorCode_OK || rep.Unsure && rep.Result.ShowsEndOf(req.Version) {
+		if req.Force {
+			c.member.cfg.Recorder.Forced(&cmd, callctx.OriginOf(ctx), req.Reason)
+		}
 		return &client.ReleaseResult{Released: true, WaiterPromoted: rep.Result.Promoted}, nil
 	}
 	detail, err := refusalOf(op, rep)

@@ -2,12 +2,14 @@ package localclient
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/watchlog"
 	"github.com/raftlock/raftlock/internal/withdrawal"
@@ -24,6 +26,11 @@ type Config struct {
 	RequestTimeout time.Duration
 	// Leader returns the leader's name and its address for clients. It must not block.
 	Leader func() (name, clientAddress string)
+	// AskPeer returns what Report returns at another member.
+	AskPeer func(ctx context.Context, name string) ([]byte, error)
+	// Warnings is raftlock.Config.Warnings. It may be nil.
+	Warnings func() []string
+	Recorder *observe.Recorder
 }
 
 // Member is what all clients of one member share.
@@ -36,6 +43,9 @@ type Member struct {
 	listings chan struct{} // has a token for each listing that is being made
 
 	withdrawals withdrawal.Tracker
+
+	surveying sync.Mutex
+	survey    *survey // the last one
 }
 
 // withdrawLimit is how long a withdrawal is repeated. After that, a new term or the TTL

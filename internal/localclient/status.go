@@ -12,12 +12,13 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/pb"
 )
 
-// What a member knows of itself: Health, GetStatus, GetBackoffAdvice. None of
-// them asks another member.
+// What a member knows of itself: Health, GetStatus, GetBackoffAdvice. Only
+// GetStatus with IncludeMembers asks other members.
 
 // GetBackoffAdvice advises by this member's own table, which may be a moment
 // behind the leader's.
@@ -50,9 +51,19 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 			RaftStatus: &client.RaftStatus{NodeID: c.member.cfg.Name}, LockStats: &client.LockManagerStats{}, Health: c.member.notStarted(why),
 		}, nil
 	}
+	var members []*client.MemberStatus
+	if req.IncludeMembers { // first, so that the rest is not a second old
+		roster, err := lookFor(ctx, c, op, func(r *replica.Replica) *membership.Roster { return r.Status().Roster })
+		if err != nil {
+			return nil, err
+		}
+		if members = c.member.members(ctx, roster); ctx.Err() != nil {
+			return nil, ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+		}
+	}
 	return lookFor(ctx, c, op, func(r *replica.Replica) *client.ClusterStatus {
 		status := &client.ClusterStatus{
-			RaftStatus: c.member.raftStatus(r), LockStats: lockStats(r), Health: c.member.health(r),
+			RaftStatus: c.member.raftStatus(r), LockStats: lockStats(r), Health: c.member.health(r), Members: members,
 		}
 		if req.IncludeReplicationDetails {
 			status.RaftStatus.Replication = replication(r)

@@ -224,7 +224,7 @@ func (s *Service) GetStatus(ctx context.Context, req *pb.GetStatusRequest) (*pb.
 	answer := new(pb.GetStatusResponse)
 	err := s.carry(ctx, false, func(ctx context.Context) error {
 		got, err := s.locks.GetStatus(ctx, &client.GetStatusRequest{
-			IncludeReplicationDetails: req.GetIncludeReplicationDetails(),
+			IncludeReplicationDetails: req.GetIncludeReplicationDetails(), IncludeMembers: req.GetIncludeMembers(),
 		})
 		if err == nil {
 			s.addProblem(got.Health)

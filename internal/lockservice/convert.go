@@ -122,7 +122,18 @@ func clusterStatus(c *client.ClusterStatus) *pb.GetStatusResponse {
 	}
 	return &pb.GetStatusResponse{
 		RaftStatus: raftStatus(c.RaftStatus), LockStats: lockStats(c.LockStats), Health: health(c.Health),
+		Members: memberStatuses(c.Members),
 	}
+}
+
+func memberStatuses(members []*client.MemberStatus) (list []*pb.MemberStatus) {
+	for _, m := range members {
+		list = append(list, &pb.MemberStatus{
+			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: m.Warnings,
+			LagKnown: m.LagKnown, Lag: m.Lag, DiskLatency: durationpb.New(m.DiskLatency), Version: m.Version,
+		})
+	}
+	return list
 }
 
 func raftStatus(r *client.RaftStatus) *pb.RaftStatus {

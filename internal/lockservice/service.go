@@ -75,6 +75,7 @@ type Service struct {
 	leaving context.Context
 	leave   context.CancelFunc
 
+	rpcs   []*rpcCounter
 	watch  healthWatch
 	unread *unread // nothing on a server of the host's own
 
@@ -96,6 +97,7 @@ func New(cfg Config) *Service {
 		s.gate = guard.NewGate(nil, nil)
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
+	s.rpcs = newRPCCounters()
 	s.watch.init()
 	s.unread = newUnread()
 	cfg.Client.SetRetryPolicy(onceMore)
@@ -124,7 +126,8 @@ func (s *Service) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	methods := make([]grpc.MethodDesc, len(desc.Methods))
 	for i, method := range desc.Methods {
 		name := "/" + desc.ServiceName + "/" + method.MethodName
-		methods[i] = grpc.MethodDesc{MethodName: method.MethodName, Handler: s.wrapMethod(name, method.Handler)}
+		handler := s.counted(desc.ServiceName, method.MethodName, s.wrapMethod(name, method.Handler))
+		methods[i] = grpc.MethodDesc{MethodName: method.MethodName, Handler: handler}
 	}
 	desc.Methods, desc.Streams = methods, slices.Clone(desc.Streams)
 	for i, stream := range desc.Streams {

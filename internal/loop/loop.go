@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/internal/raftlog"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/storage"
@@ -24,6 +25,7 @@ type Config struct {
 	Storage        storage.Storage
 	Tick           time.Duration
 	RequestTimeout time.Duration
+	Recorder       *observe.Recorder
 }
 
 // Network is the way to the other members. No method may block, or keep a slice.
@@ -95,7 +97,7 @@ func (l *Loop) Run(cfg replica.Config, peers Network) error {
 	}
 	l.log, l.peers, l.members = cfg.Log, peers, r.KnownMembers()
 	self := cfg.Self
-	l.appender = raftlog.NewAppender(l.cfg.Storage, l.log, func(responses []*raftpb.Message) { l.deliver(responses, self) })
+	l.appender = raftlog.NewAppender(l.cfg.Recorder.Timed(l.cfg.Storage), l.log, func(responses []*raftpb.Message) { l.deliver(responses, self) })
 	l.life.Go("write the log", func() {
 		if err := l.appender.Run(l.life.Ctx.Done()); err != nil {
 			l.life.End(err)
@@ -267,6 +269,7 @@ func (l *Loop) takeSnapshot(s *replica.TakenSnapshot) {
 		begun := life.Clock.Now()
 		if err := s.Write(life.Ctx, l.cfg.Storage); err != nil {
 			if life.Ctx.Err() == nil {
+				l.cfg.Recorder.SnapshotTaken(err)
 				life.Logger.Error("snapshot is not taken; the log goes on, and it is tried again later", "error", err)
 				l.Do((*replica.Replica).SnapshotFailed)
 			}
@@ -276,6 +279,7 @@ func (l *Loop) takeSnapshot(s *replica.TakenSnapshot) {
 			if err := s.Commit(l.cfg.Storage, l.log); err != nil {
 				return fmt.Errorf("save snapshot: %w (what it has acknowledged stands: see to the disk, and start the member again)", err)
 			}
+			l.cfg.Recorder.SnapshotTaken(nil)
 			life.Logger.Info("snapshot taken", "index", s.Header.Index, "bytes", s.Size, "took", life.Clock.Now().Sub(begun))
 			l.Do(func(r *replica.Replica) { r.SnapshotTaken(s) })
 			return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/internal/replica"
 )
 
@@ -41,6 +42,7 @@ func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (
 	}
 	mine := p.bootstrap.Hello(name, why)
 	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
+	mine.WantsReport = why == bootstrap.AsksForReport
 	answer, err := exchange(ctx, stream, &mine)
 	if err == nil {
 		err = mine.CheckAnswer(&answer, name)
@@ -134,7 +136,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	answer, refused := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
 	if refused == nil {
 		answer, refused = p.reply(&theirs)
+		p.observe(&theirs, &answer, refused)
 	} else {
+		p.cfg.Recorder.PeerRefused(observe.Certificate)
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 	}
 	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {

@@ -203,7 +203,7 @@ func (o *outbox) tell(away *absence, err error) {
 		away.since = now
 	}
 	if why := plainly(err); why != away.told && now.Sub(away.since) >= maxRedial && o.ctx.Err() == nil {
-		o.peers.life.Logger.Warn("a member cannot be reached: the others go on while they are a majority", "peer", o.name, "reason", why)
+		o.peers.warnUnreachable(o.name, why)
 		away.told = why
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/observe"
 )
 
 // Stream is one stream between two members; see raftlock.PeerStream.
@@ -31,6 +32,10 @@ type Config struct {
 	Boot *bootstrap.Config
 	// Dial opens a stream; see raftlock.Transport. It is nil if the member has no network.
 	Dial func(ctx context.Context, addr string) (Stream, error)
+
+	// Report returns what this member tells a peer that asks how it is.
+	Report   func() ([]byte, error)
+	Recorder *observe.Recorder
 
 	ElectionTimeout time.Duration
 }

@@ -131,6 +131,7 @@ func (p *Peers) receiveState(s *snapshotReceiver, meta *raftpb.SnapshotMetadata)
 	begun := p.life.Clock.Now()
 	fits := func(state *fsm.Loaded) error { return state.Fits(p.bootstrap.Identity().ClusterID, p.cfg.Boot.Newest) }
 	state, err := fsm.Receive(p.life.Ctx, p.cfg.Boot.Storage, meta, p.cfg.Boot.NewTable(), s.chunk, fits)
+	p.cfg.Recorder.SnapshotReceived(err)
 	if err != nil {
 		return nil, err
 	}

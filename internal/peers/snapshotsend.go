@@ -61,6 +61,7 @@ func (p *Peers) SendSnapshot(s replica.SendOrder) {
 		begun := p.life.Clock.Now()
 		err := p.transfer(o.ctx, o.name, s.Message)
 		p.loop.Do(func(r *replica.Replica) { r.SnapshotSent(to, err) })
+		p.cfg.Recorder.SnapshotSent(err)
 		switch {
 		case err == nil:
 			p.life.Logger.Info("snapshot sent", "peer", o.name, "index", s.Message.GetSnapshot().GetMetadata().GetIndex(), "took", p.life.Clock.Now().Sub(begun))

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -72,6 +73,7 @@ func (r *Replica) proposeBatch() {
 		r.dispatch(r.proposals.putBack(b))
 		return
 	}
+	b.proposed = r.now
 	r.proposals.proposed(b)
 	r.leader.proposed()
 }
@@ -139,13 +141,14 @@ func (r *Replica) applyBatch(b *batch) {
 	r.clock.applied(r.table.Now())
 	r.endWaits(out.Events)
 	r.count(&out)
+	r.cfg.Recorder.Committed(r.now.Sub(b.proposed), &b.entry, &out)
 	r.proposals.recycle(b)
 }
 
 // count counts what an entry did. If it left expired locks behind, another must follow.
 func (r *Replica) count(out *fsm.Outcome) {
 	r.stats.note(r.table.Now(), Tally{
-		Granted: out.Granted, Ended: out.Ended, Expired: out.Expired,
+		Granted: out.Granted, Ended: out.Ended, Expired: observe.Expired(out),
 		Held: time.Duration(out.HeldFor) * time.Microsecond,
 	})
 	if w := r.cfg.Watchers; w != nil {

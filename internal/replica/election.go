@@ -32,6 +32,7 @@ func (r *Replica) refresh() {
 	case r.lead == 0:
 		r.cfg.Logger.Info("there is no leader: calls wait for the next one", "term", r.term, "was", r.roster.NameOf(old.lead))
 	default:
+		r.cfg.Recorder.NewLeader()
 		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.roster.NameOf(r.lead))
 	}
 	r.retryHeld()

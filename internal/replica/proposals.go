@@ -38,6 +38,7 @@ type proposals struct {
 type batch struct {
 	term, index uint64 // index is 0 until raft has assigned one
 	entry       command.Entry
+	proposed    time.Time
 	calls       []*Call // calls[i] waits for the result of entry.commands[i]
 	starts      uint64  // the leader's start that is complete with this entry; 0 for none
 	handsOver   bool    // the leadership is transferred once this entry is applied

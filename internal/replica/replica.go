@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/internal/raftlog"
 )
 
@@ -36,7 +37,8 @@ type Config struct {
 	Newest         command.Format // the newest that this build reads and writes
 	Seed           uint64         // where the numbers of forwarded calls begin; random
 	Logger         *slog.Logger
-	Watchers       Watchers // may be nil
+	Watchers       Watchers          // may be nil
+	Recorder       *observe.Recorder // may be nil
 }
 
 // Watchers is told how the table changes, before any read sees it. Its methods must not

@@ -1,0 +1,54 @@
+package peers
+
+import (
+	"context"
+	"errors"
+
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/observe"
+	"github.com/raftlock/raftlock/internal/replica"
+)
+
+// What the peers tell an operator.
+
+// AskForReport asks a member how it is. An older build answers with an empty report. The
+// error is a short text for people.
+func (p *Peers) AskForReport(ctx context.Context, name string) ([]byte, error) {
+	stream, answer, err := p.greet(ctx, name, bootstrap.AsksForReport)
+	if err != nil {
+		return nil, errors.New(plainly(err))
+	}
+	_ = stream.Close() // the report is here
+	return answer.Report, nil
+}
+
+// observe counts a refusal, or adds this member's report to the answer if the peer wants it.
+func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
+	switch r := answer.Refusal; {
+	case r == nil && theirs.WantsReport:
+		answer.Report, _ = p.cfg.Report() // without one, the peer says that it has none
+	case r == nil:
+	case r.DiskLost:
+		p.cfg.Recorder.PeerRefused(observe.DiskLost)
+	case r.Removed:
+		p.cfg.Recorder.PeerRefused(observe.Removed)
+	case r.Vacant || errors.Is(refused, errNotStarted):
+		p.cfg.Recorder.PeerRefused(observe.NotStarted)
+	default:
+		p.cfg.Recorder.PeerRefused(observe.Mismatch)
+	}
+}
+
+// warnUnreachable logs a peer that is gone. It may be this member that is cut off, so the
+// line says nothing about the others.
+func (p *Peers) warnUnreachable(name, why string) {
+	majority, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).ReachesMajority)
+	switch {
+	case err != nil: // the member has ended
+	case majority:
+		p.life.Logger.Warn("a member cannot be reached", "peer", name, "reason", why)
+	default:
+		p.life.Logger.Warn("a member cannot be reached, and this member has no majority: it cannot serve", "peer", name, "reason", why)
+	}
+}

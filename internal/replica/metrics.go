@@ -1,0 +1,43 @@
+package replica
+
+import "github.com/raftlock/raftlock/metrics"
+
+// Measure fills in the fields that describe the state of raft, the table and the peers.
+func (r *Replica) Measure(m *metrics.Member) {
+	m.Raft.HasLeader, m.Raft.IsLeader = r.lead != 0, r.leads()
+	m.Raft.Term, m.Raft.CommitIndex, m.Raft.AppliedIndex = r.term, r.commit, r.applied
+	m.Raft.Pending = r.intake.pending()
+	m.Locks.Held, m.Locks.Contested, m.Locks.Waiters = r.table.HeldCount(), r.table.ContestedCount(), r.table.WaiterCount()
+	m.Disk.Hung = r.disk.hangs
+
+	lags := map[uint64]uint64{}
+	for _, p := range r.Progress() {
+		lags[p.Node] = p.Lag
+	}
+	m.Peers = map[string]metrics.Peer{}
+	for _, member := range r.roster.Members {
+		if member.Voter {
+			m.Raft.Voters++
+		} else {
+			m.Raft.Learners++
+		}
+		if member.Node != r.cfg.Self {
+			m.Peers[member.Name] = metrics.Peer{Active: r.inContact(member.Node), Lag: lags[member.Node]}
+		}
+	}
+}
+
+// inContact needs a recent message only between leader and follower: followers send each
+// other nothing.
+func (r *Replica) inContact(peer uint64) bool {
+	if r.leads() || peer == r.lead {
+		return r.links.reaches(peer, r.ticks)
+	}
+	return r.links.connected(peer)
+}
+
+// ReachesMajority reports whether this member is connected to a majority of the voters.
+func (r *Replica) ReachesMajority() bool {
+	voters, reached := r.voters()
+	return reached > voters/2
+}

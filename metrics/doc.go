@@ -1,0 +1,13 @@
+// Package metrics holds what members and clients measure, as plain values. It
+// depends on no monitoring system. For Prometheus, use package prommetrics:
+//
+//	registry.MustRegister(prommetrics.NewMember(member))
+//
+// For another system, read the values yourself:
+//
+//	m := member.Metrics(ctx)
+//	gauge.Set(m.Locks.Held)
+//
+// Each value is a copy, and belongs to the caller. Counts start at zero when the
+// member starts. docs/monitoring.md explains every metric.
+package metrics

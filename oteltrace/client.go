@@ -1,0 +1,191 @@
+package oteltrace
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+const scope = "github.com/raftlock/raftlock/oteltrace"
+
+const (
+	lockKey   = attribute.Key("raftlock.lock")
+	clientKey = attribute.Key("raftlock.client")
+	tokenKey  = attribute.Key("raftlock.token")
+	holderKey = attribute.Key("raftlock.holder")
+	endKey    = attribute.Key("raftlock.end")
+)
+
+// Wrap returns a client that does what c does, and makes spans for waiting and
+// holding. Its Close closes c, and ends the spans of the locks that are still held.
+func Wrap(c client.Client, provider trace.TracerProvider) client.Client {
+	t := &traced{Client: c, tracer: provider.Tracer(scope), clock: clock.Of(c)}
+	t.mu.holds = map[int64]*hold{}
+	return t
+}
+
+type traced struct {
+	client.Client
+	tracer trace.Tracer
+	clock  clock.Clock
+
+	mu struct {
+		sync.Mutex
+		holds map[int64]*hold // by token: no two grants of a cluster have the same
+	}
+}
+
+// hold is the span of a grant. Its timer ends it if nobody releases the lock.
+type hold struct {
+	span  trace.Span
+	timer clock.Timer
+}
+
+// Clock lets holders count by the time of the wrapped client.
+func (t *traced) Clock() clock.Clock { return t.clock }
+
+// Logger lets client.Lead log where the wrapped client logs.
+func (t *traced) Logger() *slog.Logger {
+	if logs, ok := t.Client.(interface{ Logger() *slog.Logger }); ok {
+		return logs.Logger()
+	}
+	return nil
+}
+
+// CountLostLock implements metrics.LossCounter.
+func (t *traced) CountLostLock() {
+	if counter, ok := t.Client.(metrics.LossCounter); ok {
+		counter.CountLostLock()
+	}
+}
+
+func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req == nil {
+		return t.Client.Acquire(ctx, req)
+	}
+	names := trace.WithAttributes(lockKey.String(req.LockID), clientKey.String(req.ClientID))
+	waiting, wait := t.tracer.Start(ctx, "raftlock.wait", names, trace.WithSpanKind(trace.SpanKindClient))
+	res, err := t.Client.Acquire(inject(waiting), req)
+	if err != nil || res == nil || res.Lock == nil {
+		describeFailure(wait, err)
+		wait.End()
+		return res, err
+	}
+	token := tokenKey.Int64(res.Lock.Version)
+	wait.SetAttributes(token)
+	wait.End()
+	t.begin(ctx, res.Lock, names, trace.WithAttributes(token))
+	return res, nil
+}
+
+func describeFailure(wait trace.Span, err error) {
+	if err != nil {
+		wait.SetStatus(codes.Error, err.Error())
+	}
+	if e, ok := errors.AsType[*client.ClientError](err); ok && e.Details["owner_id"] != "" {
+		wait.SetAttributes(holderKey.String(e.Details["owner_id"]))
+	}
+}
+
+func (t *traced) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	if req == nil {
+		return t.Client.Renew(ctx, req)
+	}
+	res, err := t.Client.Renew(t.within(ctx, req.Version), req)
+	if isOver(err) {
+		t.end(req.Version, "lost")
+	} else if err == nil && res != nil && res.Lock != nil {
+		t.extend(res.Lock)
+	}
+	return res, err
+}
+
+func (t *traced) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req == nil {
+		return t.Client.Release(ctx, req)
+	}
+	res, err := t.Client.Release(t.within(ctx, req.Version), req)
+	if isOver(err) {
+		t.end(req.Version, "lost")
+	} else if err == nil {
+		t.end(req.Version, "released")
+	}
+	return res, err
+}
+
+func (t *traced) Close() error {
+	t.mu.Lock()
+	holds := t.mu.holds
+	t.mu.holds = map[int64]*hold{}
+	t.mu.Unlock()
+	for _, h := range holds {
+		h.end("closed")
+	}
+	return t.Client.Close()
+}
+
+// isOver reports whether a call was refused because its grant has ended.
+func isOver(err error) bool {
+	return errors.Is(err, client.ErrNotLockOwner) || errors.Is(err, client.ErrVersionMismatch) || errors.Is(err, client.ErrLockNotFound)
+}
+
+// begin starts the span of a grant, unless it has one: a holder may acquire again.
+func (t *traced) begin(ctx context.Context, lock *client.Lock, options ...trace.SpanStartOption) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	token, left := lock.Version, lock.ExpiresAt.Sub(t.clock.Now())
+	if h := t.mu.holds[token]; h != nil {
+		h.timer.Reset(left)
+		return
+	}
+	if _, span := t.tracer.Start(ctx, "raftlock.hold", options...); span.IsRecording() {
+		t.mu.holds[token] = &hold{span, t.clock.AfterFunc(left, func() { t.end(token, "expired") })}
+	}
+}
+
+func (t *traced) extend(lock *client.Lock) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.mu.holds[lock.Version]; h != nil {
+		h.timer.Reset(lock.ExpiresAt.Sub(t.clock.Now()))
+	}
+}
+
+// within returns the context for a call about a grant: the member's span becomes a
+// child of the hold.
+func (t *traced) within(ctx context.Context, token int64) context.Context {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.mu.holds[token]; h != nil {
+		ctx = trace.ContextWithSpan(ctx, h.span)
+	}
+	return inject(ctx)
+}
+
+func (t *traced) end(token int64, how string) {
+	t.mu.Lock()
+	h := t.mu.holds[token]
+	delete(t.mu.holds, token)
+	t.mu.Unlock()
+	if h != nil {
+		h.end(how)
+	}
+}
+
+func (h *hold) end(how string) {
+	h.timer.Stop()
+	h.span.SetAttributes(endKey.String(how))
+	if how != "released" {
+		h.span.SetStatus(codes.Error, "the lock was not released: "+how)
+	}
+	h.span.End()
+}

@@ -1,0 +1,68 @@
+package oteltrace
+
+import (
+	"context"
+	"strings"
+
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+)
+
+// ServerOption makes a member continue the traces of its callers. Each call that
+// carries a trace gets a span, named like "raftlock.RaftLock/Acquire". Calls without
+// a trace, and calls of other services on the same server, get none.
+func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
+	tracer := provider.Tracer(scope)
+	return grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if !strings.HasPrefix(info.FullMethod, "/raftlock.") || len(metadata.ValueFromIncomingContext(ctx, "traceparent")) == 0 {
+			return handle(ctx, req)
+		}
+		md, _ := metadata.FromIncomingContext(ctx)
+		ctx = propagation.TraceContext{}.Extract(ctx, headers(md))
+		ctx, span := tracer.Start(ctx, info.FullMethod[1:], trace.WithSpanKind(trace.SpanKindServer))
+		defer span.End()
+		if named, ok := req.(interface{ GetLockId() string }); ok {
+			span.SetAttributes(lockKey.String(named.GetLockId()))
+		}
+		answer, err := handle(ctx, req)
+		if err != nil {
+			span.SetStatus(codes.Error, err.Error())
+		}
+		return answer, err
+	})
+}
+
+// inject puts the span of ctx into the headers of the gRPC calls that are made with it.
+func inject(ctx context.Context) context.Context {
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		return ctx
+	}
+	md, ok := metadata.FromOutgoingContext(ctx) // a copy
+	if !ok {
+		md = metadata.MD{}
+	}
+	propagation.TraceContext{}.Inject(ctx, headers(md))
+	return metadata.NewOutgoingContext(ctx, md)
+}
+
+// headers is gRPC's metadata as a propagation.TextMapCarrier.
+type headers metadata.MD
+
+func (h headers) Get(key string) string {
+	if values := metadata.MD(h).Get(key); len(values) > 0 {
+		return values[0]
+	}
+	return ""
+}
+
+func (h headers) Set(key, value string) { metadata.MD(h).Set(key, value) }
+
+func (h headers) Keys() (keys []string) {
+	for key := range h {
+		keys = append(keys, key)
+	}
+	return keys
+}

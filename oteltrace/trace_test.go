@@ -1,0 +1,116 @@
+package oteltrace_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/trace"
+	"go.uber.org/goleak"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/lockservice"
+	"github.com/raftlock/raftlock/oteltrace"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestHoldThatIsNotReleasedEndsItsSpan(t *testing.T) {
+	const wait = "raftlock.wait 0s raftlock.lock=a\n"
+	for name, tc := range map[string]struct {
+		then func(t *testing.T, traced, other client.Client, token int64)
+		want string
+	}{
+		"expired after a renewal": {func(t *testing.T, traced, _ client.Client, token int64) {
+			_, err := traced.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: token, NewTTL: 5 * time.Second})
+			must(t, err)
+		}, "raftlock.hold 6s raftlock.lock=a raftlock.end=expired\n"},
+		"taken away": {func(t *testing.T, traced, other client.Client, token int64) {
+			_, err := other.Release(t.Context(), &client.ReleaseRequest{LockID: "a", ClientID: "me", Version: token})
+			must(t, err)
+			if _, err := traced.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: token, NewTTL: time.Second}); !errors.Is(err, client.ErrNotLockOwner) {
+				t.Fatal(err)
+			}
+		}, "raftlock.hold 1s raftlock.lock=a raftlock.end=lost\n"},
+		"client closed": {func(t *testing.T, traced, _ client.Client, _ int64) {
+			must(t, traced.Close())
+		}, "raftlock.hold 1s raftlock.lock=a raftlock.end=closed\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				provider, spans := newProvider(t)
+				cluster := testcluster.New(t, 1)
+				traced := oteltrace.Wrap(cluster.Client(), provider)
+				res, err := traced.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: 2 * time.Second})
+				must(t, err)
+				time.Sleep(time.Second)
+				tc.then(t, traced, cluster.Client(), res.Lock.Version)
+				time.Sleep(time.Minute)
+				if got := tree(spans.Ended(), trace.SpanID{}, ""); got != wait+tc.want {
+					t.Fatalf("the trace is\n%swant\n%s", got, wait+tc.want)
+				}
+				if status := spans.Ended()[1].Status(); status.Code != codes.Error {
+					t.Errorf("the hold has status %v", status)
+				}
+			})
+		})
+	}
+}
+
+func TestWaitThatTimesOutNamesTheHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		cluster := testcluster.New(t, 1)
+		_, err := cluster.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "export"})
+		must(t, err)
+		_, err = oteltrace.Wrap(cluster.Client(), provider).Acquire(t.Context(),
+			&client.AcquireRequest{LockID: "a", ClientID: "me", Wait: true, WaitTimeout: time.Second})
+		const want = "raftlock.wait 1s raftlock.lock=a raftlock.holder=export\n"
+		if got := tree(spans.Ended(), trace.SpanID{}, ""); got != want || !errors.Is(err, client.ErrTimeout) {
+			t.Errorf("error %v, and the trace is\n%swant\n%s", err, got, want)
+		}
+	})
+}
+
+func TestTraceContinuesInTheMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		node := testcluster.New(t, 1).Node(0)
+		service := lockservice.New(lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader})
+		server, listener := grpc.NewServer(oteltrace.ServerOption(provider)), bufconn.Listen(1<<16)
+		service.Register(server)
+		go func() { _ = server.Serve(listener) }() // it ends with Stop
+		defer server.Stop()
+		remote, err := client.Dial(client.Config{Endpoints: []string{"127.0.0.1:7001"}, DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }),
+		}})
+		must(t, err)
+		defer func() { must(t, remote.Close()) }()
+
+		work := func(context.Context, int64) error { return nil }
+		must(t, client.Do(t.Context(), remote, "untraced", work))
+		must(t, client.Do(t.Context(), oteltrace.Wrap(remote, provider), "a", work))
+		const want = `raftlock.wait 0s raftlock.lock=a
+  raftlock.RaftLock/Acquire 0s raftlock.lock=a
+raftlock.hold 0s raftlock.lock=a raftlock.end=released
+  raftlock.RaftLock/Release 0s raftlock.lock=a
+`
+		if got := tree(spans.Ended(), trace.SpanID{}, ""); got != want {
+			t.Errorf("the trace is\n%swant\n%s", got, want)
+		}
+	})
+}

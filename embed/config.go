@@ -91,6 +91,9 @@ type Config struct {
 	// Audit gets a line for each forced release, change of the members, and refused
 	// call that comes over the network. If it is nil, Logger gets them.
 	Audit *slog.Logger
+	// PageRelease lets the page of Member.StatusHandler release locks by force. With
+	// Authorize, the caller also needs the permission for that.
+	PageRelease bool
 	// ServerOptions are passed to the gRPC server of clients, after the member's
 	// own ones, which they can override: interceptors that check a caller's
 	// credentials, limits, statistics.

@@ -41,6 +41,8 @@ const helloBytes = 128 << 10
 type Member struct {
 	node     *raftlock.Node
 	peerAddr string
+	page     page
+	dataDir  string
 	service  *lockservice.Service
 	certs    *certificates
 	watching sync.WaitGroup // the goroutine that watches certs
@@ -77,7 +79,10 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
-	node, err := raftlock.Open(cfg.node(storage, transport))
+	logStart(&cfg, addr)
+	nodeConfig := cfg.node(storage, transport)
+	nodeConfig.Warnings = certs.warnings
+	node, err := raftlock.Open(nodeConfig)
 	if err != nil {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
@@ -87,7 +92,8 @@ func Open(cfg Config) (*Member, error) {
 		served.Members = membership{node}
 	}
 	m := &Member{node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
-	m.certs = certs
+	m.certs, m.dataDir = certs, cfg.DataDir
+	m.openPage(&cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(node.Done()) })
 	if cfg.ClientListener != nil {
 		m.outlet = openOutlet(&cfg, m.service, certs, m.fail)

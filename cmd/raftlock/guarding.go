@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"os"
 	"sync"
@@ -42,13 +41,11 @@ func (g *guarding) check(cfg *embed.Config) error {
 	return misuse("--policy is required to serve clients at %s: without it, every client can take, see and force every lock (or give --no-policy)", cfg.ListenClient)
 }
 
-// start sets Authorize and Audit, and follows the policy file until stop is called.
-func (g *guarding) start(cfg *embed.Config, errOut io.Writer) (stop func(), err error) {
+// start sets Authorize, and Audit if that has a file. It follows the policy file until stop is called.
+func (g *guarding) start(cfg *embed.Config) (stop func(), err error) {
 	if err := g.check(cfg); err != nil {
 		return nil, err
 	}
-	// --log-level must not silence the audit log.
-	cfg.Audit = slog.New(slog.NewTextHandler(errOut, nil)).With("log", "audit")
 	if g.audit != "" {
 		file := &auditFile{name: g.audit, log: cfg.Logger}
 		if err := file.add(nil); err != nil {

@@ -16,7 +16,7 @@ func lsCommand() *cobra.Command {
 		Use:   "ls [PATTERN]",
 		Short: "List locks",
 		Long: `Lists the locks that are held, in the order of their names: holder, fencing
-token, how long the grant lasts unless it is renewed, and how many wait. In
+token, how long it has been held, the TTL that is left, and how many wait. In
 PATTERN, which must fit the whole name, * stands for anything and ? for one
 character; quote it, so that the shell leaves it alone.
 
@@ -72,13 +72,13 @@ func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no locks")
 		return err
 	}
-	rows := [][]string{{"LOCK", "HOLDER", "TOKEN", "LEFT", "WAITERS"}}
+	rows := [][]string{{"LOCK", "HOLDER", "TOKEN", "HELD", "LEFT", "WAITERS"}}
 	for _, v := range views {
-		left := "-"
+		held, left := "-", "-"
 		if v.Held {
-			left = span(v.Left)
+			held, left = span(v.HeldFor), span(v.Left)
 		}
-		rows = append(rows, []string{v.Lock, orDash(v.Owner), fmt.Sprint(v.Token), left, fmt.Sprint(v.Waiters)})
+		rows = append(rows, []string{v.Lock, orDash(v.Owner), fmt.Sprint(v.Token), held, left, fmt.Sprint(v.Waiters)})
 	}
 	return table(cmd.OutOrStdout(), rows)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/internal/buildinfo"
 	"github.com/raftlock/raftlock/internal/supervise"
 )
 
@@ -56,13 +57,13 @@ func rootCommand() *cobra.Command {
 			"This command runs members of one for other programs, takes its locks for them,\n" +
 			"looks at it, and shows one at work: run `raftlock demo`.",
 		Example:           "  raftlock lock nightly-report -- ./report\n  raftlock ls\n  raftlock status",
-		Version:           version(),
+		Version:           buildinfo.Version(),
 		SilenceErrors:     true, // run prints the error, once
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.AddCommand(
-		lockCommand(), onceCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), memberCommand(),
+		lockCommand(), onceCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
 		serveCommand(), demoCommand(), checkCommand(), versionCommand(),
 	)
 	return root

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/raftlock/raftlock/internal/buildinfo"
 	"github.com/raftlock/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/internal/testsize"
 )
@@ -166,8 +167,8 @@ func TestDemoWithoutDirectory(t *testing.T) {
 
 func TestVersionAndHelp(t *testing.T) {
 	for args, want := range map[string]string{
-		"version":    "raftlock " + version(),
-		"--version":  version(),
+		"version":    "raftlock " + buildinfo.Version(),
+		"--version":  buildinfo.Version(),
 		"help":       "demo ",
 		"":           "demo ",
 		"help demo":  "five parts",

@@ -6,18 +6,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
-	"net/http"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/connlimit"
 )
 
 func serveCommand() *cobra.Command {
@@ -54,8 +50,9 @@ type serving struct {
 	cluster      string
 	client, peer papersOf
 	guarding     guarding
-	health       string
+	health, http string
 	level        string
+	logFormat    string
 }
 
 func (s *serving) register(cmd *cobra.Command) {
@@ -77,10 +74,13 @@ func (s *serving) register(cmd *cobra.Command) {
 	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "`unit` of raft's time, more than the round trip between members; default: 50ms")
 	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader until a member wants to be one; default: 10")
 	f.StringVar(&s.health, "listen-health", "", "`address` to answer HTTP requests about this member's health at: 200 or 503")
+	f.StringVar(&s.http, "listen-http", "", "`address` to serve the status page, /metrics and /health at; with the TLS and the policy of clients")
+	f.BoolVar(&s.cfg.PageRelease, "allow-page-release", false, "let the status page release locks by force")
 	f.StringVar(&s.level, "log-level", "info", "least `level` that is logged: debug, info, warn or error")
+	f.StringVar(&s.logFormat, "log-format", "text", "`format` of the log: text or json")
 	fromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "cluster-name", "listen-client", "advertise-client",
 		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
-		"tick-interval", "election-ticks", "listen-health", "log-level")
+		"tick-interval", "election-ticks", "listen-health", "listen-http", "allow-page-release", "log-level", "log-format")
 }
 
 // config completes the member's configuration from what the flags say.
@@ -96,16 +96,38 @@ func (s *serving) config(errOut io.Writer) (cfg embed.Config, err error) {
 			return cfg, misuse("--initial-cluster: %w", err)
 		}
 	}
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(s.level)); err != nil {
-		return cfg, misuse("--log-level %q is not debug, info, warn or error", s.level)
+	if err := s.checkHTTP(); err != nil {
+		return cfg, err
 	}
-	cfg.Logger = slog.New(slog.NewTextHandler(errOut, &slog.HandlerOptions{Level: level}))
+	if cfg.Logger, err = newLogger(errOut, s.logFormat, s.level); err != nil {
+		return cfg, err
+	}
+	audit, err := newLogger(errOut, s.logFormat, "info") // --log-level must not silence it
+	if err != nil {
+		return cfg, err
+	}
+	cfg.Audit = audit.With("log", "audit")
 	if cfg.ClientTLSFiles, err = s.client.files("client"); err != nil {
 		return cfg, err
 	}
 	cfg.PeerTLSFiles, err = s.peer.files("peer")
 	return cfg, err
+}
+
+// newLogger returns the logger of serve.
+func newLogger(out io.Writer, format, least string) (*slog.Logger, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(least)); err != nil {
+		return nil, misuse("--log-level %q is not debug, info, warn or error", least)
+	}
+	options := &slog.HandlerOptions{Level: level}
+	switch format {
+	case "text":
+		return slog.New(slog.NewTextHandler(out, options)), nil
+	case "json":
+		return slog.New(slog.NewJSONHandler(out, options)), nil
+	}
+	return nil, misuse("--log-format %q is not text or json", format)
 }
 
 // trustsClients reports whether only known clients are served. They may change the
@@ -122,7 +144,7 @@ func (s *serving) run(cmd *cobra.Command, _ []string) error {
 	if !cmd.Flags().Changed("allow-member-changes") {
 		cfg.ServeMembers = s.trustsClients()
 	}
-	stopGuarding, err := s.guarding.start(&cfg, cmd.ErrOrStderr())
+	stopGuarding, err := s.guarding.start(&cfg)
 	if err != nil {
 		return err
 	}
@@ -136,11 +158,16 @@ func (s *serving) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return &exit{exitFailed, flagged(err)}
 	}
-	stopHealth, err := serveHealth(s.health, m, cfg.Logger)
+	stopHealth, err := listenHTTP("--listen-health", s.health, nil, m.HealthHandler(), cfg.Logger)
 	if err != nil {
 		return &exit{exitFailed, errors.Join(err, m.Close())}
 	}
 	defer stopHealth()
+	stopHTTP, err := s.serveHTTP(m, cfg.Logger)
+	if err != nil {
+		return &exit{exitFailed, errors.Join(err, m.Close())}
+	}
+	defer stopHTTP()
 	if err := attend(cmd.Context(), cmd.OutOrStdout(), cfg.Name, m); err != nil {
 		return &exit{exitFailed, errors.Join(err, m.Close())}
 	}
@@ -167,27 +194,6 @@ func attend(ctx context.Context, out io.Writer, name string, m *embed.Member) er
 	case <-ctx.Done():
 		return nil
 	}
-}
-
-// serveHealth answers HTTP requests about a member, until it is stopped.
-func serveHealth(addr string, m *embed.Member, log *slog.Logger) (stop func(), err error) {
-	if addr == "" {
-		return func() {}, nil
-	}
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, fmt.Errorf("listen for --listen-health: %w", err)
-	}
-	server := &http.Server{Handler: m.HealthHandler(), ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute}
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		_ = server.Serve(connlimit.New(l, log)) // it ends when it is closed
-	}()
-	return func() {
-		_ = server.Close() // nothing is lost with it
-		<-served
-	}, nil
 }
 
 // flagged is a member's error in the words of this command: a configuration's

@@ -22,6 +22,7 @@ type lockView struct {
 	Token      int64             `json:"token"` // of the last grant, if it is not held
 	AcquiredAt *time.Time        `json:"acquired_at,omitempty"`
 	ModifiedAt *time.Time        `json:"modified_at,omitempty"`
+	HeldFor    float64           `json:"held_seconds"`
 	Left       float64           `json:"left_seconds"`
 	Waiters    int32             `json:"waiters"`
 	Queue      []waiterView      `json:"queue,omitempty"`
@@ -43,6 +44,7 @@ func viewOf(info *client.LockInfo, now time.Time) lockView {
 	}
 	if v.Held {
 		v.AcquiredAt, v.Left = instant(info.AcquiredAt), seconds(info.ExpiresAt, now)
+		v.HeldFor = seconds(now, info.AcquiredAt)
 	}
 	for _, w := range info.WaitersInfo {
 		v.Queue = append(v.Queue, waiterView{

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/prommetrics"
+)
+
+// maxScrapes bounds the scrapes that run at a time: each one reads all waiters.
+const maxScrapes = 8
+
+// checkHTTP applies the rule of the client port to --listen-http.
+func (s *serving) checkHTTP() error {
+	switch {
+	case s.http == "" || s.cfg.Insecure || isLoopback(s.http):
+	case s.client.cert == "":
+		return misuse("--listen-http %s is not a loopback address, so it needs TLS: give --client-cert and --client-key, or --insecure", s.http)
+	case s.guarding.policy == "" && !s.guarding.noPolicy:
+		return misuse("--listen-http %s is not a loopback address, so it needs --policy: without it, every client sees every lock (or give --no-policy)", s.http)
+	}
+	return nil
+}
+
+// serveHTTP serves the status page, the metrics and the health, until it is stopped.
+func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err error) {
+	if s.http == "" {
+		return func() {}, nil
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(
+		prommetrics.NewMember(m), prommetrics.NewGRPC(m),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+	mux := http.NewServeMux()
+	mux.Handle("/{$}", m.StatusHandler())
+	mux.Handle("/metrics", m.ProtectMetrics(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})))
+	mux.Handle("/health", m.HealthHandler())
+	var handler http.Handler = mux
+	secure := m.StatusTLS()
+	if secure == nil && !s.cfg.Insecure {
+		handler = onlyLocalNames(mux)
+	}
+	return listenHTTP("--listen-http", s.http, secure, handler, log)
+}
+
+// onlyLocalNames refuses requests for other host names than the loopback's. Otherwise
+// a web site could point its own name at 127.0.0.1, and use the page through the
+// operator's browser.
+func onlyLocalNames(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host, _, err := net.SplitHostPort(r.Host)
+		if err != nil {
+			host = r.Host
+		}
+		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+			http.Error(w, "without TLS, this port answers only for localhost: use that name, or start the member with --insecure", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// listenHTTP serves handler at addr, if there is one, until it is stopped.
+// secure is nil for plain HTTP.
+func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log *slog.Logger) (stop func(), err error) {
+	if addr == "" {
+		return func() {}, nil
+	}
+	plain, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("listen for %s: %w", flag, err)
+	}
+	l, scheme := net.Listener(connlimit.New(plain, log)), "http://"
+	if secure != nil {
+		l, scheme = tls.NewListener(l, secure), "https://"
+	}
+	log.Info("listening for HTTP", "flag", flag, "url", scheme+plain.Addr().String())
+	server := &http.Server{
+		Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
+		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log
+	}
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		_ = server.Serve(l) // it ends when it is closed
+	}()
+	return func() {
+		_ = server.Close() // nothing is lost with it
+		<-served
+	}, nil
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"bytes"
+	"crypto/tls"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testport"
+)
+
+// fetch returns the status and the body, or 0 and the error. host may be empty.
+func fetch(t *testing.T, secure *tls.Config, url, host string) (int, string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
+	noError(t, err)
+	req.Host = host
+	answer, err := (&http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	noError(t, err)
+	return answer.StatusCode, string(text)
+}
+
+func TestServeHTTP(t *testing.T) {
+	t.Parallel()
+	addr := testport.Reserve(t)
+	c := newCrew(t, 1, "--listen-http", addr)
+	c.start("n1")
+	c.ready("n1")
+	for path, want := range map[string]string{
+		"/": "<title>raftlock</title>", "/?format=json": `"state":`, "/metrics": "\nraftlock_build_info{", "/health": "serving",
+	} {
+		eventually(t, path+" has "+want, func() bool { // a member that was paused is not healthy for a moment
+			code, text := fetch(t, nil, "http://"+addr+path, "")
+			return code == http.StatusOK && strings.Contains(text, want)
+		})
+	}
+	if code, _ := fetch(t, nil, "http://"+addr, "attacker.example"); code != http.StatusForbidden {
+		t.Errorf("a foreign host name gets status %d", code)
+	}
+	c.stop("n1")
+}
+
+func TestServeHTTPWithTheTLSOfClients(t *testing.T) {
+	t.Parallel()
+	addr, files := testport.Reserve(t), certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})
+	c := newCrew(t, 1, "--listen-http", addr, "--client-cert", files.Cert, "--client-key", files.Key, "--client-ca", files.CA)
+	c.start("n1")
+	c.ready("n1")
+	for own, want := range map[certs.Files]int{files: http.StatusOK, {CA: files.CA}: 0} {
+		source, err := certs.Open(nil, own, nil)
+		noError(t, err)
+		if code, text := fetch(t, source.Config(), "https://"+addr+"/metrics", ""); code != want {
+			t.Errorf("with certificate %q: status %d, want %d: %.200s", own.Cert, code, want, text)
+		}
+	}
+	c.stop("n1")
+}
+
+func TestServeRefusesOpenHTTPForOtherMachines(t *testing.T) {
+	t.Parallel()
+	for want, more := range map[string][]string{"needs TLS": nil, "needs --policy": {"--client-cert", "c", "--client-key", "k"}} {
+		var out bytes.Buffer
+		args := append([]string{"serve", "--name", "n1", "--data-dir", t.TempDir(), "--standalone", "--listen-http", "192.0.2.1:7201"}, more...)
+		if code := run(t.Context(), args, &out, &out); code != exitUsage || !strings.Contains(out.String(), want) {
+			t.Errorf("exit code %d: %s", code, &out)
+		}
+	}
+}
+
+func TestEveryAlertIsTestedAndExplained(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile("../../" + name)
+		noError(t, err)
+		return string(text)
+	}
+	rules, tests, advice, metrics := read("contrib/alerts.yml"), read("contrib/alerts_test.yml"), read("docs/operations.md"), read("docs/monitoring.md")
+	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
+	if explained := strings.Count(advice, "\n**Raftlock"); len(alerts) == 0 || len(alerts) != explained {
+		t.Errorf("%d alerts, and %d are explained", len(alerts), explained)
+	}
+	for _, m := range alerts {
+		if !strings.Contains(tests, "alertname: "+m[1]+"\n") || !strings.Contains(advice, "\n**"+m[1]+".** ") {
+			t.Errorf("%s lacks a test, or a paragraph in docs/operations.md", m[1])
+		}
+	}
+	for _, name := range regexp.MustCompile(`raftlock_\w+`).FindAllString(rules, -1) {
+		if !regexp.MustCompile("`" + strings.TrimSuffix(name, "_bucket") + "[`{]").MatchString(metrics) {
+			t.Errorf("an alert uses %s, which is no documented metric", name)
+		}
+	}
+}

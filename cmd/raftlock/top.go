@@ -1,0 +1,162 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/internal/overview"
+)
+
+func topCommand() *cobra.Command {
+	t := &top{}
+	cmd := &cobra.Command{
+		Use:   "top [SEARCH]",
+		Short: "Show members, locks and queues, live",
+		Long: `Shows what the status page shows: what needs attention, the members, and the
+locks with their holders and queues. The longest queues come first. Press ^C to end.
+
+SEARCH is a part of a lock's name. With * or ?, it is a pattern for the whole name.
+
+With --once or --json, or when the output is not a terminal, top prints one view
+and ends. It exits with 69 if no member answers.`,
+		Example: `  raftlock top
+  raftlock top report --once`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: t.run,
+	}
+	cmd.Flags().BoolVar(&t.once, "once", false, "print one view and end")
+	cmd.Flags().BoolVar(&t.json, "json", false, "print one view as a JSON object")
+	t.register(cmd)
+	return cmd
+}
+
+type top struct {
+	connection
+	once, json bool
+}
+
+func (t *top) run(cmd *cobra.Command, args []string) (err error) {
+	locks, err := t.dial()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, locks.Close()) }()
+	search, out := strings.Join(args, ""), cmd.OutOrStdout()
+	if _, _, terminal := terminalSize(out); t.once || t.json || !terminal {
+		return t.print(out, overview.Read(cmd.Context(), locks, search))
+	}
+	for view := range overview.Follow(cmd.Context(), locks, search) {
+		var text bytes.Buffer
+		if err := printView(&text, view); err != nil {
+			return err
+		}
+		width, height, _ := terminalSize(out)
+		if _, err := io.WriteString(out, redraw(text.String(), width, height)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *top) print(out io.Writer, view overview.View) error {
+	switch {
+	case view.StatusError != "":
+		return &exit{exitNoCluster, fmt.Errorf("cannot read the status: %s", reason(errors.New(view.StatusError)))}
+	case t.json:
+		return printJSON(out, view)
+	}
+	return printView(out, view)
+}
+
+// redraw paints text over the screen without flicker, and cuts what does not fit.
+func redraw(text string, width, height int) string {
+	const home, clearLine, clearBelow = "\x1b[H", "\x1b[K", "\x1b[J"
+	var screen strings.Builder
+	screen.WriteString(home)
+	for line := range strings.Lines(text) {
+		if height--; height <= 0 {
+			break
+		}
+		runes := []rune(strings.TrimSuffix(line, "\n"))
+		screen.WriteString(string(runes[:min(len(runes), width-1)]) + clearLine + "\n")
+	}
+	return screen.String() + clearBelow
+}
+
+func printView(out io.Writer, v overview.View) error {
+	text := []string{v.Summary}
+	for _, f := range v.Findings {
+		text = append(text, "  ! "+printable(f.Text))
+	}
+	source := "As seen by " + orDash(printable(v.Member))
+	if !v.CountsHidden {
+		source += fmt.Sprintf(": %d held, %d waiting, %.1f grants/s", v.Held, v.Waiters, v.GrantsPerSecond)
+	}
+	text = append(text, "", source, "")
+	if _, err := fmt.Fprintln(out, strings.Join(text, "\n")); err != nil {
+		return err
+	}
+	if err := table(out, memberRows(v.Members)); err != nil {
+		return err
+	}
+	heading := fmt.Sprintf("%d of %d locks", len(v.Locks), v.Matching)
+	if v.LocksError != "" {
+		heading = "The locks cannot be listed now."
+	}
+	if _, err := fmt.Fprintf(out, "\n%s\n", heading); err != nil || len(v.Locks) == 0 {
+		return err
+	}
+	return table(out, lockRows(v.Locks))
+}
+
+func memberRows(members []overview.Member) [][]string {
+	rows := [][]string{{"MEMBER", "ROLE", "LAG", "DISK", "STATE"}}
+	for _, m := range members {
+		lag, disk, state := "-", "-", "serving"
+		if m.Lag != nil {
+			lag = fmt.Sprint(*m.Lag)
+		}
+		if m.Disk > 0 {
+			disk = time.Duration(m.Disk * float64(time.Second)).Round(100 * time.Microsecond).String()
+		}
+		if !m.Answers {
+			state = "no answer"
+		} else if m.Problem != "" {
+			state = "not serving"
+		}
+		rows = append(rows, []string{printable(m.Name), orDash(printable(m.Role)), lag, disk, state})
+	}
+	return rows
+}
+
+func lockRows(locks []overview.Lock) [][]string {
+	rows := [][]string{{"LOCK", "HOLDER", "HELD", "LEFT", "WAITERS", "QUEUE"}}
+	for _, l := range locks {
+		var queue []string
+		for _, w := range l.Queue {
+			queue = append(queue, fmt.Sprintf("%s (%s)", w.Client, overview.Span(w.Waited)))
+		}
+		rows = append(rows, []string{
+			printable(l.Name), printable(l.Holder), overview.Span(l.HeldFor), span(l.Left), fmt.Sprint(l.Waiters),
+			orDash(printable(strings.Join(queue, ", "))),
+		})
+	}
+	return rows
+}
+
+// printable keeps names that clients chose from sending commands to the terminal.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return unicode.ReplacementChar
+		}
+		return r
+	}, text)
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/overview"
+)
+
+func TestTopShowsMembersLocksAndQueues(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, nil)
+	if _, err := f.client().Acquire(t.Context(), &client.AcquireRequest{LockID: "invoices", ClientID: "web-1", TTL: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.client().EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "invoices", ClientID: "web-2", Timeout: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	top := func(args ...string) []byte {
+		var out bytes.Buffer
+		run(t.Context(), append([]string{"top", "--endpoints", f.endpoints()}, args...), &out, &out)
+		return out.Bytes()
+	}
+	want := regexp.MustCompile(`(?s)1 held, 1 waiting.*\nn3 +(Leader|Follower) +0 +\S+ +serving\n.*\ninvoices +web-1 +\S+s +\S+s +1 +web-2 \(\S+s\)\n$`)
+	eventually(t, "top shows the cluster", func() bool { return want.Match(top()) })
+	eventually(t, "top finds no other lock", func() bool {
+		var view overview.View
+		return json.Unmarshal(top("--json", "report"), &view) == nil && len(view.Members) == 3 && view.LocksError == "" && len(view.Locks) == 0
+	})
+}
+
+func TestTopFitsTheScreenAndSendsNoForeignCommands(t *testing.T) {
+	text := printable("a\x1b[2Jb") + "\n" + strings.Repeat("é", 20) + "\nbelow the screen\n"
+	const want = "\x1b[Ha\uFFFD[2Jb\x1b[K\néééééééé\x1b[K\n\x1b[J"
+	if got := redraw(text, 9, 3); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

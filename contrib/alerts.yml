@@ -1,0 +1,98 @@
+# Alerts for Prometheus. docs/operations.md says what each one means, and what to do.
+# They assume one job for each cluster. Test them: promtool test rules alerts_test.yml
+groups:
+  - name: raftlock
+    rules:
+      - alert: RaftlockMemberDown
+        expr: up == 0 and on (job, instance) last_over_time(raftlock_build_info[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus."
+
+      - alert: RaftlockNoLeader
+        expr: raftlock_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no leader, and cannot grant or renew locks."
+
+      - alert: RaftlockLeaderChangesOften
+        expr: increase(raftlock_raft_leader_changes_total[15m]) > 4
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has seen more than four new leaders in 15 minutes."
+
+      - alert: RaftlockPeerUnreachable
+        expr: raftlock_peer_active == 0 and on (job, instance) raftlock_raft_is_leader == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader does not reach {{ $labels.peer }}."
+
+      - alert: RaftlockPeerLags
+        expr: raftlock_peer_lag_entries > 1000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is more than 1000 log entries behind the leader."
+
+      - alert: RaftlockPeerRefused
+        expr: rate(raftlock_peer_refusals_total{reason!="not_started"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing another member: {{ $labels.reason }}."
+
+      - alert: RaftlockDiskHung
+        expr: raftlock_disk_hung == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not finish a write."
+
+      - alert: RaftlockDiskSlow
+        expr: histogram_quantile(0.9, rate(raftlock_wal_fsync_duration_seconds_bucket[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} takes more than 50 ms for a write."
+
+      - alert: RaftlockLocksExpire
+        expr: sum by (job) (increase(raftlock_grants_ended_total{reason="expired"}[10m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "More than five locks expired without a release in 10 minutes."
+
+      - alert: RaftlockHolderLostLock
+        expr: increase(raftlock_client_locks_lost_total[10m]) > 0 or increase(raftlock_local_locks_lost_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lost a lock while it was working under it."
+
+      - alert: RaftlockWaiterStuck
+        expr: max by (job) (raftlock_oldest_waiter_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Somebody has been waiting for a lock for more than five minutes."
+
+      - alert: RaftlockQueuesGrow
+        expr: max by (job) (raftlock_waiters > 20 and deriv(raftlock_waiters[5m]) > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The number of waiters has been growing for five minutes."
+
+      - alert: RaftlockCertificateExpires
+        expr: raftlock_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.side }} certificate of {{ $labels.instance }} expires within seven days."
+
+      - alert: RaftlockHandshakesFail
+        expr: rate(raftlock_tls_handshake_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes keep failing at the {{ $labels.side }} port of {{ $labels.instance }}."

@@ -1,0 +1,172 @@
+# Each alert is silent at the first time, and fires at the second.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="raftlock", instance="n1"}', values: 1 1 0x20}
+      - {series: 'raftlock_build_info{job="raftlock", instance="n1", version="v1"}', values: 1 1 stale}
+      - {series: 'up{job="raftlock", instance="n2"}', values: 1x22}
+      - {series: 'raftlock_build_info{job="raftlock", instance="n2", version="v1"}', values: 1x22}
+      - {series: 'up{job="other", instance="db"}', values: 0x22}
+    alert_rule_test:
+      - {alertname: RaftlockMemberDown, eval_time: 2m}
+      - alertname: RaftlockMemberDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: raftlock, instance: n1}
+            exp_annotations: {summary: "n1 does not answer Prometheus."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_raft_has_leader{job="raftlock", instance="n1"}', values: 1 0 1 0x5}
+    alert_rule_test:
+      - {alertname: RaftlockNoLeader, eval_time: 1m}
+      - alertname: RaftlockNoLeader
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: raftlock, instance: n1}
+            exp_annotations: {summary: "n1 has no leader, and cannot grant or renew locks."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_raft_leader_changes_total{job="raftlock", instance="n1"}', values: 1x15 2 2 2 2 2 3+1x10}
+    alert_rule_test:
+      - {alertname: RaftlockLeaderChangesOften, eval_time: 19m}
+      - alertname: RaftlockLeaderChangesOften
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1}
+            exp_annotations: {summary: "n1 has seen more than four new leaders in 15 minutes."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_peer_active{job="raftlock", instance="n1", peer="n3"}', values: 1 0x9}
+      - {series: 'raftlock_peer_active{job="raftlock", instance="n1", peer="n2"}', values: 1x10}
+      - {series: 'raftlock_raft_is_leader{job="raftlock", instance="n1"}', values: 1x10}
+      - {series: 'raftlock_peer_active{job="raftlock", instance="n3", peer="n1"}', values: 0x10}
+      - {series: 'raftlock_raft_is_leader{job="raftlock", instance="n3"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: RaftlockPeerUnreachable, eval_time: 2m}
+      - alertname: RaftlockPeerUnreachable
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1, peer: n3}
+            exp_annotations: {summary: "The leader does not reach n3."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_peer_lag_entries{job="raftlock", instance="n1", peer="n3"}', values: 5 2000+500x10}
+      - {series: 'raftlock_peer_lag_entries{job="raftlock", instance="n1", peer="n2"}', values: 5x11}
+    alert_rule_test:
+      - {alertname: RaftlockPeerLags, eval_time: 5m}
+      - alertname: RaftlockPeerLags
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1, peer: n3}
+            exp_annotations: {summary: "n3 is more than 1000 log entries behind the leader."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_peer_refusals_total{job="raftlock", instance="n1", reason="disk_lost"}', values: 0+60x20}
+      - {series: 'raftlock_peer_refusals_total{job="raftlock", instance="n1", reason="not_started"}', values: 0+60x20}
+    alert_rule_test:
+      - {alertname: RaftlockPeerRefused, eval_time: 5m}
+      - alertname: RaftlockPeerRefused
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1, reason: disk_lost}
+            exp_annotations: {summary: "n1 keeps refusing another member: disk_lost."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_disk_hung{job="raftlock", instance="n1"}', values: 0 1 0 1x5}
+    alert_rule_test:
+      - {alertname: RaftlockDiskHung, eval_time: 1m}
+      - alertname: RaftlockDiskHung
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: raftlock, instance: n1}
+            exp_annotations: {summary: "The disk of n1 does not finish a write."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_wal_fsync_duration_seconds_bucket{job="raftlock", instance="n1", le="0.05"}', values: 0+100x10 1000x20}
+      - {series: 'raftlock_wal_fsync_duration_seconds_bucket{job="raftlock", instance="n1", le="0.5"}', values: 0+100x31}
+      - {series: 'raftlock_wal_fsync_duration_seconds_bucket{job="raftlock", instance="n1", le="+Inf"}', values: 0+100x31}
+    alert_rule_test:
+      - {alertname: RaftlockDiskSlow, eval_time: 10m}
+      - alertname: RaftlockDiskSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1}
+            exp_annotations: {summary: "The disk of n1 takes more than 50 ms for a write."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_grants_ended_total{job="raftlock", instance="n1", reason="expired"}', values: 0x10 1x5 2+2x10}
+      - {series: 'raftlock_grants_ended_total{job="raftlock", instance="n1", reason="released"}', values: 0+900x30}
+    alert_rule_test:
+      - {alertname: RaftlockLocksExpire, eval_time: 14m}
+      - alertname: RaftlockLocksExpire
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "More than five locks expired without a release in 10 minutes."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_client_locks_lost_total{job="raftlock", instance="n1"}', values: 0x5 1x5}
+      - {series: 'raftlock_local_locks_lost_total{job="raftlock", instance="n2"}', values: 0x11}
+    alert_rule_test:
+      - {alertname: RaftlockHolderLostLock, eval_time: 5m}
+      - alertname: RaftlockHolderLostLock
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1}
+            exp_annotations: {summary: "n1 lost a lock while it was working under it."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_oldest_waiter_seconds{job="raftlock", instance="n1"}', values: 0+60x10}
+    alert_rule_test:
+      - {alertname: RaftlockWaiterStuck, eval_time: 5m}
+      - alertname: RaftlockWaiterStuck
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "Somebody has been waiting for a lock for more than five minutes."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_waiters{job="raftlock", instance="n1"}', values: 50x15 60+10x15}
+    alert_rule_test:
+      - {alertname: RaftlockQueuesGrow, eval_time: 14m}
+      - alertname: RaftlockQueuesGrow
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "The number of waiters has been growing for five minutes."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_tls_certificate_expiry_timestamp_seconds{job="raftlock", instance="n1", side="peer"}', values: 605100x10}
+      - {series: 'raftlock_tls_certificate_expiry_timestamp_seconds{job="raftlock", instance="n1", side="client"}', values: 9000000x10}
+    alert_rule_test:
+      - {alertname: RaftlockCertificateExpires, eval_time: 4m}
+      - alertname: RaftlockCertificateExpires
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1, side: peer}
+            exp_annotations: {summary: "The peer certificate of n1 expires within seven days."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_tls_handshake_failures_total{job="raftlock", instance="n1", side="client"}', values: 0 1x15 2+5x20}
+    alert_rule_test:
+      - {alertname: RaftlockHandshakesFail, eval_time: 14m}
+      - alertname: RaftlockHandshakesFail
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1, side: client}
+            exp_annotations: {summary: "TLS handshakes keep failing at the client port of n1."}

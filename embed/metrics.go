@@ -1,0 +1,53 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/raftlock/raftlock/internal/buildinfo"
+	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+// Metrics returns what this member has measured. Give the member to
+// prommetrics.NewMember to export that to Prometheus. It also works after Close.
+func (m *Member) Metrics(ctx context.Context) metrics.Member {
+	all := m.node.Metrics(ctx)
+	_, expired := m.certs.health()
+	all.Ready = all.Ready && !expired
+	all.Disk.Bytes = walstore.LogBytes(m.dataDir)
+	all.RPCs = m.service.RPCs()
+	all.TLS = map[string]metrics.TLS{}
+	for _, port := range m.TLSStatus() {
+		all.TLS[port.Side] = metrics.TLS{CertificateEnd: port.Expires, HandshakeFailures: port.HandshakeFailures}
+	}
+	return all
+}
+
+// warnings is raftlock.Config.Warnings.
+func (c *certificates) warnings() []string {
+	if problem, _ := c.health(); problem != "" {
+		return []string{problem}
+	}
+	return nil
+}
+
+// logStart writes the line that tells an operator what runs here.
+func logStart(cfg *Config, peerAddr string) {
+	if cfg.Logger == nil {
+		return
+	}
+	members := []string{}
+	for _, name := range slices.Sorted(maps.Keys(cfg.InitialCluster)) {
+		members = append(members, name+"="+cfg.InitialCluster[name])
+	}
+	clientAddr := "none"
+	if cfg.ClientListener != nil {
+		clientAddr = cfg.ClientListener.Addr().String()
+	}
+	cfg.Logger.Info("raftlock starts", "member", cfg.Name, "version", buildinfo.Version(), "cluster", cmp.Or(cfg.ClusterName, "raftlock"),
+		"initial_members", cmp.Or(strings.Join(members, ","), cfg.Name), "peer_address", peerAddr, "client_address", clientAddr, "data_dir", cfg.DataDir)
+}

@@ -1,0 +1,204 @@
+package embed_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/prommetrics"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// scrapes remembers which metrics were seen, and which have moved.
+type scrapes struct {
+	last   map[string]float64 // by source and series
+	labels map[string]string  // by metric: its label names, sorted
+	moved  map[string]bool    // by metric, and by metric:labelvalue
+}
+
+func (s *scrapes) scrape(t *testing.T, source string, collectors ...prometheus.Collector) {
+	t.Helper()
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(collectors...)
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, family := range families {
+		name := family.GetName()
+		for _, m := range family.GetMetric() {
+			var labels, values []string
+			for _, label := range m.GetLabel() {
+				labels, values = append(labels, label.GetName()), append(values, label.GetValue())
+			}
+			s.labels[name] = strings.Join(labels, ",")
+			series := fmt.Sprint(source, name, values)
+			value := m.GetGauge().GetValue() + m.GetCounter().GetValue() + float64(m.GetHistogram().GetSampleCount())
+			if last, seen := s.last[series]; seen && last != value {
+				s.moved[name], s.moved[name+":"+strings.Join(values, ",")] = true, true
+			}
+			s.last[series] = value
+		}
+	}
+}
+
+var documentedMetric = regexp.MustCompile("(?m)^\\| `((?:raftlock|grpc)_[a-z_]+)(?:\\{([a-z_,]+)\\})?` \\|")
+
+func TestEveryDocumentedMetricMoves(t *testing.T) {
+	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
+	synctest.Test(t, s.playFaults)
+	s.playNetwork(t)
+	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
+
+	docs, err := os.ReadFile("../docs/monitoring.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	undocumented := maps.Clone(s.labels)
+	for _, m := range documentedMetric.FindAllStringSubmatch(string(docs), -1) {
+		name, labels := m[1], strings.Join(slices.Sorted(strings.SplitSeq(m[2], ",")), ",")
+		delete(undocumented, name)
+		if !s.moved[name] || s.labels[name] != labels {
+			t.Errorf("%s{%s}: moved: %v, labels: %q", name, labels, s.moved[name], s.labels[name])
+		}
+	}
+	for name := range undocumented {
+		if !strings.HasPrefix(name, "raftlock_client_") { // see the documentation of prommetrics
+			t.Errorf("%s is not documented", name)
+		}
+	}
+	for _, series := range []string{
+		"snapshots_total:taken,success", "snapshots_total:sent,success", "snapshots_total:received,success",
+		"peer_refusals_total:disk_lost", "raft_members:voter", "tls_handshake_failures_total:client", "tls_handshake_failures_total:peer",
+	} {
+		if !s.moved["raftlock_"+series] {
+			t.Errorf("%s has not moved", series)
+		}
+	}
+}
+
+// playFaults moves what needs faults, or time.
+func (s *scrapes) playFaults(t *testing.T) {
+	cluster := testcluster.New(t, 3, testcluster.WithSnapshots(raftlock.Snapshots{MinLogBytes: 1024, KeepLogBytes: 1024}))
+	scrapeAfter := func(d time.Duration) {
+		time.Sleep(d)
+		for i := range 3 {
+			s.scrape(t, fmt.Sprint(i), prommetrics.NewMember(cluster.Node(i)))
+		}
+	}
+	leader := cluster.Leader()
+	locks, follower := cluster.Node(leader).Client(), (leader+1)%3
+	scrapeAfter(time.Second)
+
+	mustTake(t, locks, "a", "holder", 2*time.Second)
+	if _, err := locks.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "waiter", Timeout: 1500 * time.Millisecond}); err != nil {
+		t.Fatal(err)
+	}
+	scrapeAfter(time.Second)
+	loseALock(t, locks)
+
+	cluster.Isolate(follower)
+	for i := range 200 {
+		mustTake(t, locks, fmt.Sprint("lock-", i), "filler", time.Second)
+	}
+	scrapeAfter(3 * time.Second)
+	cluster.Heal()
+	scrapeAfter(5 * time.Second)
+
+	leader = cluster.Leader()
+	cluster.HangDisk(leader)
+	pending := make(chan struct{})
+	go func() {
+		defer close(pending)
+		_, _ = cluster.Node(leader).Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "b", ClientID: "holder"}) // any outcome will do
+	}()
+	scrapeAfter(100 * time.Millisecond)
+	scrapeAfter(3 * time.Second)
+	cluster.MendDisk(leader)
+	<-pending
+
+	cluster.Add()
+	scrapeAfter(5 * time.Second)
+	cluster.LoseDisk(3)
+	cluster.Restart(3)
+	scrapeAfter(5 * time.Second)
+}
+
+func mustTake(t *testing.T, locks client.Client, lock, holder string, ttl time.Duration) {
+	t.Helper()
+	if _, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: lock, ClientID: holder, TTL: ttl}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// loseALock works for longer than its TTL.
+func loseALock(t *testing.T, locks client.Client) {
+	t.Helper()
+	for worked := false; !worked; { // on a busy machine, the TTL can end before the work begins
+		err := client.DoWithLock(t.Context(), locks, client.NewClientID("lock"), "slow", 100*time.Millisecond, func(ctx context.Context) error {
+			worked = true
+			<-ctx.Done()
+			return nil
+		})
+		if !errors.Is(err, client.ErrLockLost) {
+			t.Fatal(err)
+		}
+	}
+}
+
+// playNetwork moves what needs files, ports and TLS.
+func (s *scrapes) playNetwork(t *testing.T) {
+	ca, site := certtest.NewCA(t, "ca"), newSite(t, "n1")
+	files := ca.Files(t, certtest.Leaf{Name: "n1"})
+	cfg := site.config("n1")
+	cfg.ListenClient, cfg.ClientTLSFiles, cfg.PeerTLSFiles = "127.0.0.1:0", embed.TLSFiles(files), embed.TLSFiles(files)
+	m := openMember(t, cfg)
+	awaitReady(t, "n1", m)
+	remote, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}, TLSFiles: client.TLSFiles(files), EnableMetrics: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer remote.Close()
+	scrape := func() {
+		s.scrape(t, "embedded", prommetrics.NewMember(m), prommetrics.NewGRPC(m), prommetrics.New(remote.GetMetrics()))
+	}
+	mustTake(t, remote, "a", "holder", longTTL)
+	scrape()
+
+	loseALock(t, remote)
+	ca.Issue(t, files, certtest.Leaf{Name: "n1", Expires: time.Now().Add(1000 * time.Hour)})
+	if err := os.WriteFile(cfg.DataDir+"/wal/grown.tmp", []byte("a new segment would take 16 MiB of calls"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, addr := range []string{m.ClientAddr(), m.PeerAddr()} {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := io.WriteString(conn, "this is not TLS\n"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "both handshakes have failed", func() bool {
+		tls := m.Metrics(t.Context()).TLS
+		return tls["client"].HandshakeFailures > 0 && tls["peer"].HandshakeFailures > 0
+	})
+	scrape()
+}

@@ -1,0 +1,144 @@
+package embed
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/internal/overview"
+	"github.com/raftlock/raftlock/internal/statuspage"
+)
+
+// page is what a member needs to show itself over HTTP.
+type page struct {
+	insecure bool
+	gate     *guard.Gate
+	locks    client.Client
+	handler  http.Handler
+}
+
+func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
+	m.page = page{insecure: cfg.Insecure, gate: gate, locks: m.node.Client()}
+	m.page.handler = statuspage.New(statuspage.Config{
+		ClientOf:     func(r *http.Request) (overview.Source, error) { return m.clientOf(r) },
+		AllowRelease: cfg.PageRelease, Done: m.Done(),
+	})
+}
+
+// StatusHandler returns a live page of the cluster: members, locks, holders and queues.
+// Mount it at any path. With ?format=json it answers in JSON. It is read-only unless
+// Config.PageRelease is set.
+//
+// It follows the rules for clients, and answers 403 otherwise. Without TLS it serves only
+// callers on this machine, unless Insecure is set. If clients must use TLS or show a
+// certificate, so must the page's callers: see StatusTLS. Authorize decides what they see.
+// With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
+func (m *Member) StatusHandler() http.Handler { return m.page.handler }
+
+// ProtectMetrics applies the rules of StatusHandler to your handler of this member's
+// metrics. With Authorize, the caller must be allowed to look at all locks, or to
+// administer: the metrics count all locks.
+func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		caller, err := m.clientOf(r)
+		if err == nil {
+			err = caller.MaySeeCounts(r.Context())
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// StatusTLS returns the TLS configuration of the client port, for an HTTP/1.1 server of
+// StatusHandler. It follows renewed files. It is nil if clients use no TLS.
+func (m *Member) StatusTLS() *tls.Config {
+	if m.certs.client == nil {
+		return nil
+	}
+	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		config := m.certs.client.Config()
+		if config.GetConfigForClient != nil {
+			if special, err := config.GetConfigForClient(hello); special != nil || err != nil {
+				return special, err
+			}
+		}
+		config = config.Clone()
+		config.NextProtos = []string{"http/1.1"}
+		return config, nil
+	}}
+}
+
+// clientOf returns a client with the permissions of a request's sender.
+func (m *Member) clientOf(r *http.Request) (guard.Remote, error) {
+	var who guard.Call
+	who.From = r.RemoteAddr
+	var err error
+	switch {
+	case m.certs.client != nil:
+		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS)
+	case r.TLS == nil && !m.page.insecure && !isLoopback(r.RemoteAddr):
+		err = errors.New("without TLS, this member shows itself only to its own machine: use TLS, or set Insecure")
+	default:
+		who.SetTLS(r.TLS) // as on a gRPC server of the host
+	}
+	if err != nil {
+		return guard.Remote{}, err
+	}
+	return guard.NewRemote(r.Context(), m.page.gate, m.page.locks, who)
+}
+
+// verifyClient checks a connection by the rules of the client port. The host's HTTP server
+// may trust other CAs, or ask for no certificate. It returns the verified certificate, if any.
+func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certificate, error) {
+	if state == nil {
+		return nil, errors.New("this member's clients must use TLS: use https")
+	}
+	shown := state.PeerCertificates
+	required := rules.ClientAuth == tls.RequireAnyClientCert || rules.ClientAuth == tls.RequireAndVerifyClientCert
+	// What GetConfigForClient would require is not known here, so the strictest is assumed.
+	if required && len(shown) == 0 || rules.GetConfigForClient != nil && len(state.VerifiedChains) == 0 {
+		return nil, errors.New("this member's clients must show a certificate")
+	}
+	checked := *state
+	if len(shown) > 0 && rules.ClientAuth >= tls.VerifyClientCertIfGiven {
+		options := x509.VerifyOptions{Roots: rules.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+		for _, cert := range shown[1:] {
+			options.Intermediates.AddCert(cert)
+		}
+		var err error
+		if checked.VerifiedChains, err = shown[0].Verify(options); err != nil {
+			return nil, fmt.Errorf("this member does not accept the certificate: %w", err)
+		}
+	} else if rules.GetConfigForClient == nil {
+		checked.VerifiedChains = nil
+	}
+	if err := verifyByCallbacks(rules, checked); err != nil {
+		return nil, fmt.Errorf("this member does not accept the certificate: %w", err)
+	}
+	var who guard.Call
+	who.SetTLS(&checked)
+	return who.Certificate, nil
+}
+
+func verifyByCallbacks(rules *tls.Config, state tls.ConnectionState) error {
+	if rules.VerifyPeerCertificate != nil {
+		var raw [][]byte
+		for _, cert := range state.PeerCertificates {
+			raw = append(raw, cert.Raw)
+		}
+		if err := rules.VerifyPeerCertificate(raw, state.VerifiedChains); err != nil {
+			return err
+		}
+	}
+	if rules.VerifyConnection != nil {
+		return rules.VerifyConnection(state)
+	}
+	return nil
+}

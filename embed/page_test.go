@@ -1,0 +1,131 @@
+package embed_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/overview"
+)
+
+const elsewhere, here = "192.0.2.1:4000", "127.0.0.1:4000"
+
+// connectionOf is a connection to a host's HTTP server that trusts every CA.
+func connectionOf(t *testing.T, ca *certtest.CA, name string) *tls.ConnectionState {
+	t.Helper()
+	files := ca.Files(t, certtest.Leaf{Name: name, ClientOnly: true})
+	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	chain := []*x509.Certificate{pair.Leaf}
+	return &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
+}
+
+// visit makes a GET of the JSON, or with a form a POST.
+func visit(handler http.Handler, from string, state *tls.ConnectionState, form string) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequest("GET", "/?format=json", strings.NewReader(form)), httptest.NewRecorder()
+	if form != "" {
+		r.Method = "POST"
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	r.RemoteAddr, r.TLS = from, state
+	handler.ServeHTTP(w, r)
+	return w
+}
+
+func viewAt(t *testing.T, m *embed.Member, state *tls.ConnectionState) (view overview.View) {
+	t.Helper()
+	eventually(t, "the page has read everything", func() bool {
+		view = overview.View{}
+		err := json.Unmarshal(visit(m.StatusHandler(), here, state, "").Body.Bytes(), &view)
+		return err == nil && view.StatusError+view.LocksError == ""
+	})
+	return view
+}
+
+func TestPageWithoutTLSIsForThisMachine(t *testing.T) {
+	t.Parallel()
+	for insecure, want := range map[bool]int{false: http.StatusForbidden, true: http.StatusOK} {
+		cfg := newSite(t, "n1").config("n1")
+		cfg.Insecure = insecure
+		page := openMember(t, cfg).StatusHandler()
+		if near, far := visit(page, here, nil, "").Code, visit(page, elsewhere, nil, "").Code; near != http.StatusOK || far != want {
+			t.Errorf("Insecure %v: status %d from here and %d from elsewhere", insecure, near, far)
+		}
+		if code := visit(page, here, nil, "token=1").Code; code != http.StatusMethodNotAllowed {
+			t.Errorf("a release gets status %d", code)
+		}
+	}
+}
+
+func TestPageAndMetricsFollowTheRulesForClients(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"billing": {"look": ["invoices"]}, "auditor": {"look": ["*"]}, "oncall": {"force": ["*"], "administer": true}}`)
+	g.must(g.members["n1"].Close())
+	cfg := g.config("n1")
+	cfg.PageRelease = true
+	m := openMember(t, cfg)
+	awaitReady(t, "n1", m)
+	token := acquire(t, m, "invoices", "web-1")
+	acquire(t, m, "payroll", "web-1")
+	billing, oncall := connectionOf(t, g.ca, "billing"), connectionOf(t, g.ca, "oncall")
+
+	metrics := m.ProtectMetrics(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for who, tc := range map[string]struct {
+		state         *tls.ConnectionState
+		page, metrics int
+	}{
+		"no TLS":            {nil, 403, 403},
+		"no certificate":    {&tls.ConnectionState{}, 403, 403},
+		"another CA":        {connectionOf(t, certtest.NewCA(t, "other"), "oncall"), 403, 403},
+		"not in the policy": {connectionOf(t, g.ca, "stranger"), 403, 403},
+		"one lock":          {billing, 200, 403},
+		"all locks":         {connectionOf(t, g.ca, "auditor"), 200, 200},
+	} {
+		if page, metrics := visit(m.StatusHandler(), here, tc.state, "").Code, visit(metrics, here, tc.state, "").Code; page != tc.page || metrics != tc.metrics {
+			t.Errorf("%s: status %d for the page and %d for metrics, want %d and %d", who, page, metrics, tc.page, tc.metrics)
+		}
+	}
+	if v := viewAt(t, m, billing); len(v.Locks) != 1 || v.Matching != 1 || v.Held != 0 || !v.CountsHidden || !v.MembersHidden {
+		t.Errorf("billing sees %+v", v)
+	}
+	v := viewAt(t, m, oncall)
+	if len(v.Locks) != 2 || v.Held != 2 || v.MembersHidden {
+		t.Fatalf("oncall sees %+v", v)
+	}
+
+	form := fmt.Sprint("lock=invoices&reason=it+hangs&holder=", v.Locks[0].Holder, "&token=", token)
+	if answer := visit(m.StatusHandler(), elsewhere, billing, form); lockInfo(t, m, "invoices").OwnerID == "" {
+		t.Errorf("billing has released the lock: %s", answer.Body)
+	}
+	if answer := visit(m.StatusHandler(), elsewhere, oncall, form); lockInfo(t, m, "invoices").OwnerID != "" {
+		t.Errorf("oncall has not released the lock: %s", answer.Body)
+	}
+	line := fmt.Sprintf(`lock=invoices holder=web-1 token=%d by=oncall from=%s reason="it hangs"`, token, elsewhere)
+	if !g.log.says("level=WARN", "a lock was released by force", line) || !g.audit.says("msg=force identity=oncall", "result=done") {
+		t.Errorf("the log or the audit log lacks the release:\n%s", g.audit)
+	}
+}
+
+func TestPageWarnsOfAnotherMembersCertificate(t *testing.T) {
+	t.Parallel()
+	ca, site := certtest.NewCA(t, "ca"), newSite(t, "n1", "n2")
+	site.adjust = func(cfg *embed.Config) {
+		leaf := certtest.Leaf{Name: cfg.Name}
+		if cfg.Name == "n2" {
+			leaf.Expires = time.Now().Add(time.Hour)
+		}
+		cfg.PeerTLSFiles = embed.TLSFiles(ca.Files(t, leaf))
+	}
+	n1 := site.start("n1", "n2")["n1"]
+	eventually(t, "the page of n1 warns", func() bool { return strings.Contains(fmt.Sprint(viewAt(t, n1, nil).Findings), "n2: peer TLS") })
+}

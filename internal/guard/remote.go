@@ -1,0 +1,84 @@
+package guard
+
+import (
+	"context"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Remote is an ordinary client for a caller that does not use gRPC, such as a browser. The
+// gate decides about each of its calls as about the gRPC call of the same name.
+type Remote struct {
+	gate  *Gate
+	locks Client
+	who   Call
+}
+
+// NewRemote returns the client of a caller. who has its address and its certificate.
+// The error is that of Admit, for a caller that is not known.
+func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (Remote, error) {
+	r := Remote{gate, NewClient(locks), who}
+	_, err := r.admit(ctx, pb.RaftLock_GetStatus_FullMethodName, "")
+	return r, err
+}
+
+func (r Remote) admit(ctx context.Context, method, lock string) (context.Context, error) {
+	r.who.Method, r.who.Lock = method, lock
+	return r.gate.Admit(ctx, r.who)
+}
+
+func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call func(context.Context, Q) (*R, error), req Q) (*R, error) {
+	ctx, err := r.admit(ctx, method, lock)
+	if err != nil {
+		return nil, err
+	}
+	return call(ctx, req)
+}
+
+// MaySeeCounts returns an error unless the caller may see the counts over all locks.
+func (r Remote) MaySeeCounts(ctx context.Context) error {
+	ctx, err := r.admit(ctx, pb.RaftLock_GetStatus_FullMethodName, "")
+	if err != nil {
+		return err
+	}
+	c, err := callerOf(ctx)
+	if err != nil || c.identity == "" || c.latest.Administer || seesAll(c.latest) {
+		return err
+	}
+	return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"look\" for all locks", c.identity)
+}
+
+// GetStatus describes the member.
+func (r Remote) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+	return callAs(ctx, r, pb.RaftLock_GetStatus_FullMethodName, "", r.locks.GetStatus, req)
+}
+
+// GetLocks lists the locks that the caller may look at.
+func (r Remote) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	return callAs(ctx, r, pb.RaftLock_GetLocks_FullMethodName, "", r.locks.GetLocks, req)
+}
+
+// GetLockInfo describes a lock.
+func (r Remote) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return callAs(ctx, r, pb.RaftLock_GetLockInfo_FullMethodName, req.LockID, r.locks.GetLockInfo, req)
+}
+
+// Acquire takes a lock.
+func (r Remote) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return callAs(ctx, r, pb.RaftLock_Acquire_FullMethodName, req.LockID, r.locks.Acquire, req)
+}
+
+// Renew prolongs a grant of the caller.
+func (r Remote) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	return callAs(ctx, r, pb.RaftLock_Renew_FullMethodName, req.LockID, r.locks.Renew, req)
+}
+
+// Release ends a grant of the caller, or with Force anybody's.
+func (r Remote) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	r.who.Force = req.Force
+	return callAs(ctx, r, pb.RaftLock_Release_FullMethodName, req.LockID, r.locks.Release, req)
+}
+
+// Close does nothing: the member's client is shared.
+func (Remote) Close() error { return nil }

@@ -1,0 +1,121 @@
+package overview
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Level says how bad a finding is.
+type Level string
+
+// The levels. Down means that the member that was asked cannot serve locks.
+const (
+	OK      Level = "ok"
+	Warning Level = "warning"
+	Down    Level = "down"
+)
+
+// Finding is something that an operator should look at.
+type Finding struct {
+	Level Level  `json:"level"`
+	Text  string `json:"text"`
+}
+
+const (
+	farBehind = 1000 // log entries
+	longWait  = 30   // seconds
+	longQueue = 20   // waiters
+	// maxLockFindings keeps the findings about members in sight.
+	maxLockFindings = 3
+)
+
+// judge makes a view, and says what is wrong in it.
+func judge(c Cluster, t Table) View {
+	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t}
+	if c.StatusError != "" {
+		v.find(Down, "The status cannot be read: %s", c.StatusError)
+		v.Summary = "The state of the cluster is unknown"
+		return v
+	}
+	v.judgeMajority()
+	for _, m := range c.Members {
+		v.judgeMember(m)
+	}
+	v.judgeLocks()
+	switch v.State {
+	case Warning:
+		v.Summary = "Locks work, but something needs attention"
+	case Down:
+		v.Summary = fmt.Sprintf("Locks do not work at %s", c.Member)
+	}
+	return v
+}
+
+func (v *View) find(level Level, format string, args ...any) {
+	v.Findings = append(v.Findings, Finding{level, fmt.Sprintf(format, args...)})
+	if v.State != Down {
+		v.State = level
+	}
+}
+
+// judgeMajority tells a member that is cut off from a cluster that has lost one.
+func (v *View) judgeMajority() {
+	others := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Answers && m.Name != v.Member })
+	if len(v.Members) > 1 && !others && v.Leader == "" {
+		v.find(Down, "%s reaches no other member. It is cut off, or the others are down. Open the page of another member.", v.Member)
+	}
+}
+
+func (v *View) judgeMember(m Member) {
+	switch {
+	case !m.Answers:
+		v.find(Warning, "%s does not answer: %s", m.Name, m.Problem)
+	case m.Problem != "" && m.Name == v.Member:
+		v.find(Down, "%s cannot serve: %s", m.Name, m.Problem)
+	case m.Problem != "":
+		v.find(Warning, "%s cannot serve: %s", m.Name, m.Problem)
+	case m.Lag != nil && *m.Lag >= farBehind:
+		v.find(Warning, "%s is %d log entries behind the leader.", m.Name, *m.Lag)
+	}
+	for _, warning := range m.Warnings {
+		v.find(Warning, "%s: %s", m.Name, warning)
+	}
+}
+
+func (v *View) judgeLocks() {
+	if v.LocksError != "" && v.State != Down {
+		v.find(Warning, "The locks cannot be listed: %s", v.LocksError)
+	}
+	if v.Expired > 0 {
+		v.find(Warning, "%s expired in the last minute without a release. The leader's log names the holders.", count(v.Expired, "lock"))
+	}
+	room := maxLockFindings
+	for _, l := range v.Locks {
+		switch {
+		case room == 0:
+			return
+		case l.Lead:
+			continue
+		case l.LongestWait >= longWait && l.HeldFor >= longWait:
+			v.find(Warning, "%s has held %q for %s, and blocks %s. Does it hang?", l.Holder, l.Name, Span(l.HeldFor), count(l.Waiters, "waiter"))
+		case l.LongestWait >= longWait || l.Waiters >= longQueue:
+			v.find(Warning, "The queue of %q has %s. The oldest has waited for %s.", l.Name, count(l.Waiters, "waiter"), Span(l.LongestWait))
+		default:
+			continue
+		}
+		room--
+	}
+}
+
+func count(n int32, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// Span shows seconds to a person, such as "4m12s".
+func Span(seconds float64) string {
+	return time.Duration(seconds * float64(time.Second)).Truncate(time.Second).String()
+}

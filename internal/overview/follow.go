@@ -1,0 +1,149 @@
+package overview
+
+import (
+	"context"
+	"iter"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+const (
+	// refresh is how often members, queues and renewals are read. Watch does not
+	// report them.
+	refresh = 500 * time.Millisecond
+	// minPause is the least time between two listings, however fast locks change.
+	minPause = 100 * time.Millisecond
+	// restFactor makes a viewer rest this many times as long as its last listing took,
+	// so that a huge table does not keep a processor busy.
+	restFactor = 4
+	// sameChange is how long one signal stands for all locks that Watch yields. One
+	// answer of the cluster can have thousands.
+	sameChange = 10 * time.Millisecond
+	// maxWatched is the most locks that are watched. Watch lists them all first, and
+	// remembers each. More are only read at each refresh.
+	maxWatched = 20_000
+)
+
+// Follow yields a view whenever a lock is granted or freed, and about twice a second
+// anyway, until ctx ends. Members and locks are read independently: a listing that
+// waits for a leader does not delay the news that a member is gone.
+func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
+	return func(yield func(View) bool) {
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		clusters, tables := make(chan Cluster), make(chan Table)
+		readers.Go(func() { followCluster(ctx, from, clusters) })
+		readers.Go(func() { followTable(ctx, from, patternOf(search), tables) })
+
+		var cluster Cluster
+		var table Table
+		for {
+			select {
+			case cluster = <-clusters:
+			case next := <-tables:
+				table = next.orElse(table)
+			case <-ctx.Done():
+			}
+			complete := cluster.Members != nil && table.Locks != nil
+			if ctx.Err() != nil || complete && !yield(judge(cluster, table)) {
+				return
+			}
+		}
+	}
+}
+
+// orElse keeps the last list when there is no new one: during an outage, an
+// operator still wants to see who held what.
+func (t Table) orElse(last Table) Table {
+	if t.LocksError != "" && last.Locks != nil {
+		t.Locks, t.Matching = last.Locks, last.Matching
+	}
+	return t
+}
+
+func followCluster(ctx context.Context, from Source, out chan<- Cluster) {
+	for send(ctx, out, readCluster(ctx, from)) {
+		pause(ctx, refresh, nil)
+	}
+}
+
+func followTable(ctx context.Context, from Source, pattern string, out chan<- Table) {
+	changes := watcher{from: from, pattern: pattern, changed: make(chan struct{})}
+	defer changes.stop()
+	for {
+		begun := time.Now()
+		table := readTable(ctx, from, pattern)
+		rest := min(max(minPause, restFactor*time.Since(begun)), readLimit)
+		if !send(ctx, out, table) {
+			return
+		}
+		if table.LocksError == "" && table.Matching <= maxWatched {
+			changes.start(ctx)
+		} else {
+			changes.stop()
+		}
+		pause(ctx, rest, nil)
+		pause(ctx, refresh-rest, changes.changed)
+	}
+}
+
+// watcher tells when a lock is granted or freed.
+type watcher struct {
+	from    Source
+	pattern string
+	changed chan struct{}
+
+	cancel  context.CancelFunc // nil while it does not run
+	running sync.WaitGroup
+}
+
+func (w *watcher) start(ctx context.Context) {
+	if w.cancel == nil {
+		ctx, w.cancel = context.WithCancel(ctx)
+		w.running.Go(func() { w.run(ctx) })
+	}
+}
+
+// run blocks until the next listing is due. That keeps Watch from reading every change
+// of a busy cluster.
+func (w *watcher) run(ctx context.Context) {
+	var told time.Time
+	for range client.Watch(ctx, w.from, w.pattern) { // after an error, too, a new listing is right
+		if time.Since(told) >= sameChange {
+			send(ctx, w.changed, struct{}{})
+			told = time.Now()
+		}
+	}
+}
+
+func (w *watcher) stop() {
+	if w.cancel != nil {
+		w.cancel()
+		w.cancel = nil
+		w.running.Wait()
+	}
+}
+
+func send[T any](ctx context.Context, out chan<- T, value T) bool {
+	select {
+	case out <- value:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// pause waits for d, for the end of ctx, or for wake.
+func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-wake:
+	case <-ctx.Done():
+	}
+}

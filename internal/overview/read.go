@@ -1,0 +1,98 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// A view shows at most this much. A search finds the rest.
+const (
+	maxLocks  = 100
+	maxQueue  = 10
+	maxQueues = 1000 // that are compared to find the longest ones: one page of GetLocks
+)
+
+// readLimit bounds each read. Without a leader, a listing would wait much longer.
+const readLimit = 3 * time.Second
+
+// Source is the part of a client that a view needs.
+type Source interface {
+	client.RaftLockClient
+	GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error)
+}
+
+// Read returns the view of this moment. What cannot be read is a finding. search
+// is a part of a lock's name, or a pattern for the whole name if it has * or ?.
+func Read(ctx context.Context, from Source, search string) View {
+	var table Table
+	var listing sync.WaitGroup
+	listing.Go(func() { table = readTable(ctx, from, patternOf(search)) })
+	cluster := readCluster(ctx, from)
+	listing.Wait()
+	return judge(cluster, table)
+}
+
+func patternOf(search string) string {
+	switch {
+	case search == "":
+		return "*"
+	case strings.ContainsAny(search, "*?"):
+		return search
+	}
+	return "*" + search + "*"
+}
+
+func readCluster(ctx context.Context, from Source) Cluster {
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	status, err := from.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
+	if err != nil {
+		return Cluster{Members: []Member{}, CountsHidden: true, StatusError: reason(err)}
+	}
+	return clusterOf(status)
+}
+
+func readTable(ctx context.Context, from Source, pattern string) Table {
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	t := Table{Locks: []Lock{}}
+	held, err := from.GetLocks(ctx, &client.GetLocksRequest{
+		Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true}, Limit: maxLocks,
+	})
+	if err != nil {
+		t.LocksError = reason(err)
+		return t
+	}
+	contested, err := from.GetLocks(ctx, &client.GetLocksRequest{
+		Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true, OnlyContested: true}, Limit: maxQueues, IncludeWaiters: true,
+	})
+	if err != nil {
+		t.LocksError = reason(err)
+		return t
+	}
+	slices.SortStableFunc(contested.Locks, func(a, b *client.LockInfo) int { return cmp.Compare(b.WaiterCount, a.WaiterCount) })
+	now, shown := time.Now(), map[string]bool{}
+	for _, info := range slices.Concat(contested.Locks, held.Locks) {
+		if len(t.Locks) < maxLocks && !shown[info.LockID] {
+			shown[info.LockID] = true
+			t.Locks = append(t.Locks, lockOf(info, now))
+		}
+	}
+	t.Matching = max(held.TotalMatching, int32(len(t.Locks)))
+	return t
+}
+
+// reason is the text of an error, without the parts that are meant for programs.
+func reason(err error) string {
+	if e, ok := errors.AsType[*client.ClientError](err); ok && e.Err != nil {
+		err = e.Err
+	}
+	return err.Error()
+}

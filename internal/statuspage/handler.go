@@ -1,0 +1,147 @@
+package statuspage
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/overview"
+)
+
+// Config says whom the page serves.
+type Config struct {
+	// ClientOf returns a client with the permissions of a request's sender. An error
+	// refuses the request, and its text is the answer.
+	ClientOf func(*http.Request) (overview.Source, error)
+	// AllowRelease adds a button to each lock that releases it by force.
+	AllowRelease bool
+	// Done ends all streams when it is closed.
+	Done <-chan struct{}
+}
+
+const (
+	// maxViewers bounds the streams and JSON requests that run at a time. Each one
+	// lists locks.
+	maxViewers = 32
+	// writeLimit frees the place of a viewer that does not read.
+	writeLimit = 10 * time.Second
+	maxForm    = 8 << 10
+)
+
+type handler struct {
+	cfg          Config
+	page, policy string
+	viewers      chan struct{} // has a token for each
+}
+
+// New returns the handler of the page. It starts nothing.
+func New(cfg Config) http.Handler {
+	h := &handler{cfg: cfg, viewers: make(chan struct{}, maxViewers)}
+	h.page, h.policy = assemble(cfg.AllowRelease)
+	// A browser sends its client certificate also when another site makes the request.
+	return http.NewCrossOriginProtection().Handler(h)
+}
+
+func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Security-Policy", h.policy)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cache-Control", "no-store")
+	caller, err := h.cfg.ClientOf(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	switch format := r.URL.Query().Get("format"); {
+	case r.Method == http.MethodPost && h.cfg.AllowRelease:
+		release(w, r, caller)
+	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+		w.Header().Set("Allow", "GET, HEAD")
+		http.Error(w, "this page is read-only", http.StatusMethodNotAllowed)
+	case format == "":
+		w.Header().Set("Content-Type", "text/html; charset=utf-8")
+		_, _ = io.WriteString(w, h.page) // it fails when the viewer is gone
+	case format == "json":
+		h.view(w, r, caller, sendJSON)
+	case format == "events":
+		h.view(w, r, caller, sendEvents)
+	default:
+		http.Error(w, "format must be json or events", http.StatusBadRequest)
+	}
+}
+
+// view runs send if there is room for another viewer, and ends it with the member.
+func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(context.Context, http.ResponseWriter, overview.Source, string)) {
+	select {
+	case h.viewers <- struct{}{}:
+		defer func() { <-h.viewers }()
+	default:
+		http.Error(w, fmt.Sprintf("this member has %d viewers already: use the page of another member", maxViewers), http.StatusServiceUnavailable)
+		return
+	}
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	go func() {
+		select {
+		case <-h.cfg.Done:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	send(ctx, w, from, r.URL.Query().Get("search"))
+}
+
+func sendJSON(ctx context.Context, w http.ResponseWriter, from overview.Source, search string) {
+	view := overview.Read(ctx, from, search)
+	w.Header().Set("Content-Type", "application/json")
+	_ = write(w, "", view, "\n") // it fails when the viewer is gone
+}
+
+func sendEvents(ctx context.Context, w http.ResponseWriter, from overview.Source, search string) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
+	for view := range overview.Follow(ctx, from, search) {
+		if write(w, "data: ", view, "\n\n") != nil {
+			return
+		}
+	}
+}
+
+func write(w http.ResponseWriter, before string, view overview.View, after string) error {
+	text, err := json.Marshal(view)
+	if err != nil {
+		return err
+	}
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(writeLimit)) // a host's wrapper may not support it
+	if _, err := fmt.Fprintf(w, "%s%s%s", before, text, after); err != nil {
+		return err
+	}
+	return control.Flush()
+}
+
+func release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	token, err := strconv.ParseInt(r.PostFormValue("token"), 10, 64)
+	if err != nil {
+		http.Error(w, "a release needs the form values lock, holder and token", http.StatusBadRequest)
+		return
+	}
+	grant := &client.ReleaseRequest{
+		LockID: r.PostFormValue("lock"), ClientID: r.PostFormValue("holder"), Version: token, Force: true, Reason: r.PostFormValue("reason"),
+	}
+	switch _, err := caller.Release(r.Context(), grant); {
+	case err == nil:
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone
+	case errors.Is(err, client.ErrOutcomeUnknown):
+		http.Error(w, fmt.Sprintf("%q may or may not be released: %v", grant.LockID, err), http.StatusServiceUnavailable)
+	default:
+		http.Error(w, fmt.Sprintf("%q was not released: %v", grant.LockID, err), http.StatusConflict)
+	}
+}

@@ -1,0 +1,179 @@
+"use strict";
+// Names come from clients. They reach the page through textContent only.
+
+const silenceLimit = 4000; // ms without a view; the member sends two a second
+const retryPause = 1000;
+const longWait = 30; // seconds
+
+const $ = (selector, within = document) => within.querySelector(selector);
+const number = (n) => n.toLocaleString("en", { maximumFractionDigits: n < 100 ? 1 : 0 });
+
+// put changes text only if it differs, so that selections stay and screen readers keep quiet.
+function put(element, text) {
+  if (element.textContent !== text) element.textContent = text;
+}
+
+function span(seconds) {
+  const s = Math.floor(seconds);
+  if (s < 60) return `${s}s`;
+  if (s < 3600) return `${Math.floor(s / 60)}m ${s % 60}s`;
+  return `${Math.floor(s / 3600)}h ${Math.floor((s % 3600) / 60)}m`;
+}
+
+// list makes the children of parent show items. It keeps the elements that stay, and the focus.
+function list(parent, template, items, keyOf, fill) {
+  const focused = document.activeElement;
+  const keys = items.map(keyOf);
+  const wanted = new Set(keys);
+  const old = new Map();
+  for (const child of [...parent.children]) {
+    if (wanted.has(child.key)) old.set(child.key, child);
+    else child.remove();
+  }
+  items.forEach((item, i) => {
+    const element = old.get(keys[i]) ?? $(template).content.firstElementChild.cloneNode(true);
+    element.key = keys[i];
+    fill(element, item);
+    if (parent.children[i] !== element) parent.insertBefore(element, parent.children[i] ?? null);
+  });
+  if (focused !== document.activeElement && focused.isConnected) focused.focus({ preventScroll: true });
+}
+
+const byPlace = (_, i) => i;
+
+function showVerdict(state, summary, findings) {
+  $("#verdict").dataset.state = state;
+  put($("#summary"), summary);
+  list($("#findings"), "#finding", findings, byPlace, put);
+  document.title = `${summary} · raftlock`;
+}
+
+function stateOf(member) {
+  if (!member.answers) return ["down", "No answer"];
+  if (member.problem) return ["down", "Not serving"];
+  if (member.warnings) return ["warning", "Needs attention"];
+  return ["ok", "Serving"];
+}
+
+function fillMember(card, member) {
+  const [state, words] = stateOf(member);
+  card.dataset.state = state;
+  card.classList.toggle("leader", member.role === "Leader");
+  put($(".name", card), member.name);
+  put($(".role", card), member.role);
+  put($(".state", card), words);
+  const lag = member.lag_entries;
+  put($(".lag", card), lag === null ? "unknown" : `${number(lag)} ${lag === 1 ? "entry" : "entries"}`);
+  put($(".disk", card), member.disk_seconds ? `${number(member.disk_seconds * 1000)} ms` : "unknown");
+}
+
+function fillWaiter(chip, waiter) {
+  put($(".client", chip), waiter.client);
+  put($(".waited", chip), span(waiter.waited_seconds) + (waiter.priority ? `, priority ${waiter.priority}` : ""));
+}
+
+const timeOfDay = new Intl.DateTimeFormat([], { timeStyle: "medium", hourCycle: "h23" });
+
+function fillLock(row, lock) {
+  const queue = lock.queue ?? [];
+  row.classList.toggle("slow", !lock.lead && lock.held_seconds >= longWait && lock.longest_wait_seconds >= longWait);
+  put($(".name", row), lock.name);
+  put($(".token", row), `token ${lock.token}`);
+  put($(".holder", row), lock.holder);
+  put($(".held", row), span(lock.held_seconds));
+  put($(".since", row), `since ${timeOfDay.format(new Date(lock.since))}`);
+  put($(".left", row), span(Math.ceil(lock.left_seconds)));
+  list($(".queue", row), "#waiter", queue, byPlace, fillWaiter);
+  const more = lock.waiters - queue.length;
+  put($(".more", row), more > 0 ? `and ${number(more)} more` : lock.waiters ? "" : "nobody waits");
+  const button = $("button", row);
+  button.hidden = document.body.dataset.release !== "true";
+  button.setAttribute("aria-label", `Release ${lock.name}`);
+  button.onclick = () => release(lock);
+}
+
+function show(view) {
+  document.body.className = view.locks_error ? "stale-locks" : "";
+  showVerdict(view.state, view.summary, view.findings.map((finding) => finding.text));
+  put($("#source"), view.member && `as seen by ${view.member}, term ${view.term}`);
+  for (const key of ["held", "waiters", "grants_per_second", "expired_last_minute"]) {
+    put($("#" + key), view.counts_hidden ? "–" : number(view[key]));
+  }
+  put($("#members-title"), view.members_hidden ? "This member" : "Members");
+  list($("#members"), "#member", view.members, (member) => member.name, fillMember);
+  list($("#locks"), "#lock", view.locks, (lock) => lock.name, fillLock);
+  let shown = `${number(view.matching)} held`;
+  if (view.matching > view.locks.length) shown = `${view.locks.length} of ${number(view.matching)}. Search to find others.`;
+  put($("#shown"), view.locks_error ? "out of date" : shown);
+  $("#empty").hidden = view.locks.length > 0 || Boolean(view.locks_error);
+  put($("#empty"), $("#search").value ? "No held lock matches the search." : "No lock is held.");
+}
+
+// release names the token that the operator saw, so it never ends a newer grant.
+async function release(lock) {
+  const reason = prompt(`Take "${lock.name}" away from ${lock.holder}? It may still be working.\n\nReason, for the log:`);
+  if (reason === null) return;
+  try {
+    const body = new URLSearchParams({ lock: lock.name, holder: lock.holder, token: lock.token, reason });
+    const answer = await fetch(location.pathname, { method: "POST", body });
+    put($("#outcome"), await answer.text());
+  } catch {
+    put($("#outcome"), `The member did not answer. "${lock.name}" may or may not be released.`);
+  }
+}
+
+let stream, timer, paused = false;
+
+function query(params) {
+  const search = $("#search").value;
+  return "?" + new URLSearchParams(search ? { ...params, search } : params);
+}
+
+function disconnect() {
+  stream?.close();
+  clearTimeout(timer);
+}
+
+function later(action, ms) {
+  clearTimeout(timer);
+  timer = setTimeout(action, ms);
+}
+
+function lost() {
+  disconnect();
+  document.body.className = "stale";
+  showVerdict("down", "This member does not answer", ["What you see is out of date. The page keeps trying. Open the page of another member."]);
+  later(connect, retryPause);
+}
+
+// A paused or hidden page costs the member nothing.
+function connect() {
+  disconnect();
+  if (paused || document.hidden) return;
+  stream = new EventSource(query({ format: "events" }));
+  stream.onerror = lost;
+  stream.onmessage = (event) => {
+    later(lost, silenceLimit);
+    show(JSON.parse(event.data));
+  };
+  later(lost, 2 * silenceLimit);
+}
+
+function setPaused(on) {
+  paused = on;
+  put($("#pause"), paused ? "Resume" : "Pause");
+  if (paused) put($("#source"), `paused at ${timeOfDay.format(new Date())}`);
+  connect();
+}
+
+$("#search").value = new URLSearchParams(location.search).get("search") ?? "";
+$("#json").href = query({ format: "json" });
+$("#search").oninput = () => {
+  history.replaceState(null, "", query({}));
+  $("#json").href = query({ format: "json" });
+  disconnect();
+  later(() => setPaused(false), 150);
+};
+$("#pause").onclick = () => setPaused(!paused);
+document.onvisibilitychange = connect;
+connect();

@@ -32,77 +32,101 @@ func acquired(t *testing.T, c client.RaftLockClient, lock string, ttl time.Durat
 	return h
 }
 
-func TestHandle(t *testing.T) {
+// withHandle runs a test in a bubble, with a handle that holds lock "a" for a minute.
+func withHandle(t *testing.T, test func(t *testing.T, m *machine, h client.LockHandle)) {
+	t.Helper()
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		m := newMachine(c.Client())
-		h := newHandle(t, m, "a")
-		equal(t, "IsHeld at first", h.IsHeld(), false)
-		equal(t, "Lock at first", h.Lock(), (*client.Lock)(nil))
-		is(t, "Release at first", h.Release(t.Context()), client.ErrNotLockOwner)
-		is(t, "Renew at first", h.Renew(t.Context(), time.Minute), client.ErrNotLockOwner)
+		test(t, m, acquired(t, m, "a", time.Minute))
+	})
+}
 
-		if err := h.Acquire(t.Context(), time.Minute, true); err != nil {
-			t.Fatal(err)
-		}
-		first := h.Lock()
+func succeeds(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestHandleHoldsNothingAtFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandle(t, newMachine(nil), "a")
+		equal(t, "IsHeld", h.IsHeld(), false)
+		equal(t, "Lock", h.Lock(), (*client.Lock)(nil))
+		is(t, "Release", h.Release(t.Context()), client.ErrNotLockOwner)
+		is(t, "Renew", h.Renew(t.Context(), time.Minute), client.ErrNotLockOwner)
+	})
+}
+
+func TestHandleShowsACopyOfItsLock(t *testing.T) {
+	withHandle(t, func(t *testing.T, _ *machine, h client.LockHandle) {
+		lock := h.Lock()
 		equal(t, "IsHeld", h.IsHeld(), true)
-		equal(t, "the owner", first.OwnerID, "me")
-		equal(t, "the end", time.Until(first.ExpiresAt), time.Minute)
-		first.Version = 0
+		equal(t, "the owner", lock.OwnerID, "me")
+		equal(t, "the end", time.Until(lock.ExpiresAt), time.Minute)
+		lock.Version = 0
 		if h.Lock().Version == 0 {
 			t.Error("Lock is not a copy")
 		}
-		_, _, _ = m.calls()
-		is(t, "Acquire on a held handle", h.Acquire(t.Context(), time.Minute, true), client.ErrLockHeld)
-		if acquires, _, _ := m.calls(); len(acquires) != 1 {
-			t.Error("Acquire on a held handle was sent")
-		}
+	})
+}
 
+func TestHandleRefusesASecondAcquire(t *testing.T) {
+	withHandle(t, func(t *testing.T, m *machine, h client.LockHandle) {
+		is(t, "Acquire", h.Acquire(t.Context(), time.Minute, true), client.ErrLockHeld)
+		acquires, _, _ := m.calls()
+		equal(t, "the acquires that were sent", len(acquires), 1)
+	})
+}
+
+func TestHandleRenewalNeverShortens(t *testing.T) {
+	withHandle(t, func(t *testing.T, m *machine, h client.LockHandle) {
 		time.Sleep(50 * time.Second)
-		if err := h.Renew(t.Context(), time.Hour); err != nil {
-			t.Fatal(err)
-		}
+		succeeds(t, h.Renew(t.Context(), time.Hour))
 		equal(t, "the end, renewed", time.Until(h.Lock().ExpiresAt), time.Hour)
-		if err := h.Renew(t.Context(), time.Second); err != nil {
-			t.Fatal(err)
-		}
+		succeeds(t, h.Renew(t.Context(), time.Second))
 		equal(t, "the end, renewed for less", time.Until(h.Lock().ExpiresAt), time.Hour)
 		m.onRenew(func(_ context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 			late := &client.Lock{LockID: "a", OwnerID: "me", Version: req.Version, ExpiresAt: m.Clock().Now().Add(time.Second)}
 			return &client.RenewResult{Renewed: true, Lock: late}, nil // overtaken by the longer one
 		})
-		if err := h.Renew(t.Context(), time.Second); err != nil {
-			t.Fatal(err)
-		}
-		m.onRenew(nil)
+		succeeds(t, h.Renew(t.Context(), time.Second))
 		equal(t, "the end after a late answer", time.Until(h.Lock().ExpiresAt), time.Hour)
 		time.Sleep(5 * time.Minute)
 		equal(t, "IsHeld after five minutes", h.IsHeld(), true)
+	})
+}
 
-		for range 2 {
-			if err := h.Release(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		equal(t, "IsHeld after Release", h.IsHeld(), false)
-		is(t, "Renew after Release", h.Renew(t.Context(), time.Minute), client.ErrNotLockOwner)
+func TestHandleReleasesOnce(t *testing.T) {
+	withHandle(t, func(t *testing.T, m *machine, h client.LockHandle) {
+		succeeds(t, h.Release(t.Context()))
+		succeeds(t, h.Release(t.Context()))
+		equal(t, "IsHeld", h.IsHeld(), false)
+		is(t, "Renew", h.Renew(t.Context(), time.Minute), client.ErrNotLockOwner)
 		isFree(t, m, "a")
-		if err := h.Acquire(t.Context(), 0, false); err != nil {
-			t.Fatal(err)
-		}
-		equal(t, "the end by default", time.Until(h.Lock().ExpiresAt), 30*time.Second)
-		if err := h.Close(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		isFree(t, m, "a")
-		is(t, "Acquire after Close", h.Acquire(t.Context(), time.Minute, false), client.ErrClientClosed)
-		is(t, "Renew after Close", h.Renew(t.Context(), time.Minute), client.ErrClientClosed)
-		is(t, "Release after Close", h.Release(t.Context()), client.ErrClientClosed)
-		if err := h.Close(t.Context()); err != nil {
-			t.Errorf("a second Close: %v", err)
-		}
 		_, _, releases := m.calls()
-		equal(t, "the number of releases", releases, 2)
+		equal(t, "the releases that were sent", releases, 1)
+	})
+}
+
+func TestHandleAcquiresAgainWithTheDefaultTTL(t *testing.T) {
+	withHandle(t, func(t *testing.T, _ *machine, h client.LockHandle) {
+		succeeds(t, h.Release(t.Context()))
+		succeeds(t, h.Acquire(t.Context(), 0, true))
+		equal(t, "the end", time.Until(h.Lock().ExpiresAt), 30*time.Second)
+	})
+}
+
+func TestHandleCloseReleasesAndIsFinal(t *testing.T) {
+	withHandle(t, func(t *testing.T, m *machine, h client.LockHandle) {
+		succeeds(t, h.Close(t.Context()))
+		isFree(t, m, "a")
+		is(t, "Acquire", h.Acquire(t.Context(), time.Minute, false), client.ErrClientClosed)
+		is(t, "Renew", h.Renew(t.Context(), time.Minute), client.ErrClientClosed)
+		is(t, "Release", h.Release(t.Context()), client.ErrClientClosed)
+		succeeds(t, h.Close(t.Context()))
+		_, _, releases := m.calls()
+		equal(t, "the releases that were sent", releases, 1)
 	})
 }
 

@@ -23,38 +23,48 @@ type ending struct {
 	err   error // what Do or RunWithLock returned
 }
 
-// holders are the ways to hold a lock that is kept. Each calls work under the
-// lock and returns what the way returns.
-var holders = map[string]func(ctx context.Context, c client.RaftLockClient, lock string, ttl time.Duration, work func(context.Context) error) error{
-	"Hold": func(ctx context.Context, c client.RaftLockClient, lock string, ttl time.Duration, work func(context.Context) error) error {
-		h, err := client.Hold(ctx, c, lock, client.WithTTL(ttl))
-		if err != nil {
-			return err
-		}
-		err = work(h.Context())
-		lost := h.Err()
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		return errors.Join(err, lost, h.Release(ctx))
-	},
-	"Do": func(ctx context.Context, c client.RaftLockClient, lock string, ttl time.Duration, work func(context.Context) error) error {
-		return client.Do(ctx, c, lock, func(ctx context.Context, _ int64) error { return work(ctx) }, client.WithTTL(ttl))
-	},
-	"RunWithLock": func(ctx context.Context, c client.RaftLockClient, lock string, ttl time.Duration, work func(context.Context) error) error {
-		return client.RunWithLock(ctx, c, lock, "holder", ttl, ttl/3, work)
-	},
+// job is work that is to be done under a lock.
+type job struct {
+	ctx   context.Context
+	locks client.RaftLockClient
+	lock  string
+	ttl   time.Duration
+	work  func(context.Context) error
+}
+
+// holders are the ways to do a job while its lock is renewed.
+var holders = map[string]func(job) error{"Hold": job.hold, "Do": job.do, "RunWithLock": job.run}
+
+func (j job) hold() error {
+	h, err := client.Hold(j.ctx, j.locks, j.lock, client.WithTTL(j.ttl))
+	if err != nil {
+		return err
+	}
+	err = j.work(h.Context())
+	lost := h.Err()
+	ctx, cancel := context.WithTimeout(j.ctx, time.Second)
+	defer cancel()
+	return errors.Join(err, lost, h.Release(ctx))
+}
+
+func (j job) do() error {
+	return client.Do(j.ctx, j.locks, j.lock, func(ctx context.Context, _ int64) error { return j.work(ctx) }, client.WithTTL(j.ttl))
+}
+
+func (j job) run() error {
+	return client.RunWithLock(j.ctx, j.locks, j.lock, "holder", j.ttl, j.ttl/3, j.work)
 }
 
 // holdToTheEnd holds a lock in one of the ways and returns the end of the work's
 // context, after started was closed.
 func holdToTheEnd(t *testing.T, way string, c client.RaftLockClient, lock string, ttl time.Duration, started chan<- struct{}) ending {
 	var e ending
-	e.err = holders[way](t.Context(), c, lock, ttl, func(ctx context.Context) error {
+	e.err = holders[way](job{t.Context(), c, lock, ttl, func(ctx context.Context) error {
 		close(started)
 		<-ctx.Done()
 		e.at, e.cause = time.Now(), context.Cause(ctx)
 		return nil
-	})
+	}})
 	return e
 }
 
@@ -296,7 +306,7 @@ func TestFirstLook(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 				m := newMachine(c.Client())
-				err := holders[way](t.Context(), m, "a", 30*time.Second, func(ctx context.Context) error {
+				err := holders[way](job{t.Context(), m, "a", 30 * time.Second, func(ctx context.Context) error {
 					m.warp.Pause()
 					time.Sleep(time.Minute)
 					m.warp.Wake()
@@ -304,19 +314,19 @@ func TestFirstLook(t *testing.T) {
 						t.Error("does not say that the lock is lost")
 					}
 					return nil
-				})
+				}})
 				is(t, "what is returned", err, client.ErrLockLost)
 			})
 		})
 		t.Run(way+" without a look", func(t *testing.T) {
 			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 				m := newMachine(c.Client())
-				err := holders[way](t.Context(), m, "a", 30*time.Second, func(ctx context.Context) error {
+				err := holders[way](job{t.Context(), m, "a", 30 * time.Second, func(ctx context.Context) error {
 					m.warp.Pause()
 					time.Sleep(time.Minute)
 					m.warp.Wake()
 					return nil
-				})
+				}})
 				is(t, "what is returned", err, client.ErrLockLost)
 			})
 		})

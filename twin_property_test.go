@@ -462,7 +462,7 @@ func TestTableAgreesWithTwin(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
 	check := func(log []command.Entry) string { return disagreement(log, seen) }
-	forLogs(t, logCount(1500, 400), makeLog, check)
+	forLogs(t, logCount(1500, testsize.Raced[uint64](400, 1500)), makeLog, check) // all by default: this guards every rule
 	forLogs(t, logCount(10, 3), makeLongQueueLog, check)
 	forLogs(t, logCount(2, 1), makeCrowdedLog, check)
 	for _, situation := range mustOccur {

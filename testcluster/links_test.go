@@ -11,6 +11,9 @@ import (
 // than WithGRPC serves with: no log on disk, no sockets, no loggers or metrics.
 func TestLinksNoMoreThanItNeeds(t *testing.T) {
 	needed := slices.Concat(depsOf(t, "../client"), depsOf(t, ".."), []string{
+		"github.com/raftlock/raftlock/access",
+		"github.com/raftlock/raftlock/internal/connlimit",
+		"github.com/raftlock/raftlock/internal/guard",
 		"github.com/raftlock/raftlock/testcluster",
 		"github.com/raftlock/raftlock/history",
 		"github.com/raftlock/raftlock/internal/lockservice",

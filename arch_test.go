@@ -80,11 +80,12 @@ var arrows = map[string][]string{
 
 	"internal/walstore":      {""},
 	"internal/peerwire":      {""},
+	"internal/locate":        {""},
 	"internal/memnet":        {""},
 	"internal/storagetest":   {""},
 	"internal/transporttest": {""},
 	"testcluster":            {"", "client", "history", "internal/lockservice", "internal/memnet"},
-	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/lockservice", "internal/connlimit"},
+	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/locate", "internal/lockservice", "internal/connlimit"},
 	"internal/connlimit":     {},
 	"internal/e2e":           {}, // nothing but tests
 	"internal/supervise":     {},

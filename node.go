@@ -114,7 +114,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	n.local = localclient.New(localclient.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
-		AskPeer: n.peers.AskForReport, Warnings: cfg.Warnings, Recorder: n.recorder,
+		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
 	})
 	if cfg.Transport != nil {
 		if err := cfg.Transport.Serve(func(s PeerStream) { n.peers.Accept(s) }); err != nil {

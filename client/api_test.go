@@ -58,7 +58,7 @@ var addedFields = map[string][]string{
 	"CancelWaitRequest": {"RequestID string"},
 	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},
 	"GetLocksResult":    {"Revision int64", "Since int64"},
-	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles"},
+	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles", "NoLookup bool"},
 	"GetStatusRequest":  {"IncludeMembers bool"},
 	"ClusterStatus":     {"Members []*MemberStatus"},
 }

@@ -76,6 +76,10 @@ type Config struct {
 	// TLSFiles secures the connections with certificates that are read again when
 	// they change on disk. They replace those of TLS, which may be nil.
 	TLSFiles TLSFiles
+
+	// NoLookup passes the Endpoints to the dialer as they are. Set it if a dialer in
+	// DialOptions resolves them itself.
+	NoLookup bool
 }
 
 // DefaultClientConfig returns the defaults, without endpoints. The caller may

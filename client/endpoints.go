@@ -52,6 +52,9 @@ func newEndpoints(cfg *Config, tap *wiretap, lookup lookupFunc) (*endpoints, err
 	p := &endpoints{cfg: cfg, tap: tap}
 	p.begun = p.clock.Now()
 	p.hosts = newHosts(cfg.Endpoints, lookup)
+	if cfg.NoLookup {
+		p.hosts.names = nil
+	}
 	for _, name := range cfg.Endpoints {
 		if slices.ContainsFunc(p.mu.list, func(e *endpoint) bool { return e.name == name }) {
 			continue

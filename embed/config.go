@@ -33,8 +33,12 @@ type Config struct {
 	DataDir string
 
 	// InitialCluster names every member of the first start and the address
-	// where its peers reach it, host:port, this member included. At a restart
-	// the names must be the same; the addresses may change.
+	// where its peers reach it, host:port. At a restart the names must be the
+	// same; the addresses may change.
+	//
+	// An instance whose Name is not among them runs as a client of the members.
+	// That needs ListenClient (or ClientListener, or AdvertiseClient) in the
+	// configuration of all instances. See Member.IsMember.
 	InitialCluster map[string]string
 	// Standalone makes a cluster of one member. Without it, Open refuses an
 	// InitialCluster that names no other member: three instances started like that
@@ -98,6 +102,9 @@ type Config struct {
 	// own ones, which they can override: interceptors that check a caller's
 	// credentials, limits, statistics.
 	ServerOptions []grpc.ServerOption
+	// DialOptions are for an instance that runs as a client: credentials for
+	// Authorize, for example. They must not replace the dialer.
+	DialOptions []grpc.DialOption
 	// AdvertiseClient is the address, host:port, at which this member serves
 	// programs that do not embed, as it is told to the other members and, while
 	// it leads, to clients. Default: the address that is listened on; when that
@@ -195,6 +202,9 @@ func (c *Config) validate() error {
 		} else if c.peersNeedTLS() && !isLoopback(addr) {
 			fault("PeerTLS", "is required, as member %q is at %s: without TLS only loopback addresses are allowed (or set Insecure)", name, addr)
 		}
+	}
+	if _, named := c.InitialCluster[c.Name]; !named && len(c.InitialCluster) > 0 && !c.Standalone {
+		fault("InitialCluster", "correct Name, or set ListenClient on all instances to run this one as a client")
 	}
 	c.validatePeerCheck(fault)
 	c.validateStandalone(fault)

@@ -12,6 +12,9 @@
 //	defer member.Close()
 //	locks := member.Client()
 //
+// Any number of instances can have this configuration, each with its own Name, if it also
+// sets ListenClient. Those that InitialCluster does not name run as clients of the members.
+//
 // For a cluster of one member, set Standalone instead of InitialCluster.
 //
 // With ListenClient (and ClientTLS) the member serves programs that do not embed, over

@@ -36,10 +36,21 @@ const (
 // A TLS handshake and a hello take a few kilobytes.
 const helloBytes = 128 << 10
 
-// Member is a member of a cluster that runs in this process. All methods may be
-// called concurrently.
+// core is a node, or a client of the members.
+type core interface {
+	Client() client.Client
+	Ready() <-chan struct{}
+	Done() <-chan struct{}
+	Err() error
+	Close() error
+}
+
+// Member is this process's part in a cluster: a member, or a client of the members (see
+// IsMember). All methods may be called concurrently.
 type Member struct {
-	node     *raftlock.Node
+	core     core
+	node     *raftlock.Node // nil in a client
+	remote   *remote        // nil in a member
 	peerAddr string
 	page     page
 	dataDir  string
@@ -61,6 +72,9 @@ type Member struct {
 // On an error nothing stays open.
 func Open(cfg Config) (*Member, error) {
 	cfg.setDefaults()
+	if cfg.isClient() {
+		return openClient(&cfg)
+	}
 	if err := cfg.validate(); err != nil {
 		return nil, closeListeners(&cfg, err)
 	}
@@ -91,7 +105,7 @@ func Open(cfg Config) (*Member, error) {
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}
-	m := &Member{node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
+	m := &Member{core: node, node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
 	m.certs, m.dataDir = certs, cfg.DataDir
 	m.openPage(&cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(node.Done()) })
@@ -154,6 +168,9 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 
 // notReady is the error of a start that has run into its context.
 func (m *Member) notReady(ended error) error {
+	if !m.IsMember() {
+		return fmt.Errorf("no member serves: %s; %s: %w", *m.remote.problem.Load(), *m.remote.warning.Load(), ended)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
 	defer cancel()
 	health, err := m.Client().Health(ctx, &client.HealthRequest{})
@@ -163,24 +180,30 @@ func (m *Member) notReady(ended error) error {
 	return fmt.Errorf("member is not ready: %s: %w", health.Message, ended)
 }
 
-// Client returns a client of this member, in process; see raftlock.Node.Client.
-func (m *Member) Client() client.Client { return m.node.Client() }
+// IsMember reports whether InitialCluster names this instance. If it does not, the instance
+// is a client of the members: it listens nowhere, and writes nothing to DataDir. Its calls
+// go over the network with the certificate of ClientTLS, and Authorize applies to them.
+func (m *Member) IsMember() bool { return m.node != nil }
 
-// Node returns the node beneath.
+// Client returns a client of this member, in process; see raftlock.Node.Client. In an
+// instance that is no member, all callers share one client, and its Close does nothing.
+func (m *Member) Client() client.Client { return m.core.Client() }
+
+// Node returns the node beneath. It is nil unless IsMember.
 func (m *Member) Node() *raftlock.Node { return m.node }
 
 // Ready is closed when the member can serve.
-func (m *Member) Ready() <-chan struct{} { return m.node.Ready() }
+func (m *Member) Ready() <-chan struct{} { return m.core.Ready() }
 
 // Done is closed when the member has ended, by Close or by a failure.
-func (m *Member) Done() <-chan struct{} { return m.node.Done() }
+func (m *Member) Done() <-chan struct{} { return m.core.Done() }
 
 // Err is nil while the member runs and after Close, otherwise what ended it.
 func (m *Member) Err() error {
 	if err := m.failed.Load(); err != nil {
 		return *err
 	}
-	return m.node.Err()
+	return m.core.Err()
 }
 
 // PeerAddr is the address at which this member listens for its peers.
@@ -200,8 +223,12 @@ func (m *Member) ClientAddr() string {
 // that server. Close ends what the service serves, and not the server: stop it
 // afterwards. What the host should set on it, so that clients that ping every
 // 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
-// PermitWithoutStream: true}.
-func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) { m.service.Register(registrar) }
+// PermitWithoutStream: true}. An instance that is no member registers nothing.
+func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
+	if m.IsMember() {
+		m.service.Register(registrar)
+	}
+}
 
 // HealthHandler answers HTTP requests with status 200 when this member can serve
 // now, otherwise with 503, and the reason as text.
@@ -234,7 +261,7 @@ func (m *Member) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
 	defer cancel()
 	_ = m.service.Drain(ctx) // calls that are late are failed by the node
-	err := m.node.Close()
+	err := m.core.Close()
 	if m.outlet != nil {
 		m.outlet.close()
 	}

@@ -15,6 +15,9 @@ import (
 // Metrics returns what this member has measured. Give the member to
 // prommetrics.NewMember to export that to Prometheus. It also works after Close.
 func (m *Member) Metrics(ctx context.Context) metrics.Member {
+	if !m.IsMember() {
+		return metrics.Member{Client: true}
+	}
 	all := m.node.Metrics(ctx)
 	_, expired := m.certs.health()
 	all.Ready = all.Ready && !expired

@@ -4,6 +4,8 @@ import "time"
 
 // Member is what one member has measured.
 type Member struct {
+	// Client is set for an instance that is no member. It measures nothing.
+	Client bool
 	// Version is the version of raftlock in this program.
 	Version string
 	// Ready reports whether the member can serve calls now.

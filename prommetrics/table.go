@@ -35,6 +35,9 @@ func (c *memberCollector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeLimit)
 	defer cancel()
 	m := c.member.Metrics(ctx)
+	if m.Client {
+		return // its zeros would look like a member without a leader
+	}
 	for _, r := range c.rows {
 		if m.Running || !r.onlyRunning {
 			r.send(sample{&m, r, out})

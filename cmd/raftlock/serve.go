@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -94,6 +96,10 @@ func (s *serving) config(errOut io.Writer) (cfg embed.Config, err error) {
 	if s.cluster != "" {
 		if cfg.InitialCluster, err = embed.ParseCluster(s.cluster); err != nil {
 			return cfg, misuse("--initial-cluster: %w", err)
+		}
+		if cfg.InitialCluster[cfg.Name] == "" { // embed would run a client, which serves nobody
+			return cfg, &exit{exitFailed, fmt.Errorf("--initial-cluster: does not name this member %q; it names %s", cfg.Name,
+				strings.Join(slices.Sorted(maps.Keys(cfg.InitialCluster)), ", "))}
 		}
 	}
 	if err := s.checkHTTP(); err != nil {

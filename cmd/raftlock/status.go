@@ -48,6 +48,7 @@ type memberView struct {
 	Endpoint string              `json:"endpoint"`
 	Serving  bool                `json:"serving"`
 	Problem  string              `json:"problem,omitempty"`
+	Warning  string              `json:"warning,omitempty"`
 	Member   string              `json:"member,omitempty"`
 	Role     string              `json:"role,omitempty"`
 	Leader   string              `json:"leader,omitempty"`
@@ -137,6 +138,8 @@ func (v *memberView) fill(status *client.ClusterStatus) {
 		v.Uptime = health.Uptime.Round(time.Millisecond).Seconds()
 		if !v.Serving {
 			v.Problem = health.Message
+		} else {
+			_, v.Warning, _ = strings.Cut(health.Message, "; ")
 		}
 	}
 }
@@ -145,7 +148,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 	rows := [][]string{{"ENDPOINT", "MEMBER", "ROLE", "LEADER", "TERM", "APPLIED", "LOCKS", "WAITERS", "UP", "STATE"}}
 	var behind [][]string
 	for _, v := range views {
-		state := "serving"
+		state := strings.TrimSuffix("serving; "+v.Warning, "; ")
 		if !v.Serving {
 			state = "not serving: " + orDash(v.Problem)
 		}

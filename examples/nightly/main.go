@@ -22,13 +22,14 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	name := os.Args[1]                                       // n1, n2 or n3
+	name := os.Args[1]                                       // n1, n2, n3, …
 	members, err := embed.ParseCluster(os.Getenv("MEMBERS")) // the same for all instances
 	if err != nil {
 		log.Fatal(err)
 	}
 	member, err := embed.Start(ctx, embed.Config{ // waits until all three are up
 		Name: name, DataDir: "locks-" + name, InitialCluster: members, Logger: slog.Default(),
+		ListenClient: "127.0.0.1:0", // instances that MEMBERS does not name become clients
 	})
 	if err != nil {
 		log.Fatal(err)

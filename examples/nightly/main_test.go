@@ -23,13 +23,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// Three instances are started at once, as the program's comment says. One of them
-// writes the report.
-func TestThreeInstances(t *testing.T) {
+// Three members are started at once, as the program's comment says, and one client. One
+// of them writes the report.
+func TestFourInstances(t *testing.T) {
 	dir, members := t.TempDir(), "n1="+testport.Reserve(t)+",n2="+testport.Reserve(t)+",n3="+testport.Reserve(t)
-	said := make(chan string, 3)
+	said := make(chan string, 4)
 	var instances []*exec.Cmd
-	for i := range 3 {
+	for i := range 4 {
 		instance := exec.CommandContext(t.Context(), os.Args[0], fmt.Sprintf("n%d", i+1))
 		instance.Dir, instance.Env, instance.Stderr = dir, append(os.Environ(), "MEMBERS="+members), t.Output()
 		out, err := instance.StdoutPipe()
@@ -45,9 +45,9 @@ func TestThreeInstances(t *testing.T) {
 			said <- line
 		}()
 	}
-	lines := <-said + <-said + <-said
-	if strings.Count(lines, "this instance writes the report") != 1 || strings.Count(lines, "another instance has written") != 2 {
-		t.Errorf("three instances say\n%s", lines)
+	lines := <-said + <-said + <-said + <-said
+	if strings.Count(lines, "this instance writes the report") != 1 || strings.Count(lines, "another instance has written") != 3 {
+		t.Errorf("four instances say\n%s", lines)
 	}
 	for _, instance := range instances {
 		_ = instance.Process.Signal(syscall.SIGTERM) // if it has ended, Wait says how

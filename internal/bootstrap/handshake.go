@@ -47,7 +47,18 @@ type Hello struct {
 	WantsReport bool            `json:"wants_report,omitempty"`
 	Report      json.RawMessage `json:"report,omitempty"`
 
+	// Client is set if the dialer is no member, and in the answer to it. Such a hello has no
+	// name and no protocol, so older builds refuse it.
+	Client *ClientHello `json:"client,omitempty"`
+
 	Refusal *Refusal `json:"refusal,omitempty"` // in an answer
+}
+
+// ClientHello is from an instance that runs as a client. It asks for ClientAddress.
+type ClientHello struct {
+	Name string `json:"name,omitempty"`
+	// Missing are the members that it has never reached.
+	Missing []string `json:"missing,omitempty"`
 }
 
 // Refusal says why a stream is not accepted.

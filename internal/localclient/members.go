@@ -68,6 +68,7 @@ func (m *Member) report() report {
 	if m.cfg.Warnings != nil {
 		own.Warnings = append(own.Warnings, m.cfg.Warnings()...)
 	}
+	own.Warnings = append(own.Warnings, m.suspects()...)
 	own.Disk, own.Version = disk, buildinfo.Version()
 	return own
 }

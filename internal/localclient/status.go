@@ -119,7 +119,7 @@ func lookFor[T any](ctx context.Context, c *localClient, op string, see func(*re
 func (m *Member) notStarted(why string) *client.HealthStatus {
 	now := m.life.Clock.Now()
 	return &client.HealthStatus{
-		Status: client.HealthStatusNotServing, Message: why, Uptime: now.Sub(m.started), LastHealthCheckAt: now,
+		Status: client.HealthStatusNotServing, Message: withNotes(why, m.suspects()), Uptime: now.Sub(m.started), LastHealthCheckAt: now,
 	}
 }
 
@@ -151,7 +151,25 @@ func (m *Member) health(r *replica.Replica) *client.HealthStatus {
 	if why := m.notServing(&st); why != "" {
 		health.Status, health.Message = client.HealthStatusNotServing, why
 	}
+	health.Message = withNotes(health.Message, m.suspects())
 	return health
+}
+
+// suspects returns the warning about clients that should perhaps be members, if there is one.
+func (m *Member) suspects() []string {
+	if m.cfg.Suspects != nil {
+		if text := m.cfg.Suspects(); text != "" {
+			return []string{text}
+		}
+	}
+	return nil
+}
+
+func withNotes(message string, notes []string) string {
+	for _, note := range notes {
+		message += "; " + note
+	}
+	return message
 }
 
 func (m *Member) notServing(st *replica.Status) string {

@@ -133,6 +133,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if err != nil {
 		return bootstrap.Hello{}, err
 	}
+	if theirs.Client != nil {
+		return bootstrap.Hello{}, p.answerClient(stream, &theirs)
+	}
 	answer, refused := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
 	if refused == nil {
 		answer, refused = p.reply(&theirs)

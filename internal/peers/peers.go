@@ -53,6 +53,7 @@ type Peers struct {
 	incoming  incoming                  // the snapshot that is coming
 	logLimit  logLimiter
 	missing   missing
+	suspects  suspects
 
 	mu      sync.Mutex
 	clients map[string]string // where members serve clients, by name

@@ -101,10 +101,19 @@ func New(cfg Config) (*Transport, error) {
 	return newTransport(cfg, defaultLimits)
 }
 
+// NewDialer returns a transport that only dials. Serve must not be called.
+func NewDialer(source *certs.Source, logger *slog.Logger) *Transport {
+	return build(Config{TLS: source, Logger: logger}, defaultLimits)
+}
+
 func newTransport(cfg Config, limits limits) (*Transport, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("peerwire: Config.Listener is missing")
 	}
+	return build(cfg, limits), nil
+}
+
+func build(cfg Config, limits limits) *Transport {
 	limits.untrusted = cfg.UntrustedBytes
 	t := &Transport{listener: cfg.Listener, tls: cfg.TLS, check: cfg.Check, log: cfg.Logger, limits: limits}
 	if t.log == nil {
@@ -117,7 +126,7 @@ func newTransport(cfg Config, limits limits) (*Transport, error) {
 	})
 	t.server = grpc.NewServer(serverOptions(creds, limits)...)
 	t.server.RegisterService(&serviceDesc, t)
-	return t, nil
+	return t
 }
 
 // Serve begins to accept. It returns an error on a second call and after
@@ -193,7 +202,10 @@ func (t *Transport) shut() error {
 	}
 	t.mu.Unlock()
 
-	err := t.listener.Close()
+	var err error
+	if t.listener != nil {
+		err = t.listener.Close()
+	}
 	for _, link := range links {
 		link.hangUp() // takes mu
 	}

@@ -35,6 +35,14 @@ func HasCluster(dir string) bool {
 	return err != nil || err2 != nil || id.ClusterID != 0
 }
 
+// Owner returns the name of the member that a directory belongs to. It is "" if there is
+// none, or if that cannot be read. It changes nothing.
+func Owner(dir string) string {
+	file, _ := os.ReadFile(filepath.Join(dir, identityName)) // without it there is no identity
+	id, _ := decodeIdentity(file)
+	return id.Name
+}
+
 // lockDir makes the directory durable if it is missing and takes its lock. The
 // lock belongs to the open file, so that a second Store of the same process is
 // refused like one of another.

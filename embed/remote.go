@@ -1,0 +1,242 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/internal/locate"
+	"github.com/raftlock/raftlock/internal/lockservice"
+	"github.com/raftlock/raftlock/internal/peerwire"
+	"github.com/raftlock/raftlock/internal/walstore"
+)
+
+const (
+	// readyInterval is the pause between two questions whether the cluster serves.
+	readyInterval = 100 * time.Millisecond
+	// surveyTicks is the pause between two questions to members that have never answered,
+	// in ticks: 5 s by default. maxSurveyPause bounds it, so that members keep the warning.
+	surveyTicks    = 100
+	maxSurveyPause = 5 * time.Second
+)
+
+// remote is the core of an instance that InitialCluster does not name: a client of the members.
+type remote struct {
+	name      string
+	locks     client.Client
+	locator   *locate.Locator
+	transport *peerwire.Transport
+	log       *slog.Logger
+
+	ready, done chan struct{}
+	stop        context.CancelFunc
+	running     sync.WaitGroup
+	problem     atomic.Pointer[string] // why the cluster did not serve when it was last asked
+	warning     atomic.Pointer[string] // why this instance should perhaps be a member
+}
+
+// isClient reports whether the configuration is that of an instance which is no member.
+// Without a client port in it, the members would serve nobody: then the name is a mistake.
+func (c *Config) isClient() bool {
+	_, named := c.InitialCluster[c.Name]
+	return !named && len(c.InitialCluster) > 0 && !c.Standalone &&
+		(c.ListenClient != "" || c.ClientListener != nil || c.AdvertiseClient != "")
+}
+
+// validateClientInstance checks the configuration as a member would, so that a fault shows
+// on every instance. It also refuses to leave a member's data directory unused.
+func (c *Config) validateClientInstance() error {
+	asMember := *c
+	asMember.InitialCluster = maps.Clone(c.InitialCluster)
+	asMember.InitialCluster[c.Name] = "127.0.0.1:0"
+	if err := asMember.validate(); err != nil {
+		return err
+	}
+	if owner := walstore.Owner(c.DataDir); c.InitialCluster[owner] != "" {
+		return fmt.Errorf("%w: the data directory %s belongs to member %q, but Name is %q, which InitialCluster does not name: correct Name",
+			raftlock.ErrWrongCluster, c.DataDir, owner, c.Name)
+	}
+	return nil
+}
+
+// openClient is Open for an instance that is no member.
+func openClient(cfg *Config) (*Member, error) {
+	_ = closeListeners(cfg, nil) // a client does not listen
+	if err := cfg.validateClientInstance(); err != nil {
+		return nil, err
+	}
+	certs, err := openCertificates(cfg)
+	if err != nil {
+		return nil, err
+	}
+	r, err := dialMembers(cfg, certs)
+	if err != nil {
+		return nil, err
+	}
+	gate := guard.NewGate(cfg.Authorize, cfg.Audit)
+	m := &Member{core: r, remote: r, certs: certs, closed: make(chan struct{})}
+	m.service = lockservice.New(lockservice.Config{ // only for HealthHandler
+		Client: keepsPolicy{r.Client()}, Gate: gate, Logger: cfg.Logger,
+		Cluster: func() string { return "" }, Leader: func() (string, string) { return "", "" },
+		Problem: func() (string, bool) {
+			problem, fatal := certs.health()
+			return strings.TrimSuffix(*r.warning.Load()+"; "+problem, "; "), fatal
+		},
+	})
+	m.page = page{insecure: cfg.Insecure, gate: gate, locks: r.Client()}
+	m.page.handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "this instance is a client: open the page at a member", http.StatusNotFound)
+	})
+	m.watching.Go(func() { certs.watch(r.done) })
+	return m, nil
+}
+
+func dialMembers(cfg *Config, own *certificates) (*remote, error) {
+	r := &remote{name: cfg.Name, log: own.log.With("instance", cfg.Name), ready: make(chan struct{}), done: make(chan struct{})}
+	r.transport = peerwire.NewDialer(own.peer, r.log)
+	r.locator = locate.New(locate.Config{
+		Name: cfg.Name, ClusterName: cmp.Or(cfg.ClusterName, "raftlock"), Members: maps.Clone(cfg.InitialCluster), Dial: r.transport.Dial,
+	})
+	options := []grpc.DialOption{grpc.WithContextDialer(r.locator.Dial)}
+	source, err := cfg.dialingCertificates(r.log)
+	if source != nil {
+		options = append(options, grpc.WithTransportCredentials(locate.Credentials{TransportCredentials: source.Credentials(nil)}))
+	}
+	if err == nil {
+		r.locks, err = client.Dial(client.Config{
+			Endpoints: r.locator.Endpoints(), NoLookup: true, RequestTimeout: cfg.RequestTimeout,
+			DialOptions: append(options, cfg.DialOptions...), Logger: cfg.Logger,
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.transport.Close())
+	}
+	r.problem.Store(new("no member has answered yet"))
+	r.warn(nil)
+	r.log.Info("this instance runs as a client: InitialCluster does not name it", "members", slices.Sorted(maps.Keys(cfg.InitialCluster)))
+	var ctx context.Context
+	ctx, r.stop = context.WithCancel(context.Background())
+	pause := min(surveyTicks*cmp.Or(cfg.TickInterval, maxSurveyPause), maxSurveyPause)
+	r.running.Go(func() { r.awaitCluster(ctx) })
+	r.running.Go(func() { r.watchMissing(ctx, pause) })
+	return r, nil
+}
+
+// dialingCertificates turns the TLS of the client port into that of a client. The members
+// have the same configuration, so the CAs that this instance trusts have signed theirs.
+func (c *Config) dialingCertificates(log *slog.Logger) (*certs.Source, error) {
+	base, files := c.ClientTLS.Clone(), c.ClientTLSFiles
+	if base != nil && base.RootCAs == nil {
+		base.RootCAs = base.ClientCAs
+	}
+	if files.CA == "" && files.Cert == c.PeerTLSFiles.Cert {
+		files.CA = c.PeerTLSFiles.CA
+	}
+	return certs.Open(base, certs.Files(files), log)
+}
+
+// awaitCluster closes ready when a member says that it serves.
+func (r *remote) awaitCluster(ctx context.Context) {
+	logged := time.Now()
+	for {
+		_, err := r.locks.Health(ctx, &client.HealthRequest{})
+		if err == nil {
+			close(r.ready)
+			return
+		}
+		if !wait(ctx, readyInterval) {
+			return
+		}
+		r.problem.Store(new(err.Error()))
+		if time.Since(logged) >= maxSurveyPause {
+			r.log.Warn("this instance waits for the members", "reason", err)
+			logged = time.Now()
+		}
+	}
+}
+
+// watchMissing warns as long as this instance may be a member that runs as a client by
+// mistake. It says nothing at first: instances start one after the other.
+func (r *remote) watchMissing(ctx context.Context, pause time.Duration) {
+	missing := r.locator.Survey(ctx, false)
+	for (len(missing) > 0 || r.locator.Listed()) && wait(ctx, pause) {
+		if missing = r.locator.Survey(ctx, false); len(missing) > 0 {
+			missing = r.locator.Survey(ctx, true)
+		}
+		if ctx.Err() == nil {
+			r.warn(missing)
+		}
+	}
+}
+
+// warn sets what health says about this instance, and logs it if it is a new warning.
+func (r *remote) warn(missing []string) {
+	var advice string
+	switch {
+	case r.locator.Listed():
+		advice = ", but the cluster has a member of this name: add it to InitialCluster, or remove that member"
+	case len(missing) > 0:
+		advice = fmt.Sprintf(" and has never reached member %s: if it should be that member, correct its Name", strings.Join(missing, ", "))
+	}
+	text := fmt.Sprintf("%q runs as a client%s", r.name, advice)
+	if old := r.warning.Swap(&text); advice != "" && (old == nil || *old != text) {
+		r.log.Warn("the cluster lacks a member", "why", text)
+	}
+}
+
+// wait reports whether d has passed before ctx ended.
+func wait(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (r *remote) Client() client.Client  { return sharedClient{r.locks, r.log} }
+func (r *remote) Ready() <-chan struct{} { return r.ready }
+func (r *remote) Done() <-chan struct{}  { return r.done }
+func (r *remote) Err() error             { return nil }
+
+// Close is called once.
+func (r *remote) Close() error {
+	defer close(r.done)
+	r.stop()
+	err := errors.Join(r.locks.Close(), r.transport.Close())
+	r.running.Wait()
+	return err
+}
+
+// sharedClient is what all callers of Member.Client get. Only Member.Close closes it.
+type sharedClient struct {
+	client.Client
+	log *slog.Logger
+}
+
+func (sharedClient) Close() error { return nil }
+
+// Logger is for client.Lead.
+func (c sharedClient) Logger() *slog.Logger { return c.log }
+
+// keepsPolicy keeps the health service from changing how the host's calls are repeated.
+type keepsPolicy struct{ client.Client }
+
+func (keepsPolicy) SetRetryPolicy(client.RetryPolicy) {}

@@ -36,13 +36,17 @@ var added = []string{
 	"Held.Token",
 	"Hold",
 	"HoldOption",
+	"HolderInfo",
 	"Lead",
 	"Locks",
 	"MemberStatus",
 	"NewClientID",
 	"NoWait",
 	"Once",
+	"Permits",
+	"Shared",
 	"TLSFiles",
+	"Unlimited",
 	"Watch",
 	"WithClientID",
 	"WithMetadata",
@@ -53,7 +57,7 @@ var added = []string{
 
 // addedFields stand behind the published ones of their structs.
 var addedFields = map[string][]string{
-	"AcquireRequest":    {"Attempt int32"},
+	"AcquireRequest":    {"Attempt int32", "Weight int32", "Limit int32"},
 	"ReleaseRequest":    {"Force bool", "Reason string"},
 	"CancelWaitRequest": {"RequestID string"},
 	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},
@@ -61,6 +65,11 @@ var addedFields = map[string][]string{
 	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles", "NoLookup bool"},
 	"GetStatusRequest":  {"IncludeMembers bool"},
 	"ClusterStatus":     {"Members []*MemberStatus"},
+
+	"GetLockInfoRequest": {"Version int64"},
+	"Lock":               {"Floor int64"},
+	"LockInfo":           {"HolderCount int32", "Holders []*HolderInfo"},
+	"WaiterInfo":         {"Weight int32", "Limit int32"},
 }
 
 func TestExportedNamesAreTheIntendedOnes(t *testing.T) {

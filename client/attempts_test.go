@@ -160,9 +160,9 @@ func TestReleaseConverges(t *testing.T) {
 		{"granted to another since", 1, detailOf(pb.ErrorCode_NOT_LOCK_OWNER, "version", "6"), nil},
 		{"granted to us since", 1, detailOf(pb.ErrorCode_VERSION_MISMATCH, "version", "6"), nil},
 		{"forgotten since", 1, detailOf(pb.ErrorCode_LOCK_NOT_FOUND), nil},
-		{"never ours", 1, detailOf(pb.ErrorCode_NOT_LOCK_OWNER, "version", "4"), ErrNotLockOwner},
-		{"no version told", 1, detailOf(pb.ErrorCode_VERSION_MISMATCH), ErrVersionMismatch},
-		{"nonsense told", 1, detailOf(pb.ErrorCode_VERSION_MISMATCH, "version", "x"), ErrVersionMismatch},
+		{"an older share remains", 1, detailOf(pb.ErrorCode_NOT_LOCK_OWNER, "version", "4"), nil},
+		{"an older share of ours remains", 1, detailOf(pb.ErrorCode_VERSION_MISMATCH, "version", "4"), nil},
+		{"refused for another reason", 1, detailOf(pb.ErrorCode_INVALID_ARGUMENT), ErrInvalidArgument},
 		{"refused at once", 0, detailOf(pb.ErrorCode_LOCK_NOT_HELD, "last_version", "5"), ErrNotLockOwner},
 		{"not found at once", 0, detailOf(pb.ErrorCode_LOCK_NOT_FOUND), ErrLockNotFound},
 	} {

@@ -48,6 +48,7 @@ func checkAcquire(req *AcquireRequest) *input.Fault {
 	fault := cmp.Or(
 		checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID),
 		input.Priority(req.Priority), input.Entries(len(req.Metadata)),
+		input.Share(req.Weight, req.Limit, req.RequestID),
 	)
 	if fault != nil {
 		return fault

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -53,6 +54,7 @@ func lockOf(l *pb.Lock, sent time.Time) *Lock {
 		AcquiredAt: timeOf(l.GetAcquiredAt()),
 		ExpiresAt:  sent.Add(remainingOf(l)),
 		Metadata:   maps.Clone(l.GetMetadata()),
+		Floor:      cmp.Or(l.GetFloor(), l.GetVersion()), // an older member grants locks alone
 	}
 }
 
@@ -71,6 +73,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 		left := durationOf(l.GetRemaining())
 		info.AcquiredAt = timeOf(l.GetAcquiredAt())
 		info.ExpiresAt = sent.Add(left)
+		info.HolderCount = max(l.GetHolderCount(), 1)
 		local = localClock(l.GetExpiresAt(), left, sent)
 	}
 	for _, w := range l.GetWaitersInfo() {
@@ -80,6 +83,19 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 			TimeoutAt:  local(w.GetTimeoutAt()),
 			Priority:   w.GetPriority(),
 			Position:   w.GetPosition(),
+			Weight:     max(w.GetWeight(), 1),
+			Limit:      max(w.GetLimit(), 1),
+		})
+	}
+	for _, h := range l.GetHolders() {
+		info.Holders = append(info.Holders, &HolderInfo{
+			ClientID:   h.GetClientId(),
+			Version:    h.GetVersion(),
+			AcquiredAt: timeOf(h.GetAcquiredAt()),
+			ExpiresAt:  sent.Add(durationOf(h.GetRemaining())),
+			Metadata:   maps.Clone(h.GetMetadata()),
+			Weight:     h.GetWeight(),
+			Limit:      h.GetLimit(),
 		})
 	}
 	return info

@@ -3,7 +3,8 @@
 //
 // # What it promises
 //
-// A lock has at most one holder. Every grant carries a Version, the fencing
+// A lock has at most one holder, unless all its holders use Shared or Permits.
+// Every grant carries a Version, the fencing
 // token: it is unique and grows over all locks of the cluster, so that a
 // resource which remembers the highest one it has seen can refuse a holder
 // whose time is over. A grant never ends before its time-to-live has passed.
@@ -67,6 +68,7 @@
 //	hold.go        a lock that is held and kept
 //	taking.go      how Hold and Do get it, and what they say if they do not
 //	set.go         several locks at once: And
+//	shares.go      readers and semaphores: Shared, Permits
 //	lead.go        one leader among all instances
 //	once.go        a scheduled job that runs on one instance
 //	watch.go       who holds what, told on change

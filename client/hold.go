@@ -131,6 +131,8 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 		return nil, o.bad
 	case c == nil:
 		return nil, badArgument("Hold", "client", nil, "must not be nil")
+	case len(o.and) > 0 && o.req.Limit != 0:
+		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot go with And: the locks of a set are held alone")
 	case o.req.ClientID == "":
 		o.req.ClientID = NewClientID("")
 	}

@@ -335,7 +335,9 @@ func (l *lease) raise(lock *Lock, from clock.Mark, ttl time.Duration) error {
 		return over
 	}
 	if lock == nil {
-		lock = &Lock{LockID: l.lockID, OwnerID: l.clientID, Version: l.version, AcquiredAt: l.mu.lock.AcquiredAt, Metadata: l.mu.lock.Metadata}
+		same := *l.mu.lock
+		same.ExpiresAt = time.Time{}
+		lock = &same
 	}
 	lock = completed(lock, from, ttl)
 	left := lock.ExpiresAt.Sub(from.Time())

@@ -28,10 +28,16 @@ type Lock struct {
 
 	// Metadata came with the Acquire.
 	Metadata map[string]string
+
+	// Floor is the smallest Version of this lock that was still valid at the time
+	// of the answer. For a holder that is alone, it is Version. The holder of a
+	// share sends both to the resource: see fence.Guard.Admit.
+	Floor int64
 }
 
 // LockInfo describes a lock, held or free. A lock that was freed stays listed
-// for about a minute.
+// for about a minute. Of several holders, OwnerID, Version, AcquiredAt, ExpiresAt
+// and Metadata describe the one with the smallest token.
 type LockInfo struct {
 	// LockID names the lock.
 	LockID string
@@ -60,6 +66,31 @@ type LockInfo struct {
 
 	// LastModifiedAt is when the lock last changed, by the leader's wall clock.
 	LastModifiedAt time.Time
+
+	// HolderCount is how many hold the lock.
+	HolderCount int32
+
+	// Holders lists them by token, if IncludeWaiters was set. The list ends when
+	// the answer is full (3 MiB), so it may be shorter than HolderCount.
+	Holders []*HolderInfo
+}
+
+// HolderInfo describes one grant of a lock.
+type HolderInfo struct {
+	// ClientID is the one that holds it.
+	ClientID string
+
+	// Version is its fencing token.
+	Version int64
+
+	// AcquiredAt and ExpiresAt are as in Lock.
+	AcquiredAt, ExpiresAt time.Time
+
+	// Metadata came with the Acquire.
+	Metadata map[string]string
+
+	// Weight and Limit came with the Acquire. Both are 1 for a holder that is alone.
+	Weight, Limit int32
 }
 
 // WaiterInfo describes one place in a queue.
@@ -78,10 +109,13 @@ type WaiterInfo struct {
 
 	// Position is its place, 0 being the front.
 	Position int32
+
+	// Weight and Limit came with the Acquire. Both are 1 if it wants the lock alone.
+	Weight, Limit int32
 }
 
 // LockFilter selects locks. A lock must pass every condition that is set; the
-// zero filter selects all.
+// zero filter selects all. A shared lock passes if one of its holders passes them all.
 type LockFilter struct {
 	// LockIDPattern must match the whole LockID: `*` is any run of characters,
 	// `?` is one. Empty matches everything.

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -57,7 +56,7 @@ func askAcquire(req *AcquireRequest, attempt int32, left time.Duration) *pb.Acqu
 	return &pb.AcquireRequest{
 		LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID, Attempt: attempt,
 		Ttl: askDuration(req.TTL), Wait: req.Wait, WaitTimeout: askDuration(left),
-		Priority: req.Priority, Metadata: req.Metadata,
+		Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
 	}
 }
 
@@ -75,7 +74,7 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, x *exchange, remaining
 	ctx, cancel := c.clock.WithTimeout(ctx, remaining)
 	defer cancel()
 	answer := new(pb.GetLockInfoResponse)
-	read := askLockInfo(&GetLockInfoRequest{LockID: lock.LockID}, answer)
+	read := askLockInfo(&GetLockInfoRequest{LockID: lock.LockID, Version: lock.Version}, answer)
 	read.quiet = true
 	f := c.run(ctx, read)
 	info := answer.GetLockInfo()
@@ -101,7 +100,7 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: printable(req.Reason, maxReason),
 		}),
 		answer: answer, accepted: answer.GetReleased,
-		converged: func(f *failure) bool { return isOver(f, req.Version) },
+		converged: isOver,
 	})
 	if f != nil {
 		detail, err := f.refuse(op)
@@ -113,21 +112,15 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 // maxReason is how many bytes of a reason are sent.
 const maxReason = 2048
 
-// isOver reports whether a refused release says that the grant it named has
-// ended, as it has when an earlier attempt of the same release was applied.
-func isOver(f *failure, version int64) bool {
-	key := "version"
+// isOver reports whether a refused release says that the grant it named is not
+// held, as after an earlier attempt of the same release. The token in the refusal
+// does not matter: a shared lock shows its first holder, whose token may be smaller.
+func isOver(f *failure) bool {
 	switch f.code {
-	case pb.ErrorCode_LOCK_NOT_FOUND:
+	case pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
 		return true
-	case pb.ErrorCode_LOCK_NOT_HELD:
-		key = "last_version"
-	case pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
-	default:
-		return false
 	}
-	last, err := strconv.ParseInt(f.details[key], 10, 64)
-	return err == nil && last >= version
+	return false
 }
 
 func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {

@@ -18,7 +18,7 @@ func askLockInfo(req *GetLockInfoRequest, answer *pb.GetLockInfoResponse) *excha
 	return &exchange{
 		op: "GetLockInfo", method: pb.RaftLock_GetLockInfo_FullMethodName, lane: laneCalls, reads: true,
 		fault:  faulty(input.ID("lock_id", req.LockID)),
-		ask:    always(&pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters}),
+		ask:    always(&pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters, Version: req.Version}),
 		answer: answer, accepted: func() bool { return answer.GetLockInfo() != nil },
 	}
 }

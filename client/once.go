@@ -53,6 +53,8 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 		return false, err
 	case fn == nil:
 		return false, badArgument("Once", "fn", nil, "must not be nil")
+	case o.req.Limit != 0:
+		return false, badArgument("Once", "limit", o.req.Limit, "cannot go with Once: a job runs on one instance, without Shared or Permits")
 	case period < shortestPeriod:
 		return false, badArgument("Once", "period", period, "must be at least 1s")
 	case len(o.req.Metadata) >= input.MaxEntries:

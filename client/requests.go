@@ -43,6 +43,12 @@ type AcquireRequest struct {
 	// Attempt counts the attempts of this call from 1; zero means unknown. The
 	// clients of this project set it themselves.
 	Attempt int32
+
+	// Weight is how much of the lock the grant takes, and Limit how much all
+	// holders may take together while it lasts. Zero means 1, and Weight is at most
+	// Limit. If they are equal, the holder is alone. Otherwise the grant is a share,
+	// and needs a RequestID. See Shared and Permits.
+	Weight, Limit int32
 }
 
 // ReleaseRequest gives a lock back.
@@ -86,8 +92,12 @@ type GetLockInfoRequest struct {
 	// LockID names the lock.
 	LockID string
 
-	// IncludeWaiters asks for the queue, too.
+	// IncludeWaiters asks for the queue and the list of holders, too.
 	IncludeWaiters bool
+
+	// Version picks one holder of a shared lock. If a holder has this token,
+	// LockInfo describes that holder. Otherwise it describes the first.
+	Version int64
 }
 
 // GetLocksRequest asks for a list of locks.
@@ -105,7 +115,7 @@ type GetLocksRequest struct {
 	// not at all: StartAfter is not subject to that.
 	Offset int32
 
-	// IncludeWaiters asks for the queue of each lock, too.
+	// IncludeWaiters asks for the queue and the holders of each lock, too.
 	IncludeWaiters bool
 
 	// StartAfter begins the list behind this LockID. Pass the last one of a

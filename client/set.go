@@ -15,7 +15,8 @@ import (
 //
 // The locks are taken one after the other, in the order of their names. So two calls
 // with And never wait for each other in a circle. A Hold inside another one can: give it
-// WithWait. A name that comes twice counts once.
+// WithWait. A name that comes twice counts once. With Shared or Permits, the error is
+// ErrInvalidArgument.
 //
 // The other options apply to each lock. The time of WithWait is for all of them together.
 // If one lock is lost, the work's context ends. The others are kept until Release.

@@ -161,6 +161,8 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	switch owner := details["owner_id"]; {
 	case owner != "" && (late || errors.Is(err, ErrLockHeld)):
 		text += ": held by " + owner
+	case details["upgrade"] != "":
+		text += ": shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
 	case late && details["outcome"] == "not_acquired":
 		text += ": held by another client"
 	case late && errors.Is(err, ErrLeaderUnavailable):

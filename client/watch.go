@@ -37,6 +37,8 @@ const (
 // has taken it. Renewals and waiters are not reported. Quick changes may come as one, and a
 // state may come twice. A lock never goes back to an older state.
 //
+// A shared lock comes whenever one of its holders comes or goes, with its HolderCount.
+//
 // An error comes with a nil lock. It means that what you know may be out of date. The loop
 // can go on: when the cluster answers again, all locks come again. The loop ends with ctx,
 // or after an error that would repeat, such as ErrClientClosed.
@@ -68,10 +70,16 @@ type watcher struct {
 type lockState struct {
 	version int64
 	held    bool
+	// modified is set if the lock has several holders. They can change while the first stays.
+	modified int64
 }
 
 func stateOf(lock *LockInfo) lockState {
-	return lockState{version: lock.Version, held: lock.OwnerID != ""}
+	state := lockState{version: lock.Version, held: lock.OwnerID != ""}
+	if lock.HolderCount > 1 {
+		state.modified = lock.LastModifiedAt.UnixMicro()
+	}
+	return state
 }
 
 func (w *watcher) run(ctx context.Context, yield func(*LockInfo, error) bool) {

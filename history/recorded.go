@@ -36,16 +36,21 @@ func (c *recorded) Acquire(ctx context.Context, req *client.AcquireRequest) (*cl
 	if req == nil {
 		return c.Client.Acquire(ctx, req)
 	}
-	i := c.recorder.begin(Op{
+	ask := Op{
 		Call: Acquire, Client: c.name, Lock: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID,
 		TTL: req.TTL, Wait: req.Wait, Timeout: req.WaitTimeout, Priority: req.Priority,
-	})
+	}
+	if weight := max(req.Weight, 1); req.Limit > weight {
+		ask.Weight, ask.Limit = weight, req.Limit
+	}
+	i := c.recorder.begin(ask)
 	res, err := c.Client.Acquire(ctx, req)
 	c.end(i, err, func(op *Op) bool {
 		if res == nil || !res.Acquired || res.Lock == nil {
 			return false
 		}
 		op.Token, op.Expires = res.Lock.Version, c.at(res.Lock.ExpiresAt)
+		op.setFloor(res.Lock.Floor)
 		return true
 	})
 	return res, err
@@ -79,6 +84,7 @@ func (c *recorded) Renew(ctx context.Context, req *client.RenewRequest) (*client
 		}
 		if res.Lock != nil {
 			op.Expires = c.at(res.Lock.ExpiresAt)
+			op.setFloor(res.Lock.Floor)
 		}
 		return true
 	})
@@ -89,7 +95,7 @@ func (c *recorded) GetLockInfo(ctx context.Context, req *client.GetLockInfoReque
 	if req == nil {
 		return c.Client.GetLockInfo(ctx, req)
 	}
-	i := c.recorder.begin(Op{Call: Look, Client: c.name, Lock: req.LockID})
+	i := c.recorder.begin(Op{Call: Look, Client: c.name, Lock: req.LockID, Token: req.Version})
 	info, err := c.Client.GetLockInfo(ctx, req)
 	c.end(i, err, func(op *Op) bool {
 		if info == nil {
@@ -231,6 +237,11 @@ func sightOf(info *client.LockInfo) Sight {
 	for _, w := range info.WaitersInfo {
 		if w != nil {
 			s.Queue = append(s.Queue, Place{ClientID: w.ClientID})
+		}
+	}
+	for _, h := range info.Holders {
+		if h != nil && h.Limit > h.Weight {
+			s.Holders = append(s.Holders, Holder{Owner: h.ClientID, Token: h.Version, Weight: h.Weight, Limit: h.Limit})
 		}
 	}
 	return s

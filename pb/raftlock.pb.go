@@ -190,7 +190,7 @@ func (x HealthStatus_ServingStatus) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealthStatus_ServingStatus.Descriptor instead.
 func (HealthStatus_ServingStatus) EnumDescriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{32, 0}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{33, 0}
 }
 
 // ErrorDetail explains a refusal.
@@ -279,7 +279,12 @@ type AcquireRequest struct {
 	// identity that holds or waits; empty is an identity too.
 	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Which attempt of the call this is, counted from 1; 0 is unknown.
-	Attempt       int32 `protobuf:"varint,100,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt int32 `protobuf:"varint,100,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// How much of the lock the grant takes; 0 means 1.
+	Weight int32 `protobuf:"varint,101,opt,name=weight,proto3" json:"weight,omitempty"`
+	// How much of the lock may be held in total while this grant lasts; 0 means 1.
+	// If it is greater than `weight`, the grant is a share and needs a `request_id`.
+	Limit         int32 `protobuf:"varint,102,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -373,6 +378,20 @@ func (x *AcquireRequest) GetRequestId() string {
 func (x *AcquireRequest) GetAttempt() int32 {
 	if x != nil {
 		return x.Attempt
+	}
+	return 0
+}
+
+func (x *AcquireRequest) GetWeight() int32 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *AcquireRequest) GetLimit() int32 {
+	if x != nil {
+		return x.Limit
 	}
 	return 0
 }
@@ -759,8 +778,10 @@ type GetLockInfoRequest struct {
 	LockId string `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// Whether the answer lists the queue.
 	IncludeWaiters bool `protobuf:"varint,2,opt,name=include_waiters,json=includeWaiters,proto3" json:"include_waiters,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// If a holder has this token, the answer describes it and not the first holder.
+	Version       int64 `protobuf:"varint,100,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetLockInfoRequest) Reset() {
@@ -805,6 +826,13 @@ func (x *GetLockInfoRequest) GetIncludeWaiters() bool {
 		return x.IncludeWaiters
 	}
 	return false
+}
+
+func (x *GetLockInfoRequest) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 // GetLockInfoResponse answers a GetLockInfoRequest.
@@ -1982,7 +2010,9 @@ type Lock struct {
 	// What came with the Acquire.
 	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The time left when the answer was made, never below zero.
-	Remaining     *durationpb.Duration `protobuf:"bytes,100,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Remaining *durationpb.Duration `protobuf:"bytes,100,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// The smallest token of this lock that is still valid; 0 means `version`.
+	Floor         int64 `protobuf:"varint,101,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2066,7 +2096,15 @@ func (x *Lock) GetRemaining() *durationpb.Duration {
 	return nil
 }
 
-// LockInfo describes a lock, held or free.
+func (x *Lock) GetFloor() int64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
+}
+
+// LockInfo describes a lock, held or free. Of several holders it describes the one
+// with the smallest token.
 type LockInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock.
@@ -2088,7 +2126,11 @@ type LockInfo struct {
 	// When the lock last changed, by the leader's wall clock.
 	LastModifiedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_modified_at,json=lastModifiedAt,proto3" json:"last_modified_at,omitempty"`
 	// The time left when the answer was made, never below zero.
-	Remaining     *durationpb.Duration `protobuf:"bytes,100,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Remaining *durationpb.Duration `protobuf:"bytes,100,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// How many hold the lock.
+	HolderCount int32 `protobuf:"varint,101,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
+	// The holders by token, as many as fit, if the request asked for the waiters.
+	Holders       []*HolderInfo `protobuf:"bytes,102,rep,name=holders,proto3" json:"holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2193,6 +2235,120 @@ func (x *LockInfo) GetRemaining() *durationpb.Duration {
 	return nil
 }
 
+func (x *LockInfo) GetHolderCount() int32 {
+	if x != nil {
+		return x.HolderCount
+	}
+	return 0
+}
+
+func (x *LockInfo) GetHolders() []*HolderInfo {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
+// HolderInfo describes one grant of a lock.
+type HolderInfo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client that holds it.
+	ClientId string `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// Its fencing token.
+	Version int64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// When it was granted, by the leader's wall clock.
+	AcquiredAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=acquired_at,json=acquiredAt,proto3" json:"acquired_at,omitempty"`
+	// The time left when the answer was made, never below zero.
+	Remaining *durationpb.Duration `protobuf:"bytes,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// What came with the Acquire.
+	Metadata map[string]string `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// How much of the lock it takes; 1 if it holds the lock alone.
+	Weight int32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
+	// How much may be held in total beside it; 1 if it holds the lock alone.
+	Limit         int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HolderInfo) Reset() {
+	*x = HolderInfo{}
+	mi := &file_pb_raftlock_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HolderInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HolderInfo) ProtoMessage() {}
+
+func (x *HolderInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_pb_raftlock_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HolderInfo.ProtoReflect.Descriptor instead.
+func (*HolderInfo) Descriptor() ([]byte, []int) {
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *HolderInfo) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *HolderInfo) GetVersion() int64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *HolderInfo) GetAcquiredAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AcquiredAt
+	}
+	return nil
+}
+
+func (x *HolderInfo) GetRemaining() *durationpb.Duration {
+	if x != nil {
+		return x.Remaining
+	}
+	return nil
+}
+
+func (x *HolderInfo) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *HolderInfo) GetWeight() int32 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *HolderInfo) GetLimit() int32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // WaiterInfo describes one place in a queue.
 type WaiterInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2205,14 +2361,18 @@ type WaiterInfo struct {
 	// Its priority.
 	Priority int32 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
 	// Its place, 0 being the front.
-	Position      int32 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
+	Position int32 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
+	// How much of the lock it asks for; 0 means 1.
+	Weight int32 `protobuf:"varint,100,opt,name=weight,proto3" json:"weight,omitempty"`
+	// How much may be held in total with it; 0 means 1.
+	Limit         int32 `protobuf:"varint,101,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WaiterInfo) Reset() {
 	*x = WaiterInfo{}
-	mi := &file_pb_raftlock_proto_msgTypes[27]
+	mi := &file_pb_raftlock_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2384,7 @@ func (x *WaiterInfo) String() string {
 func (*WaiterInfo) ProtoMessage() {}
 
 func (x *WaiterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[27]
+	mi := &file_pb_raftlock_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2397,7 @@ func (x *WaiterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterInfo.ProtoReflect.Descriptor instead.
 func (*WaiterInfo) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{27}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WaiterInfo) GetClientId() string {
@@ -2275,6 +2435,20 @@ func (x *WaiterInfo) GetPosition() int32 {
 	return 0
 }
 
+func (x *WaiterInfo) GetWeight() int32 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *WaiterInfo) GetLimit() int32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 // BackoffAdvice paces repeated attempts.
 type BackoffAdvice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2292,7 +2466,7 @@ type BackoffAdvice struct {
 
 func (x *BackoffAdvice) Reset() {
 	*x = BackoffAdvice{}
-	mi := &file_pb_raftlock_proto_msgTypes[28]
+	mi := &file_pb_raftlock_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2304,7 +2478,7 @@ func (x *BackoffAdvice) String() string {
 func (*BackoffAdvice) ProtoMessage() {}
 
 func (x *BackoffAdvice) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[28]
+	mi := &file_pb_raftlock_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2317,7 +2491,7 @@ func (x *BackoffAdvice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackoffAdvice.ProtoReflect.Descriptor instead.
 func (*BackoffAdvice) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{28}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BackoffAdvice) GetInitialBackoff() *durationpb.Duration {
@@ -2379,7 +2553,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_pb_raftlock_proto_msgTypes[29]
+	mi := &file_pb_raftlock_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2565,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[29]
+	mi := &file_pb_raftlock_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2578,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{29}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaftStatus) GetNodeId() string {
@@ -2505,7 +2679,7 @@ type PeerState struct {
 
 func (x *PeerState) Reset() {
 	*x = PeerState{}
-	mi := &file_pb_raftlock_proto_msgTypes[30]
+	mi := &file_pb_raftlock_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2691,7 @@ func (x *PeerState) String() string {
 func (*PeerState) ProtoMessage() {}
 
 func (x *PeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[30]
+	mi := &file_pb_raftlock_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2704,7 @@ func (x *PeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerState.ProtoReflect.Descriptor instead.
 func (*PeerState) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{30}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PeerState) GetNextIndex() uint64 {
@@ -2598,7 +2772,7 @@ type LockManagerStats struct {
 
 func (x *LockManagerStats) Reset() {
 	*x = LockManagerStats{}
-	mi := &file_pb_raftlock_proto_msgTypes[31]
+	mi := &file_pb_raftlock_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2784,7 @@ func (x *LockManagerStats) String() string {
 func (*LockManagerStats) ProtoMessage() {}
 
 func (x *LockManagerStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[31]
+	mi := &file_pb_raftlock_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2797,7 @@ func (x *LockManagerStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockManagerStats.ProtoReflect.Descriptor instead.
 func (*LockManagerStats) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{31}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LockManagerStats) GetActiveLocksCount() int32 {
@@ -2704,7 +2878,7 @@ type HealthStatus struct {
 
 func (x *HealthStatus) Reset() {
 	*x = HealthStatus{}
-	mi := &file_pb_raftlock_proto_msgTypes[32]
+	mi := &file_pb_raftlock_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2890,7 @@ func (x *HealthStatus) String() string {
 func (*HealthStatus) ProtoMessage() {}
 
 func (x *HealthStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[32]
+	mi := &file_pb_raftlock_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2903,7 @@ func (x *HealthStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthStatus.ProtoReflect.Descriptor instead.
 func (*HealthStatus) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{32}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HealthStatus) GetStatus() HealthStatus_ServingStatus {
@@ -2813,7 +2987,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\adetails\x18\x03 \x03(\v2\".raftlock.ErrorDetail.DetailsEntryR\adetails\x1a:\n" +
 	"\fDetailsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x03\n" +
 	"\x0eAcquireRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12+\n" +
@@ -2824,7 +2998,9 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\bmetadata\x18\a \x03(\v2&.raftlock.AcquireRequest.MetadataEntryR\bmetadata\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\b \x01(\tR\trequestId\x12\x18\n" +
-	"\aattempt\x18d \x01(\x05R\aattempt\x1a;\n" +
+	"\aattempt\x18d \x01(\x05R\aattempt\x12\x16\n" +
+	"\x06weight\x18e \x01(\x05R\x06weight\x12\x14\n" +
+	"\x05limit\x18f \x01(\x05R\x05limit\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x02\n" +
@@ -2853,10 +3029,11 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\rRenewResponse\x12\x18\n" +
 	"\arenewed\x18\x01 \x01(\bR\arenewed\x12\"\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0e.raftlock.LockR\x04lock\x12+\n" +
-	"\x05error\x18\x03 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"V\n" +
+	"\x05error\x18\x03 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"p\n" +
 	"\x12GetLockInfoRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12'\n" +
-	"\x0finclude_waiters\x18\x02 \x01(\bR\x0eincludeWaiters\"s\n" +
+	"\x0finclude_waiters\x18\x02 \x01(\bR\x0eincludeWaiters\x12\x18\n" +
+	"\aversion\x18d \x01(\x03R\aversion\"s\n" +
 	"\x13GetLockInfoResponse\x12/\n" +
 	"\tlock_info\x18\x01 \x01(\v2\x12.raftlock.LockInfoR\blockInfo\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\xfc\x01\n" +
@@ -2941,7 +3118,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x0fmetadata_filter\x18\a \x03(\v2(.raftlock.LockFilter.MetadataFilterEntryR\x0emetadataFilter\x1aA\n" +
 	"\x13MetadataFilterEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfc\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x03\n" +
 	"\x04Lock\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x19\n" +
 	"\bowner_id\x18\x02 \x01(\tR\aownerId\x12\x18\n" +
@@ -2951,10 +3128,11 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x128\n" +
 	"\bmetadata\x18\x06 \x03(\v2\x1c.raftlock.Lock.MetadataEntryR\bmetadata\x127\n" +
-	"\tremaining\x18d \x01(\v2\x19.google.protobuf.DurationR\tremaining\x1a;\n" +
+	"\tremaining\x18d \x01(\v2\x19.google.protobuf.DurationR\tremaining\x12\x14\n" +
+	"\x05floor\x18e \x01(\x03R\x05floor\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf9\x04\n" +
 	"\bLockInfo\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x19\n" +
 	"\bowner_id\x18\x02 \x01(\tR\aownerId\x12\x18\n" +
@@ -2967,10 +3145,25 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\fwaiters_info\x18\a \x03(\v2\x14.raftlock.WaiterInfoR\vwaitersInfo\x12<\n" +
 	"\bmetadata\x18\b \x03(\v2 .raftlock.LockInfo.MetadataEntryR\bmetadata\x12D\n" +
 	"\x10last_modified_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0elastModifiedAt\x127\n" +
-	"\tremaining\x18d \x01(\v2\x19.google.protobuf.DurationR\tremaining\x1a;\n" +
+	"\tremaining\x18d \x01(\v2\x19.google.protobuf.DurationR\tremaining\x12!\n" +
+	"\fholder_count\x18e \x01(\x05R\vholderCount\x12.\n" +
+	"\aholders\x18f \x03(\v2\x14.raftlock.HolderInfoR\aholders\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe4\x02\n" +
+	"\n" +
+	"HolderInfo\x12\x1b\n" +
+	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x03R\aversion\x12;\n" +
+	"\vacquired_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"acquiredAt\x127\n" +
+	"\tremaining\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\tremaining\x12>\n" +
+	"\bmetadata\x18\x05 \x03(\v2\".raftlock.HolderInfo.MetadataEntryR\bmetadata\x12\x16\n" +
+	"\x06weight\x18\x06 \x01(\x05R\x06weight\x12\x14\n" +
+	"\x05limit\x18\a \x01(\x05R\x05limit\x1a;\n" +
+	"\rMetadataEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x02\n" +
 	"\n" +
 	"WaiterInfo\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12;\n" +
@@ -2979,7 +3172,9 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\n" +
 	"timeout_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\ttimeoutAt\x12\x1a\n" +
 	"\bpriority\x18\x04 \x01(\x05R\bpriority\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\x05R\bposition\"\xd4\x01\n" +
+	"\bposition\x18\x05 \x01(\x05R\bposition\x12\x16\n" +
+	"\x06weight\x18d \x01(\x05R\x06weight\x12\x14\n" +
+	"\x05limit\x18e \x01(\x05R\x05limit\"\xd4\x01\n" +
 	"\rBackoffAdvice\x12B\n" +
 	"\x0finitial_backoff\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x0einitialBackoff\x12:\n" +
 	"\vmax_backoff\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
@@ -3086,7 +3281,7 @@ func file_pb_raftlock_proto_rawDescGZIP() []byte {
 }
 
 var file_pb_raftlock_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_pb_raftlock_proto_goTypes = []any{
 	(ErrorCode)(0),                  // 0: raftlock.ErrorCode
 	(HealthStatus_ServingStatus)(0), // 1: raftlock.HealthStatus.ServingStatus
@@ -3117,103 +3312,109 @@ var file_pb_raftlock_proto_goTypes = []any{
 	(*LockFilter)(nil),              // 26: raftlock.LockFilter
 	(*Lock)(nil),                    // 27: raftlock.Lock
 	(*LockInfo)(nil),                // 28: raftlock.LockInfo
-	(*WaiterInfo)(nil),              // 29: raftlock.WaiterInfo
-	(*BackoffAdvice)(nil),           // 30: raftlock.BackoffAdvice
-	(*RaftStatus)(nil),              // 31: raftlock.RaftStatus
-	(*PeerState)(nil),               // 32: raftlock.PeerState
-	(*LockManagerStats)(nil),        // 33: raftlock.LockManagerStats
-	(*HealthStatus)(nil),            // 34: raftlock.HealthStatus
-	nil,                             // 35: raftlock.ErrorDetail.DetailsEntry
-	nil,                             // 36: raftlock.AcquireRequest.MetadataEntry
-	nil,                             // 37: raftlock.LockFilter.MetadataFilterEntry
-	nil,                             // 38: raftlock.Lock.MetadataEntry
-	nil,                             // 39: raftlock.LockInfo.MetadataEntry
-	nil,                             // 40: raftlock.RaftStatus.ReplicationEntry
-	(*durationpb.Duration)(nil),     // 41: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 42: google.protobuf.Timestamp
+	(*HolderInfo)(nil),              // 29: raftlock.HolderInfo
+	(*WaiterInfo)(nil),              // 30: raftlock.WaiterInfo
+	(*BackoffAdvice)(nil),           // 31: raftlock.BackoffAdvice
+	(*RaftStatus)(nil),              // 32: raftlock.RaftStatus
+	(*PeerState)(nil),               // 33: raftlock.PeerState
+	(*LockManagerStats)(nil),        // 34: raftlock.LockManagerStats
+	(*HealthStatus)(nil),            // 35: raftlock.HealthStatus
+	nil,                             // 36: raftlock.ErrorDetail.DetailsEntry
+	nil,                             // 37: raftlock.AcquireRequest.MetadataEntry
+	nil,                             // 38: raftlock.LockFilter.MetadataFilterEntry
+	nil,                             // 39: raftlock.Lock.MetadataEntry
+	nil,                             // 40: raftlock.LockInfo.MetadataEntry
+	nil,                             // 41: raftlock.HolderInfo.MetadataEntry
+	nil,                             // 42: raftlock.RaftStatus.ReplicationEntry
+	(*durationpb.Duration)(nil),     // 43: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 44: google.protobuf.Timestamp
 }
 var file_pb_raftlock_proto_depIdxs = []int32{
 	0,  // 0: raftlock.ErrorDetail.code:type_name -> raftlock.ErrorCode
-	35, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
-	41, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	41, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
-	36, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
+	36, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
+	43, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	43, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
+	37, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
 	27, // 5: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
-	30, // 6: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
+	31, // 6: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
 	2,  // 7: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
-	41, // 8: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	43, // 8: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
 	2,  // 9: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
-	41, // 10: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
+	43, // 10: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
 	27, // 11: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
 	2,  // 12: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
 	28, // 13: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
 	2,  // 14: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
 	26, // 15: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	41, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	43, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
 	28, // 17: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	41, // 18: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	41, // 19: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	43, // 18: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	43, // 19: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
 	2,  // 20: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
 	2,  // 21: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	30, // 22: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	31, // 23: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	33, // 24: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	34, // 25: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	31, // 22: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	32, // 23: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	34, // 24: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	35, // 25: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
 	21, // 26: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
-	41, // 27: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	43, // 27: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
 	1,  // 28: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	34, // 29: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	42, // 30: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	42, // 31: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	37, // 32: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	42, // 33: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	42, // 34: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	38, // 35: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	41, // 36: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	42, // 37: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	42, // 38: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	29, // 39: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	39, // 40: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	42, // 41: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	41, // 42: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	42, // 43: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	42, // 44: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	41, // 45: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	41, // 46: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	40, // 47: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	42, // 48: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	41, // 49: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 50: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	41, // 51: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	42, // 52: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	32, // 53: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 54: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 55: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 56: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 57: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 58: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 59: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 60: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 61: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 62: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	22, // 63: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	24, // 64: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 65: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 66: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 67: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 68: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 69: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 70: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 71: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 72: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 73: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	23, // 74: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	25, // 75: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	65, // [65:76] is the sub-list for method output_type
-	54, // [54:65] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	35, // 29: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	44, // 30: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	44, // 31: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	38, // 32: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	44, // 33: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 34: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	39, // 35: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	43, // 36: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	44, // 37: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 38: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	30, // 39: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	40, // 40: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	44, // 41: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	43, // 42: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	29, // 43: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	44, // 44: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	43, // 45: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	41, // 46: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	44, // 47: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	44, // 48: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	43, // 49: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	43, // 50: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	42, // 51: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	44, // 52: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	43, // 53: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 54: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	43, // 55: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	44, // 56: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	33, // 57: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 58: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 59: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 60: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 61: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 62: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 63: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 64: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 65: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 66: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	22, // 67: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	24, // 68: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 69: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 70: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 71: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 72: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 73: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 74: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 75: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 76: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 77: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	23, // 78: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	25, // 79: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	69, // [69:80] is the sub-list for method output_type
+	58, // [58:69] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }
@@ -3227,7 +3428,7 @@ func file_pb_raftlock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_raftlock_proto_rawDesc), len(file_pb_raftlock_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -68,6 +68,21 @@ func Priority(p int32) *Fault {
 	return nil
 }
 
+// Share checks the weight and the limit of an Acquire; 0 means 1. A grant that allows
+// other holders needs a request_id. Without one, two calls of a client would get the
+// same share.
+func Share(weight, limit int32, request string) *Fault {
+	switch {
+	case limit < 0:
+		return Count("limit", limit)
+	case weight < 0 || weight > max(limit, 1):
+		return OutOfRange("weight", strconv.Itoa(int(weight)), "1", strconv.Itoa(int(max(limit, 1))))
+	case request == "" && limit > max(weight, 1):
+		return Bad("request_id", request, "must be set for a share: use a new one for each call")
+	}
+	return nil
+}
+
 // Entries checks how many entries metadata has.
 func Entries(n int) *Fault {
 	if n > MaxEntries {

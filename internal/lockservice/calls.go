@@ -24,7 +24,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 	ask := &client.AcquireRequest{
 		LockID: req.GetLockId(), ClientID: req.GetClientId(), TTL: ttl, Wait: req.GetWait(),
 		Priority: req.GetPriority(), Metadata: req.GetMetadata(),
-		RequestID: req.GetRequestId(), Attempt: req.GetAttempt(),
+		RequestID: req.GetRequestId(), Attempt: req.GetAttempt(), Weight: req.GetWeight(), Limit: req.GetLimit(),
 	}
 	if ask.Wait { // otherwise it means nothing, whatever it is
 		if ask.WaitTimeout, err = spanOf("wait_timeout", req.GetWaitTimeout()); err != nil {
@@ -115,7 +115,7 @@ func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (
 	answer := new(pb.GetLockInfoResponse)
 	err := s.carry(ctx, false, func(ctx context.Context) error {
 		info, err := s.locks.GetLockInfo(ctx, &client.GetLockInfoRequest{
-			LockID: req.GetLockId(), IncludeWaiters: req.GetIncludeWaiters(),
+			LockID: req.GetLockId(), IncludeWaiters: req.GetIncludeWaiters(), Version: req.GetVersion(),
 		})
 		answer.LockInfo = s.lockInfo(info)
 		return err

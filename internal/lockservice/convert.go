@@ -82,7 +82,7 @@ func (s *Service) lock(l *client.Lock) *pb.Lock {
 	end, left := s.ends(l.ExpiresAt)
 	return &pb.Lock{
 		LockId: l.LockID, OwnerId: l.OwnerID, Version: l.Version,
-		AcquiredAt: wallTime(l.AcquiredAt), ExpiresAt: end, Metadata: l.Metadata, Remaining: left,
+		AcquiredAt: wallTime(l.AcquiredAt), ExpiresAt: end, Metadata: l.Metadata, Remaining: left, Floor: l.Floor,
 	}
 }
 
@@ -94,13 +94,20 @@ func (s *Service) lockInfo(l *client.LockInfo) *pb.LockInfo {
 	info := &pb.LockInfo{
 		LockId: l.LockID, OwnerId: l.OwnerID, Version: l.Version,
 		AcquiredAt: wallTime(l.AcquiredAt), ExpiresAt: end, WaiterCount: l.WaiterCount,
-		Metadata: l.Metadata, LastModifiedAt: wallTime(l.LastModifiedAt), Remaining: left,
+		Metadata: l.Metadata, LastModifiedAt: wallTime(l.LastModifiedAt), Remaining: left, HolderCount: l.HolderCount,
 	}
 	for _, w := range l.WaitersInfo {
 		timeout, _ := s.ends(w.TimeoutAt)
 		info.WaitersInfo = append(info.WaitersInfo, &pb.WaiterInfo{
 			ClientId: w.ClientID, EnqueuedAt: wallTime(w.EnqueuedAt), TimeoutAt: timeout,
-			Priority: w.Priority, Position: w.Position,
+			Priority: w.Priority, Position: w.Position, Weight: w.Weight, Limit: w.Limit,
+		})
+	}
+	for _, h := range l.Holders {
+		_, left := s.ends(h.ExpiresAt)
+		info.Holders = append(info.Holders, &pb.HolderInfo{
+			ClientId: h.ClientID, Version: h.Version, AcquiredAt: wallTime(h.AcquiredAt), Remaining: left,
+			Metadata: h.Metadata, Weight: h.Weight, Limit: h.Limit,
 		})
 	}
 	return info

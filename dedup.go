@@ -114,3 +114,26 @@ func (m *requestMemory) forget(limit command.Time) {
 		m.remove(first)
 	}
 }
+
+// repeated reports whether a command is known to be a later attempt of its
+// call: an earlier one may still be on its way, and must not take the lock
+// after the call has been answered.
+func repeated(c *command.Command) bool { return c.Attempt > 1 && c.Request != "" }
+
+// refuse answers with a refusal that ends the call: a late attempt of it must
+// not come through afterwards.
+func (t *table) refuse(l *openLock, c *command.Command, r *command.Result, why denial) {
+	r.Code, r.Limit = why.code, why.limit
+	if repeated(c) {
+		t.remember(l.id, c.Caller(), why)
+	}
+}
+
+// remember sees to it that a late attempt of a call does not come through. told
+// is the refusal that the call got, if it got one.
+func (t *table) remember(lock string, id command.Caller, told denial) {
+	if !t.follows(tellsAgain) {
+		told = denial{}
+	}
+	t.memory.add(request{end: t.at.Plus(rememberedFor), lock: lock, id: id, told: told})
+}

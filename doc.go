@@ -20,7 +20,8 @@
 //
 // # What it promises
 //
-// One holder. A lock has at most one holder in the table. Every grant has a
+// One holder. A lock has at most one holder in the table, unless all its holders asked
+// for shares (client.Shared, client.Permits). Every grant has a
 // token (Lock.Version), unique and growing over all locks of the cluster, also
 // over restarts and changes of the leader; a renewal keeps it.
 //
@@ -74,6 +75,7 @@
 //	transport.go     the contract of the network between members
 //	storage.go       names from package storage, the contract of a disk
 //	statemachine.go  pure: the lock table; what each command does
+//	grants.go        pure: how grants begin and end; shared locks
 //	locktree.go      pure: locks by id
 //	waitqueue.go     pure: who waits for what, and in which order
 //	expiry.go        pure: what ends next

@@ -22,7 +22,7 @@ const (
 type deadline struct {
 	end      command.Time
 	lock     string
-	number   uint64 // of the waiter; 0 for a lock
+	number   uint64 // of the waiter, or the token of a further grant; 0 for a first grant
 	priority int32  // of the waiter: the rest of its key in the queue
 	kind     endKind
 }
@@ -107,13 +107,14 @@ func (h *deadlines) down(i int) {
 	}
 }
 
-// standLock sees to it that a key stands at or before a held lock's end.
-func (t *table) standLock(l *lockRecord) {
+// standGrant sees to it that a key stands at or before a grant's end. The first grant of a
+// lock has the number 0, whatever its token: so the next one can use the same key.
+func (t *table) standGrant(l *lockRecord, number uint64) {
 	if !l.held() || l.key != 0 && l.key <= l.end {
 		return
 	}
 	l.key = l.end
-	t.stand(deadline{end: l.end, kind: endHeld, lock: l.id})
+	t.stand(deadline{end: l.end, kind: endHeld, lock: l.id, number: number})
 }
 
 // standWaiter does the same for a waiter, by the whole order of its end: a
@@ -133,7 +134,7 @@ func (t *table) standWaiter(w *waiter) {
 // at least as many pushes.
 func (t *table) stand(d deadline) {
 	const slack = 1024
-	if t.ends.len() >= 2*(t.locks.len()+t.queue.len())+slack {
+	if t.ends.len() >= 2*(t.locks.len()+t.shares.len()+t.queue.len())+slack {
 		t.compactEnds()
 	}
 	t.ends.push(d)
@@ -147,6 +148,10 @@ func (t *table) compactEnds() {
 		if l.key != 0 {
 			keys = append(keys, deadline{end: l.key, kind: endHeld, lock: l.id})
 		}
+		return true
+	})
+	t.shares.tree.Ascend(func(g lockRecord) bool {
+		keys = append(keys, deadline{end: g.key, kind: endHeld, lock: g.id, number: uint64(g.version)})
 		return true
 	})
 	t.queue.tree.Ascend(func(w waiter) bool {
@@ -186,9 +191,17 @@ func (t *table) nextDeadline(limit command.Time) (deadline, bool) {
 	return deadline{}, false
 }
 
+// grantAt returns the record that the key of a grant stands for.
+func (t *table) grantAt(d *deadline) (lockRecord, bool) {
+	if d.number == 0 {
+		return t.locks.get(d.lock)
+	}
+	return t.shares.tree.get(d.lock, int64(d.number))
+}
+
 func (t *table) isReal(d *deadline) bool {
 	if d.kind == endHeld {
-		l, ok := t.locks.get(d.lock)
+		l, ok := t.grantAt(d)
 		return ok && l.held() && l.end == d.end
 	}
 	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
@@ -204,11 +217,17 @@ func (t *table) isReal(d *deadline) bool {
 // stands already, or the item is gone.
 func (t *table) correct(d *deadline) {
 	if d.kind == endHeld {
-		if l, ok := t.locks.get(d.lock); ok && l.key == d.end {
-			l.key = 0
-			t.standLock(&l)
-			t.locks.put(&l)
+		l, ok := t.grantAt(d)
+		if !ok || l.key != d.end {
+			return
 		}
+		l.key = 0
+		if d.number != 0 {
+			t.saveShare(&l)
+			return
+		}
+		t.standGrant(&l, 0)
+		t.locks.put(&l)
 		return
 	}
 	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
@@ -222,19 +241,19 @@ func (t *table) correct(d *deadline) {
 // ends, and reports whether it left something because of the cap.
 func (t *table) sweep() (more bool) {
 	limit := t.at
-	for n := 0; ; n++ {
+	for n := 0; ; {
 		d, ok := t.nextDeadline(t.at)
 		if !ok {
 			break
 		}
-		if n == sweepCap {
+		if n >= sweepCap {
 			// Free locks and requests go only as far as they come before the
 			// end that was left; at its instant they come after it.
 			limit, more = d.end-1, true
 			break
 		}
 		t.ends.pop()
-		t.bring(&d)
+		n += max(1, t.bring(&d))
 	}
 	for t.freed.len() > 0 && t.freed.first().end <= limit {
 		t.dropFreed()
@@ -243,18 +262,23 @@ func (t *table) sweep() (more bool) {
 	return more
 }
 
-// bring brings one end about.
-func (t *table) bring(d *deadline) {
+// bring brings one end about. It returns how many waiters got the lock by it.
+func (t *table) bring(d *deadline) (promoted int) {
 	const nobody = command.Time(-1 << 63) // overdue ends came before this one
 	l := t.open(d.lock)
 	l.dirty = true
-	if d.kind == endHeld {
+	switch {
+	case d.kind != endHeld:
+		w, _ := t.queue.at(d.lock, queuePlace{d.number, d.priority})
+		promoted = t.endWait(l, &w, w.ending(), nobody)
+	case d.number == 0:
 		l.key = 0
-		t.expire(l, nobody)
-	} else if w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority}); ok {
-		t.leave(l, &w, w.ending())
+		promoted = t.expire(l, &l.lockRecord, nobody)
+	default:
+		promoted = t.expire(l, t.openShare(l, int64(d.number)), nobody)
 	}
 	t.close(l)
+	return promoted
 }
 
 // freedLocks are the free locks in the order in which they were freed, so that

@@ -18,7 +18,8 @@ const (
 	lockOneCall                         // not more than one call has been told of the grant, or will be
 )
 
-// lockRecord is what the table knows about one lock, held or free.
+// lockRecord is what the table knows about one lock, held or free. Of several grants it
+// has the first. Each further one is a record too, without modified, waiters and usual.
 type lockRecord struct {
 	id string
 	lockState
@@ -35,8 +36,8 @@ type lockState struct {
 	// since is the wall clock of the grant, µs; of a free lock its place in
 	// the order of freeing.
 	since    int64
-	modified int64             // wall clock of the last change, µs
-	metadata *command.Metadata // nil when there is none: most grants have none
+	modified int64  // wall clock of the last change, µs
+	terms    *terms // of the grant
 
 	key     command.Time // derived: the earliest deadline that stands for it, 0 if none
 	waiters int32        // derived: the length of its queue
@@ -45,6 +46,13 @@ type lockState struct {
 }
 
 func (l *lockRecord) held() bool { return l.owner != "" }
+
+// shared reports whether the lock is held by shares.
+func (l *lockRecord) shared() bool { return l.terms.wants().IsSet() }
+
+func (l *lockRecord) holder() command.Caller {
+	return command.Caller{Client: l.owner, Request: l.request}
+}
 
 func (l *lockRecord) heldBy(id command.Caller) bool {
 	return l.owner == id.Client && l.request == id.Request
@@ -60,17 +68,7 @@ func (l *lockRecord) onlyClaim() uint64 {
 
 // bytes is what a lock counts in the table's limit (docs/locktable.md).
 func (l *lockRecord) bytes() int64 {
-	return lockBytes + int64(len(l.id)+len(l.owner)+len(l.request)) + metadataBytes(l.metadata)
-}
-
-func metadataBytes(m *command.Metadata) (n int64) {
-	if m == nil {
-		return 0
-	}
-	for _, p := range *m {
-		n += pairBytes + int64(len(p.Key)+len(p.Value))
-	}
-	return n
+	return lockBytes + int64(len(l.id)+len(l.owner)+len(l.request)) + l.terms.bytes()
 }
 
 func (l *lockRecord) view() command.Lock {
@@ -79,10 +77,17 @@ func (l *lockRecord) view() command.Lock {
 		Version: l.version, Modified: l.modified, Waiters: l.waiters,
 	}
 	if l.held() {
-		v.End, v.Acquired = l.end, l.since
-		if l.metadata != nil {
-			v.Metadata = *l.metadata
-		}
+		v.End, v.Acquired, v.Metadata = l.end, l.since, l.terms.pairs()
+	}
+	return v
+}
+
+// viewOf shows the lock with one of its grants.
+func (l *lockRecord) viewOf(g *lockRecord) command.Lock {
+	v := g.view()
+	v.Modified, v.Waiters = l.modified, l.waiters
+	if g.version != l.version {
+		v.Floor = l.version
 	}
 	return v
 }
@@ -96,17 +101,58 @@ func (l *lockRecord) hash() uint64 {
 	h = codec.HashWord(h, uint64(l.since))
 	h = codec.HashWord(h, uint64(l.modified))
 	h = codec.HashWord(h, uint64(l.flags))
-	return codec.HashEnd(mixMetadata(h, l.metadata))
+	return codec.HashEnd(l.terms.hash(h))
 }
 
-// keepMetadata returns what a record keeps of a command's metadata. The copy of
-// the slice header lets go of the command, and of the entry around it.
-func keepMetadata(m command.Metadata) *command.Metadata {
-	if len(m) == 0 {
+// terms are what an Acquire brings along. They never change. A nil *terms has no metadata
+// and wants the lock alone: most grants and waiters need no more.
+type terms struct {
+	metadata command.Metadata
+	share    command.Share
+}
+
+// keepTerms returns what a record keeps of a command. It does not point into the command,
+// so the entry can be freed.
+func keepTerms(m command.Metadata, share command.Share) *terms {
+	if len(m) == 0 && !share.IsSet() {
 		return nil
 	}
-	kept := m
-	return &kept
+	return &terms{m, share}
+}
+
+func (t *terms) pairs() command.Metadata {
+	if t == nil {
+		return nil
+	}
+	return t.metadata
+}
+
+func (t *terms) wants() command.Share {
+	if t == nil {
+		return command.Share{}
+	}
+	return t.share
+}
+
+func (t *terms) bytes() (n int64) {
+	for _, p := range t.pairs() {
+		n += pairBytes + int64(len(p.Key)+len(p.Value))
+	}
+	return n
+}
+
+func (t *terms) hash(h uint64) uint64 {
+	if t == nil {
+		return h
+	}
+	for _, p := range t.metadata {
+		h = codec.HashString(codec.HashString(h, p.Key), p.Value)
+	}
+	h = codec.HashWord(h, uint64(len(t.metadata)))
+	if t.share.IsSet() {
+		h = codec.HashWord(h, uint64(t.share.Weight)<<32|uint64(t.share.Limit))
+	}
+	return h
 }
 
 // lockTree holds the locks by id, by value: what get returned does not change
@@ -278,7 +324,8 @@ type openLock struct {
 	lockRecord
 	known    bool
 	dirty    bool
-	revision int64 // of the table when the lock was opened
+	revision int64      // of the table when the lock was opened
+	further  lockRecord // a copy of the further grant at hand
 }
 
 func (t *table) open(id string) *openLock {
@@ -296,12 +343,12 @@ func (t *table) close(l *openLock) {
 		t.changed = append(t.changed, l.id)
 	}
 	if l.dirty {
-		t.standLock(&l.lockRecord)
+		t.standGrant(&l.lockRecord, 0)
 		t.locks.put(&l.lockRecord)
 	}
 }
 
-// refusal is why a holder's command may not touch the lock, or OK.
+// refusal is why a Release or Renew has not found its grant.
 func (l *openLock) refusal(c *command.Command) pb.ErrorCode {
 	switch {
 	case !l.known:
@@ -310,20 +357,8 @@ func (l *openLock) refusal(c *command.Command) pb.ErrorCode {
 		return pb.ErrorCode_LOCK_NOT_HELD
 	case l.owner != c.Client:
 		return pb.ErrorCode_NOT_LOCK_OWNER
-	case l.version != c.Version:
-		return pb.ErrorCode_VERSION_MISMATCH
 	}
-	return pb.ErrorCode_OK
-}
-
-func mixMetadata(h uint64, m *command.Metadata) uint64 {
-	if m == nil {
-		return h
-	}
-	for _, p := range *m {
-		h = codec.HashString(codec.HashString(h, p.Key), p.Value)
-	}
-	return codec.HashWord(h, uint64(len(*m)))
+	return pb.ErrorCode_VERSION_MISMATCH
 }
 
 // holdTime is how long a lock is usually held, for advice: a quarter of an

@@ -24,8 +24,42 @@ type tableView struct {
 	freeings uint64
 	hash     uint64
 	locks    lockTree
+	shares   shareTree
 	queue    waiterTree
 	memory   requestTree
+}
+
+// clone returns the state as it is now. It costs microseconds, whatever the
+// size; the pages that either side changes afterwards are copied as needed.
+func (t *table) clone() *tableView {
+	return &tableView{
+		at: t.at, token: t.token, seq: t.seq, freeings: t.freeings, hash: t.Hash(),
+		locks: t.locks.clone(), shares: t.shares.tree.clone(), queue: t.queue.tree.clone(), memory: t.memory.tree.clone(),
+	}
+}
+
+// View implements fsm.Machine.
+func (t *table) View() fsm.View { return t.clone() }
+
+// Refuses reports whether an Acquire would be refused with LOCK_HELD at a time,
+// and nothing else came of it: then it needs no entry.
+func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool) {
+	if c.Kind != command.Acquire || c.Wait || repeated(c) {
+		return command.Lock{}, false
+	}
+	l, _ := t.locks.get(c.Lock)
+	if l.end <= at || l.heldBy(c.Caller()) || t.admits(&l, c) {
+		return command.Lock{}, false
+	}
+	if _, holds := t.shares.index[seat{c.Lock, c.Caller()}]; holds {
+		return command.Lock{}, false
+	}
+	if c.Request != "" {
+		if _, remembered := t.memory.find(c.Lock, c.Caller()); remembered {
+			return command.Lock{}, false
+		}
+	}
+	return l.view(), true
 }
 
 // Info is what a linearizable read of one lock answers; of a lock that the table
@@ -33,7 +67,83 @@ type tableView struct {
 func (t *table) Info(id string) (command.Lock, bool) {
 	l, ok := t.locks.get(id)
 	l.id = id
-	return l.readView(t.at), ok
+	if end, _ := t.NoEndBefore(); l.shared() && end > t.at { // nothing is overdue: no need to walk the holders
+		v := l.view()
+		v.Holders = int32(1 + len(t.shares.tallies[id].limits))
+		return v, ok
+	}
+	return t.shares.tree.read(&l, t.at), ok
+}
+
+// Grant implements fsm.Machine.
+func (t *table) Grant(id string, token int64) (command.Lock, bool) {
+	v, known := t.Info(id)
+	if g, ok := t.shares.tree.get(id, token); ok && g.end > t.at {
+		own := g.view()
+		v.Owner, v.Request, v.Version = own.Owner, own.Request, own.Version
+		v.End, v.Acquired, v.Metadata = own.End, own.Acquired, own.Metadata
+	}
+	return v, known
+}
+
+// read shows a lock with its first grant. A grant whose end has come is read as ended,
+// though the entry that ends it is still to be applied.
+func (t shareTree) read(l *lockRecord, at command.Time) command.Lock {
+	if !l.shared() && l.held() && l.end > at {
+		v := l.view()
+		v.Holders = 1
+		return v
+	}
+	v := command.Lock{ID: l.id, Version: l.version, Modified: l.modified, Waiters: l.waiters}
+	if !l.shared() {
+		return v
+	}
+	last, holders := command.Time(0), int32(0)
+	t.all(l, func(g lockRecord) bool {
+		switch {
+		case g.end > at && holders == 0:
+			v, holders = l.viewOf(&g), 1
+		case g.end > at:
+			holders++
+		case holders == 0 && g.end >= last: // the version that the lock will keep
+			v.Version, last = g.version, g.end
+		}
+		return true
+	})
+	v.Holders, v.Floor = holders, 0
+	return v
+}
+
+// all calls fn for all grants of a held lock by token, until it returns false.
+func (t shareTree) all(l *lockRecord, fn func(g lockRecord) bool) {
+	if fn(*l) && l.shared() {
+		t.of(l.id, fn)
+	}
+}
+
+// Describe implements fsm.View.
+func (v *tableView) Describe(lock command.Lock) fsm.Listed {
+	listed := fsm.Listed{Lock: lock}
+	if lock.Waiters > 0 {
+		listed.Queue = v.queue.views(lock.ID)
+	}
+	if !lock.Held() {
+		return listed
+	}
+	l, _ := v.locks.get(lock.ID)
+	room := pageBytes - listedSize(&listed)
+	v.shares.all(&l, func(g lockRecord) bool {
+		if g.end <= v.at {
+			return true
+		}
+		h := fsm.Holder{Client: g.owner, Version: g.version, End: g.end, Acquired: g.since, Metadata: g.terms.pairs(), Share: g.terms.wants()}
+		if room -= holderSize(&h); room < 0 && len(listed.Grants) > 0 {
+			return false
+		}
+		listed.Grants = append(listed.Grants, h)
+		return true
+	})
+	return listed
 }
 
 // Waiters lists a lock's queue in its order.
@@ -42,7 +152,7 @@ func (v *tableView) Waiters(id string) []fsm.Waiter { return v.queue.views(id) }
 // OldestWaiter implements fsm.View.
 func (v *tableView) OldestWaiter(except string) (joined int64, ok bool) {
 	v.queue.Ascend(func(w waiter) bool {
-		if (!ok || w.joined < joined) && !hasKey(w.metadata, except) {
+		if (!ok || w.joined < joined) && !hasKey(w.terms.pairs(), except) {
 			joined, ok = w.joined, true
 		}
 		return true
@@ -50,19 +160,8 @@ func (v *tableView) OldestWaiter(except string) (joined int64, ok bool) {
 	return joined, ok
 }
 
-func hasKey(m *command.Metadata, key string) bool {
-	return m != nil && slices.ContainsFunc(*m, func(p command.Pair) bool { return p.Key == key })
-}
-
-// readView is view, except that a grant whose end has come is read as ended,
-// though the entry that ends it is still to be applied.
-func (l *lockRecord) readView(at command.Time) command.Lock {
-	v := l.view()
-	if l.held() && l.end <= at {
-		v.Owner, v.Request, v.Metadata = "", "", nil
-		v.End, v.Acquired = 0, 0
-	}
-	return v
+func hasKey(m command.Metadata, key string) bool {
+	return slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == key })
 }
 
 func (t waiterTree) views(lock string) (vs []fsm.Waiter) {
@@ -70,7 +169,7 @@ func (t waiterTree) views(lock string) (vs []fsm.Waiter) {
 		vs = append(vs, fsm.Waiter{
 			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
 			Version: w.version, Joined: w.joined, Timeout: w.timeout,
-			Priority: w.priority, Position: int32(len(vs)),
+			Priority: w.priority, Position: int32(len(vs)), Share: w.terms.wants(),
 			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
 		})
 		return true
@@ -161,8 +260,8 @@ type scan struct {
 
 // visit takes one lock, in the order of ids, and reports whether to go on.
 func (s *scan) visit(l *lockRecord) bool {
-	view := l.readView(s.v.at)
-	if !matches(&s.filter, &view) {
+	view := s.v.shares.read(l, s.v.at)
+	if !matches(&s.filter, &view) && !(view.Holders > 1 && s.matchesAShare(l)) {
 		return true
 	}
 	if !s.counted {
@@ -187,6 +286,19 @@ func (s *scan) visitEach(ids []string) {
 	}
 }
 
+// matchesAShare reports whether a lock meets the filter with one of its further grants.
+func (s *scan) matchesAShare(l *lockRecord) (found bool) {
+	if s.filter.ID != "" && !match(s.filter.ID, l.id) {
+		return false
+	}
+	s.v.shares.of(l.id, func(g lockRecord) bool {
+		view := l.viewOf(&g)
+		found = g.end > s.v.at && matches(&s.filter, &view)
+		return !found
+	})
+	return found
+}
+
 // take puts a lock on the page, or ends the page before it.
 func (s *scan) take(view command.Lock) {
 	if len(s.page.Locks) == s.limit {
@@ -194,8 +306,8 @@ func (s *scan) take(view command.Lock) {
 		return
 	}
 	l := fsm.Listed{Lock: view}
-	if s.q.Waiters && view.Waiters > 0 {
-		l.Queue = s.v.queue.views(view.ID)
+	if s.q.Waiters {
+		l = s.v.Describe(view)
 	}
 	s.room -= listedSize(&l)
 	if s.room < 0 && len(s.page.Locks) > 0 {
@@ -205,19 +317,31 @@ func (s *scan) take(view command.Lock) {
 	s.page.Locks = append(s.page.Locks, l)
 }
 
+// What the times, numbers, tags and lengths of an item take in an answer, at most.
+const (
+	perLock   = 128
+	perHolder = 80
+	perWaiter = 80
+	perPair   = 12
+)
+
 // listedSize is an upper bound of a lock's bytes in an answer.
 func listedSize(l *fsm.Listed) int {
-	const (
-		perLock   = 128 // times, numbers, tags and lengths
-		perWaiter = 64
-		perPair   = 12
-	)
-	n := perLock + len(l.ID) + len(l.Owner)
-	for _, p := range l.Metadata {
-		n += perPair + len(p.Key) + len(p.Value)
-	}
+	n := perLock + len(l.ID) + len(l.Owner) + pairsSize(l.Metadata)
 	for i := range l.Queue {
 		n += perWaiter + len(l.Queue[i].Client)
+	}
+	for i := range l.Grants {
+		n += holderSize(&l.Grants[i])
+	}
+	return n
+}
+
+func holderSize(h *fsm.Holder) int { return perHolder + len(h.Client) + pairsSize(h.Metadata) }
+
+func pairsSize(m command.Metadata) (n int) {
+	for _, p := range m {
+		n += perPair + len(p.Key) + len(p.Value)
 	}
 	return n
 }

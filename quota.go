@@ -39,6 +39,8 @@ func (t *table) quotaReached(l *openLock, c *command.Command, wait bool) int64 {
 		return 0
 	}
 	grants, waits := t.locks.usage[identity], t.queue.usage[identity]
+	shares := t.shares.usage[identity]
+	grants.count, grants.bytes = grants.count+shares.count, grants.bytes+shares.bytes
 	if l.dirty { // the lock at hand has changed since it was counted
 		counted, _ := t.locks.get(l.id)
 		change := usage{}

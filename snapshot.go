@@ -20,7 +20,13 @@ import (
 func (v *tableView) WriteSnapshot(w io.Writer, h snapshot.Header) error {
 	h.At, h.Token, h.Seq, h.Freeings = v.at, v.token, v.seq, v.freeings
 	p := snapshot.NewWriter(w, &h)
-	v.locks.from("", func(l *lockRecord) bool { return p.Add(snapshot.RecordLock, l.appendTo) })
+	v.locks.from("", func(l *lockRecord) bool {
+		ok := p.Add(snapshot.RecordLock, l.appendTo)
+		if l.shared() {
+			v.shares.of(l.id, func(g lockRecord) bool { return p.Add(snapshot.RecordLock, g.appendTo) })
+		}
+		return ok
+	})
 	v.queue.Ascend(func(w waiter) bool { return p.Add(snapshot.RecordWaiter, w.appendTo) })
 	v.memory.Ascend(func(r request) bool { return p.Add(snapshot.RecordRequest, r.appendTo) })
 	return p.Close(v.hash)
@@ -50,7 +56,7 @@ func (l *lockRecord) appendTo(dst []byte) []byte {
 	dst = codec.PutUint(dst, 6, uint64(l.since))
 	dst = codec.PutUint(dst, 7, uint64(l.modified))
 	dst = codec.PutUint(dst, 8, uint64(l.flags))
-	return putKept(dst, 9, l.metadata)
+	return l.terms.appendTo(dst, 9)
 }
 
 func (w *waiter) appendTo(dst []byte) []byte {
@@ -68,7 +74,7 @@ func (w *waiter) appendTo(dst []byte) []byte {
 	dst = codec.PutUint(dst, 10, uint64(w.joined))
 	dst = codec.PutUint(dst, 11, protowire.EncodeZigZag(int64(w.priority)))
 	dst = codec.PutUint(dst, 12, uint64(w.flags))
-	return putKept(dst, 13, w.metadata)
+	return w.terms.appendTo(dst, 13)
 }
 
 func (r *request) appendTo(dst []byte) []byte {
@@ -80,11 +86,14 @@ func (r *request) appendTo(dst []byte) []byte {
 	return codec.PutUint(dst, 6, uint64(r.told.limit))
 }
 
-func putKept(dst []byte, num protowire.Number, m *command.Metadata) []byte {
-	if m == nil {
-		return dst
-	}
-	return command.PutPairs(dst, num, *m)
+// appendTo writes the metadata as the field num, weight and limit as the next two.
+func (t *terms) appendTo(dst []byte, num protowire.Number) []byte {
+	return t.wants().AppendTo(command.PutPairs(dst, num, t.pairs()), num+1)
+}
+
+// possible reports whether a grant or waiter with this request id can have these terms.
+func (t *terms) possible(request string) bool {
+	return !t.wants().IsSet() || t.share.Valid() && request != ""
 }
 
 // tableLoader makes a table from the records of a snapshot as they come: each
@@ -94,6 +103,7 @@ type tableLoader struct {
 	names command.RecentNames
 
 	lastLock    string
+	lastToken   int64 // of that lock
 	lastWaiter  waiter
 	lastRequest request
 }
@@ -114,6 +124,7 @@ func (l *tableLoader) take(num snapshot.Record, b []byte) error {
 func (l *tableLoader) lock(b []byte) error {
 	var r lockRecord
 	var pairs command.Metadata
+	var share command.Share
 	f := codec.NewReader(b, "lock in a snapshot", 9)
 	for f.Next() {
 		switch f.Num {
@@ -135,29 +146,50 @@ func (l *tableLoader) lock(b []byte) error {
 			r.flags = lockFlags(f.Flags(uint64(lockUnclaimed | lockRetried | lockOneCall)))
 		case 9:
 			pairs = command.ReadPair(&f, pairs)
+		case 10:
+			share.Weight = f.Int32()
+		case 11:
+			share.Limit = f.Int32()
 		default:
 			f.Unknown()
 		}
 	}
-	r.metadata = keepMetadata(pairs)
+	r.terms = keepTerms(pairs, share)
+	further := r.id == l.lastLock && r.shared()
 	switch {
 	case f.Err != nil:
-	case r.id <= l.lastLock:
+	case r.id == "" || r.id <= l.lastLock && !further:
 		f.Malformed("locks out of order")
-	case !r.held() && (r.request != "" || r.metadata != nil || r.flags != 0):
+	case !r.held() && (r.request != "" || r.terms != nil || r.flags != 0):
 		f.Malformed("a free lock with a holder")
+	case !r.terms.possible(r.request) || r.shared() && r.version < 1 || further && !l.mayFollow(&r):
+		f.Malformed("a share that cannot be")
 	}
 	if f.Err != nil {
 		return f.Err
 	}
-	l.lastLock = r.id
-	l.table.loadLock(r)
+	if further {
+		r.id = l.lastLock // one copy of the id for all grants
+		l.table.loadShare(r)
+	} else {
+		l.table.loadLock(r)
+	}
+	l.lastLock, l.lastToken = r.id, r.version
 	return nil
+}
+
+// mayFollow reports whether g can be the next grant of the last lock.
+func (l *tableLoader) mayFollow(g *lockRecord) bool {
+	first, _ := l.table.locks.get(g.id)
+	_, twice := l.table.shares.index[seat{g.id, g.holder()}]
+	return first.shared() && l.table.fits(&first, g.terms.share) &&
+		g.version > l.lastToken && g.modified == 0 && !twice && !first.heldBy(g.holder())
 }
 
 func (l *tableLoader) waiter(b []byte) error {
 	w := waiter{}
 	var pairs command.Metadata
+	var share command.Share
 	f := codec.NewReader(b, "waiter in a snapshot", 13)
 	for f.Next() {
 		switch f.Num {
@@ -187,18 +219,22 @@ func (l *tableLoader) waiter(b []byte) error {
 			w.flags = waiterFlags(f.Flags(uint64(waiterEnqueued | waiterRetried | waiterDetached | waiterOneCall | waiterNewTerm)))
 		case 13:
 			pairs = command.ReadPair(&f, pairs)
+		case 14:
+			share.Weight = f.Int32()
+		case 15:
+			share.Limit = f.Int32()
 		default:
 			f.Unknown()
 		}
 	}
-	w.metadata = keepMetadata(pairs)
+	w.terms = keepTerms(pairs, share)
 	lock, _ := l.table.locks.get(w.lock)
 	_, twice := l.table.queue.index[seat{w.lock, w.identity()}]
 	switch {
 	case f.Err != nil:
 	case l.lastWaiter.lock != "" && !waiterLess(l.lastWaiter, w):
 		f.Malformed("waiters out of order")
-	case !lock.held() || w.client == "" || w.number == 0 || twice || w.flags&waiterDetached == 0 && w.detachEnd != 0:
+	case !lock.held() || w.client == "" || w.number == 0 || twice || !w.terms.possible(w.request) || w.flags&waiterDetached == 0 && w.detachEnd != 0:
 		f.Malformed("a waiter that cannot be")
 	}
 	if f.Err != nil {
@@ -260,6 +296,13 @@ func (t *table) loadLock(l lockRecord) {
 		t.freed.queue = append(t.freed.queue, freedLock{id: l.id, place: uint64(l.since), end: l.end})
 	}
 	t.locks.load(&l)
+}
+
+// loadShare puts a further grant into a table that is being loaded.
+func (t *table) loadShare(g lockRecord) {
+	g.key = g.end
+	t.ends.append(deadline{end: g.end, kind: endHeld, lock: g.id, number: uint64(g.version)})
+	t.shares.put(&g)
 }
 
 // loadWaiter puts a waiter into a table that is being loaded.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -23,7 +24,7 @@ import (
 //
 //	entry stamp=10s [format=2] [wall=µs] [first] [floor=n] [bounds=(lock,locks,waiters[,bytes])]
 //	  one command a line:
-//	  KIND LOCK CLIENT[/REQUEST] [ttl=] [wait=|timeout=] [prio=] [attempt=] [v=] [claim=] [at=] [meta=k:v,…]
+//	  KIND LOCK CLIENT[/REQUEST] [ttl=] [wait=|timeout=] [prio=] [attempt=] [v=] [claim=] [at=] [meta=k:v,…] [share=WEIGHT/LIMIT]
 //	fill stamp=1s n=3 ttl=5s [clients…]   takes n locks named f0000…, an entry for each thousand
 //	state                                 prints all that is replicated
 //	next                                  prints the next end
@@ -139,6 +140,9 @@ func (c *conversation) command(d *datadriven.TestData, line string, stamp comman
 			cmd.Claim = uint64(parseInt(c.t, d.Pos, val))
 		case "at":
 			cmd.Arrival = parseTime(c.t, d.Pos, val)
+		case "share":
+			weight, limit, _ := strings.Cut(val, "/")
+			cmd.Share = command.Share{Weight: int32(parseInt(c.t, d.Pos, weight)), Limit: int32(parseInt(c.t, d.Pos, limit))}
 		case "meta":
 			for _, kv := range strings.Split(val, ",") {
 				k, v, _ := strings.Cut(kv, ":")
@@ -233,6 +237,9 @@ func printLock(l *command.Lock) string {
 	default:
 		fmt.Fprintf(&b, " free v=%d", l.Version)
 	}
+	if l.Floor != 0 {
+		fmt.Fprintf(&b, " floor=%d", l.Floor)
+	}
 	fmt.Fprintf(&b, " modified=%d waiters=%d", l.Modified, l.Waiters)
 	for _, p := range l.Metadata {
 		fmt.Fprintf(&b, " %s:%s", p.Key, p.Value)
@@ -299,16 +306,11 @@ func printState(t *table) string {
 		if !l.held() {
 			fmt.Fprintf(&b, " place=%d listed-until=%s", l.since, printTime(l.end))
 		}
-		if l.flags&lockUnclaimed != 0 {
-			b.WriteString(" unclaimed")
-		}
-		if l.flags&lockRetried != 0 {
-			b.WriteString(" retried")
-		}
-		if l.flags&lockOneCall != 0 {
-			b.WriteString(" one-call")
-		}
-		b.WriteByte('\n')
+		b.WriteString(printGrant(l))
+		t.shares.tree.of(l.id, func(g lockRecord) bool {
+			fmt.Fprintf(&b, "  and by %s v=%d end=%s%s", printIdentity(g.owner, g.request), g.version, printTime(g.end), printGrant(&g))
+			return true
+		})
 		t.queue.tree.of(l.id, func(w waiter) bool {
 			b.WriteString("  " + printWaiter(&w) + "\n")
 			return true
@@ -326,15 +328,36 @@ func printState(t *table) string {
 	return b.String()
 }
 
+// printGrant ends the line of a grant.
+func printGrant(g *lockRecord) string {
+	text := printShare(g.terms.wants())
+	if g.flags&lockUnclaimed != 0 {
+		text += " unclaimed"
+	}
+	if g.flags&lockRetried != 0 {
+		text += " retried"
+	}
+	if g.flags&lockOneCall != 0 {
+		text += " one-call"
+	}
+	return text + "\n"
+}
+
+func printShare(s command.Share) string {
+	if !s.IsSet() {
+		return ""
+	}
+	return fmt.Sprintf(" share=%d/%d", s.Weight, s.Limit)
+}
+
 func printWaiter(w *waiter) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d %s claim=%d prio=%d v=%d ttl=%s timeout=%s joined=%d", w.number, printIdentity(w.client, w.request),
 		w.claim, w.priority, w.version, printTime(command.Time(w.ttl)), printTime(w.timeout), w.joined)
-	if w.metadata != nil {
-		for _, p := range *w.metadata {
-			fmt.Fprintf(&b, " %s:%s", p.Key, p.Value)
-		}
+	for _, p := range w.terms.pairs() {
+		fmt.Fprintf(&b, " %s:%s", p.Key, p.Value)
 	}
+	b.WriteString(printShare(w.terms.wants()))
 	if w.flags&waiterDetached != 0 {
 		fmt.Fprintf(&b, " detached-until=%s", printTime(w.detachEnd))
 	}
@@ -394,6 +417,8 @@ type checker struct {
 	memory           uint64
 	bytes            int64
 	held, contested  int
+	shares, tallies  int
+	shareSum         uint64
 	free, remembered int
 	freed            map[freedLock]bool
 }
@@ -450,19 +475,50 @@ func (c *checker) lock(l *lockRecord) bool {
 		c.failf("%s is stale in the cache", l.id)
 	}
 	if l.held() {
-		c.heldLock(l)
+		c.held++
+		c.grant(l, 0)
+		c.holders(l)
 	} else {
 		c.freeLock(l)
 	}
 	return true
 }
 
-func (c *checker) heldLock(l *lockRecord) {
-	c.held++
+// holders checks the further grants of a held lock, and who may wait beside them.
+func (c *checker) holders(l *lockRecord) {
+	var all tally
+	first := l.terms.wants()
+	c.t.shares.tree.of(l.id, func(g lockRecord) bool {
+		c.grant(&g, uint64(g.version))
+		c.shares, c.shareSum, c.bytes = c.shares+1, c.shareSum+g.hash(), c.bytes+g.bytes()
+		all = tally{all.weight + int64(g.terms.share.Weight), append(all.limits, g.terms.share.Limit)}
+		if g.version <= l.version || g.version > c.t.token || c.t.shares.index[seat{g.id, g.holder()}] != g.version {
+			c.failf("%s has a further grant with token %d", l.id, g.version)
+		}
+		return true
+	})
+	slices.Sort(all.limits)
+	if kept := c.t.shares.tallies[l.id]; kept.weight != all.weight || !slices.Equal(kept.limits, all.limits) {
+		c.failf("%s has the tally %v, want %v", l.id, kept, all)
+	}
+	if len(all.limits) > 0 {
+		c.tallies++
+	}
+	weight, limit := all.weight+int64(max(first.Weight, 1)), slices.Min(append(all.limits, max(first.Limit, 1)))
+	if weight > int64(limit) {
+		c.failf("the holders of %s weigh %d, their limit is %d", l.id, weight, limit)
+	}
+	w, waits := c.t.queue.first(l.id)
+	if want := w.terms.wants(); waits && len(all.limits)+1 < maxHolders && weight+int64(want.Weight) <= int64(min(limit, want.Limit)) {
+		c.failf("waiter %d of %s fits, and waits", w.number, l.id)
+	}
+}
+
+func (c *checker) grant(l *lockRecord, number uint64) {
 	if l.key == 0 && l.end != 0 || l.key > l.end {
 		c.failf("%s ends at %d, its key is %d", l.id, l.end, l.key)
 	}
-	if !c.keys[deadline{end: l.key, kind: endHeld, lock: l.id}] {
+	if !c.keys[deadline{end: l.key, kind: endHeld, lock: l.id, number: number}] {
 		c.failf("%s has no key at %d", l.id, l.key)
 	}
 	if l.flags&lockUnclaimed != 0 && l.flags&lockOneCall != 0 {
@@ -475,7 +531,7 @@ func (c *checker) heldLock(l *lockRecord) {
 
 func (c *checker) freeLock(l *lockRecord) {
 	c.free++
-	if l.waiters != 0 || l.request != "" || l.metadata != nil || l.flags != 0 {
+	if l.waiters != 0 || l.request != "" || l.terms != nil || l.flags != 0 {
 		c.failf("%s is free and has a holder's data or waiters", l.id)
 	}
 	if !c.freed[freedLock{id: l.id, place: uint64(l.since), end: l.end}] || uint64(l.since) > c.t.freeings {
@@ -508,6 +564,9 @@ func (c *checker) totals() {
 	}
 	if c.locks != t.locks.sum || c.queue != t.queue.sum || c.memory != t.memory.sum {
 		c.failf("the sums of the hashes do not add up")
+	}
+	if s := &t.shares; c.shares != s.len() || c.shares != len(s.index) || c.tallies != len(s.tallies) || c.shareSum != s.sum {
+		c.failf("counted %d further grants of %d locks", c.shares, c.tallies)
 	}
 	if c.bytes != t.bytes() {
 		c.failf("counted %d bytes, the table says %d", c.bytes, t.bytes())
@@ -568,8 +627,12 @@ func TestHashSeesEveryField(t *testing.T) {
 		"id": func(l *lockRecord) { l.id = "M" }, "owner": func(l *lockRecord) { l.owner = "B" },
 		"request": func(l *lockRecord) { l.request = "s" }, "version": func(l *lockRecord) { l.version++ },
 		"end": func(l *lockRecord) { l.end++ }, "since": func(l *lockRecord) { l.since++ },
-		"modified": func(l *lockRecord) { l.modified++ }, "metadata": func(l *lockRecord) { l.metadata = &m }, "one call": func(l *lockRecord) { l.flags = lockOneCall },
-		"flags": func(l *lockRecord) { l.flags = lockRetried }, "moved": func(l *lockRecord) { l.owner, l.request = "Ar", "" },
+		"modified": func(l *lockRecord) { l.modified++ }, "metadata": func(l *lockRecord) { l.terms = &terms{metadata: m} },
+		"share":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}) },
+		"weight":   func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 2, Limit: 3}) },
+		"limit":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 2}) },
+		"one call": func(l *lockRecord) { l.flags = lockOneCall },
+		"flags":    func(l *lockRecord) { l.flags = lockRetried }, "moved": func(l *lockRecord) { l.owner, l.request = "Ar", "" },
 	} {
 		c := l
 		change(&c)
@@ -582,7 +645,9 @@ func TestHashSeesEveryField(t *testing.T) {
 		"claim": func(w *waiter) { w.claim++ }, "version": func(w *waiter) { w.version++ }, "ttl": func(w *waiter) { w.ttl++ },
 		"timeout": func(w *waiter) { w.timeout++ }, "detached": func(w *waiter) { w.detach(9) }, "detached later": func(w *waiter) { w.detach(10) },
 		"joined": func(w *waiter) { w.joined++ }, "priority": func(w *waiter) { w.priority = -w.priority },
-		"metadata": func(w *waiter) { w.metadata = &m }, "enqueued": func(w *waiter) { w.flags = waiterEnqueued },
+		"metadata": func(w *waiter) { w.terms = &terms{metadata: m} },
+		"share":    func(w *waiter) { w.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}) },
+		"enqueued": func(w *waiter) { w.flags = waiterEnqueued },
 	} {
 		c := w
 		change(&c)
@@ -619,6 +684,10 @@ func restore(v *tableView) *table {
 	t.at, t.token, t.seq, t.freeings = v.at, v.token, v.seq, v.freeings
 	v.locks.from("", func(l *lockRecord) bool {
 		t.loadLock(*l)
+		v.shares.of(l.id, func(g lockRecord) bool {
+			t.loadShare(g)
+			return true
+		})
 		return true
 	})
 	v.queue.Ascend(func(w waiter) bool {

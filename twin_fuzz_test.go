@@ -129,16 +129,21 @@ func (r *restored) listings() string {
 // list is all that meets a filter, by id. A pattern is a name with one wildcard
 // at an end, or nothing.
 func (m *twin) list(f fsm.Filter) (all []fsm.Listed) {
-	for _, l := range m.locks {
-		v := m.read(l.id)
-		held, queue := v.Owner != "", m.waiters(l.id)
+	meets := func(v command.Lock) bool {
+		held := v.Owner != ""
 		switch {
-		case f.OnlyHeld && !held, f.OnlyContested && len(queue) == 0:
+		case f.OnlyHeld && !held, f.OnlyContested && v.Waiters == 0:
 		case f.HasBefore && (!held || v.End > f.Before), f.HasAfter && (!held || v.End < f.After):
 		case f.Owner == "A" && v.Owner != "A", f.Owner == "*B" && !strings.HasSuffix(v.Owner, "B"):
 		case f.ID == "?" && len(v.ID) != 1, f.ID == "b*" && !strings.HasPrefix(v.ID, "b"):
 		default:
-			all = append(all, fsm.Listed{Lock: v, Queue: queue})
+			return true
+		}
+		return false
+	}
+	for _, l := range m.locks {
+		if meets(m.read(l.id, 0)) || l.find(func(g *twinGrant) bool { return meets(m.read(l.id, g.version)) }) != nil {
+			all = append(all, m.describe(l))
 		}
 	}
 	slices.SortFunc(all, func(a, b fsm.Listed) int { return strings.Compare(a.ID, b.ID) })

@@ -32,6 +32,7 @@ type logMaker struct {
 	spans                    []command.Span
 	bounds                   command.Bounds
 	format                   command.Format
+	shares                   []command.Share // what Acquires with a request ask for; none in half of the logs
 }
 
 // makeLog returns the log of a seed.
@@ -106,11 +107,16 @@ func drawLogs(rng *rand.Rand) *logMaker {
 		m.bounds.Bytes = m.rng.Int64N(6000)
 	}
 	m.format = command.Format(1 + m.rng.IntN(2))
+	if m.oneIn(2) {
+		reader := command.Share{Weight: 1, Limit: math.MaxInt32}
+		all := []command.Share{reader, reader, {}, {Weight: 1, Limit: 3}, {Weight: 2, Limit: 4}, {Weight: 1, Limit: 2}, {Weight: math.MaxInt32 - 1, Limit: math.MaxInt32}}
+		m.shares, m.requests = all[:2+m.rng.IntN(6)], []string{"", "r", "s", "t"}
+	}
 	return m
 }
 
 func (m *logMaker) add(e command.Entry) {
-	if e.Format = m.format; e.Format < 2 {
+	if e.Format = m.format.For(&e); e.Format < 2 {
 		e.Bounds.Bytes = 0
 	}
 	m.log = append(m.log, e)
@@ -269,8 +275,8 @@ func (m *logMaker) command() command.Command {
 	}
 	if m.oneIn(3) { // nobody heard of the grant
 		c := m.byHolder(command.Command{Kind: command.Detach})
-		if l := m.twin.lock(c.Lock); l != nil && c.Client == l.owner {
-			c.Request = l.request
+		if g := m.twin.lock(c.Lock).find(func(g *twinGrant) bool { return g.id.Client == c.Client }); g != nil {
+			c.Request = g.id.Request
 		}
 		return c
 	}
@@ -293,6 +299,9 @@ func (m *logMaker) acquire() command.Command {
 		m.asWaiter(&c)
 	} else if m.oneIn(4) {
 		m.asHolder(&c)
+	}
+	if len(m.shares) > 0 && c.Request != "" {
+		c.Share = pickFrom(m, m.shares)
 	}
 	return c
 }
@@ -335,11 +344,11 @@ func (m *logMaker) withdraw() command.Command {
 // byHolder completes a Release or Renew; mostly the true holder's.
 func (m *logMaker) byHolder(c command.Command) command.Command {
 	c.Lock, c.Client = pickFrom(m, m.locks), pickFrom(m, m.clients)
+	c.Version = m.twin.view(c.Lock).Version
 	if !m.oneIn(5) {
-		m.asHolder(&c)
-	}
-	if l := m.twin.lock(c.Lock); l != nil {
-		c.Version = l.version
+		if g := m.asHolder(&c); g != nil {
+			c.Version = g.version
+		}
 	}
 	if m.oneIn(6) {
 		c.Version += m.rng.Int64N(3) - 1
@@ -371,10 +380,14 @@ func (m *logMaker) asWaiter(c *command.Command) {
 	}
 }
 
-func (m *logMaker) asHolder(c *command.Command) {
-	if l := m.twin.lock(c.Lock); l != nil && l.owner != "" {
-		c.Client, c.Request = l.owner, l.request
+func (m *logMaker) asHolder(c *command.Command) *twinGrant {
+	l := m.twin.lock(c.Lock)
+	if l.first() == nil {
+		return nil
 	}
+	g := pickFrom(m, l.grants)
+	c.Client, c.Request = g.id.Client, g.id.Request
+	return g
 }
 
 // logText writes a log so that a person can read it.
@@ -393,7 +406,7 @@ func logText(log []command.Entry) string {
 		for _, c := range e.Commands {
 			fmt.Fprintf(&b, "   %s %s %s/%q arrival=%d", names[c.Kind], c.Lock, c.Client, c.Request, c.Arrival)
 			fmt.Fprintf(&b, " wait=%v attempt=%d priority=%d", c.Wait, c.Attempt, c.Priority)
-			fmt.Fprintf(&b, " version=%d ttl=%d timeout=%d claim=%d %v\n", c.Version, c.TTL, c.Timeout, c.Claim, c.Metadata)
+			fmt.Fprintf(&b, " version=%d ttl=%d timeout=%d claim=%d %v share=%v\n", c.Version, c.TTL, c.Timeout, c.Claim, c.Metadata, c.Share)
 		}
 	}
 	return b.String()
@@ -527,6 +540,8 @@ func stateDiff(m *twin, table *table, e *command.Entry, all bool) string {
 		twin, got any
 	}{
 		{"now", m.time, table.Now()},
+		{"freeings", m.freed, table.freeings},
+		{"bytes", m.bytes(), table.bytes()},
 		{"locks", len(m.locks), table.locks.len()},
 		{"remembered requests", len(m.requests), table.memory.len()},
 		{"held locks", m.heldCount(), table.HeldCount()},
@@ -559,9 +574,18 @@ func stateDiff(m *twin, table *table, e *command.Entry, all bool) string {
 }
 
 func lockDiff(m *twin, table *table, id string) string {
-	known, want := m.lock(id) != nil, m.read(id)
+	known, want := m.lock(id) != nil, m.read(id, 0)
 	if got, ok := table.Info(id); known != ok || !reflect.DeepEqual(want, got) {
 		return fmt.Sprintf("info of %s:\n twin  %v %+v\n table %v %+v", id, known, want, ok, got)
+	}
+	if l := m.lock(id); known && len(l.grants) > 1 {
+		token := l.grants[len(l.grants)-1].version
+		if got, _ := table.Grant(id, token); !reflect.DeepEqual(m.read(id, token), got) {
+			return fmt.Sprintf("grant %d of %s:\n twin  %+v\n table %+v", token, id, m.read(id, token), got)
+		}
+		if got := table.clone().Describe(want); !reflect.DeepEqual(m.describe(l), got) {
+			return fmt.Sprintf("holders of %s:\n twin  %+v\n table %+v", id, m.describe(l), got)
+		}
 	}
 	if want, got := m.waiters(id), table.waiters(id); !slices.Equal(want, got) {
 		return fmt.Sprintf("waiters of %s:\n twin  %+v\n table %+v", id, want, got)
@@ -727,8 +751,8 @@ func TestInvariants(t *testing.T) {
 // none of the rules by which it keeps it.
 type auditor struct {
 	table *table
-	locks map[string]bool         // all that a command has named
-	holds map[string]command.Lock // by lock, after the last entry
+	locks map[string]bool        // all that a command has named
+	holds map[int64]command.Lock // by token, after the last entry
 	waits map[uint64]*auditedWait
 	last  uint64              // the newest waiter's number
 	token int64               // the newest token
@@ -750,7 +774,7 @@ func (w *auditedWait) before(number uint64, o *auditedWait, other uint64) bool {
 
 func auditLog(log []command.Entry) string {
 	a := &auditor{
-		table: newTable(), locks: map[string]bool{}, holds: map[string]command.Lock{},
+		table: newTable(), locks: map[string]bool{}, holds: map[int64]command.Lock{},
 		waits: map[uint64]*auditedWait{}, given: map[int64][2]string{},
 	}
 	for i := range log {
@@ -768,6 +792,9 @@ func (a *auditor) step(e *command.Entry) string {
 	out := a.table.apply(e)
 	for i := range e.Commands {
 		a.locks[e.Commands[i].Lock] = true
+	}
+	if err := check(a.table); err != nil { // among the rest: no more is held than allowed, and nobody fits and waits
+		return err.Error()
 	}
 	return cmp.Or(a.tokens(e, &out), a.joins(e, &out), a.leavings(&out), a.queues(out.More), a.losses(e, &out))
 }
@@ -918,10 +945,12 @@ func (a *auditor) losses(e *command.Entry, out *fsm.Outcome) string {
 		see(ev.Lock)
 	}
 	clear(a.holds)
+	view := a.table.clone()
 	for lock := range a.locks {
-		if v, _ := a.table.Info(lock); v.Held() {
-			a.holds[lock] = v
-			delete(grants, v.Version)
+		first, _ := a.table.Info(lock)
+		for _, g := range view.Describe(first).Grants {
+			a.holds[g.Version], _ = a.table.Grant(lock, g.Version)
+			delete(grants, g.Version)
 		}
 	}
 	for _, v := range grants {
@@ -1241,6 +1270,16 @@ var mustOccur = []string{
 	"renew: would shorten",
 	"settle: end before due",
 	"settle: end exactly due",
+	"share: a further holder asks again",
+	"share: a further holder renews or releases",
+	"share: fits, and must not pass",
+	"share: passes waiters of a lower priority",
+	"share: refused, too many locks",
+	"share: served after a change of priority",
+	"share: served after a waiter has left",
+	"share: settled because it is named",
+	"share: several are served at once",
+	"share: the first of several ends",
 	"sweep: a detached wait lapses",
 	"sweep: a freed lock is forgotten",
 	"sweep: a held lock",

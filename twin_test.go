@@ -22,6 +22,7 @@ const (
 	twinKeepRequest   = 60 * twinSecond
 	twinMaxFreed      = 100_000
 	twinMaxRequests   = 100_000
+	twinMaxHolders    = 10_000
 	twinSweepCap      = 1000
 	twinMaxFloor      = int64(1) << 52
 	twinTurn          = 2 * twinSecond
@@ -38,7 +39,7 @@ type twin struct {
 	time     command.Time
 	token    int64
 	seq      uint64
-	freed    int // how many locks have become free so far
+	freed    int // how many grants have ended without a promotion
 	locks    []*twinLock
 	waits    []*twinWait
 	requests []twinRequest
@@ -56,21 +57,66 @@ type twin struct {
 
 type twinLock struct {
 	id       string
-	owner    string // "" when free
-	request  string
+	grants   []*twinGrant // by token; none when free
+	modified int64
+
+	last    int64        // free: the token of the grant that ended last
+	place   int          // free: which freeing this was, counted over all locks
+	freedAt command.Time // free: when
+}
+
+type twinGrant struct {
+	id       command.Caller
 	version  int64
 	end      command.Time
 	acquired int64
-	modified int64
 	metadata command.Metadata
+	share    command.Share
 	// unclaimed: granted to a detached waiter that nobody has come back for.
 	unclaimed bool
 	// retried: a later attempt of the holder's request was seen.
 	retried bool
 	oneCall bool
+}
 
-	place   int          // free: which freeing this was, counted over all locks
-	freedAt command.Time // free: when
+// find returns the grant that is wanted, or nil. l may be nil.
+func (l *twinLock) find(wanted func(g *twinGrant) bool) *twinGrant {
+	if l == nil {
+		return nil
+	}
+	if i := slices.IndexFunc(l.grants, wanted); i >= 0 {
+		return l.grants[i]
+	}
+	return nil
+}
+
+func (l *twinLock) first() *twinGrant { return l.find(func(*twinGrant) bool { return true }) }
+
+func (l *twinLock) of(id command.Caller) *twinGrant {
+	return l.find(func(g *twinGrant) bool { return g.id == id })
+}
+
+// named is the grant that a command names.
+func (l *twinLock) named(c *command.Command) *twinGrant {
+	switch c.Kind {
+	case command.Release, command.Renew:
+		return l.find(func(g *twinGrant) bool { return g.id.Client == c.Client && g.version == c.Version })
+	case command.Acquire, command.Withdraw, command.Detach:
+		return l.of(c.Caller())
+	}
+	return nil
+}
+
+// fits takes a holder that is alone as 1 of 1.
+func (l *twinLock) fits(want command.Share) bool {
+	if l.first() == nil {
+		return true
+	}
+	weight, limit := int64(max(want.Weight, 1)), max(want.Limit, 1)
+	for _, g := range l.grants {
+		weight, limit = weight+int64(max(g.share.Weight, 1)), min(limit, max(g.share.Limit, 1))
+	}
+	return weight <= int64(limit) && len(l.grants) < twinMaxHolders
 }
 
 type twinWait struct {
@@ -86,6 +132,7 @@ type twinWait struct {
 	detached  bool
 	detachEnd command.Time
 	metadata  command.Metadata
+	share     command.Share
 	enqueued  bool
 	retried   bool
 	oneCall   bool
@@ -114,14 +161,18 @@ func (m *twin) apply(e *command.Entry) fsm.Outcome {
 	}
 	for i := range e.Commands {
 		c := &e.Commands[i]
-		if c.Lock == "" || c.Client == "" {
+		share := c.Kind == command.Acquire && c.Request != "" && 1 <= c.Share.Weight && c.Share.Weight < c.Share.Limit
+		if c.Lock == "" || c.Client == "" || c.Share != (command.Share{}) && !share {
 			m.out.Results = append(m.out.Results, command.Result{Code: pb.ErrorCode_INVALID_ARGUMENT, Lock: command.Lock{ID: c.Lock}})
 			continue
 		}
 		due := max(min(c.Arrival, m.time), prev)
-		m.settle(c.Lock, due)
+		m.settle(c, due)
 		r := m.run(c, due)
 		r.Lock = m.view(c.Lock)
+		if (c.Kind == command.Acquire || c.Kind == command.Renew) && r.Code == pb.ErrorCode_OK && !r.Queued {
+			r.Lock = m.viewOf(m.lock(c.Lock), m.lock(c.Lock).named(c))
+		}
 		m.out.Results = append(m.out.Results, r)
 	}
 	m.sweep()
@@ -146,12 +197,17 @@ func (m *twin) newTerm(floor int64) {
 	}
 }
 
-// settle brings the lock that a command names up to the instant due.
-func (m *twin) settle(id string, due command.Time) {
-	for l := m.lock(id); l != nil && l.owner != "" && l.end <= due; {
-		m.noteIf(l.end == due, "settle: end exactly due")
-		m.noteIf(l.end < due, "settle: end before due")
-		m.expire(l, due)
+// settle brings the first grant, and the one that a command names, up to the instant due.
+func (m *twin) settle(c *command.Command, due command.Time) {
+	l := m.lock(c.Lock)
+	for g := l.first(); g != nil && g.end <= due; g = l.first() {
+		m.noteIf(g.end == due, "settle: end exactly due")
+		m.noteIf(g.end < due, "settle: end before due")
+		m.expire(l, g, due)
+	}
+	if g := l.named(c); g != nil && g.end <= due {
+		m.note("share: settled because it is named")
+		m.expire(l, g, due)
 	}
 }
 
@@ -164,13 +220,13 @@ func (m *twin) run(c *command.Command, due command.Time) command.Result {
 	case command.Renew:
 		return m.renew(c)
 	case command.Enqueue:
-		return m.enqueue(c)
+		return m.enqueue(c, due)
 	case command.Cancel:
-		return m.cancel(c)
+		return m.cancel(c, due)
 	case command.Withdraw:
 		return m.withdraw(c, due)
 	case command.Abandon:
-		return m.abandon(c)
+		return m.abandon(c, due)
 	case command.Detach:
 		return m.detach(c)
 	}
@@ -185,12 +241,10 @@ func (m *twin) acquire(c *command.Command) command.Result {
 		m.noteIf(past.told != pb.ErrorCode_NOT_WAITING, "acquire: told again "+past.told.String())
 		return command.Result{Code: past.told, Limit: past.limit}
 	}
-	if l == nil || l.owner == "" {
-		return m.take(c, l, retry)
-	}
-	if l.owner == c.Client && l.request == c.Request {
-		m.reacquire(c, l, retry)
-		return command.Result{Code: pb.ErrorCode_OK, Claim: l.only()}
+	if g := l.of(id); g != nil {
+		m.noteIf(g != l.first(), "share: a further holder asks again")
+		m.reacquire(c, l, g, retry)
+		return command.Result{Code: pb.ErrorCode_OK, Claim: g.only()}
 	}
 	if w != nil && c.Wait {
 		return m.claim(c, w, retry)
@@ -199,6 +253,12 @@ func (m *twin) acquire(c *command.Command) command.Result {
 		m.note("acquire: held, no wait, the identity waits already")
 		return command.Result{Code: pb.ErrorCode_LOCK_HELD}
 	}
+	ahead := slices.ContainsFunc(m.queue(c.Lock), func(w *twinWait) bool { return w.priority >= c.Priority })
+	if l.fits(c.Share) && !ahead {
+		m.noteIf(len(m.queue(c.Lock)) > 0, "share: passes waiters of a lower priority")
+		return m.take(c, l, retry)
+	}
+	m.noteIf(l.fits(c.Share), "share: fits, and must not pass")
 	if !c.Wait {
 		m.note("acquire: held")
 		return m.refuse(c, command.Result{Code: pb.ErrorCode_LOCK_HELD}, retry)
@@ -208,32 +268,32 @@ func (m *twin) acquire(c *command.Command) command.Result {
 	}
 	return m.join(&twinWait{
 		lock: c.Lock, id: id, priority: c.Priority, ttl: c.TTL,
-		timeout: m.time.Plus(c.Timeout), metadata: c.Metadata, retried: retry, oneCall: m.second,
+		timeout: m.time.Plus(c.Timeout), metadata: c.Metadata, share: c.Share, retried: retry, oneCall: m.second,
 	})
 }
 
 // reacquire is Acquire by the identity that holds the lock.
-func (m *twin) reacquire(c *command.Command, l *twinLock, retry bool) {
-	before, fresh, wasUnclaimed := l.end, m.time.Plus(c.TTL), l.unclaimed
+func (m *twin) reacquire(c *command.Command, l *twinLock, g *twinGrant, retry bool) {
+	before, fresh, wasUnclaimed := g.end, m.time.Plus(c.TTL), g.unclaimed
 	switch {
-	case l.unclaimed:
+	case g.unclaimed:
 		m.note("acquire: claims a detached grant")
 		m.noteIf(fresh < before, "acquire: the claim of a detached grant shortens it")
-		l.end, l.unclaimed, l.oneCall = fresh, false, m.second
+		g.end, g.unclaimed, g.oneCall = fresh, false, m.second
 	case c.Request == "":
 		m.noteIf(fresh > before, "acquire: the holder extends")
 		m.noteIf(fresh < before, "acquire: the holder would shorten")
-		l.end = max(l.end, fresh)
+		g.end = max(g.end, fresh)
 	default:
 		m.note("acquire: the holder's request again")
 	}
 	if !wasUnclaimed {
-		m.noteIf(l.oneCall, "acquire: a second call is told of a grant")
-		l.oneCall = false
+		m.noteIf(g.oneCall, "acquire: a second call is told of a grant")
+		g.oneCall = false
 	}
-	m.noteIf(retry && !l.retried, "acquire: the holder's request is retried")
-	l.retried = l.retried || retry
-	if l.end != before {
+	m.noteIf(retry && !g.retried, "acquire: the holder's request is retried")
+	g.retried = g.retried || retry
+	if g.end != before {
 		l.modified = m.wall
 	}
 }
@@ -256,30 +316,35 @@ func (m *twin) claim(c *command.Command, w *twinWait, retry bool) command.Result
 	return m.queued(w)
 }
 
-// take grants a lock that is free or unknown (then l is nil).
+// take grants a request that fits. l is nil if the lock is unknown.
 func (m *twin) take(c *command.Command, l *twinLock, retry bool) command.Result {
-	if l == nil && int64(len(m.locks)) >= m.bounds.Locks {
+	records := 0
+	for _, l := range m.locks {
+		records += max(1, len(l.grants))
+	}
+	if (l == nil || l.first() != nil) && int64(records) >= m.bounds.Locks {
 		m.note("refused: too many locks")
+		m.noteIf(l != nil, "share: refused, too many locks")
 		return m.refuse(c, command.Result{Code: pb.ErrorCode_RATE_LIMITED, Limit: m.bounds.Locks}, retry)
 	}
 	if r, full := m.outOfBytes(); full {
 		return m.refuse(c, r, retry)
 	}
-	m.noteIf(l != nil, "granted: a freed lock")
+	m.noteIf(l != nil && l.first() == nil, "granted: a freed lock")
 	m.noteIf(l == nil, "granted: an unknown lock")
 	if l == nil {
 		l = &twinLock{id: c.Lock}
 		m.locks = append(m.locks, l)
 	}
-	m.grant(l, c.Caller(), m.time.Plus(c.TTL), c.Metadata)
-	l.retried, l.oneCall = retry, m.second && c.Kind == command.Acquire
-	return command.Result{Code: pb.ErrorCode_OK, Claim: l.only()}
+	g := m.grant(l, c.Caller(), m.time.Plus(c.TTL), c.Metadata, c.Share)
+	g.retried, g.oneCall = retry, m.second && c.Kind == command.Acquire
+	return command.Result{Code: pb.ErrorCode_OK, Claim: g.only()}
 }
 
 // only is what a result says when one call at most knows of a grant.
-func (l *twinLock) only() uint64 {
-	if l.oneCall {
-		return uint64(l.version)
+func (g *twinGrant) only() uint64 {
+	if g.oneCall {
+		return uint64(g.version)
 	}
 	return 0
 }
@@ -307,8 +372,15 @@ func (m *twin) bytes() (n int64) {
 	}
 	for _, l := range m.locks {
 		n += twinLockBytes
-		texts(l.id, l.owner, l.request)
-		pairs(l.metadata)
+		texts(l.id)
+		for i, g := range l.grants {
+			if i > 0 {
+				n += twinLockBytes
+				texts(l.id)
+			}
+			texts(g.id.Client, g.id.Request)
+			pairs(g.metadata)
+		}
 	}
 	for _, w := range m.waits {
 		n += twinWaiterBytes
@@ -349,7 +421,7 @@ func (m *twin) join(w *twinWait) command.Result {
 }
 
 func (m *twin) queued(w *twinWait) command.Result {
-	position := slices.Index(m.queue(w.lock), w)
+	position := max(0, slices.Index(m.queue(w.lock), w))
 	m.noteIf(position >= 64, "queued: far behind")
 	return command.Result{
 		Code: pb.ErrorCode_OK, Queued: true, Waiter: w.number, Claim: w.claim, Position: int32(position),
@@ -357,60 +429,61 @@ func (m *twin) queued(w *twinWait) command.Result {
 }
 
 // owned makes the checks that Release and Renew share.
-func (m *twin) owned(c *command.Command) (*twinLock, pb.ErrorCode) {
+func (m *twin) owned(c *command.Command) (*twinLock, *twinGrant, pb.ErrorCode) {
 	l := m.lock(c.Lock)
 	switch {
 	case l == nil:
-		return nil, pb.ErrorCode_LOCK_NOT_FOUND
-	case l.owner == "":
-		return nil, pb.ErrorCode_LOCK_NOT_HELD
-	case l.owner != c.Client:
-		return nil, pb.ErrorCode_NOT_LOCK_OWNER
-	case l.version != c.Version:
-		return nil, pb.ErrorCode_VERSION_MISMATCH
+		return nil, nil, pb.ErrorCode_LOCK_NOT_FOUND
+	case l.first() == nil:
+		return nil, nil, pb.ErrorCode_LOCK_NOT_HELD
+	case l.named(c) != nil:
+		m.noteIf(l.named(c) != l.first(), "share: a further holder renews or releases")
+		return l, l.named(c), pb.ErrorCode_OK
+	case l.first().id.Client == c.Client:
+		return nil, nil, pb.ErrorCode_VERSION_MISMATCH
 	}
-	return l, pb.ErrorCode_OK
+	return nil, nil, pb.ErrorCode_NOT_LOCK_OWNER
 }
 
 func (m *twin) release(c *command.Command, due command.Time) command.Result {
-	l, code := m.owned(c)
+	l, g, code := m.owned(c)
 	m.note("release: " + code.String())
-	if l == nil {
+	if g == nil {
 		return command.Result{Code: code}
 	}
-	promoted := m.free(l, due)
+	promoted := m.free(l, g, due) > 0
 	m.noteIf(promoted, "release: promotes")
 	return command.Result{Code: code, Promoted: promoted}
 }
 
 func (m *twin) renew(c *command.Command) command.Result {
-	l, code := m.owned(c)
+	l, g, code := m.owned(c)
 	m.note("renew: " + code.String())
-	if l == nil {
+	if g == nil {
 		return command.Result{Code: code}
 	}
 	fresh := m.time.Plus(c.TTL)
-	m.noteIf(fresh > l.end, "renew: extends")
-	m.noteIf(fresh < l.end, "renew: would shorten")
-	m.noteIf(l.unclaimed, "renew: of a detached grant")
-	m.noteIf(l.oneCall, "renew: a second call is told of a grant")
-	l.end, l.unclaimed, l.oneCall, l.modified = max(l.end, fresh), false, false, m.wall
+	m.noteIf(fresh > g.end, "renew: extends")
+	m.noteIf(fresh < g.end, "renew: would shorten")
+	m.noteIf(g.unclaimed, "renew: of a detached grant")
+	m.noteIf(g.oneCall, "renew: a second call is told of a grant")
+	g.end, g.unclaimed, g.oneCall, l.modified = max(g.end, fresh), false, false, m.wall
 	return command.Result{Code: code}
 }
 
-func (m *twin) enqueue(c *command.Command) command.Result {
+func (m *twin) enqueue(c *command.Command, due command.Time) command.Result {
 	id, l := command.Caller{Client: c.Client, Request: ""}, m.lock(c.Lock)
-	if l == nil || l.owner == "" {
+	if l.first() == nil {
 		return m.take(c, l, false)
 	}
-	if l.owner == c.Client && l.request == "" {
+	if g := l.of(id); g != nil {
 		m.note("enqueue: by the holder")
-		l.oneCall, l.unclaimed = false, l.unclaimed && !m.second
+		g.oneCall, g.unclaimed = false, g.unclaimed && !m.second
 		return command.Result{Code: pb.ErrorCode_LOCK_HELD}
 	}
-	m.noteIf(l.owner == c.Client, "enqueue: the client holds by a request")
+	m.noteIf(l.first().id.Client == c.Client, "enqueue: the client holds by a request")
 	if w := m.waiter(c.Lock, id); w != nil {
-		return m.enqueueAgain(c, w)
+		return m.enqueueAgain(c, w, due)
 	}
 	if r, full := m.full(c); full {
 		return r
@@ -421,8 +494,9 @@ func (m *twin) enqueue(c *command.Command) command.Result {
 	})
 }
 
-func (m *twin) enqueueAgain(c *command.Command, w *twinWait) command.Result {
-	m.noteIf(w.priority != c.Priority, "enqueue: again, changes the priority")
+func (m *twin) enqueueAgain(c *command.Command, w *twinWait, due command.Time) command.Result {
+	moves := w.priority != c.Priority
+	m.noteIf(moves, "enqueue: again, changes the priority")
 	m.noteIf(m.time.Plus(c.Timeout) < w.timeout, "enqueue: again, shortens the wait")
 	m.noteIf(!w.enqueued, "enqueue: takes over an Acquire's wait")
 	m.noteIf(w.detached, "enqueue: again, of a detached wait")
@@ -430,10 +504,13 @@ func (m *twin) enqueueAgain(c *command.Command, w *twinWait) command.Result {
 	w.priority, w.timeout, w.version = c.Priority, m.time.Plus(c.Timeout), c.Version
 	w.enqueued, w.detached, w.detachEnd, w.claim = true, false, 0, m.seq
 	w.newTerm, w.oneCall = false, false
+	if moves {
+		m.noteIf(m.serve(m.lock(w.lock), due, len(m.out.Events)) > 0, "share: served after a change of priority")
+	}
 	return m.queued(w)
 }
 
-func (m *twin) cancel(c *command.Command) command.Result {
+func (m *twin) cancel(c *command.Command, due command.Time) command.Result {
 	w := m.waiter(c.Lock, command.Caller{Client: c.Client, Request: ""})
 	if w == nil {
 		m.note("cancel: not waiting")
@@ -445,7 +522,7 @@ func (m *twin) cancel(c *command.Command) command.Result {
 	}
 	m.noteIf(c.Version != 0, "cancel: by version")
 	m.noteIf(c.Version == 0, "cancel: any")
-	m.leave(w, fsm.Cancelled)
+	m.quit(w, fsm.Cancelled, due)
 	return command.Result{Code: pb.ErrorCode_OK}
 }
 
@@ -453,11 +530,11 @@ func (m *twin) withdraw(c *command.Command, due command.Time) command.Result {
 	r := command.Result{Code: pb.ErrorCode_OK}
 	if w := m.waiter(c.Lock, c.Caller()); w != nil {
 		m.note("withdraw: a wait")
-		m.leave(w, fsm.Cancelled)
+		m.quit(w, fsm.Cancelled, due)
 	}
-	if l := m.lock(c.Lock); l != nil && l.owner == c.Client && l.request == c.Request {
+	if l := m.lock(c.Lock); l.named(c) != nil {
 		m.note("withdraw: a grant")
-		r.Promoted = m.free(l, due)
+		r.Promoted = m.free(l, l.named(c), due) > 0
 		m.noteIf(r.Promoted, "withdraw: promotes")
 	}
 	m.noteIf(m.remembered(c.Lock, c.Caller()) != nil, "withdraw: a remembered request")
@@ -465,13 +542,13 @@ func (m *twin) withdraw(c *command.Command, due command.Time) command.Result {
 	return r
 }
 
-func (m *twin) abandon(c *command.Command) command.Result {
+func (m *twin) abandon(c *command.Command, due command.Time) command.Result {
 	w := m.waiter(c.Lock, command.Caller{Client: c.Client, Request: ""})
 	m.noteIf(w != nil && w.claim != c.Claim, "abandon: another claim stands")
 	m.noteIf(w != nil && w.claim == c.Claim && w.enqueued, "abandon: of an enqueued wait")
 	if w != nil && w.claim == c.Claim && !w.enqueued {
 		m.note("abandon: ends the wait")
-		m.leave(w, fsm.Cancelled)
+		m.quit(w, fsm.Cancelled, due)
 	}
 	return command.Result{Code: pb.ErrorCode_OK}
 }
@@ -485,74 +562,102 @@ func (m *twin) detach(c *command.Command) command.Result {
 		m.note("detach: detaches")
 		w.detached, w.detachEnd = true, m.time.Plus(twinDetachWindow)
 	}
-	if l := m.lock(c.Lock); m.second && c.Version != 0 && l != nil && l.owner == c.Client && l.request == c.Request {
-		m.unheard(c, l)
+	if l := m.lock(c.Lock); m.second && c.Version != 0 && l.named(c) != nil {
+		m.unheard(c, l, l.named(c))
 	}
 	return command.Result{Code: pb.ErrorCode_OK}
 }
 
 // unheard brings the end of a grant near whose only call has gone without an answer.
-func (m *twin) unheard(c *command.Command, l *twinLock) {
+func (m *twin) unheard(c *command.Command, l *twinLock, g *twinGrant) {
 	switch near := m.time.Plus(twinDetachWindow); {
-	case l.version != c.Version:
+	case g.version != c.Version:
 		m.note("detach: of another grant")
-	case !l.oneCall:
+	case !g.oneCall:
 		m.note("detach: of a grant that others know of")
 	default:
-		m.noteIf(near < l.end, "detach: a grant ends early")
-		m.noteIf(near >= l.end, "detach: a grant ends soon anyway")
-		if near < l.end {
-			l.end, l.modified = near, m.wall
+		m.noteIf(near < g.end, "detach: a grant ends early")
+		m.noteIf(near >= g.end, "detach: a grant ends soon anyway")
+		if near < g.end {
+			g.end, l.modified = near, m.wall
 		}
-		l.unclaimed, l.oneCall = true, false
+		g.unclaimed, g.oneCall = true, false
 	}
 }
 
 // expire ends a grant whose time has passed.
-func (m *twin) expire(l *twinLock, due command.Time) {
-	m.noteIf(l.unclaimed, "expired: a detached grant")
-	if m.second && (l.unclaimed || l.oneCall) {
-		m.noteIf(l.retried, "expired: a grant leaves no trace")
-		l.retried = false
+func (m *twin) expire(l *twinLock, g *twinGrant, due command.Time) (promoted int) {
+	m.noteIf(g.unclaimed, "expired: a detached grant")
+	if m.second && (g.unclaimed || g.oneCall) {
+		m.noteIf(g.retried, "expired: a grant leaves no trace")
+		g.retried = false
 	}
-	m.noteIf(m.second && l.retried, "expired: the request is remembered")
+	m.noteIf(m.second && g.retried, "expired: the request is remembered")
 	m.out.Expired++
-	m.free(l, due)
+	return m.free(l, g, due)
 }
 
-// free ends a grant: the next in the queue has the lock from here on, or nobody.
-// Waiters whose own time is up by due are not considered.
-func (m *twin) free(l *twinLock, due command.Time) (promoted bool) {
-	if l.request != "" && l.retried {
+// free ends a grant, and serves the queue.
+func (m *twin) free(l *twinLock, g *twinGrant, due command.Time) (promoted int) {
+	if g.id.Request != "" && g.retried {
 		m.note("remembered: the request of an ended grant")
-		m.remember(l.id, command.Caller{Client: l.owner, Request: l.request}, pb.ErrorCode_NOT_WAITING, 0)
+		m.remember(l.id, g.id, pb.ErrorCode_NOT_WAITING, 0)
 	}
-	m.freed++
-	*l = twinLock{id: l.id, version: l.version, modified: m.wall, place: m.freed, freedAt: m.time}
-	// A free lock has no waiters, so no event shows it like that: all of them
-	// show what comes out in the end.
-	events := len(m.out.Events)
-	for _, w := range m.queue(l.id) {
-		end, how := w.ending()
-		if end > due && m.second && w.detached && w.turnEnd() <= m.time {
-			m.note("promotion: passes over a wait that nobody claimed in time")
-			m.leave(w, fsm.Lapsed)
-			continue
-		}
-		if end > due {
-			m.promote(l, w)
-			promoted = true
-			break
-		}
-		m.note("promotion: passes over a wait that is overdue")
-		m.leave(w, how)
+	m.noteIf(g == l.first() && len(l.grants) > 1, "share: the first of several ends")
+	l.grants = slices.DeleteFunc(l.grants, func(o *twinGrant) bool { return o == g })
+	l.modified = m.wall
+	if l.first() == nil {
+		l.last, l.place, l.freedAt = g.version, m.freed+1, m.time
 	}
-	for i := events; i < len(m.out.Events); i++ {
-		m.out.Events[i].Lock = m.view(l.id)
+	if promoted = m.serve(l, due, len(m.out.Events)); promoted == 0 {
+		m.freed++
 	}
 	if free := m.freeLocks(); len(free) > twinMaxFreed {
 		m.note("freed locks: one too many")
 		m.drop(free[0].id)
+	}
+	return promoted
+}
+
+// quit ends a wait, and serves those behind it.
+func (m *twin) quit(w *twinWait, why fsm.EventKind, due command.Time) (promoted int) {
+	events := len(m.out.Events)
+	m.leave(w, why)
+	promoted = m.serve(m.lock(w.lock), due, events)
+	m.noteIf(promoted > 0, "share: served after a waiter has left")
+	return promoted
+}
+
+// serve lets in the waiters that fit. Those whose own time is up by due are not considered.
+// A free lock has no waiters, so no event shows it like that: all events of this step show
+// what comes out in the end.
+func (m *twin) serve(l *twinLock, due command.Time, events int) (promoted int) {
+	for _, w := range m.queue(l.id) {
+		if alone := l.first() != nil && l.first().share == (command.Share{}); alone {
+			break
+		}
+		if end, how := w.ending(); end <= due {
+			m.note("promotion: passes over a wait that is overdue")
+			m.leave(w, how)
+			continue
+		}
+		if !l.fits(w.share) {
+			break
+		}
+		if m.second && w.detached && w.turnEnd() <= m.time {
+			m.note("promotion: passes over a wait that nobody claimed in time")
+			m.leave(w, fsm.Lapsed)
+			continue
+		}
+		m.promote(l, w)
+		promoted++
+	}
+	m.noteIf(promoted > 1, "share: several are served at once")
+	for i := events; i < len(m.out.Events); i++ {
+		ev := &m.out.Events[i]
+		if ev.Lock = m.view(l.id); ev.Kind == fsm.Granted {
+			ev.Lock = m.viewOf(l, l.of(ev.ID))
+		}
 	}
 	return promoted
 }
@@ -578,20 +683,19 @@ func (m *twin) promote(l *twinLock, w *twinWait) {
 	m.noteIf(end <= m.time, "promotion: the new end is due already")
 	m.noteIf(w.enqueued, "promotion: of an enqueued wait")
 	m.noteIf(w.retried, "promotion: of a retried request")
-	m.grant(l, w.id, end, w.metadata)
-	l.unclaimed, l.retried = w.detached, w.retried
-	l.oneCall = m.second && w.oneCall && !w.detached
+	g := m.grant(l, w.id, end, w.metadata, w.share)
+	g.unclaimed, g.retried = w.detached, w.retried
+	g.oneCall = m.second && w.oneCall && !w.detached
 	m.leave(w, fsm.Granted)
-	m.out.Events[len(m.out.Events)-1].Claim = l.only()
+	m.out.Events[len(m.out.Events)-1].Claim = g.only()
 }
 
-// grant makes id the holder, with a new token.
-func (m *twin) grant(l *twinLock, id command.Caller, end command.Time, md command.Metadata) {
+// grant makes id a holder, with a new token.
+func (m *twin) grant(l *twinLock, id command.Caller, end command.Time, md command.Metadata, share command.Share) *twinGrant {
 	m.token++
-	*l = twinLock{
-		id: l.id, owner: id.Client, request: id.Request, version: m.token, end: end,
-		acquired: m.wall, modified: m.wall, metadata: md,
-	}
+	g := &twinGrant{id: id, version: m.token, end: end, acquired: m.wall, metadata: md, share: share}
+	*l = twinLock{id: l.id, grants: append(l.grants, g), modified: m.wall}
+	return g
 }
 
 // leave takes a waiter out of its queue and says why.
@@ -601,7 +705,7 @@ func (m *twin) leave(w *twinWait, why fsm.EventKind) {
 		m.note("remembered: the request of a wait that timed out")
 		m.remember(w.lock, w.id, pb.ErrorCode_TIMEOUT, 0)
 	}
-	m.out.Events = append(m.out.Events, fsm.Event{Kind: why, Waiter: w.number, ID: w.id, Lock: m.view(w.lock)})
+	m.out.Events = append(m.out.Events, fsm.Event{Kind: why, Waiter: w.number, ID: w.id})
 }
 
 func (m *twin) remember(lock string, id command.Caller, told pb.ErrorCode, limit int64) {
@@ -674,12 +778,13 @@ func (w *twinWait) ending() (command.Time, fsm.EventKind) {
 // ends goes over all ends in no order.
 func (m *twin) ends(visit func(twinEnd) bool) {
 	for _, l := range m.locks {
-		e := twinEnd{end: l.end, kind: twinEndHeld, lock: l.id}
-		if l.owner == "" {
-			e.end, e.kind = l.freedAt.Plus(twinKeepFreed), twinEndFreed
-		}
-		if !visit(e) {
+		if l.first() == nil && !visit(twinEnd{end: l.freedAt.Plus(twinKeepFreed), kind: twinEndFreed, lock: l.id}) {
 			return
+		}
+		for _, g := range l.grants {
+			if !visit(twinEnd{end: g.end, kind: twinEndHeld, lock: l.id, number: uint64(g.version)}) {
+				return
+			}
 		}
 	}
 	for _, w := range m.waits {
@@ -725,24 +830,26 @@ func (m *twin) sweep() {
 			m.out.More = true
 			return
 		}
-		m.finish(first)
+		counted += max(0, m.finish(first)-1)
 	}
 }
 
-func (m *twin) finish(e twinEnd) {
+// finish returns how many waiters got the lock.
+func (m *twin) finish(e twinEnd) (promoted int) {
 	switch e.kind {
 	case twinEndHeld:
 		m.note("sweep: a held lock")
 		m.noteIf(e.end == m.time, "sweep: end exactly at the stamp")
 		// In the order of the sweep no waiter is overdue when its lock ends.
-		m.expire(m.lock(e.lock), math.MinInt64)
+		l := m.lock(e.lock)
+		return m.expire(l, l.find(func(g *twinGrant) bool { return uint64(g.version) == e.number }), math.MinInt64)
 	case twinEndTimeout, twinEndDetach:
 		w := m.waits[slices.IndexFunc(m.waits, func(w *twinWait) bool { return w.number == e.number })]
 		_, how := w.ending()
 		m.noteIf(how == fsm.TimedOut && w.detached && w.detachEnd == w.timeout, "sweep: time-out and detachment end together")
 		m.noteIf(how == fsm.TimedOut, "sweep: a wait times out")
 		m.noteIf(how == fsm.Lapsed, "sweep: a detached wait lapses")
-		m.leave(w, how)
+		return m.quit(w, how, math.MinInt64)
 	case twinEndFreed:
 		m.note("sweep: a freed lock is forgotten")
 		m.drop(e.lock)
@@ -750,6 +857,7 @@ func (m *twin) finish(e twinEnd) {
 		m.note("sweep: a request is forgotten")
 		m.forget(e.lock, e.id)
 	}
+	return 0
 }
 
 // nextEnd is the end that an entry must come for: forgetting can wait.
@@ -780,7 +888,7 @@ func (m *twin) drop(id string) {
 func (m *twin) freeLocks() []*twinLock {
 	var free []*twinLock
 	for _, l := range m.locks {
-		if l.owner == "" {
+		if l.first() == nil {
 			free = append(free, l)
 		}
 	}
@@ -816,21 +924,56 @@ func (m *twin) view(id string) command.Lock {
 	if l == nil {
 		return command.Lock{ID: id}
 	}
-	return command.Lock{
-		ID: id, Owner: l.owner, Request: l.request, Version: l.version, End: l.end,
-		Acquired: l.acquired, Modified: l.modified, Waiters: int32(len(m.queue(id))), Metadata: l.metadata,
-	}
+	return m.viewOf(l, l.first())
 }
 
-// read is view as a read answers it: a grant whose end has come counts as ended,
-// also before the entry that ends it.
-func (m *twin) read(id string) command.Lock {
-	v := m.view(id)
-	if v.Owner != "" && v.End <= m.time {
-		m.note("read: a grant whose end has come")
-		return command.Lock{ID: id, Version: v.Version, Modified: v.Modified, Waiters: v.Waiters}
+// viewOf shows a lock with one of its grants, or as free.
+func (m *twin) viewOf(l *twinLock, g *twinGrant) command.Lock {
+	v := command.Lock{ID: l.id, Version: l.last, Modified: l.modified, Waiters: int32(len(m.queue(l.id)))}
+	if g != nil {
+		v.Owner, v.Request, v.Version, v.End, v.Acquired, v.Metadata = g.id.Client, g.id.Request, g.version, g.end, g.acquired, g.metadata
+	}
+	if g != nil && g != l.first() {
+		v.Floor = l.first().version
 	}
 	return v
+}
+
+// standing lists the grants whose end has not come. A read takes the others as ended, also
+// before the entry that ends them.
+func (m *twin) standing(l *twinLock) []*twinGrant {
+	return slices.DeleteFunc(slices.Clone(l.grants), func(g *twinGrant) bool { return g.end <= m.time })
+}
+
+// read is view as a read answers it. It shows the grant with this token, or the first.
+func (m *twin) read(id string, token int64) command.Lock {
+	l := m.lock(id)
+	if l.first() == nil {
+		return m.view(id)
+	}
+	standing := m.standing(l)
+	m.noteIf(len(standing) < len(l.grants), "read: a grant whose end has come")
+	if len(standing) == 0 {
+		v := m.viewOf(l, nil)
+		v.Version = slices.MaxFunc(l.grants, func(a, b *twinGrant) int {
+			return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.version, b.version))
+		}).version
+		return v
+	}
+	v := m.viewOf(l, standing[max(0, slices.IndexFunc(standing, func(g *twinGrant) bool { return g.version == token }))])
+	v.Floor, v.Holders = 0, int32(len(standing))
+	return v
+}
+
+// describe is a lock with its queue and its holders, as a listing shows it.
+func (m *twin) describe(l *twinLock) fsm.Listed {
+	listed := fsm.Listed{Lock: m.read(l.id, 0), Queue: m.waiters(l.id)}
+	for _, g := range m.standing(l) {
+		listed.Grants = append(listed.Grants, fsm.Holder{
+			Client: g.id.Client, Version: g.version, End: g.end, Acquired: g.acquired, Metadata: g.metadata, Share: g.share,
+		})
+	}
+	return listed
 }
 
 // waiters lists a queue as a read answers it.
@@ -839,7 +982,7 @@ func (m *twin) waiters(id string) (views []fsm.Waiter) {
 		views = append(views, fsm.Waiter{
 			Client: w.id.Client, Request: w.id.Request, Number: w.number, Claim: w.claim,
 			Version: w.version, Joined: w.joined, Timeout: w.timeout, Priority: w.priority,
-			Position: int32(i), Enqueued: w.enqueued, Detached: w.detached,
+			Position: int32(i), Share: w.share, Enqueued: w.enqueued, Detached: w.detached,
 		})
 	}
 	return views
@@ -847,7 +990,7 @@ func (m *twin) waiters(id string) (views []fsm.Waiter) {
 
 func (m *twin) heldCount() (n int) {
 	for _, l := range m.locks {
-		if l.owner != "" {
+		if l.first() != nil {
 			n++
 		}
 	}
@@ -871,8 +1014,11 @@ func (m *twin) text() string {
 	free := m.freeLocks()
 	for _, l := range slices.SortedFunc(slices.Values(m.locks), func(a, b *twinLock) int { return cmp.Compare(a.id, b.id) }) {
 		shown := *l
-		shown.place = slices.Index(free, l)
+		shown.place, shown.grants = slices.Index(free, l), nil
 		fmt.Fprintf(&b, "%+v\n", shown)
+		for _, g := range l.grants {
+			fmt.Fprintf(&b, "%+v\n", *g)
+		}
 	}
 	for _, w := range m.waits { // in the order of their numbers
 		fmt.Fprintf(&b, "%+v\n", *w)

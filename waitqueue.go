@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/codec"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/pb"
 )
 
 type waiterFlags uint8
@@ -34,7 +35,7 @@ type waiter struct {
 	timeout   command.Time // the end of the wait itself
 	detachEnd command.Time // the end of the window to claim it, if detached
 	joined    int64        // wall clock, µs
-	metadata  *command.Metadata
+	terms     *terms
 
 	key     command.Time // derived: the earliest deadline that stands for it, 0 if none
 	keyKind endKind      // derived: of that deadline
@@ -66,7 +67,7 @@ func (w *waiter) turnEnd() command.Time {
 
 // bytes is what a waiter counts in the table's limit (docs/locktable.md).
 func (w *waiter) bytes() int64 {
-	return waiterBytes + int64(len(w.lock)+len(w.client)+len(w.request)) + metadataBytes(w.metadata)
+	return waiterBytes + int64(len(w.lock)+len(w.client)+len(w.request)) + w.terms.bytes()
 }
 
 // end is when the wait is over if nothing happens, and by what.
@@ -99,7 +100,7 @@ func (w *waiter) hash() uint64 {
 	}
 	h = codec.HashWord(h, uint64(w.joined))
 	h = codec.HashWord(h, uint64(uint32(w.priority))<<8|uint64(w.flags))
-	return codec.HashEnd(mixMetadata(h, w.metadata))
+	return codec.HashEnd(w.terms.hash(h))
 }
 
 // waiterLess orders the waiters of all locks: by lock, then as the queue goes.
@@ -295,4 +296,104 @@ func (q *waitQueue) attached() (ws []waiter) {
 		return true
 	})
 	return ws
+}
+
+// waiterOf finds an identity's wait for an open lock.
+func (t *table) waiterOf(l *openLock, id command.Caller) (waiter, bool) {
+	if l.waiters == 0 {
+		return waiter{}, false
+	}
+	return t.queue.find(l.id, id)
+}
+
+// saveWaiter writes a waiter and sees to it that its end is met.
+func (t *table) saveWaiter(w *waiter) {
+	t.standWaiter(w)
+	t.queue.put(w)
+}
+
+// leave takes a waiter out of the queue and tells how its wait ended. The event gets its
+// lock from showLock.
+func (t *table) leave(l *openLock, w *waiter, kind fsm.EventKind) {
+	t.queue.remove(w)
+	t.countWaiter(l, -1)
+	if kind == fsm.TimedOut && w.flags&waiterRetried != 0 {
+		t.remember(l.id, w.identity(), denial{code: pb.ErrorCode_TIMEOUT})
+	}
+	t.events = append(t.events, fsm.Event{Kind: kind, Waiter: w.number, ID: w.identity()})
+}
+
+func (t *table) countWaiter(l *openLock, by int32) {
+	was := l.waiters
+	l.waiters += by
+	l.dirty = true
+	switch {
+	case was == 0:
+		t.contested++
+	case l.waiters == 0:
+		t.contested--
+	}
+}
+
+// join puts a new waiter into the queue, if the bounds allow.
+func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags waiterFlags, r *command.Result) {
+	if int64(l.waiters) >= t.bounds.LockWaiters {
+		t.refuse(l, c, r, denial{pb.ErrorCode_WAIT_QUEUE_FULL, t.bounds.LockWaiters})
+		return
+	}
+	if int64(t.queue.len()) >= t.bounds.Waiters {
+		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Waiters})
+		return
+	}
+	if t.full(l) {
+		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
+		return
+	}
+	if limit := t.quotaReached(l, c, true); limit != 0 {
+		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, limit})
+		return
+	}
+	if repeated(c) {
+		flags |= waiterRetried
+	}
+	if flags&waiterEnqueued == 0 && t.follows(command.KnowsWhoIsTold) {
+		flags |= waiterOneCall
+	}
+	t.seq++
+	w := waiter{
+		lock: l.id, client: id.Client, request: id.Request,
+		number: t.seq, claim: t.seq,
+		ttl: c.TTL, timeout: t.at.Plus(c.Timeout), joined: t.wall,
+		terms: keepTerms(c.Metadata, c.Share), priority: c.Priority, flags: flags,
+	}
+	if flags&waiterEnqueued != 0 {
+		w.version = c.Version
+	}
+	t.saveWaiter(&w)
+	t.countWaiter(l, 1)
+	t.queued(&w, int(l.waiters)-1-t.queue.behind(&w), r)
+}
+
+// claim attaches a call to the wait that its identity has already.
+func (t *table) claim(l *openLock, w *waiter, c *command.Command, r *command.Result) {
+	t.seq++
+	w.claim = t.seq
+	alone := w.flags&waiterDetached != 0 && t.follows(command.KnowsWhoIsTold)
+	w.attach()
+	if alone {
+		w.flags |= waiterOneCall
+	}
+	if repeated(c) {
+		w.flags |= waiterRetried
+	}
+	if c.Request == "" && c.Attempt <= 1 {
+		w.timeout = max(w.timeout, t.at.Plus(c.Timeout))
+	}
+	t.saveWaiter(w)
+	t.queued(w, t.queue.position(w, int(l.waiters)), r)
+}
+
+// queued fills in the answer of a call that waits from now on.
+func (t *table) queued(w *waiter, position int, r *command.Result) {
+	r.Queued, r.Waiter, r.Claim, r.Position = true, w.number, w.claim, int32(position)
 }

@@ -117,8 +117,11 @@ func TestGetLocksSaysWhatGetLockInfoSays(t *testing.T) {
 						t.Errorf("the waiter is %+v, and %+v", got, *w)
 					}
 				}
+				if !slices.EqualFunc(info.Holders, listed.Holders, func(a, b *client.HolderInfo) bool { return fmt.Sprint(*a) == fmt.Sprint(*b) }) {
+					t.Errorf("the holders of %s differ", info.LockID)
+				}
 				one, two := *info, *listed
-				one.WaitersInfo, two.WaitersInfo = nil, nil
+				one.WaitersInfo, two.WaitersInfo, one.Holders, two.Holders = nil, nil, nil, nil
 				if fmt.Sprint(one) != fmt.Sprint(two) {
 					t.Errorf("the lock is %+v, and %+v", two, one)
 				}

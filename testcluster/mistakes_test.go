@@ -82,6 +82,18 @@ func TestRequireReleasedNamesLockAndOwner(t *testing.T) {
 	})
 }
 
+func TestRequireReleasedNamesAllHolders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &recorder{TB: t}
+		c := testcluster.New(r, 1)
+		c.RequireReleased()
+		take(t, c.Client(), reader("first"))
+		take(t, c.Client(), reader("second"))
+		r.end()
+		r.wants(t, true, "1 of its locks", `"l" by "first"`, `"l" by "second"`)
+	})
+}
+
 func TestRequireReleasedAcceptsWhatIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}

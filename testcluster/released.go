@@ -10,7 +10,7 @@ import (
 )
 
 // RequireReleased has the test fail, at its end, if a lock is still held then: the
-// message names each lock with its owner. Call it right after New. It looks when
+// message names each lock with all its holders. Call it right after New. It looks when
 // the cleanups have run that were registered after New, and gives what is
 // released behind its caller's back, as by the end of a context, a moment. It
 // ignores the ":done" locks of client.Once, which nobody releases.
@@ -68,7 +68,7 @@ func (c *Cluster) checkReleased() {
 func heldLocks(cl *Client) (held []*client.LockInfo, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	all, err := cl.GetLocks(ctx, &client.GetLocksRequest{})
+	all, err := cl.GetLocks(ctx, &client.GetLocksRequest{IncludeWaiters: true})
 	if err != nil {
 		return nil, err
 	}
@@ -83,8 +83,10 @@ func heldLocks(cl *Client) (held []*client.LockInfo, err error) {
 func describe(held []*client.LockInfo) string {
 	var b strings.Builder
 	for _, l := range held {
-		fmt.Fprintf(&b, "\n\t%q by %q, token %d, for %v more if nobody renews it, %d waiting",
-			l.LockID, l.OwnerID, l.Version, time.Until(l.ExpiresAt).Round(time.Millisecond), l.WaiterCount)
+		for _, h := range l.Holders {
+			fmt.Fprintf(&b, "\n\t%q by %q, token %d, for %v more if nobody renews it, %d waiting",
+				l.LockID, h.ClientID, h.Version, time.Until(h.ExpiresAt).Round(time.Millisecond), l.WaiterCount)
+		}
 	}
 	return b.String()
 }

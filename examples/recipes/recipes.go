@@ -41,6 +41,11 @@ func Follow(ctx context.Context, locks client.RaftLockClient, found func(address
 	}
 }
 
+// Encode calls encode when fewer than five others do, on all machines together.
+func Encode(ctx context.Context, locks client.RaftLockClient, encode Work) error {
+	return client.Do(ctx, locks, "encoder", encode, client.Permits(1, 5))
+}
+
 // Transfer calls move while it holds both accounts.
 func Transfer(ctx context.Context, locks client.RaftLockClient, from, to string, move Work) error {
 	return client.Do(ctx, locks, "account/"+from, move,

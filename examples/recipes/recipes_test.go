@@ -128,3 +128,13 @@ func TestTransfer(t *testing.T) {
 		}
 	})
 }
+
+func TestEncode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var encoders crowd
+		together(t, 12, func(_ int, locks *testcluster.Client) error { return Encode(t.Context(), locks, encoders.work) })
+		if encoders.most != 5 || encoders.all != 12 {
+			t.Errorf("%d ran, %d at a time", encoders.all, encoders.most)
+		}
+	})
+}

@@ -17,9 +17,10 @@ import (
 //	                    9 bytes (since format 2) }
 //	command = format, { 1 kind, 2 wait, 3 attempt, 4 priority, 5 lock, 6 client, 7 request, 8 version,
 //	                    9 ttl, 10 timeout, 11 claim, 12 age, 13 pair*,
-//	                    16 quota of locks, 17 of waiters, 18 of bytes (since format 3) }
+//	                    14 weight, 15 limit, 16 quota of locks, 17 of waiters, 18 of bytes (since format 3) }
 //	result  = format, { 1 code, 2 queued, 3 promoted, 4 waiter, 5 claim, 6 position, 7 limit, 8 lock }
-//	lock    = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 acquired, 7 modified, 8 waiters, 9 pair* }
+//	lock    = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 acquired, 7 modified, 8 waiters, 9 pair*,
+//	            10 floor (since format 3) }
 //	pair    = { 1 key, 2 value }
 //
 // Text is wire type 2, all else a varint; priority is zigzag, other signed
@@ -145,6 +146,9 @@ func (v Format) appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	dst = codec.PutUint(dst, 11, c.Claim)
 	dst = codec.PutUint(dst, 12, uint64(stamp-min(max(c.Arrival, 0), stamp)))
 	dst = PutPairs(dst, 13, c.Metadata)
+	if v.Has(Shares) { // an older member is asked for the lock alone
+		dst = c.Share.AppendTo(dst, 14)
+	}
 	return v.appendQuota(dst, &c.Quota)
 }
 
@@ -201,6 +205,10 @@ func (v Format) decodeCommandFields(b []byte, stamp Time, names *RecentNames, c 
 			c.Arrival = readArrival(&f, stamp)
 		case 13:
 			c.Metadata = ReadPair(&f, c.Metadata)
+		case 14:
+			c.Share.Weight = v.since(Shares, &f).Int32()
+		case 15:
+			c.Share.Limit = v.since(Shares, &f).Int32()
 		case 16, 17, 18:
 			v.readQuota(&f, &c.Quota)
 		default:
@@ -226,6 +234,9 @@ func (v Format) AppendResult(dst []byte, r *Result) []byte {
 	before := len(dst)
 	dst, at := codec.OpenMessage(dst, 8)
 	dst = appendLockFields(dst, &r.Lock)
+	if v.Has(Shares) {
+		dst = codec.PutUint(dst, 10, uint64(r.Lock.Floor))
+	}
 	if len(dst) == at {
 		return dst[:before]
 	}
@@ -257,7 +268,7 @@ func (v Format) DecodeResult(b []byte) (Result, error) {
 		case 7:
 			r.Limit = int64(f.Uint())
 		case 8:
-			f.Fail(decodeLockFields(f.Text(), &r.Lock))
+			f.Fail(Format(b[0]).decodeLockFields(f.Text(), &r.Lock))
 		default:
 			f.Unknown()
 		}
@@ -280,7 +291,7 @@ func appendLockFields(dst []byte, l *Lock) []byte {
 	return PutPairs(dst, 9, l.Metadata)
 }
 
-func decodeLockFields(b []byte, l *Lock) error {
+func (v Format) decodeLockFields(b []byte, l *Lock) error {
 	f := codec.NewReader(b, "lock", 9)
 	for f.Next() {
 		switch f.Num {
@@ -302,11 +313,21 @@ func decodeLockFields(b []byte, l *Lock) error {
 			l.Waiters = f.Int32()
 		case 9:
 			l.Metadata = ReadPair(&f, l.Metadata)
+		case 10:
+			l.Floor = int64(v.since(Shares, &f).Uint())
 		default:
 			f.Unknown()
 		}
 	}
 	return f.Err
+}
+
+// since returns f. It refuses the field at hand if v is older than the format that brought it.
+func (v Format) since(brought Format, f *codec.Reader) *codec.Reader {
+	if !v.Has(brought) {
+		f.Unknown()
+	}
+	return f
 }
 
 // PutPairs appends each pair of m as a field.

@@ -60,6 +60,7 @@ func goldenEntries() map[string]Entry {
 		es[name] = e
 	}
 	es["quota"] = Entry{Format: 3, Stamp: 1, Commands: []Command{{Kind: Acquire, Arrival: 1, Quota: Quota{Locks: 1, Waiters: 2, Bytes: 3}}}}
+	es["share"] = Entry{Format: 3, Stamp: 1, Commands: []Command{{Kind: Acquire, Arrival: 1, Share: Share{Weight: 2, Limit: math.MaxInt32}}}}
 	es["format-2"] = Entry{
 		Format: 2, Stamp: 1, Bounds: Bounds{LockWaiters: 1, Locks: 2, Waiters: 3, Bytes: 2 << 30},
 		Commands: []Command{{Kind: Detach, Lock: "L", Client: "C", Version: 7, Arrival: 1}},
@@ -90,6 +91,8 @@ func TestGoldenBytes(t *testing.T) {
 	for name, r := range goldenResults() {
 		results = append(results, codectest.Case{Name: name, Bytes: OldestFormat.AppendResult(nil, &r), Want: r, Decode: func(b []byte) (any, error) { return NewestFormat.DecodeResult(b) }})
 	}
+	share := Result{Code: pb.ErrorCode_OK, Lock: Lock{ID: "L", Owner: "A", Version: 7, Floor: 5}}
+	results = append(results, codectest.Case{Name: "share", Bytes: Shares.AppendResult(nil, &share), Want: share, Decode: func(b []byte) (any, error) { return NewestFormat.DecodeResult(b) }})
 	codectest.CompareGolden(t, "testdata/entries.hex", entries, *rewriteCodec)
 	codectest.CompareGolden(t, "testdata/commands.hex", commands, *rewriteCodec)
 	codectest.CompareGolden(t, "testdata/results.hex", results, *rewriteCodec)

@@ -67,6 +67,7 @@ type Command struct {
 	Arrival Time   // when it reached the leader, never later than the entry's stamp
 
 	Metadata Metadata // Acquire
+	Share    Share    // Acquire
 
 	Quota Quota // Acquire, Enqueue
 }
@@ -137,6 +138,8 @@ type Lock struct {
 	Modified int64 // wall clock of the last change, µs
 	Waiters  int32
 	Metadata Metadata // of the grant; nil when free
+	Floor    int64    // the token of the lock's first grant, if this is another grant; else 0
+	Holders  int32    // how many grants the lock has; only reads say so
 }
 
 // Held reports whether somebody holds the lock.
@@ -162,14 +165,13 @@ const (
 	Disconnected Departure = 2 // its connection was lost: its wait keeps its place
 )
 
-// ShowsEndOf reports whether a refused release shows that the grant with this token has
-// ended. It has if an earlier attempt of the same release was applied.
-func (r *Result) ShowsEndOf(token int64) bool {
+// ShowsNoGrant reports whether a refused release shows that its grant is not held, as after
+// an earlier attempt of the same release. The token in the result does not matter: a shared
+// lock shows its first grant, whose token may be smaller.
+func (r *Result) ShowsNoGrant() bool {
 	switch r.Code {
-	case pb.ErrorCode_LOCK_NOT_FOUND:
+	case pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
 		return true
-	case pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
-		return r.Lock.Version >= token
 	}
 	return false
 }

@@ -21,7 +21,25 @@ const (
 	KnowsWhoIsTold Format = 2 // a grant that nobody heard of ends early
 
 	Quotas Format = 3 // a command can carry the limits of its identity
+	Shares Format = 3 // commands have a weight and a limit, results a floor
 )
 
 // Has reports whether a rule holds for entries of a format.
 func (v Format) Has(rule Format) bool { return v >= rule }
+
+// For returns the format of an entry among members that all read v. An entry gets format 3
+// only for a share or a quota. So a cluster that never had one can go back to an older build.
+// An entry with a share always gets it: the leader has checked that it may.
+func (v Format) For(e *Entry) Format {
+	quotas := false
+	for i := range e.Commands {
+		if e.Commands[i].Share.IsSet() {
+			return max(v, Shares)
+		}
+		quotas = quotas || e.Commands[i].Quota != Quota{}
+	}
+	if v == Shares && !quotas {
+		return Shares - 1
+	}
+	return v
+}

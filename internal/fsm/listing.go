@@ -12,7 +12,7 @@ type Query struct {
 	Offset     int      // matches to skip from there
 	Limit      int      // locks on the page; 0 is as many as a page holds
 	MaxBytes   int      // bytes of the page, estimated; 0 is pageBytes
-	Waiters    bool     // list the queues too
+	Waiters    bool     // list the queues and the holders too
 	Uncounted  bool     // total is not asked for: the scan ends with the page
 }
 
@@ -44,7 +44,18 @@ type Page struct {
 // Listed is one lock of a page.
 type Listed struct {
 	command.Lock
-	Queue []Waiter
+	Queue  []Waiter
+	Grants []Holder // by token; as many as fit into a page
+}
+
+// Holder is a copy of what a grant's record says.
+type Holder struct {
+	Client   string
+	Version  int64
+	End      command.Time
+	Acquired int64 // wall clock, µs
+	Metadata command.Metadata
+	Share    command.Share
 }
 
 // Waiter is a copy of what a waiter's record says.
@@ -56,6 +67,7 @@ type Waiter struct {
 	Timeout         command.Time // the end of the wait itself
 	Priority        int32
 	Position        int32 // how many stand before it
+	Share           command.Share
 	Enqueued        bool
 	Detached        bool
 }

@@ -31,6 +31,8 @@ type Machine interface {
 	Refuses(c *command.Command, at command.Time) (command.Lock, bool)
 	// Info describes one lock; false if the table does not know it.
 	Info(id string) (command.Lock, bool)
+	// Grant is Info. If the lock has a grant with this token, it shows that one and not the first.
+	Grant(id string, token int64) (command.Lock, bool)
 	// UsualHold is how long a lock was held lately; 0 if that is not known.
 	UsualHold(id string) command.Span
 
@@ -55,6 +57,8 @@ type View interface {
 	// OldestWaiter is when the oldest waiter joined its queue, by the wall clock in µs. It
 	// skips waiters whose metadata has the key except. False if there is none.
 	OldestWaiter(except string) (joined int64, ok bool)
+	// Describe adds the queue and the holders to a lock that was read at the same entry.
+	Describe(lock command.Lock) Listed
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
 	WriteSnapshot(w io.Writer, h snapshot.Header) error
 }

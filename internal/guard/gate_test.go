@@ -120,3 +120,20 @@ func TestNamesOfOwners(t *testing.T) {
 		}
 	}
 }
+
+func TestHoldersOfASharedLock(t *testing.T) {
+	billing := &caller{identity: "billing"}
+	for want, rights := range map[string]*access.Rights{"3: ops::a b ::c": {Look: []string{"*"}}, "0: b": {}} {
+		info := billing.describe(rights, &client.LockInfo{
+			LockID: "l", OwnerID: "ops::a", HolderCount: 3,
+			Holders: []*client.HolderInfo{{ClientID: "ops::a"}, {ClientID: "billing::b"}, {ClientID: "c"}},
+		})
+		got := fmt.Sprint(info.HolderCount, ":")
+		for _, h := range info.Holders {
+			got += " " + h.ClientID
+		}
+		if got != want {
+			t.Errorf("with %+v it sees %q, want %q", rights, got, want)
+		}
+	}
+}

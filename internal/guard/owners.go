@@ -105,10 +105,13 @@ func (c *caller) describe(rights *access.Rights, info *client.LockInfo) *client.
 	for _, w := range info.WaitersInfo {
 		w.ClientID = c.show(w.ClientID)
 	}
+	for _, h := range info.Holders {
+		h.ClientID = c.show(h.ClientID)
+	}
 	return info
 }
 
-// ownPart is what a caller learns by trying to take the lock, and its own grant and waits.
+// ownPart is what a caller learns by trying to take the lock, and its own grants and waits.
 // It names each field that it keeps, so that a new field is hidden until somebody decides.
 func (c *caller) ownPart(info *client.LockInfo) *client.LockInfo {
 	part := &client.LockInfo{LockID: info.LockID, OwnerID: info.OwnerID, Version: info.Version, ExpiresAt: info.ExpiresAt}
@@ -119,6 +122,11 @@ func (c *caller) ownPart(info *client.LockInfo) *client.LockInfo {
 		if c.owns(w.ClientID) {
 			part.WaitersInfo = append(part.WaitersInfo, w)
 			part.WaiterCount++
+		}
+	}
+	for _, h := range info.Holders {
+		if c.owns(h.ClientID) {
+			part.Holders = append(part.Holders, h)
 		}
 	}
 	return part

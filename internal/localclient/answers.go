@@ -44,6 +44,9 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 	if f.Outcome() == failure.OutcomeUnknown {
 		err = fmt.Errorf("%w: %w", err, client.ErrOutcomeUnknown)
 	}
+	if f.Details[failure.DetailUpgrade] != "" {
+		err = fmt.Errorf("%w: %s", err, f.Message)
+	}
 	if f.Reason != "" {
 		err = fmt.Errorf("%w: %s", err, f.Reason)
 	}
@@ -119,11 +122,12 @@ func lockOf(rep *replica.Reply) *client.Lock {
 		AcquiredAt: wallTime(l.Acquired),
 		ExpiresAt:  rep.At.Add(time.Duration(rep.Remaining)),
 		Metadata:   l.Metadata.ToMap(),
+		Floor:      cmp.Or(l.Floor, l.Version),
 	}
 }
 
 // infoOf is a lock as a read at rep.now found it.
-func infoOf(l *command.Lock, queue []fsm.Waiter, rep *replica.Reply) *client.LockInfo {
+func infoOf(l *fsm.Listed, rep *replica.Reply) *client.LockInfo {
 	info := &client.LockInfo{
 		LockID:         l.ID,
 		OwnerID:        l.Owner,
@@ -131,30 +135,37 @@ func infoOf(l *command.Lock, queue []fsm.Waiter, rep *replica.Reply) *client.Loc
 		WaiterCount:    l.Waiters,
 		Metadata:       l.Metadata.ToMap(),
 		LastModifiedAt: wallTime(l.Modified),
+		HolderCount:    l.Holders,
 	}
 	if l.Held() {
 		info.AcquiredAt = wallTime(l.Acquired)
 		info.ExpiresAt = instant(rep, l.End)
 	}
-	for i := range queue {
-		w := &queue[i]
+	for i := range l.Queue {
+		w := &l.Queue[i]
 		info.WaitersInfo = append(info.WaitersInfo, &client.WaiterInfo{
 			ClientID:   w.Client,
 			EnqueuedAt: wallTime(w.Joined),
 			TimeoutAt:  instant(rep, w.Timeout),
 			Priority:   w.Priority,
 			Position:   w.Position,
+			Weight:     max(w.Share.Weight, 1),
+			Limit:      max(w.Share.Limit, 1),
+		})
+	}
+	for i := range l.Grants {
+		g := &l.Grants[i]
+		info.Holders = append(info.Holders, &client.HolderInfo{
+			ClientID:   g.Client,
+			Version:    g.Version,
+			AcquiredAt: wallTime(g.Acquired),
+			ExpiresAt:  instant(rep, g.End),
+			Metadata:   g.Metadata.ToMap(),
+			Weight:     max(g.Share.Weight, 1),
+			Limit:      max(g.Share.Limit, 1),
 		})
 	}
 	return info
-}
-
-// queueOf lists the waiters of the lock that was read, if they were asked for.
-func queueOf(rep *replica.Reply) []fsm.Waiter {
-	if rep.Table == nil {
-		return nil
-	}
-	return rep.Table.Waiters(rep.Result.Lock.ID)
 }
 
 // instant is the local instant of a cluster time, as rep saw the two together.
@@ -235,8 +246,7 @@ func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 	for first := true; ; first = false {
 		page := rep.Table.List(&query)
 		for i := range page.Locks {
-			l := &page.Locks[i]
-			result.Locks = append(result.Locks, infoOf(&l.Lock, l.Queue, rep))
+			result.Locks = append(result.Locks, infoOf(&page.Locks[i], rep))
 		}
 		if first {
 			result.TotalMatching = int32(min(page.Total, 1<<31-1))

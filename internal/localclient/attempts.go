@@ -125,14 +125,14 @@ func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration 
 }
 
 // read makes a linearizable read; a read may always be repeated.
-func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, lock string, waiters bool) (replica.Reply, error) {
+func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
 	if c.closed.Load() {
 		return replica.Reply{}, ErrorOf(op, clientClosed, nil)
 	}
 	m, policy := c.member, c.policy.Load()
 	for tries := 0; ; tries++ {
 		a := m.loop.NewCall(m.loop.Patience())
-		a.Cmd.Lock, a.Read, a.WithWaiters = lock, kind, waiters
+		a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters = kind, about.LockID, about.Version, about.IncludeWaiters
 		sent := m.life.Clock.Now()
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil {
@@ -163,7 +163,7 @@ func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered
 	}
 	rep.Remaining = 0
 	grant := &rep.Result.Lock
-	now, err := c.read(ctx, "Acquire", replica.ReadLock, grant.ID, false)
+	now, err := c.read(ctx, "Acquire", replica.ReadLock, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
 	if err != nil {
 		return false
 	}

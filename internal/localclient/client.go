@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/withdrawal"
@@ -78,6 +79,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 		Wait: req.Wait, Attempt: max(req.Attempt, 1), Priority: req.Priority,
 		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
 		Quota: command.Quota(callctx.QuotaOf(ctx)),
+		Share: command.Share{Weight: req.Weight, Limit: req.Limit}.Normal(),
 	}
 	ended := withdrawal.Failed
 	if cmd.Request != "" {
@@ -126,7 +128,7 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 	}
 	defer c.member.loop.Recycle(a)
 	rep := &a.Reply
-	if rep.Result.Code == pb.ErrorCode_OK || rep.Unsure && rep.Result.ShowsEndOf(req.Version) {
+	if rep.Result.Code == pb.ErrorCode_OK || rep.Unsure && rep.Result.ShowsNoGrant() {
 		if req.Force {
 			c.member.cfg.Recorder.Forced(&cmd, callctx.OriginOf(ctx), req.Reason)
 		}
@@ -224,7 +226,7 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 		}
 		defer c.endListing()
 	}
-	rep, err := c.read(ctx, op, replica.ReadLock, req.LockID, req.IncludeWaiters)
+	rep, err := c.read(ctx, op, replica.ReadLock, req)
 	if err != nil {
 		return nil, err
 	}
@@ -232,7 +234,11 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 		_, err := c.refuse(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"})
 		return nil, err
 	}
-	return infoOf(&rep.Result.Lock, queueOf(&rep), &rep), nil
+	lock := fsm.Listed{Lock: rep.Result.Lock}
+	if req.IncludeWaiters {
+		lock = rep.Table.Describe(rep.Result.Lock)
+	}
+	return infoOf(&lock, &rep), nil
 }
 
 func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
@@ -257,7 +263,7 @@ func (c *localClient) list(ctx context.Context, op string, scan func(*replica.Re
 		return &client.GetLocksResult{}, err
 	}
 	defer c.endListing()
-	rep, err := c.read(ctx, op, replica.ReadTable, "", false)
+	rep, err := c.read(ctx, op, replica.ReadTable, &client.GetLockInfoRequest{})
 	if err != nil {
 		return &client.GetLocksResult{}, err
 	}

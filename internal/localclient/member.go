@@ -68,7 +68,7 @@ func (m *Member) NewClient() client.Client { return newLocalClient(m) }
 // CatchUp returns when this member has applied all that was committed when it was
 // called. Its errors are those of a read, for the operation op.
 func (m *Member) CatchUp(ctx context.Context, op string) error {
-	_, err := newLocalClient(m).read(ctx, op, replica.ReadIndex, "", false)
+	_, err := newLocalClient(m).read(ctx, op, replica.ReadIndex, &client.GetLockInfoRequest{})
 	return err
 }
 

@@ -61,7 +61,7 @@ func (r *Replica) proposeBatch() {
 	b, late := r.proposals.fill(r.moment, &r.clock, r.cfg.Limits)
 	r.abandon(late...)
 	r.leader.label(b)
-	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes, r.now.UnixMicro()
+	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes.For(&b.entry), r.now.UnixMicro()
 	if b.entry.First {
 		b.entry.Floor = b.entry.Wall
 	}

@@ -2,11 +2,13 @@ package replica
 
 import (
 	"slices"
+	"strings"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
 )
 
 // formats decides in which format a leader writes entries during a rolling upgrade.
@@ -33,22 +35,58 @@ func (r *Replica) peerReads(member uint64, newest command.Format) {
 	r.agreeOnFormat()
 }
 
+// reader returns the newest format that a member is known to read.
+func (r *Replica) reader(member uint64) command.Format {
+	if member == r.cfg.Self {
+		return r.formats.own
+	}
+	reads, met := r.formats.announced[member]
+	if !met {
+		reads = r.newestApplied
+	}
+	return max(reads, command.OldestFormat)
+}
+
 // agreeOnFormat finds out what may be written. It comes with every meeting, and
 // with every tick, for members come and go.
 func (r *Replica) agreeOnFormat() {
 	all := []command.Format{r.formats.own}
 	r.raw.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
-		if id == r.cfg.Self {
-			return
-		}
-		reads, met := r.formats.announced[id]
-		if !met {
-			reads = r.newestApplied
-		}
-		all = append(all, max(reads, command.OldestFormat))
+		all = append(all, r.reader(id))
 	})
 	if least := slices.Min(all); least != r.formats.writes {
 		r.cfg.Logger.Info("log entries are written in a format that all members read", "format", least, "own", r.formats.own)
 		r.formats.writes = least
 	}
+}
+
+// takesShares reports whether a leader may propose a share. The first one must wait until
+// all members read it. After that, an older member stops whatever the leader does.
+func (r *Replica) takesShares() bool {
+	if r.newestApplied.Has(command.Shares) {
+		return true
+	}
+	r.agreeOnFormat() // no tick may have come since the start, or since a member was added
+	return r.formats.writes.Has(command.Shares)
+}
+
+// refuseShare ends a call that a leader may not propose. A leader that is starting holds it
+// instead: the rest of its log may have a share.
+func (r *Replica) refuseShare(c *Call) {
+	if !r.leader.serving() {
+		r.intake.hold(c)
+		return
+	}
+	r.answer(c, Reply{Failure: r.needsUpgrade()})
+}
+
+// needsUpgrade is the refusal of a share. It names the members that are not known to read one.
+func (r *Replica) needsUpgrade() *failure.Failure {
+	var names []string
+	for _, m := range r.roster.Members {
+		if m.Node != 0 && !r.reader(m.Node).Has(command.Shares) {
+			names = append(names, m.Name)
+		}
+	}
+	return failure.NeedsUpgrade(strings.Join(names, ", "))
 }

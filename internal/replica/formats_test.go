@@ -42,6 +42,7 @@ func upgrade(t *testing.T, old command.Format) {
 	kept := l.acquire(l.leader(), "kept", "me", time.Hour).Result.Lock.Version
 	write := func(want command.Format) {
 		t.Helper()
+		want = want.For(&command.Entry{})
 		n := l.leader()
 		l.acquire(n, "probe", "me", time.Hour)
 		l.pass(testTick)
@@ -79,7 +80,7 @@ func upgrade(t *testing.T, old command.Format) {
 	leader := l.leader()
 	leader.r.peerReads(l.nodes[leader.id%3].id, old)
 	l.acquire(leader, "probe", "me", time.Hour)
-	if got := leader.lastFormat(t); got != old {
+	if got := leader.lastFormat(t); got != old.For(&command.Entry{}) {
 		t.Errorf("after a member went back, format %d is written", got)
 	}
 }

@@ -33,6 +33,7 @@ func CheckInput(c *command.Command) *failure.Failure {
 	if c.Kind == command.Acquire || c.Kind == command.Enqueue {
 		fault = cmp.Or(fault, input.Priority(c.Priority), input.Entries(len(c.Metadata)))
 	}
+	fault = cmp.Or(fault, input.Share(c.Share.Weight, c.Share.Limit, c.Request))
 	for i := 0; i < len(c.Metadata) && fault == nil; i++ {
 		fault = input.Entry(c.Metadata[i].Key, c.Metadata[i].Value)
 	}

@@ -64,7 +64,7 @@ func (r *Replica) serve(c *Call, round *readRound, view fsm.View) {
 		r.serveAcquire(c)
 		return
 	case ReadLock:
-		rep.Result.Lock, rep.Found = r.table.Info(c.Cmd.Lock)
+		rep.Result.Lock, rep.Found = r.table.Grant(c.Cmd.Lock, c.Cmd.Version)
 		if c.WithWaiters {
 			rep.Table = view
 		}

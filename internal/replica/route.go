@@ -33,6 +33,8 @@ func (r *Replica) route(c *Call) {
 		r.answer(c, Reply{Failure: failure.DiskHangs}) // what it asks about would not be applied here
 	case c.Read != readNone:
 		r.reads.add(c)
+	case c.Cmd.Share.IsSet() && !r.reader(r.lead).Has(command.Shares):
+		r.answer(c, Reply{Failure: r.needsUpgrade()})
 	default:
 		r.forwards.add(c)
 	}
@@ -45,6 +47,8 @@ func (r *Replica) enqueue(c *Call) {
 		r.answer(c, Reply{Failure: c.Refusal})
 	case c.Change != nil:
 		r.changes.add(c)
+	case c.Cmd.Share.IsSet() && !r.takesShares():
+		r.refuseShare(c)
 	case c.Read != readNone || r.asksFirst(c):
 		r.reads.add(c)
 	default:

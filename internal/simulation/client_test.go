@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -113,6 +114,11 @@ var simTTLs = []time.Duration{
 	40 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond, time.Second, 3 * time.Second, 30 * time.Second,
 }
 
+// simShares are what is asked of a shared lock: a writer, readers, and permits of semaphores.
+var simShares = []command.Share{
+	{}, {Weight: 1, Limit: math.MaxInt32}, {Weight: 1, Limit: math.MaxInt32}, {Weight: 1, Limit: 2}, {Weight: 1, Limit: 3}, {Weight: 2, Limit: 3},
+}
+
 func (c *simClient) acquire() {
 	s := c.s
 	op := history.Op{Call: history.Acquire, Lock: c.lock(), TTL: simTTLs[s.dice.IntN(len(simTTLs))], Priority: int32(s.dice.IntN(3))}
@@ -136,6 +142,10 @@ func (c *simClient) acquire() {
 		cmd.Metadata = simFull()
 	case s.one(5):
 		cmd.Metadata = command.Metadata{{Key: "host", Value: c.name}, {Key: "note", Value: fmt.Sprint(c.counter)}}
+	}
+	if op.RequestID != "" && op.Lock == simLock(0) && s.shape.shares {
+		cmd.Share = simShares[s.dice.IntN(len(simShares))]
+		op.Weight, op.Limit = cmd.Share.Weight, cmd.Share.Limit
 	}
 	if op.RequestID != "" && s.one(12) {
 		c.twice(op, cmd)
@@ -428,7 +438,7 @@ func (r *simRun) answered(rep *replica.Reply, at time.Duration) {
 		r.finish(history.OK, "")
 	case res.Code == pb.ErrorCode_OK:
 		r.succeeded(rep, at)
-	case op.Call == history.Release && r.unsure && res.ShowsEndOf(op.Token),
+	case op.Call == history.Release && r.unsure && res.ShowsNoGrant(),
 		op.Call == history.Enqueue && r.unsure && res.ShowsGrantTo(&r.cmd),
 		op.Call == history.Cancel && r.unsure && res.Code == pb.ErrorCode_NOT_WAITING:
 		r.finish(history.OK, "")
@@ -467,6 +477,9 @@ func (r *simRun) succeeded(rep *replica.Reply, at time.Duration) {
 			s.tally.Handed++
 		}
 	}
+	if op.Floor = res.Lock.Floor; op.Floor != 0 {
+		s.tally.Shared++
+	}
 	if rep.Timed && (op.Call == history.Acquire || op.Call == history.Renew) {
 		op.Expires = at + time.Duration(rep.Remaining)
 	}
@@ -500,8 +513,14 @@ func (r *simRun) giveUp() {
 func simSight(rep *replica.Reply) history.Sight {
 	l := &rep.Result.Lock
 	sight := history.Sight{Lock: l.ID, Owner: l.Owner, Held: l.Held(), Token: l.Version, Waiters: l.Waiters}
-	for _, w := range rep.Table.Waiters(l.ID) {
+	listed := rep.Table.Describe(*l)
+	for _, w := range listed.Queue {
 		sight.Queue = append(sight.Queue, history.Place{ClientID: w.Client})
+	}
+	for _, g := range listed.Grants {
+		if g.Share.IsSet() {
+			sight.Holders = append(sight.Holders, history.Holder{Owner: g.Client, Token: g.Version, Weight: g.Share.Weight, Limit: g.Share.Limit})
+		}
 	}
 	return sight
 }

@@ -191,6 +191,9 @@ func (p *simPlan) require(t *testing.T, seeds int, sum *simTally) {
 	if sum.Gaps == 0 || sum.Installs == 0 || sum.Taken == 0 || sum.Handed == 0 {
 		t.Errorf("%d gaps between leaders, %d snapshots taken, %d installed, %d hand-overs", sum.Gaps, sum.Taken, sum.Installs, sum.Handed)
 	}
+	if sum.Shared == 0 {
+		t.Error("no lock had two holders")
+	}
 	if sum.Compared == 0 || sum.Renewals == 0 || sum.Withdrawals == 0 || sum.Enqueues == 0 || sum.Limited == 0 || sum.QueueFull == 0 {
 		t.Errorf("%d states compared, %d renewals, %d withdrawals, %d enqueues, %d calls too many, %d full queues",
 			sum.Compared, sum.Renewals, sum.Withdrawals, sum.Enqueues, sum.Limited, sum.QueueFull)
@@ -199,8 +202,8 @@ func (p *simPlan) require(t *testing.T, seeds int, sum *simTally) {
 
 func (t *simTally) report(to *testing.T, seeds int) {
 	to.Helper()
-	to.Logf("%d seeds: %d acknowledged operations, %d grants, %d of them handed over by a release, %d renewals, %d withdrawals, %d enqueues, %d calls too many, %d full queues, %d unknown outcomes; %d entries, %d states compared, %d terms, %d gaps between leaders, %d snapshots taken and %d installed, %d changes of the members; %v of virtual time",
-		seeds, t.Answers, t.Grants, t.Handed, t.Renewals, t.Withdrawals, t.Enqueues, t.Limited, t.QueueFull, t.Unknown, t.Entries, t.Compared, t.Terms, t.Gaps, t.Taken, t.Installs, t.Changes, t.Virtual.Round(time.Second))
+	to.Logf("%d seeds: %d acknowledged operations, %d grants, %d answers beside other holders, %d of them handed over by a release, %d renewals, %d withdrawals, %d enqueues, %d calls too many, %d full queues, %d unknown outcomes; %d entries, %d states compared, %d terms, %d gaps between leaders, %d snapshots taken and %d installed, %d changes of the members; %v of virtual time",
+		seeds, t.Answers, t.Grants, t.Shared, t.Handed, t.Renewals, t.Withdrawals, t.Enqueues, t.Limited, t.QueueFull, t.Unknown, t.Entries, t.Compared, t.Terms, t.Gaps, t.Taken, t.Installs, t.Changes, t.Virtual.Round(time.Second))
 	text := ""
 	for _, kind := range slices.Sorted(maps.Keys(t.Faults)) {
 		text += fmt.Sprintf(", %s %d", kind, t.Faults[kind])

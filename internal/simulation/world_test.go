@@ -42,6 +42,7 @@ type simShape struct {
 	size      int
 	clients   int
 	locks     int
+	shares    bool // the first lock has readers and semaphores
 	snapshots replica.Compaction
 	limits    replica.Limits
 	changes   bool          // members come and go
@@ -54,6 +55,7 @@ type simTally struct {
 	Answers int // acknowledged operations: what the table answered
 	Grants  int
 	Handed  int // grants to those who waited
+	Shared  int // grants and renewals beside an older holder
 	Unknown int // operations without an answer
 
 	Renewals, Withdrawals, Enqueues int // those that the table made
@@ -74,6 +76,7 @@ func (t *simTally) add(o *simTally) {
 	t.Answers += o.Answers
 	t.Grants += o.Grants
 	t.Handed += o.Handed
+	t.Shared += o.Shared
 	t.Unknown += o.Unknown
 	t.Renewals += o.Renewals
 	t.Withdrawals += o.Withdrawals
@@ -112,6 +115,7 @@ const (
 func shapeOf(dice *rand.Rand) simShape {
 	s := simShape{
 		size: []int{3, 3, 5, 5, 3, 5, 3, 1}[dice.IntN(8)], clients: 10 + dice.IntN(16), locks: 2 + dice.IntN(10),
+		shares: dice.IntN(4) > 0,
 		length: 7500 * time.Millisecond,
 		think:  time.Duration(2+dice.IntN(16)) * time.Millisecond,
 	}

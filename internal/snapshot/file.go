@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock/internal/codec"
+	"github.com/raftlock/raftlock/internal/command"
 )
 
 // A snapshot as a file, or as a stream between members:
@@ -24,12 +25,20 @@ import (
 // version, so that what is only newer is not taken for damage. Part of the disk
 // format, do not change.
 const (
-	snapshotMagic   = "raftlock"
-	snapshotVersion = 1
+	snapshotMagic = "raftlock"
+	firstVersion  = 1
+	sharesVersion = 2 // of a cluster whose log has had format 3: it may have shares
 
 	snapshotPreamble = 16
 	blockHead        = 8
 )
+
+func (h *Header) version() uint32 {
+	if h.Format.Has(command.Shares) {
+		return sharesVersion
+	}
+	return firstVersion
+}
 
 // castagnoli returns the table of the checksum; package crc32 makes it once.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
@@ -38,7 +47,7 @@ func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 func NewWriter(w io.Writer, h *Header) *Writer {
 	preamble := make([]byte, 0, snapshotPreamble)
 	preamble = append(preamble, snapshotMagic...)
-	preamble = binary.LittleEndian.AppendUint32(preamble, snapshotVersion)
+	preamble = binary.LittleEndian.AppendUint32(preamble, h.version())
 	sum := crc32.Checksum(preamble, castagnoli())
 	preamble = binary.LittleEndian.AppendUint32(preamble, sum)
 	var out []byte
@@ -55,22 +64,27 @@ func NewWriter(w io.Writer, h *Header) *Writer {
 	return p
 }
 
-// readBlocks gives the blocks of a snapshot to each, which must not keep them,
-// and returns at the end of r. An error is around ErrMalformed if the bytes are
-// not what was written, or around ErrUnknownFormat; otherwise it is one of r or
-// each.
-func readBlocks(r io.Reader, each func(block []byte) error) error {
+// readPreamble returns the version of a snapshot, and the checksum that its first block goes on from.
+func readPreamble(r io.Reader) (version, sum uint32, err error) {
 	var head [snapshotPreamble]byte
 	if err := readFull(r, head[:]); err != nil {
-		return err
+		return 0, 0, err
 	}
-	sum := crc32.Checksum(head[:12], castagnoli())
+	version, sum = binary.LittleEndian.Uint32(head[8:]), crc32.Checksum(head[:12], castagnoli())
 	if string(head[:8]) != snapshotMagic || binary.LittleEndian.Uint32(head[12:]) != sum {
-		return fmt.Errorf("%w: not the beginning of a snapshot", codec.ErrMalformed)
+		return 0, 0, fmt.Errorf("%w: not the beginning of a snapshot", codec.ErrMalformed)
 	}
-	if v := binary.LittleEndian.Uint32(head[8:]); v != snapshotVersion {
-		return fmt.Errorf("%w: snapshot of version %d, this build knows %d", codec.ErrUnknownFormat, v, snapshotVersion)
+	if version != firstVersion && version != sharesVersion {
+		return 0, 0, fmt.Errorf("%w: snapshot of version %d, this build knows up to %d", codec.ErrUnknownFormat, version, sharesVersion)
 	}
+	return version, sum, nil
+}
+
+// readBlocks gives the blocks of a snapshot to each, which must not keep them,
+// and returns at the end of r. An error is around ErrMalformed if the bytes are
+// not what was written; otherwise it is one of r or each.
+func readBlocks(r io.Reader, sum uint32, each func(block []byte) error) error {
+	var head [blockHead]byte
 	var block []byte
 	for {
 		if _, err := io.ReadFull(r, head[:1]); errors.Is(err, io.EOF) {
@@ -116,8 +130,16 @@ func readFull(r io.Reader, b []byte) error {
 // snapshot, and around ErrMalformed if it is damaged. Otherwise it is r's or take's.
 func Read(r io.Reader, take func(num Record, record []byte) error) (_ *Header, hash uint64, err error) {
 	walker := &snapshotWalker{take: take}
-	if err = readBlocks(bufio.NewReaderSize(r, 2*blockFill), walker.block); err == nil {
+	r = bufio.NewReaderSize(r, 2*blockFill)
+	version, sum, err := readPreamble(r)
+	if err == nil {
+		err = readBlocks(r, sum, walker.block)
+	}
+	if err == nil {
 		err = walker.close()
+	}
+	if err == nil && version != walker.header.version() {
+		err = fmt.Errorf("%w: snapshot of version %d on entries of format %d", codec.ErrMalformed, version, walker.header.Format)
 	}
 	if err != nil {
 		return nil, 0, err

@@ -22,9 +22,10 @@ import (
 //	conf     = { 1 voters, 2 learners, 3 outgoing, 4 next, 5 autoLeave }
 //	members  = { 1 index, 2 member* }
 //	member   = { 1 name, 2 since, 3 node, 4 incarnation, 5 voter, 6 address }
-//	lock     = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 since, 7 modified, 8 flags, 9 pair* }
+//	lock     = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 since, 7 modified, 8 flags, 9 pair*,
+//	             10 weight, 11 limit }
 //	waiter   = { 1 lock, 2 client, 3 request, 4 number, 5 claim, 6 version, 7 ttl, 8 timeout,
-//	             9 detachEnd, 10 joined, 11 priority, 12 flags, 13 pair* }
+//	             9 detachEnd, 10 joined, 11 priority, 12 flags, 13 pair*, 14 weight, 15 limit }
 //	request  = { 1 end, 2 lock, 3 client, 4 request, 5 code, 6 limit }
 //	end      = { 1 locks, 2 waiters, 3 requests, 4 hash }
 //
@@ -32,6 +33,8 @@ import (
 // state: locks by id, waiters by lock and place, requests as they are forgotten,
 // node ids by value (8 bytes each, big end first), members by name. A block ends
 // with the record that fills it. The decoders refuse all else.
+//
+// A lock with several holders has one record for each, by token. Only the first has modified.
 //
 // What came with a later format of entries (flags, a request's code and limit) is
 // there only if such an entry was applied. Then the header names that format, and

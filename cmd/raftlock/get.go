@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,7 +18,8 @@ func getCommand() *cobra.Command {
 		Use:   "get NAME",
 		Short: "Show one lock",
 		Long: `Shows one lock: who holds it, with which fencing token, how long the grant
-lasts unless it is renewed, and with --waiters who waits for it, in order.
+lasts unless it is renewed, and with --waiters who waits for it, in order. Of a
+shared lock or a semaphore it lists all holders.
 
 It exits with 1 if the lock is not known: nobody has taken it, or it was given
 back more than a minute ago.`,
@@ -45,11 +47,14 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
-	info, err := locks.GetLockInfo(cmd.Context(), &client.GetLockInfoRequest{LockID: args[0], IncludeWaiters: g.waiters})
+	info, err := locks.GetLockInfo(cmd.Context(), &client.GetLockInfoRequest{LockID: args[0], IncludeWaiters: true}) // for the holders
 	if errors.Is(err, client.ErrLockNotFound) {
 		return unknownLock(args[0])
 	} else if err != nil {
 		return explain(err)
+	}
+	if !g.waiters {
+		info.WaitersInfo = nil
 	}
 	v := viewOf(info, time.Now())
 	if g.json {
@@ -66,7 +71,7 @@ func (g *getting) print(out io.Writer, v lockView) error {
 	rows := [][]string{{"lock", v.Lock}}
 	if v.Held {
 		rows = append(rows,
-			[]string{"holder", v.Owner},
+			[]string{"holder", v.holder()},
 			[]string{"token", fmt.Sprint(v.Token)},
 			[]string{"since", clockTime(v.AcquiredAt)},
 			[]string{"left", span(v.Left)},
@@ -82,15 +87,36 @@ func (g *getting) print(out io.Writer, v lockView) error {
 		rows = append(rows, []string{"metadata", pairs(v.Metadata)})
 	}
 	rows = append(rows, []string{"waiters", fmt.Sprint(v.Waiters)})
-	if err := table(out, rows); err != nil || len(v.Queue) == 0 {
-		return err
+	err := table(out, rows)
+	for _, rows := range [][][]string{shareRows(v.Shares), queueRows(v.Queue)} {
+		if err == nil && len(rows) > 1 {
+			err = table(out, append([][]string{nil}, rows...))
+		}
 	}
-	if _, err := fmt.Fprintln(out); err != nil {
-		return err
+	return err
+}
+
+func shareRows(shares []shareView) [][]string {
+	rows := [][]string{{"HOLDER", "TOKEN", "PERMITS", "SINCE", "LEFT"}}
+	for _, s := range shares {
+		rows = append(rows, []string{s.Owner, fmt.Sprint(s.Token), permitsText(s.Weight, s.Limit), clockTime(s.AcquiredAt), span(s.Left)})
 	}
-	rows = [][]string{{"PLACE", "WAITER", "PRIORITY", "SINCE", "TIMES OUT IN"}}
-	for _, w := range v.Queue {
-		rows = append(rows, []string{fmt.Sprint(w.Position), w.Client, fmt.Sprint(w.Priority), clockTime(w.Since), span(w.TimesOut)})
+	return rows
+}
+
+// queueRows has a column for permits only if somebody waits for a share.
+func queueRows(queue []waiterView) [][]string {
+	rows := [][]string{{"PLACE", "WAITER", "PRIORITY", "SINCE", "TIMES OUT IN"}}
+	shares := slices.ContainsFunc(queue, func(w waiterView) bool { return w.Limit > 0 })
+	if shares {
+		rows[0] = append(rows[0], "PERMITS")
 	}
-	return table(out, rows)
+	for _, w := range queue {
+		row := []string{fmt.Sprint(w.Position), w.Client, fmt.Sprint(w.Priority), clockTime(w.Since), span(w.TimesOut)}
+		if shares {
+			row = append(row, permitsText(w.Weight, w.Limit))
+		}
+		rows = append(rows, row)
+	}
+	return rows
 }

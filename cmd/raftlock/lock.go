@@ -40,6 +40,9 @@ the other, each once. COMMAND finds the name in RAFTLOCK_LOCK and the fencing to
 of its grant in RAFTLOCK_TOKEN. It sends the token along with what it reads and
 writes, and the other side refuses smaller ones than it has seen.
 
+With --shared or --permits, several commands hold the lock at the same time. Each
+has its own token. RAFTLOCK_FLOOR is the smallest one that was valid at the start.
+
 COMMAND never runs longer than its lock. If the lock cannot be renewed, because
 no member can be reached, because this process is stopped or hangs, or because it
 is killed, a second process, the watchdog, ends COMMAND's process group before
@@ -60,12 +63,14 @@ Signals are passed on to COMMAND. Exit codes:
   127  COMMAND is not there`,
 		Example: `  raftlock lock nightly-report --ttl 30s -- ./report --month 2026-11
   raftlock lock deploy --try -- make deploy || echo "somebody else deploys"
+  raftlock lock encoder --permits 1/5 -- ./encode film.mov
   raftlock lock account/17 --and account/42 -- ./transfer
   raftlock lock device-7 --wait 1m -- sh -c 'flash --token $RAFTLOCK_TOKEN fw.bin'`,
 		Args: l.arguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return l.run(cmd, l.runLocked) },
 	}
 	l.registerFlags(cmd)
+	l.share.register(cmd)
 	return cmd
 }
 
@@ -89,6 +94,7 @@ type locking struct {
 	connection
 	name     string
 	and      []string
+	share    sharing
 	command  []string
 	ttl      time.Duration
 	wait     time.Duration
@@ -135,7 +141,7 @@ func (l *locking) check(cmd *cobra.Command) error {
 	case !changed("kill-after"):
 		l.grace = min(usualGrace, l.ttl/6)
 	}
-	return nil
+	return l.share.check(cmd)
 }
 
 // guard lies between SIGKILL and the end.
@@ -302,7 +308,7 @@ func (l *locking) options() []client.HoldOption {
 	if l.clientID != "" {
 		opts = append(opts, client.WithClientID(l.clientID))
 	}
-	return opts
+	return append(opts, l.share.options()...)
 }
 
 // tellHolder tells who is waited for.
@@ -323,6 +329,8 @@ func (l *locking) say(format string, args ...any) {
 func (l *locking) notAcquired(err error) error {
 	e, _ := errors.AsType[*client.ClientError](err)
 	switch {
+	case e != nil && e.Details["upgrade"] != "":
+		return &exit{exitNoCluster, err}
 	case errors.Is(err, client.ErrLockHeld):
 		holder := "another"
 		if e != nil && e.Details["owner_id"] != "" {
@@ -344,9 +352,8 @@ func (l *locking) notAcquired(err error) error {
 }
 
 func (l *locking) spec(path string, held holding, w *witness, signals, children <-chan os.Signal) supervise.Spec {
-	token := fmt.Sprint(held.Token())
 	return supervise.Spec{
-		Path: path, Args: l.command, Env: environment(l.name, token),
+		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
 		Grace: l.grace, Guard: l.guard(), Signals: signals, Children: children, Adopt: true,
@@ -354,14 +361,18 @@ func (l *locking) spec(path string, held holding, w *witness, signals, children 
 	}
 }
 
-// environment is this process's own with the lock's name and token in it.
-func environment(name, token string) (env []string) {
+// environment is this process's own with the lock's name, token and floor in it.
+func (l *locking) environment(held holding) (env []string) {
 	for _, entry := range os.Environ() {
-		if !strings.HasPrefix(entry, "RAFTLOCK_LOCK=") && !strings.HasPrefix(entry, "RAFTLOCK_TOKEN=") {
+		if key, _, _ := strings.Cut(entry, "="); key != "RAFTLOCK_LOCK" && key != "RAFTLOCK_TOKEN" && key != "RAFTLOCK_FLOOR" {
 			env = append(env, entry)
 		}
 	}
-	return append(env, "RAFTLOCK_LOCK="+name, "RAFTLOCK_TOKEN="+token)
+	floor := held.Token()
+	if h, ok := held.(*client.Held); ok && len(l.and) == 0 {
+		floor = h.Lock().Floor
+	}
+	return append(env, "RAFTLOCK_LOCK="+l.name, fmt.Sprint("RAFTLOCK_TOKEN=", held.Token()), fmt.Sprint("RAFTLOCK_FLOOR=", floor))
 }
 
 // notRun is why a command was not run.

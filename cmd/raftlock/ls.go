@@ -78,7 +78,7 @@ func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
 		if v.Held {
 			held, left = span(v.HeldFor), span(v.Left)
 		}
-		rows = append(rows, []string{v.Lock, orDash(v.Owner), fmt.Sprint(v.Token), held, left, fmt.Sprint(v.Waiters)})
+		rows = append(rows, []string{v.Lock, orDash(v.holder()), fmt.Sprint(v.Token), held, left, fmt.Sprint(v.Waiters)})
 	}
 	return table(cmd.OutOrStdout(), rows)
 }

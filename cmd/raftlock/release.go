@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +22,9 @@ at the grant; get shows them.
 With --force it takes the lock away from whoever holds it. The holder finds out
 when it tries to renew, up to a third of its TTL later, and may go on working
 until then beside the next one: only fencing tokens keep the two apart. Do it when
-you know that the holder is dead, or that it does not matter.`,
+you know that the holder is dead, or that it does not matter.
+
+Of a shared lock or a semaphore, --force ends all holders. Add --token to end one.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
   raftlock release nightly-report --force --reason "its machine is gone"`,
 		Args: exactly("NAME"),
@@ -60,51 +63,91 @@ func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
 	if r.force {
-		if err := r.lookUp(cmd.Context(), locks, args[0]); err != nil {
-			return err
-		}
+		return r.takeAway(cmd, locks, args[0])
 	}
-	done, err := locks.Release(cmd.Context(), &client.ReleaseRequest{LockID: args[0], ClientID: r.clientID, Version: r.token, Force: r.force, Reason: r.reason})
+	return refusedRelease(args[0], r.clientID, r.release(cmd, locks, args[0], &client.HolderInfo{ClientID: r.clientID, Version: r.token}))
+}
+
+// release ends one grant, and says so.
+func (r *releasing) release(cmd *cobra.Command, locks client.RaftLockClient, name string, h *client.HolderInfo) error {
+	done, err := locks.Release(cmd.Context(), &client.ReleaseRequest{LockID: name, ClientID: h.ClientID, Version: h.Version, Force: r.force, Reason: r.reason})
 	if err != nil {
-		return r.refused(args[0], err)
+		return err
 	}
-	next := "nobody waits for it"
+	next := ""
 	if done.WaiterPromoted {
-		next = "the next one in its queue has it"
+		next = "; the next one in its queue has it"
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d; %s\n", args[0], r.clientID, r.token, next)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d%s\n", name, h.ClientID, h.Version, next)
 	return err
 }
 
-// lookUp finds out who holds the lock. What the command line says of that must
-// be true: it is what the user believes to take away.
-func (r *releasing) lookUp(ctx context.Context, locks client.RaftLockClient, name string) error {
-	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
-	switch {
-	case errors.Is(err, client.ErrLockNotFound):
-		return unknownLock(name)
-	case err != nil:
-		return explain(err)
-	case info.OwnerID == "":
-		return fmt.Errorf("nobody holds the lock %s", name)
-	case r.clientID != "" && r.clientID != info.OwnerID, r.token != 0 && r.token != info.Version:
-		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, info.OwnerID, info.Version)
+// takeAway ends the grants that the lock has now. Waiters that get the lock meanwhile
+// keep it.
+func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, name string) error {
+	first, err := r.lookUp(cmd.Context(), locks, name)
+	if err != nil {
+		return refusedRelease(name, "", err)
 	}
-	r.clientID, r.token = info.OwnerID, info.Version
+	holders := r.meant(first)
+	switch {
+	case first.OwnerID == "":
+		return fmt.Errorf("nobody holds the lock %s", name)
+	case len(holders) == 0:
+		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, first.OwnerID, first.Version)
+	}
+	for info := first; len(holders) > 0; {
+		for _, h := range holders {
+			err := r.release(cmd, locks, name, h)
+			if err != nil && (len(holders) == 1 || !isGone(err)) { // one of several may leave by itself
+				return refusedRelease(name, h.ClientID, err)
+			}
+		}
+		if r.token != 0 || int(info.HolderCount) <= max(len(info.Holders), 1) {
+			break
+		}
+		// The holders did not fit into one answer.
+		if info, err = r.lookUp(cmd.Context(), locks, name); err != nil {
+			return refusedRelease(name, "", err)
+		}
+		holders = slices.DeleteFunc(r.meant(info), func(h *client.HolderInfo) bool { return h.AcquiredAt.After(first.LastModifiedAt) })
+	}
 	return nil
 }
 
-func (r *releasing) refused(name string, err error) error {
+func (r *releasing) lookUp(ctx context.Context, locks client.RaftLockClient, name string) (*client.LockInfo, error) {
+	return locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, Version: r.token, IncludeWaiters: r.token == 0})
+}
+
+// meant lists the holders that agree with --client-id and --token.
+func (r *releasing) meant(info *client.LockInfo) []*client.HolderInfo {
+	holders := slices.Clone(info.Holders)
+	if len(holders) == 0 && info.OwnerID != "" {
+		holders = append(holders, &client.HolderInfo{ClientID: info.OwnerID, Version: info.Version, AcquiredAt: info.AcquiredAt})
+	}
+	return slices.DeleteFunc(holders, func(h *client.HolderInfo) bool {
+		return r.clientID != "" && r.clientID != h.ClientID || r.token != 0 && r.token != h.Version
+	})
+}
+
+func isGone(err error) bool {
+	return errors.Is(err, client.ErrNotLockOwner) || errors.Is(err, client.ErrVersionMismatch)
+}
+
+// refusedRelease explains the error of a release; nil stays nil.
+func refusedRelease(name, holder string, err error) error {
 	e, _ := errors.AsType[*client.ClientError](err)
 	switch {
+	case err == nil:
+		return nil
 	case errors.Is(err, client.ErrLockNotFound):
 		return unknownLock(name)
 	case errors.Is(err, client.ErrVersionMismatch):
-		return fmt.Errorf("%s holds the lock %s with another token, %s: that grant is not yours to release", r.clientID, name, e.Details["version"])
+		return fmt.Errorf("%s holds the lock %s with another token, %s: that grant is not yours to release", holder, name, e.Details["version"])
 	case errors.Is(err, client.ErrNotLockOwner) && e.Details["last_version"] != "":
 		return fmt.Errorf("nobody holds the lock %s any more", name)
 	case errors.Is(err, client.ErrNotLockOwner):
-		return fmt.Errorf("%s does not hold the lock %s; `raftlock get %s` shows who does", r.clientID, name, name)
+		return fmt.Errorf("%s does not hold the lock %s; `raftlock get %s` shows who does", holder, name, name)
 	}
 	return explain(err)
 }

@@ -27,6 +27,18 @@ type lockView struct {
 	Waiters    int32             `json:"waiters"`
 	Queue      []waiterView      `json:"queue,omitempty"`
 	Metadata   map[string]string `json:"metadata,omitempty"`
+	Holders    int32             `json:"holders,omitempty"` // if there are several
+	Shares     []shareView       `json:"shares,omitempty"`
+}
+
+type shareView struct {
+	Owner      string            `json:"owner"`
+	Token      int64             `json:"token"`
+	Weight     int32             `json:"weight"`
+	Limit      int32             `json:"limit"`
+	AcquiredAt *time.Time        `json:"acquired_at,omitempty"`
+	Left       float64           `json:"left_seconds"`
+	Metadata   map[string]string `json:"metadata,omitempty"`
 }
 
 type waiterView struct {
@@ -35,6 +47,8 @@ type waiterView struct {
 	Priority int32      `json:"priority"`
 	Since    *time.Time `json:"since,omitempty"`
 	TimesOut float64    `json:"times_out_seconds"`
+	Weight   int32      `json:"weight,omitempty"` // with Limit, if it waits for a share
+	Limit    int32      `json:"limit,omitempty"`
 }
 
 func viewOf(info *client.LockInfo, now time.Time) lockView {
@@ -47,12 +61,35 @@ func viewOf(info *client.LockInfo, now time.Time) lockView {
 		v.HeldFor = seconds(now, info.AcquiredAt)
 	}
 	for _, w := range info.WaitersInfo {
-		v.Queue = append(v.Queue, waiterView{
+		waiter := waiterView{
 			Position: w.Position + 1, Client: w.ClientID, Priority: w.Priority,
 			Since: instant(w.EnqueuedAt), TimesOut: seconds(w.TimeoutAt, now),
-		})
+		}
+		if w.Limit > w.Weight {
+			waiter.Weight, waiter.Limit = w.Weight, w.Limit
+		}
+		v.Queue = append(v.Queue, waiter)
+	}
+	if info.HolderCount > 1 {
+		v.Holders = info.HolderCount
+	}
+	for _, h := range info.Holders {
+		if h.Limit > h.Weight {
+			v.Shares = append(v.Shares, shareView{
+				Owner: h.ClientID, Token: h.Version, Weight: h.Weight, Limit: h.Limit,
+				AcquiredAt: instant(h.AcquiredAt), Left: seconds(h.ExpiresAt, now), Metadata: h.Metadata,
+			})
+		}
 	}
 	return v
+}
+
+// holder names the first holder, and says how many others there are.
+func (v *lockView) holder() string {
+	if v.Holders > 1 {
+		return fmt.Sprintf("%s and %d more", v.Owner, v.Holders-1)
+	}
+	return v.Owner
 }
 
 func instant(t time.Time) *time.Time {

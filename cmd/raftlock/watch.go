@@ -93,7 +93,7 @@ func (w *watching) print(out io.Writer, v lockView) error {
 	}
 	line := v.Lock + " is free"
 	if v.Held {
-		line = fmt.Sprintf("%s is held by %s, token %d", v.Lock, v.Owner, v.Token)
+		line = fmt.Sprintf("%s is held by %s, token %d", v.Lock, v.holder(), v.Token)
 	}
 	if len(v.Metadata) > 0 {
 		line += ", " + pairs(v.Metadata)

@@ -58,7 +58,7 @@ func (d *desk) wake() {
 func (d *desk) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	res, err := d.Client.Acquire(ctx, req)
 	if err == nil && res.Acquired {
-		d.lab.holders.won(req.LockID, req.ClientID, res.Lock.Version)
+		d.lab.holders.won(res.Lock)
 	}
 	return res, err
 }
@@ -98,11 +98,11 @@ type holder struct {
 }
 
 // won notes a grant that its owner has heard of.
-func (h *holders) won(lock, clientID string, token int64) {
+func (h *holders) won(lock *client.Lock) {
 	h.mu.Lock()
-	h.mu.tokens[clientID] = token
+	h.mu.tokens[lock.OwnerID] = lock.Version
 	h.mu.Unlock()
-	h.saw(lock, token)
+	h.saw(lock.LockID, lock.Floor)
 }
 
 // tokenOf is what a ClientID was granted last.
@@ -127,7 +127,7 @@ func (h *holders) enter(ctx context.Context, d *desk, lock string, token int64) 
 	}
 }
 
-// saw is told of each grant that an answer shows.
+// saw is told of the floor in each answer: the smallest token that is still valid.
 func (h *holders) saw(lock string, token int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -178,6 +178,8 @@ func workloads() []workload {
 		{"late release", (*worker).late},
 		{"hold", (*worker).hold},
 		{"do", (*worker).do},
+		{"read", (*worker).read},
+		{"semaphore", (*worker).semaphore},
 		{"run", (*worker).runs},
 		{"do once", (*worker).once},
 		{"burst", (*worker).burst},
@@ -240,10 +242,12 @@ func (w *worker) ttl() time.Duration {
 // request is a call of an identity of its own.
 func (w *worker) request(waits bool) *client.AcquireRequest {
 	id, request := w.identity()
-	return &client.AcquireRequest{
+	req := &client.AcquireRequest{
 		LockID: w.lock(), ClientID: id, RequestID: request, TTL: w.ttl(),
 		Wait: waits, WaitTimeout: 100*time.Millisecond + w.upTo(4*time.Second), Priority: int32(w.dice.IntN(3)),
 	}
+	w.drawShare(req)
+	return req
 }
 
 // limit is a context for one call or a few.
@@ -503,6 +507,7 @@ func (w *worker) burst() bool {
 	for range 24 + w.dice.IntN(24) {
 		req, d := w.request(w.dice.IntN(2) == 0), w.other()
 		req.LockID, req.TTL = lock, shortestTTL
+		w.drawShare(req)
 		calls.Go(func() {
 			if res, err := d.Acquire(ctx, req); err == nil && res.Acquired {
 				granted.Store(true)

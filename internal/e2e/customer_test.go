@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -152,6 +153,19 @@ func (w *worker) upTo(d time.Duration) time.Duration { return time.Duration(w.d.
 // ttl is of holders who may die.
 func (w *worker) ttl() time.Duration { return 150*time.Millisecond + w.upTo(800*time.Millisecond) }
 
+// share draws a weight and a limit. One lock of each era has readers, one is a semaphore.
+// Now and then somebody wants them alone, as everybody wants the others.
+func (w *worker) share(lock string) (weight, limit int32) {
+	switch {
+	case w.d.IntN(5) == 0:
+	case strings.HasSuffix(lock, "-0"):
+		return 1, client.Unlimited
+	case strings.HasSuffix(lock, "-1"):
+		return 1 + w.d.Int32N(2), 3 + w.d.Int32N(2)
+	}
+	return 1, 1
+}
+
 // isOpen reports whether the same call again can find out more.
 func isOpen(err error) bool {
 	return errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable)
@@ -160,6 +174,7 @@ func isOpen(err error) bool {
 // take takes a lock by itself, renews it at times, and gives it back, or not.
 func (w *worker) take(ctx context.Context, req *client.AcquireRequest) {
 	req.ClientID, req.RequestID, req.TTL = w.id, fmt.Sprint(w.turns), w.ttl()
+	req.Weight, req.Limit = w.share(req.LockID)
 	lapses := w.d.IntN(8) == 0
 	if lapses {
 		req.TTL = 100*time.Millisecond + w.upTo(200*time.Millisecond)
@@ -192,7 +207,8 @@ func (w *worker) take(ctx context.Context, req *client.AcquireRequest) {
 
 // hold keeps a lock for longer than its TTL.
 func (w *worker) hold(ctx context.Context, lock string) {
-	held, err := client.Hold(ctx, w.c, lock, client.WithTTL(w.ttl()), client.WithWait(3*time.Second), client.WithPriority(int32(w.d.IntN(4))))
+	held, err := client.Hold(ctx, w.c, lock, client.WithTTL(w.ttl()), client.WithWait(3*time.Second),
+		client.WithPriority(int32(w.d.IntN(4))), client.Permits(w.share(lock)))
 	if err != nil {
 		return
 	}
@@ -224,6 +240,7 @@ func (w *worker) within(ctx context.Context, lock string) {
 // have won by then.
 func (w *worker) regret(ctx context.Context, lock string) {
 	req := &client.AcquireRequest{LockID: lock, ClientID: w.id, RequestID: fmt.Sprint(w.turns), Wait: true, WaitTimeout: 2 * time.Second, TTL: w.ttl()}
+	req.Weight, req.Limit = w.share(lock)
 	brief, cancel := context.WithTimeout(ctx, w.upTo(150*time.Millisecond))
 	defer cancel()
 	res, err := w.c.Acquire(brief, req)

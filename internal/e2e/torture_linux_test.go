@@ -428,7 +428,7 @@ func (a *arena) keep() {
 
 // report counts, and holds that something has happened.
 func (a *arena) report(h *history.History) {
-	outcomes, grants := map[history.Outcome]int{}, 0
+	outcomes, grants, shared := map[history.Outcome]int{}, 0, 0
 	for i := range h.Ops {
 		o := &h.Ops[i]
 		if o.Call != history.Look {
@@ -436,6 +436,9 @@ func (a *arena) report(h *history.History) {
 		}
 		if o.Call == history.Acquire && o.Outcome == history.OK {
 			grants++
+		}
+		if o.Call == history.Acquire && o.Floor != 0 {
+			shared++
 		}
 	}
 	sick := 0
@@ -452,7 +455,10 @@ func (a *arena) report(h *history.History) {
 	}
 	a.t.Logf("%d members, %d customers in %d processes, %d rounds: %s; %d members ended by their disks%s", len(a.servers),
 		len(a.customers), a.born, a.rounds, strings.Join(struck, ", "), sick, without)
-	a.t.Logf("%d operations, of which %d are looks and %d grants: %v", len(h.Ops), len(h.Ops)-sum(outcomes), grants, outcomes)
+	a.t.Logf("%d operations, of which %d are looks and %d grants (%d beside other holders): %v", len(h.Ops), len(h.Ops)-sum(outcomes), grants, shared, outcomes)
+	if shared == 0 && grants >= 500 {
+		a.t.Errorf("none of %d grants was shared with another", grants)
+	}
 	if grants < 10*a.rounds {
 		a.t.Errorf("%d grants in %d rounds: that was no torture", grants, a.rounds)
 	}

@@ -209,6 +209,9 @@ func TestRule4LeaderElectedAgainGoesOnFromItsOwnEntries(t *testing.T) {
 	cut(false)
 	n := l.leader()
 	l.acquire(n, "a", "me", 5*time.Second)
+	if anchor, last := n.r.clock.anchor.stamp, n.r.table.Now(); anchor != last {
+		t.Errorf("the anchor is %v, the leader's own last entry has %v", anchor, last)
+	}
 	l.pass(time.Second)
 	for cut(true); n.r.leads(); {
 		l.pass(testTick)

@@ -35,9 +35,11 @@ var arrows = map[string][]string{
 	"internal/callctx": {},
 	"internal/input":   {},
 	"metrics":          {},
-	"client":           {"pb", "metrics", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
+	"client":           {"pb", "metrics", "internal/callstream", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
 
-	"internal/withdrawal":      {},
+	"internal/withdrawal": {},
+	"internal/callstream": {"pb", "internal/clock", "internal/callctx"},
+
 	"internal/codec":           {},
 	"internal/codec/codectest": {"internal/codec"},
 	"internal/lifetime":        {"internal/clock"},

@@ -108,7 +108,9 @@
 //
 // The others in internal are adapters: walstore is the disk, peerwire the network between
 // members, and lockservice the gRPC service for clients. guard checks their permissions,
-// certs reads certificates, and locate finds the members for an instance that is a client. overview and statuspage show a cluster to people.
+// callstream carries their calls on one stream, certs reads certificates, and locate finds
+// the members for an instance that is a client.
+// overview and statuspage show a cluster to people.
 //
 // docs/locktable.md specifies the table. docs/design.md gives the reasons.
 // docs/guarantees.md names the tests of each promise.

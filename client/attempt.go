@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,6 +23,11 @@ type exchange struct {
 
 	wait    bool          // it may wait in a queue
 	timeout time.Duration // for how long; 0 is the cluster's default
+
+	// lock and owner are set for the calls that a stream can carry. streamed is their first
+	// attempt, if that is on a stream and has not been taken in yet.
+	lock, owner string
+	streamed    *streamed
 
 	// ask makes the message of an attempt; left is what is left of the wait.
 	ask func(attempt int32, left time.Duration) proto.Message
@@ -80,33 +86,33 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 	if size := proto.Size(message); size > c.cfg.MaxMessageSize {
 		return tooLarge(size, c.cfg.MaxMessageSize)
 	}
-	if !c.endpoints.use(e) {
-		return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "its connection is closed")
+	if x.streamed == nil { // otherwise it uses the endpoint already
+		if !c.endpoints.use(e) {
+			return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "its connection is closed")
+		}
+		defer c.endpoints.done(e)
 	}
-	defer c.endpoints.done(e)
+	age := c.age(x)
 	if limit > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = c.clock.WithTimeout(ctx, limit)
+		ctx, cancel = c.clock.WithTimeout(ctx, limit-age)
 		defer cancel()
 	}
 	if x.wait {
 		var leave func()
-		ctx, leave = c.waitingAt(ctx, e)
+		ctx, leave = c.waitingAt(ctx, e, age)
 		defer leave()
 	}
-	ctx, sent := withMark(c.endpoints.addressed(ctx))
-	var header, trailer metadata.MD
-	proto.Reset(x.answer)
-	x.sent = c.clock.Now()
+	ctx, sent := withMark(ctx)
 	patience := suspectAfter
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, deadline.Sub(x.sent)/2)
+		patience = min(patience, (deadline.Sub(c.clock.Now())+age)/2)
 	}
-	err := e.conn(x.lane).Invoke(ctx, x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
+	alien, err := c.invoke(ctx, x, e, message, sent)
 	x.took = c.clock.Now().Sub(x.sent)
 
-	if why := c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer)); why != "" {
-		return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "%s", why)
+	if alien != "" {
+		return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "%s", alien)
 	}
 	if why, silent := context.Cause(ctx).(silence); err != nil && silent {
 		f := failed(pb.ErrorCode_UNAVAILABLE, outcomeUnknown, "%v", why)
@@ -122,6 +128,31 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		}
 		return f
 	}
+	return x.takeAnswer()
+}
+
+// invoke gets the answer of an attempt: of the one on the stream, or else by a unary call.
+// alien says why the answer must not be believed, as heard does.
+func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message proto.Message, sent *atomic.Bool) (alien string, err error) {
+	proto.Reset(x.answer)
+	if t := x.streamed; t != nil {
+		x.streamed, x.sent = nil, t.sent
+		if made, err := t.await(ctx, x, sent); made {
+			return "", err
+		}
+	}
+	var header, trailer metadata.MD
+	x.sent = c.clock.Now()
+	err = e.conn(x.lane).Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
+	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))
+	if err == nil && alien == "" && x.lock != "" && c.mayStream(ctx) {
+		c.endpoints.offerStream(c.life, e)
+	}
+	return alien, err
+}
+
+// takeAnswer notes whether the answer is a refusal. It returns one that is not final.
+func (x *exchange) takeAnswer() *failure {
 	refused, ok := x.answer.(answerer)
 	if !ok || refused.GetError() == nil || refused.GetError().GetCode() == pb.ErrorCode_OK {
 		x.refusal = nil

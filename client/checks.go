@@ -50,7 +50,7 @@ func checkAcquire(req *AcquireRequest) *input.Fault {
 		input.Priority(req.Priority), input.Entries(len(req.Metadata)),
 		input.Share(req.Weight, req.Limit, req.RequestID),
 	)
-	if fault != nil {
+	if fault != nil || len(req.Metadata) == 0 {
 		return fault
 	}
 	for _, key := range slices.Sorted(maps.Keys(req.Metadata)) {

@@ -80,6 +80,12 @@ type Config struct {
 	// NoLookup passes the Endpoints to the dialer as they are. Set it if a dialer in
 	// DialOptions resolves them itself.
 	NoLookup bool
+
+	// Stream says whether Acquire, Release and Renew share one stream, which is
+	// much faster. By default they do, unless DialOptions is set. With DialOptions,
+	// set StreamOn if no unary interceptor has to see these calls. A call whose
+	// context has outgoing gRPC metadata is always a unary call.
+	Stream StreamMode
 }
 
 // DefaultClientConfig returns the defaults, without endpoints. The caller may
@@ -155,6 +161,7 @@ func (c *Config) validate() error {
 	check(c.MaxMessageSize >= 0, "MaxMessageSize", c.MaxMessageSize, "must not be negative")
 	check(c.KeepAlive.Time >= 0, "KeepAlive.Time", c.KeepAlive.Time, "must not be negative")
 	check(c.KeepAlive.Timeout >= 0, "KeepAlive.Timeout", c.KeepAlive.Timeout, "must not be negative")
+	check(c.Stream >= StreamAuto && c.Stream <= StreamOff, "Stream", c.Stream, "must be StreamAuto, StreamOn or StreamOff")
 	c.RetryPolicy.check(check)
 	return errors.Join(faults...)
 }

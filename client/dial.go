@@ -18,7 +18,8 @@ import (
 // any other member that it can reach before that and in between: members pass
 // calls on. What fails on the way is repeated as cfg.RetryPolicy says, under one
 // identity, so that a repeat never takes a second grant. Renewals, releases and
-// withdrawals have connections of their own and do not queue behind other calls.
+// withdrawals do not queue behind other calls. Once a member has answered, Acquire,
+// Release and Renew share one stream to it: see Config.Stream.
 //
 // The first cluster that answers is the one that the client stays with: a member
 // of another one refuses its calls, and the error names both. To work with a new
@@ -35,6 +36,11 @@ func Dial(cfg Config) (Client, error) {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
 	cfg = cfg.withDefaults()
+	if cfg.usesStream() {
+		cfg.Stream = StreamOn
+	} else {
+		cfg.Stream = StreamOff
+	}
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	cfg.DialOptions = slices.Clone(cfg.DialOptions)
 	if cfg.TLSFiles != (TLSFiles{}) {

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/raftlock/raftlock/internal/callstream"
 )
 
 // A lane is one of an endpoint's connections. What keeps a holder's lock, or
@@ -41,6 +43,9 @@ type endpoint struct {
 	alien        atomic.Bool  // its last answer came from another cluster
 	woken        atomic.Int64 // when its reconnecting was last hurried, likewise
 
+	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
+	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
+
 	pingMu sync.Mutex
 	pinger *pinger // for the attempts that wait; nil without any
 }
@@ -62,6 +67,9 @@ func (e *endpoint) close() {
 		closing.Go(func() { _ = conn.Close() }) // it says only that it was closed before
 	}
 	closing.Wait()
+	if s := e.stream.Load(); s != nil {
+		<-s.Done()
+	}
 }
 
 // maxReconnect is the longest pause between attempts to connect to an endpoint

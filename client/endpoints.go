@@ -91,6 +91,13 @@ func (p *endpoints) choose(ctx context.Context, l lane, itself, again bool) []*e
 	return list
 }
 
+// beginningWith is choose for a call whose first attempt is under way at e.
+func (p *endpoints) beginningWith(e *endpoint, l lane) []*endpoint {
+	others := slices.DeleteFunc(p.snapshot(), func(other *endpoint) bool { return other == e })
+	p.rank(others, l, p.leader())
+	return slices.Insert(others, 0, e)
+}
+
 func (p *endpoints) snapshot() []*endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,7 +185,11 @@ func (p *endpoints) hurry() {
 func (p *endpoints) suspect(e *endpoint) { e.suspectUntil.Store(p.since() + int64(suspicion)) }
 
 // since is the time since the client was made, never 0.
-func (p *endpoints) since() int64 { return int64(p.clock.Now().Sub(p.begun)) + int64(wakeInterval) }
+func (p *endpoints) since() int64 { return p.sinceAt(p.clock.Now()) }
+
+func (p *endpoints) sinceAt(now time.Time) int64 {
+	return int64(now.Sub(p.begun)) + int64(wakeInterval)
+}
 
 // use holds an endpoint open for an attempt; done lets go of it. It reports
 // false when the endpoint is closed.

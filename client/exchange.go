@@ -57,7 +57,7 @@ type reason struct{ where, why string }
 // run carries a call out and counts it. It returns nil when the answer is what
 // was asked for, and x has it.
 func (c *remote) run(ctx context.Context, x *exchange) *failure {
-	begun := c.clock.Now()
+	begun := c.clock.Now().Add(-c.age(x))
 	f := c.attend(ctx, x)
 	if c.metrics != nil && !x.quiet {
 		c.metrics.ended(x.op, f == nil, c.clock.Now().Sub(begun))
@@ -75,14 +75,22 @@ func (c *remote) count(op string, f *failure) *failure {
 
 // attend is run without the counting.
 func (c *remote) attend(ctx context.Context, x *exchange) *failure {
-	if f := c.begin(); f != nil {
-		return f
+	if x.streamed == nil { // otherwise the call has begun already
+		if f := c.begin(); f != nil {
+			return f
+		}
 	}
 	defer c.end()
+	if x.streamed != nil {
+		defer c.endpoints.done(x.streamed.at)
+	}
 	if x.fault != nil {
 		return x.fault
 	}
-	f := c.conduct(ctx, c.life, x)
+	var f *failure
+	if !x.refusedOnStream() {
+		f = c.conduct(ctx, c.life, x)
+	}
 	if f == nil {
 		f = x.outcome()
 	}
@@ -98,7 +106,7 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 	for {
 		s.reasons = nil
 		f := nowhere()
-		if limited.Err() == nil { // one that has ended already does nothing, not even connect
+		if limited.Err() == nil || x.streamed != nil { // one that has ended already does nothing, not even connect
 			f = c.pass(limited, x, s)
 		}
 		if f == nil {
@@ -132,7 +140,7 @@ func (c *remote) limit(ctx, life context.Context, x *exchange) (context.Context,
 		}
 		limit = wait + min(limit, math.MaxInt64-wait)
 	}
-	ctx, cancel := c.clock.WithTimeout(ctx, limit)
+	ctx, cancel := c.clock.WithTimeout(ctx, limit-c.age(x))
 	stop := context.AfterFunc(life, cancel)
 	return ctx, func() {
 		stop()
@@ -143,10 +151,10 @@ func (c *remote) limit(ctx, life context.Context, x *exchange) (context.Context,
 // pass tries one endpoint after the other, and goes to the leader if one names
 // it. It returns nil when one has answered.
 func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *failure) {
-	targets := c.endpoints.choose(ctx, x.lane, x.itself, s.tries > 0)
+	targets := c.targets(ctx, x, s)
 	failed = nowhere()
 	redirected := false
-	for len(targets) > 0 && ctx.Err() == nil {
+	for len(targets) > 0 && (ctx.Err() == nil || x.streamed != nil) {
 		e := targets[0]
 		targets = targets[1:]
 		if s.started && !redirected && c.metrics != nil && !x.quiet {
@@ -172,6 +180,22 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 		}
 	}
 	return failed
+}
+
+// targets are the endpoints of a pass, in their order.
+func (c *remote) targets(ctx context.Context, x *exchange, s *course) []*endpoint {
+	if x.streamed != nil {
+		return c.endpoints.beginningWith(x.streamed.at, x.lane)
+	}
+	return c.endpoints.choose(ctx, x.lane, x.itself, s.tries > 0)
+}
+
+// age is how long the attempt on the stream has taken so far; 0 without one.
+func (c *remote) age(x *exchange) time.Duration {
+	if x.streamed == nil {
+		return 0
+	}
+	return c.clock.Now().Sub(x.streamed.sent)
 }
 
 // nowhere is what a pass fails with that had no endpoint to try.
@@ -243,7 +267,7 @@ func (c *remote) share(ctx context.Context, x *exchange, s *course, others int) 
 	}
 	share := c.cfg.RequestTimeout / 2
 	if deadline, ok := ctx.Deadline(); ok {
-		share = min(share, deadline.Sub(c.clock.Now())/2)
+		share = min(share, (deadline.Sub(c.clock.Now())+c.age(x))/2)
 	}
 	return max(share, minShare)
 }

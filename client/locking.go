@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -25,9 +26,28 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		return &AcquireResult{Error: detail}, err
 	}
 	defer call.end()
+	fault := faulty(checkAcquire(req))
+	var t streamed
+	if fault == nil {
+		t = c.tryStream(ctx, laneCalls, &callstream.Request{
+			Kind: callstream.Acquire, LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID,
+			Attempt: max(req.Attempt, 1), TTL: req.TTL, Wait: req.Wait, WaitTimeout: req.WaitTimeout,
+			Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
+		})
+	}
+	if t.is(callstream.Granted) {
+		lock := t.lock(req.LockID, req.ClientID)
+		took := c.succeeded(op, &t)
+		call.note(ctx, nil)
+		if req.Wait {
+			c.confirm(ctx, lock, t.sent, took)
+		}
+		return &AcquireResult{Acquired: true, Lock: lock}, nil
+	}
 	answer := new(pb.AcquireResponse)
 	x := &exchange{
-		op: op, method: pb.RaftLock_Acquire_FullMethodName, lane: laneCalls, fault: faulty(checkAcquire(req)),
+		op: op, method: pb.RaftLock_Acquire_FullMethodName, lane: laneCalls, fault: fault,
+		lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		wait: req.Wait, timeout: req.WaitTimeout, first: req.Attempt,
 		answer: answer, accepted: func() bool { return answer.GetAcquired() && answer.GetLock() != nil },
 		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, attempt, left) },
@@ -47,7 +67,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	}
 	result.Lock = lockOf(answer.GetLock(), x.sent)
 	if req.Wait {
-		c.confirm(ctx, result.Lock, x, durationOf(answer.GetLock().GetRemaining()))
+		c.confirm(ctx, result.Lock, x.sent, x.took)
 	}
 	return result, nil
 }
@@ -67,8 +87,9 @@ const waitedShare = 500
 // confirm asks once more how long a grant has left when it was waited for: its
 // end counts from when the attempt was sent, and most of the time since then was
 // the wait. An end that cannot be confirmed stays as it is, too early.
-func (c *remote) confirm(ctx context.Context, lock *Lock, x *exchange, remaining time.Duration) {
-	if x.took <= remaining/waitedShare {
+func (c *remote) confirm(ctx context.Context, lock *Lock, sent time.Time, took time.Duration) {
+	remaining := lock.ExpiresAt.Sub(sent)
+	if took <= remaining/waitedShare {
 		return
 	}
 	ctx, cancel := c.clock.WithTimeout(ctx, remaining)
@@ -82,7 +103,7 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, x *exchange, remaining
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
 		lock.ExpiresAt = read.sent.Add(durationOf(info.GetRemaining()))
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
-		lock.ExpiresAt = x.sent // it is over already
+		lock.ExpiresAt = sent // it is over already
 	}
 }
 
@@ -92,10 +113,20 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 		detail, err := c.count(op, nilRequest()).refuse(op)
 		return &ReleaseResult{Error: detail}, err
 	}
+	fault := faulty(checkIDs(req.LockID, req.ClientID))
+	var t streamed
+	if fault == nil && !req.Force {
+		t = c.tryStream(ctx, laneUrgent, &callstream.Request{Kind: callstream.Release, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})
+	}
+	if t.is(callstream.Released) {
+		result := &ReleaseResult{Released: true, WaiterPromoted: t.call.Reply.Promoted}
+		c.succeeded(op, &t)
+		return result, nil
+	}
 	answer := new(pb.ReleaseResponse)
 	f := c.run(ctx, &exchange{
 		op: op, method: pb.RaftLock_Release_FullMethodName, lane: laneUrgent,
-		fault: faulty(checkIDs(req.LockID, req.ClientID)),
+		fault: fault, lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		ask: always(&pb.ReleaseRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: printable(req.Reason, maxReason),
 		}),
@@ -129,10 +160,22 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 		detail, err := c.count(op, nilRequest()).refuse(op)
 		return &RenewResult{Error: detail}, err
 	}
+	fault := faulty(checkIDs(req.LockID, req.ClientID))
+	var t streamed
+	if fault == nil {
+		t = c.tryStream(ctx, laneUrgent, &callstream.Request{
+			Kind: callstream.Renew, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, TTL: req.NewTTL,
+		})
+	}
+	if t.is(callstream.Granted) {
+		lock := t.lock(req.LockID, req.ClientID)
+		c.succeeded(op, &t)
+		return &RenewResult{Renewed: true, Lock: lock}, nil
+	}
 	answer := new(pb.RenewResponse)
 	x := &exchange{
 		op: op, method: pb.RaftLock_Renew_FullMethodName, lane: laneUrgent,
-		fault: faulty(checkIDs(req.LockID, req.ClientID)),
+		fault: fault, lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		ask: always(&pb.RenewRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: askDuration(req.NewTTL),
 		}),

@@ -43,8 +43,8 @@ type pinger struct {
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
-// the member falls silent. The caller must call leave.
-func (c *remote) waitingAt(ctx context.Context, e *endpoint) (_ context.Context, leave func()) {
+// the member falls silent. It has waited for age already. The caller must call leave.
+func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pinger
@@ -52,7 +52,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint) (_ context.Context,
 		p = new(pinger)
 		p.ctx, p.end = context.WithCancelCause(context.Background())
 		e.pinger = p
-		p.first = c.clock.AfterFunc(pingInterval, func() { c.keepPinging(e, p) })
+		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
 	p.waits++
 	ctx, cancel := context.WithCancelCause(ctx)

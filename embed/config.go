@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/peerwire"
 	"github.com/raftlock/raftlock/internal/walstore"
 )
@@ -105,6 +106,13 @@ type Config struct {
 	// DialOptions are for an instance that runs as a client: credentials for
 	// Authorize, for example. They must not replace the dialer.
 	DialOptions []grpc.DialOption
+	// Stream says whether clients may send Acquire, Release and Renew on one stream,
+	// which is much faster. By default they may, unless ServerOptions is set: unary
+	// interceptors do not see calls on a stream. Set client.StreamOn only if none of
+	// your options has to check each call. Authorize always checks each call.
+	// Member.RegisterService never serves the stream. An instance that runs as a
+	// client uses Stream with DialOptions, as client.Config does.
+	Stream client.StreamMode
 	// AdvertiseClient is the address, host:port, at which this member serves
 	// programs that do not embed, as it is told to the other members and, while
 	// it leads, to clients. Default: the address that is listened on; when that
@@ -205,6 +213,9 @@ func (c *Config) validate() error {
 	}
 	if _, named := c.InitialCluster[c.Name]; !named && len(c.InitialCluster) > 0 && !c.Standalone {
 		fault("InitialCluster", "correct Name, or set ListenClient on all instances to run this one as a client")
+	}
+	if c.Stream < client.StreamAuto || c.Stream > client.StreamOff {
+		fault("Stream", "must be client.StreamAuto, client.StreamOn or client.StreamOff")
 	}
 	c.validatePeerCheck(fault)
 	c.validateStandalone(fault)

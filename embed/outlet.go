@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/lockservice"
@@ -59,6 +60,9 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 		listener: connlimit.New(cfg.ClientListener, cfg.Logger),
 		server:   lockservice.NewServer(service, nil, options...),
 		served:   make(chan struct{}),
+	}
+	if cfg.Stream == client.StreamOn || cfg.Stream == client.StreamAuto && len(cfg.ServerOptions) == 0 {
+		service.RegisterStream(o.server)
 	}
 	go func() {
 		err := o.server.Serve(o.listener)

@@ -2,6 +2,7 @@ package embed_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -36,6 +37,74 @@ func BenchmarkPairs(b *testing.B) {
 			b.ReportMetric(float64((cpuTime(b)-cpu).Microseconds())/float64(b.N), "cpu-µs/pair")
 		})
 	}
+}
+
+// ways are the two ways of a call over the network.
+var ways = []struct {
+	name string
+	mode client.StreamMode
+}{{"stream", client.StreamOn}, {"unary", client.StreamOff}}
+
+// BenchmarkRemotePairs is BenchmarkPairs for one client of the network, on the stream and
+// with unary calls. The processor time is that of the client and of the three members.
+func BenchmarkRemotePairs(b *testing.B) {
+	for _, workers := range []int{1, 64, 256, 1024} {
+		for _, way := range ways {
+			b.Run(fmt.Sprintf("workers=%d/%s", workers, way.name), func(b *testing.B) {
+				fsyncs := fsyncRate(b, 3)
+				leader := startBenchCluster(b)
+				c := dialBench(b, leader, way.mode)
+				first, cpu := applied(b, leader), cpuTime(b)
+				runPairs(b, c, workers, fsyncs)
+				b.ReportMetric(2*float64(b.N)/float64(applied(b, leader)-first), "commands/entry")
+				b.ReportMetric(float64((cpuTime(b)-cpu).Microseconds())/float64(b.N), "cpu-µs/pair")
+			})
+		}
+	}
+}
+
+// BenchmarkRemoteRefusals measures 256 callers that try a lock which is held.
+func BenchmarkRemoteRefusals(b *testing.B) {
+	for _, way := range ways {
+		b.Run(way.name, func(b *testing.B) {
+			c := dialBench(b, startBenchCluster(b), way.mode)
+			var left atomic.Int64
+			left.Store(int64(b.N))
+			var done sync.WaitGroup
+			cpu := cpuTime(b)
+			b.ReportAllocs()
+			b.ResetTimer()
+			for range 256 {
+				done.Go(func() {
+					for left.Add(-1) >= 0 {
+						_, err := c.Acquire(context.Background(), &client.AcquireRequest{LockID: "held", ClientID: "other"})
+						if !errors.Is(err, client.ErrLockHeld) {
+							b.Errorf("the error is %v", err)
+							return
+						}
+					}
+				})
+			}
+			done.Wait()
+			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "refusals/s")
+			b.ReportMetric(float64((cpuTime(b)-cpu).Microseconds())/float64(b.N), "cpu-µs/refusal")
+		})
+	}
+}
+
+// dialBench returns a client that is connected, and holds the lock "held".
+func dialBench(b *testing.B, m *embed.Member, mode client.StreamMode) client.Client {
+	c, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}, Stream: mode})
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { _ = c.Close() })
+	for range 20 {
+		if _, err := c.Acquire(b.Context(), &client.AcquireRequest{LockID: "held", ClientID: "holder", TTL: 5 * time.Minute}); err != nil {
+			b.Fatal(err)
+		}
+	}
+	return c
 }
 
 // cpuTime is what the process, the three members and the load, has used so far.
@@ -91,7 +160,7 @@ func worker(b *testing.B, c client.Client, id string, names []string, w int, lef
 	for i := w; left.Add(-1) >= 0; i++ {
 		begun := time.Now()
 		name := names[i%len(names)]
-		got, err := c.Acquire(ctx, &client.AcquireRequest{LockID: name, ClientID: id, Wait: true})
+		got, err := c.Acquire(ctx, &client.AcquireRequest{LockID: name, ClientID: id, TTL: 5 * time.Minute, Wait: true})
 		if err != nil {
 			b.Error(err)
 			return took
@@ -118,7 +187,9 @@ func startBenchCluster(b *testing.B) *embed.Member {
 	}
 	var members []*embed.Member
 	for name, l := range listeners {
-		m, err := embed.Open(embed.Config{Name: name, DataDir: filepath.Join(b.TempDir(), name), InitialCluster: cluster, PeerListener: l})
+		m, err := embed.Open(embed.Config{
+			Name: name, DataDir: filepath.Join(b.TempDir(), name), InitialCluster: cluster, PeerListener: l, ListenClient: "127.0.0.1:0",
+		})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -46,13 +46,16 @@ func TestPermissionsOfEveryMethod(t *testing.T) {
 		"RaftLock/GetStatus":        "rip rip rip ---",
 		"RaftLock/Health":           "rip rip rip ---",
 		"RaftLock/Ping":             "rip rip rip ---",
+		"Calls/Acquire":             "ri- --- --- ---", // on the stream
+		"Calls/Renew":               "ri- --- --- ---",
+		"Calls/Release":             "ri- --- --- ---",
 		"Members/List":              "--- --- rip ---",
 		"Members/Add":               "--- --- rip ---",
 		"Members/Remove":            "--- --- rip ---",
 		"Members/Replace":           "--- --- rip ---",
 		"Members/Transfer":          "--- --- rip ---",
 	}
-	if methods := len(pb.RaftLock_ServiceDesc.Methods) + len(pb.Members_ServiceDesc.Methods); len(table) != methods+2 {
+	if methods := len(pb.RaftLock_ServiceDesc.Methods) + len(pb.Members_ServiceDesc.Methods); len(table) != methods+2+3 {
 		t.Errorf("the table has %d rows for %d methods", len(table), methods)
 	}
 	var conns []*grpc.ClientConn
@@ -60,12 +63,10 @@ func TestPermissionsOfEveryMethod(t *testing.T) {
 		conns = append(conns, g.conn(identity, "n1"))
 	}
 	for row, want := range table {
-		method, _, _ := strings.Cut(row, " ")
 		var got strings.Builder
 		for _, conn := range conns {
 			for _, lock := range locks {
-				err := conn.Invoke(t.Context(), "/raftlock."+method, requestFor(row, lock), new(emptypb.Empty), grpc.WaitForReady(true))
-				if status.Code(err) == codes.PermissionDenied {
+				if !allowed(t, conn, row, lock) {
 					lock = "-"
 				}
 				got.WriteString(lock[:1])
@@ -86,6 +87,16 @@ func TestPermissionsOfEveryMethod(t *testing.T) {
 			t.Errorf("no line of the audit log has %q", words)
 		}
 	}
+}
+
+// allowed makes the call of a row, and reports whether the member admits it.
+func allowed(t *testing.T, conn *grpc.ClientConn, row, lock string) bool {
+	if method, ok := strings.CutPrefix(row, "Calls/"); ok {
+		return allowedOnStream(t, conn, method, lock)
+	}
+	method, _, _ := strings.Cut(row, " ")
+	err := conn.Invoke(t.Context(), "/raftlock."+method, requestFor(row, lock), new(emptypb.Empty), grpc.WaitForReady(true))
+	return status.Code(err) != codes.PermissionDenied
 }
 
 // requestFor makes a request that names the lock, if the method takes one.

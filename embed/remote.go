@@ -117,10 +117,14 @@ func dialMembers(cfg *Config, own *certificates) (*remote, error) {
 	if source != nil {
 		options = append(options, grpc.WithTransportCredentials(locate.Credentials{TransportCredentials: source.Credentials(nil)}))
 	}
+	stream := cfg.Stream
+	if stream == client.StreamAuto && len(cfg.DialOptions) == 0 {
+		stream = client.StreamOn // the options above have no interceptor
+	}
 	if err == nil {
 		r.locks, err = client.Dial(client.Config{
 			Endpoints: r.locator.Endpoints(), NoLookup: true, RequestTimeout: cfg.RequestTimeout,
-			DialOptions: append(options, cfg.DialOptions...), Logger: cfg.Logger,
+			DialOptions: append(options, cfg.DialOptions...), Logger: cfg.Logger, Stream: stream,
 		})
 	}
 	if err != nil {

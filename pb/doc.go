@@ -5,7 +5,8 @@
 // so that nothing in it is ever renumbered, renamed, retyped or given another
 // meaning; what is added gets a field number from 100 up. The tests hold every
 // number, and CI holds the generated files to the contract. members.proto has the
-// service raftlock.Members, for operators, by the same rules.
+// service raftlock.Members, for operators, by the same rules. stream.proto has the service
+// raftlock.Calls, which carries many calls on one stream.
 //
 // Most programs should use package client, which speaks this protocol and adds
 // retries, the way to the leader and a lock's local end. From here they need
@@ -17,5 +18,5 @@
 //
 // The package refuses everything else: it has no behaviour of its own, and
 // nothing in it is written by hand but this comment. Run `make gen` after a
-// change of either file.
+// change of one of them.
 package pb

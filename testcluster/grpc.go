@@ -41,6 +41,7 @@ func (c *Cluster) ClientConfig() client.Config {
 		cfg.Endpoints = append(cfg.Endpoints, clientAddress(i))
 	}
 	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(c.front.dial)}
+	cfg.Stream = client.StreamOn // as for a program without DialOptions
 	return cfg
 }
 
@@ -59,7 +60,8 @@ func (c *Cluster) Dial(cfg client.Config) *Client {
 	cl := &Client{cluster: c, machine: newMachine()}
 	cl.seen = c.watch.client(cl)
 	w := &wire{machine: cl.machine, front: c.front}
-	cfg.DialOptions = append(slices.Clone(cfg.DialOptions), grpc.WithContextDialer(w.dial), grpc.WithChainUnaryInterceptor(w.intercept))
+	cfg.DialOptions = append(slices.Clone(cfg.DialOptions), grpc.WithContextDialer(w.dial),
+		grpc.WithChainUnaryInterceptor(w.intercept), grpc.WithChainStreamInterceptor(w.interceptStream))
 	remote, err := client.Dial(cfg)
 	if err != nil {
 		c.tb.Fatalf("testcluster: dial: %v", err)
@@ -95,6 +97,7 @@ type door struct {
 func (f *front) open(address string, node *raftlock.Node, p process) {
 	service := lockservice.New(lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader})
 	d := &door{listener: bufconn.Listen(64 << 10), server: lockservice.NewServer(service, f.tls)}
+	service.RegisterStream(d.server)
 	d.serving.Go(func() { _ = d.server.Serve(stoppable{d.listener, p}) }) // until shut; it has nothing else to tell
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -63,17 +63,17 @@ func allPlaces(t *testing.T) []place {
 	return []place{
 		{"leader", nil, 1, func(_ *testing.T, c *testcluster.Cluster, leader, _ int) client.Client { return c.ClientOn(leader) }},
 		{"follower", nil, 1, func(_ *testing.T, c *testcluster.Cluster, _, follower int) client.Client { return c.ClientOn(follower) }},
-		{"remote, all members", grpcOnly(), 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
-			return remote(t, c, nil, 0, 1, 2)
+		{"remote, all members, unary", grpcOnly(), 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
+			return remoteBy(t, c, client.StreamOff, nil, 0, 1, 2)
 		}},
 		{"remote, leader", grpcOnly(), 1, func(t *testing.T, c *testcluster.Cluster, leader, _ int) client.Client {
-			return remote(t, c, nil, leader)
+			return streaming(t, remote(t, c, nil, leader))
 		}},
-		{"remote, follower", grpcOnly(), 1, func(t *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
-			return remote(t, c, nil, follower)
+		{"remote, follower, unary", grpcOnly(), 1, func(t *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
+			return remoteBy(t, c, client.StreamOff, nil, follower)
 		}},
 		{"remote over TLS", []testcluster.Option{testcluster.WithTLS(server)}, 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
-			return remote(t, c, trust, 0, 1, 2)
+			return streaming(t, remote(t, c, trust, 0, 1, 2))
 		}},
 	}
 }
@@ -83,7 +83,28 @@ func grpcOnly() []testcluster.Option { return []testcluster.Option{testcluster.W
 // remote is a client of the network that was told of some members.
 func remote(t *testing.T, c *testcluster.Cluster, trust *tls.Config, members ...int) client.Client {
 	t.Helper()
+	return remoteBy(t, c, client.StreamOn, trust, members...)
+}
+
+// streaming has a client open its stream to the leader. Its first calls are unary ones.
+// These are refused before they reach the log.
+func streaming(t *testing.T, cl client.Client) client.Client {
+	t.Helper()
+	for range 2 { // the first one finds the leader
+		_, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "none", ClientID: "none", NewTTL: -1})
+		wantError(t, err, client.ErrInvalidTTL, pb.ErrorCode_INVALID_TTL)
+		synctest.Wait()
+	}
+	if m := cl.GetMetrics(); m != nil {
+		m.Reset()
+	}
+	return cl
+}
+
+func remoteBy(t *testing.T, c *testcluster.Cluster, mode client.StreamMode, trust *tls.Config, members ...int) client.Client {
+	t.Helper()
 	cfg := c.ClientConfig()
+	cfg.Stream = mode
 	all := cfg.Endpoints
 	cfg.Endpoints = nil
 	for _, i := range members {

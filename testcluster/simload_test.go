@@ -29,7 +29,11 @@ type desk struct {
 func (l *lab) newDesk(name string, member int, remote bool) *desk {
 	d := &desk{name: name, lab: l}
 	if remote {
-		d.machine = l.c.Dial(l.c.ClientConfig())
+		cfg := l.c.ClientConfig()
+		if (l.seed+uint64(member))%3 == 0 { // the others use the stream
+			cfg.Stream = client.StreamOff
+		}
+		d.machine = l.c.Dial(cfg)
 	} else {
 		d.machine = l.c.ClientOn(member)
 	}

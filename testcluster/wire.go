@@ -47,6 +47,28 @@ func (w *wire) intercept(ctx context.Context, method string, req, reply any, con
 	return err
 }
 
+// interceptStream loses the answers on a stream: it breaks when one comes.
+func (w *wire) interceptStream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := open(ctx, desc, conn, method, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return lossyStream{stream, w.machine}, nil
+}
+
+type lossyStream struct {
+	grpc.ClientStream
+	machine *machine
+}
+
+func (s lossyStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if err == nil && s.machine.dropsAnswers() {
+		return status.Error(codes.Unavailable, "the connection broke before the answer")
+	}
+	return err
+}
+
 // wiredConn is a connection over a machine's line. Once that is cut nothing
 // comes through it any more, and nothing is said, until it breaks.
 type wiredConn struct {

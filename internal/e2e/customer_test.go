@@ -62,8 +62,12 @@ func runCustomer(text string) int {
 func (s *customer) run() (err error) {
 	policy := client.DefaultRetryPolicy()
 	policy.MaxRetries, policy.MaxBackoff = s.cfg.Retries, 300*time.Millisecond
+	mode := client.StreamAuto
+	if s.cfg.Seed%3 == 0 { // the others use the stream
+		mode = client.StreamOff
+	}
 	c, err := client.Dial(client.Config{
-		Endpoints: s.cfg.Endpoints, DialTimeout: time.Second, RequestTimeout: 3 * time.Second, RetryPolicy: policy,
+		Endpoints: s.cfg.Endpoints, DialTimeout: time.Second, RequestTimeout: 3 * time.Second, RetryPolicy: policy, Stream: mode,
 	})
 	if err != nil {
 		return err

@@ -53,6 +53,9 @@ var rules = map[string]rule{
 	pb.Members_Replace_FullMethodName:  needs(access.Administer),
 	pb.Members_Transfer_FullMethodName: needs(access.Administer),
 
+	// Each call on the stream is admitted as the unary call that it stands for.
+	pb.Calls_Open_FullMethodName: known,
+
 	// These tell nothing about locks.
 	pb.RaftLock_Ping_FullMethodName:                                  known,
 	healthpb.Health_Check_FullMethodName:                             known,

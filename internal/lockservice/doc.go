@@ -9,6 +9,8 @@
 //
 // Every call passes a guard.Gate first, also health and reflection.
 //
+// RegisterStream adds pb.Calls, which carries the three frequent calls on one stream.
+//
 // # Answers
 //
 // What the table of locks decides is part of the answer, with gRPC status OK;

@@ -59,7 +59,9 @@ func inBand(detail *pb.ErrorDetail) bool {
 }
 
 // statusOf is the gRPC error that carries a detail.
-func statusOf(detail *pb.ErrorDetail) error {
+func statusOf(detail *pb.ErrorDetail) error { return statusWith(statusCodeOf(detail), detail) }
+
+func statusCodeOf(detail *pb.ErrorDetail) codes.Code {
 	code, ok := statusOfCode[detail.Code]
 	if !ok {
 		code = codes.FailedPrecondition // a decision, where the answer has no place for one
@@ -67,7 +69,7 @@ func statusOf(detail *pb.ErrorDetail) error {
 			code = codes.Internal
 		}
 	}
-	return statusWith(code, detail)
+	return code
 }
 
 func statusWith(code codes.Code, detail *pb.ErrorDetail) error {

@@ -38,19 +38,27 @@ func newRPCCounters() (list []*rpcCounter) {
 
 // counted returns handle with the counter of its method around it.
 func (s *Service) counted(service, method string, handle grpc.MethodHandler) grpc.MethodHandler {
+	c := s.counter(service, method)
+	if c == nil {
+		return handle
+	}
+	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+		c.start()
+		begun := s.clock.Now()
+		answer, err := handle(srv, ctx, decode, interceptor)
+		c.finish(status.Code(err), s.clock.Now().Sub(begun))
+		return answer, err
+	}
+}
+
+// counter is nil for a method that is not counted.
+func (s *Service) counter(service, method string) *rpcCounter {
 	for _, c := range s.rpcs {
-		if c.service != service || c.method != method {
-			continue
-		}
-		return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-			c.start()
-			begun := s.clock.Now()
-			answer, err := handle(srv, ctx, decode, interceptor)
-			c.finish(status.Code(err), s.clock.Now().Sub(begun))
-			return answer, err
+		if c.service == service && c.method == method {
+			return c
 		}
 	}
-	return handle
+	return nil
 }
 
 func (c *rpcCounter) start() {

@@ -266,7 +266,7 @@ func (s *Service) carry(ctx context.Context, waits bool, run func(context.Contex
 	}
 	if err := run(call); err != nil {
 		detail := s.detailOf(err)
-		s.explain(ctx, call, detail)
+		s.explain(ctx.Err(), call, detail)
 		return refusal{detail}
 	}
 	return nil
@@ -300,17 +300,17 @@ func (s *Service) hasLeader() bool {
 }
 
 // explain corrects a detail by what only the service knows: why the call's
-// context ended, and where the leader is.
-func (s *Service) explain(ctx, call context.Context, detail *pb.ErrorDetail) {
+// context ended, and where the leader is. ended is the error of the caller's own context.
+func (s *Service) explain(ended error, call context.Context, detail *pb.ErrorDetail) {
 	_, unsettled := detail.Details[detailOutcome]
 	switch {
 	case detail.Code == pb.ErrorCode_NOT_LEADER:
 		s.pointToLeader(detail)
 	case call.Err() == nil || !unsettled || inBand(detail):
-	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+	case errors.Is(ended, context.DeadlineExceeded):
 		detail.Code = pb.ErrorCode_TIMEOUT
 		detail.Message = client.ErrTimeout.Error() + ": the deadline of the call has passed"
-	case ctx.Err() == nil:
+	case ended == nil:
 		why := "the member is closing"
 		if s.leaving.Err() == nil {
 			why = "the member has lost the cluster"

@@ -1,0 +1,320 @@
+package callstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/pb"
+)
+
+const (
+	// maxWorkers and maxUnsentOfAll bound all streams of a server together. Beyond them,
+	// calls are declined.
+	maxWorkers     = 32_768
+	maxUnsentOfAll = 64 << 20
+	// A stream ends when its client leaves maxUnsent bytes unread, or takes longer than
+	// sendLimit to make room for one message.
+	maxUnsent = 4 << 20
+	sendLimit = 10 * time.Second
+	// penalty is how long a stream that broke a rule stays open without being read. It
+	// slows down a client that opens the next one at once.
+	penalty = time.Second
+	// idleLimit is how long a worker stays without a call, at least.
+	idleLimit = time.Second
+)
+
+// Handler makes the calls of one stream. Its methods are called concurrently.
+type Handler interface {
+	// Call makes a call and returns its reply. It may block, but must not panic or keep
+	// ctx or req. If ctx ends, its cause is callctx.ErrConnectionLost. After the caller's
+	// deadline, the cause is also context.DeadlineExceeded.
+	Call(ctx context.Context, req *Request) Reply
+	// Headers returns the id of the cluster and the address of its leader. It must not block.
+	Headers() (cluster, leader string)
+}
+
+// Server is the member's end of all streams.
+type Server struct {
+	Clock clock.Clock
+
+	workers, unsent atomic.Int64
+}
+
+// session is one stream. The reader never waits for a call or for the writer, so a renewal
+// never stands behind a wait.
+type session struct {
+	server  *Server
+	wire    pb.Calls_OpenServer
+	handler Handler
+	base    context.Context // has the values of the stream, and does not end
+	wake    chan struct{}   // there is something to send
+	hired   chan struct{}   // there is a new worker
+	ended   chan error      // takes the first reason to end
+	working sync.WaitGroup
+
+	cancels int // how many the client may still send; belongs to the reader
+
+	mu struct {
+		sync.Mutex
+		leaving, closed bool
+		out             outbox
+		open            [2 * window]bool // by tag: the writer has not taken the reply yet
+		replied         []int32          // the tags in out
+		busy            map[int32]*worker
+		idle            []*worker
+		unneeded        int // the least len(idle) since the last trim
+	}
+}
+
+// violation is a rule that the client has broken.
+type violation struct{ error }
+
+// Serve serves a stream until it breaks, or until leave is closed. After leave, it ends the
+// waits, declines new calls, and returns when the other calls have their replies.
+func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan struct{}) error {
+	x := &session{
+		server: s, wire: wire, handler: handler, base: context.WithoutCancel(wire.Context()),
+		wake: make(chan struct{}, 1), hired: make(chan struct{}, 1), ended: make(chan error, 1),
+	}
+	x.mu.busy = map[int32]*worker{}
+	// gRPC unblocks these two only after this function has returned.
+	go func() { x.end(x.read()) }()
+	go func() { x.end(x.write()) }()
+	err := x.supervise(leave)
+	x.close()
+	if _, ok := errors.AsType[violation](err); !ok {
+		return err
+	}
+	pause := s.Clock.NewTimer(penalty)
+	defer pause.Stop()
+	select {
+	case <-pause.C:
+	case <-leave:
+	case <-wire.Context().Done():
+	}
+	return status.Errorf(codes.InvalidArgument, "the stream breaks a rule: %v", err)
+}
+
+func (x *session) end(why error) {
+	select {
+	case x.ended <- why:
+	default:
+	}
+}
+
+// supervise returns why the stream ends. An idle stream has no timer.
+func (x *session) supervise(leave <-chan struct{}) error {
+	trim := x.server.Clock.NewTimer(idleLimit)
+	defer trim.Stop()
+	for trimming := true; ; {
+		select {
+		case err := <-x.ended:
+			return err
+		case <-leave:
+			leave = nil
+			x.leave()
+		case <-x.hired:
+			if !trimming {
+				trimming = true
+				trim.Reset(idleLimit)
+			}
+		case <-trim.C:
+			if trimming = x.trim(); trimming {
+				trim.Reset(idleLimit)
+			}
+		}
+	}
+}
+
+func (x *session) leave() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.leaving = true
+	for _, w := range x.mu.busy {
+		if w.req.Wait {
+			w.lose()
+		}
+	}
+	signal(x.wake)
+}
+
+// close ends all calls as calls whose connection is lost, and waits for the workers.
+func (x *session) close() {
+	x.mu.Lock()
+	x.mu.closed = true
+	for _, w := range x.mu.busy {
+		w.lose()
+	}
+	x.dismiss(len(x.mu.idle))
+	x.server.unsent.Add(-int64(x.mu.out.bytes))
+	x.mu.out = outbox{}
+	x.mu.Unlock()
+	x.working.Wait()
+}
+
+func (x *session) read() error {
+	const atOnce = 128 // bounds what a stream keeps while it is idle
+	var requests []Request
+	var workers []*worker
+	var d decoder
+	var err error
+	for {
+		if len(d.rest) == 0 {
+			if d.rest, err = x.receive(); err != nil {
+				return err
+			}
+		}
+		for requests = requests[:0]; len(d.rest) > 0 && len(requests) < atOnce; {
+			requests = append(requests, d.request())
+		}
+		if d.err != nil {
+			return violation{d.err}
+		}
+		workers, err = x.take(requests, workers[:0])
+		for _, w := range workers {
+			w.next <- struct{}{}
+		}
+		if err != nil {
+			return err
+		}
+		clear(requests)
+		clear(workers)
+	}
+}
+
+func (x *session) receive() ([]byte, error) {
+	frame, err := x.wire.Recv()
+	if size := len(frame.GetItems()); err == nil && (size == 0 || size > maxFrame) {
+		err = violation{fmt.Errorf("a message has %d bytes of items", size)}
+	}
+	return frame.GetItems(), err
+}
+
+// take gives requests to workers, and adds those to a list. The caller must wake them.
+func (x *session) take(requests []Request, workers []*worker) ([]*worker, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.mu.closed {
+		return workers, context.Canceled
+	}
+	for i := range requests {
+		req := &requests[i]
+		if err := x.check(req); err != nil {
+			return workers, violation{err}
+		}
+		if req.Kind == cancel {
+			if w := x.mu.busy[req.tag]; w != nil { // otherwise its reply is on the way
+				w.lose()
+			}
+			continue
+		}
+		x.mu.open[req.tag] = true
+		w := x.worker()
+		if w == nil {
+			x.queue(&Reply{Kind: Declined, tag: req.tag})
+			continue
+		}
+		w.req, x.mu.busy[req.tag] = *req, w
+		workers = append(workers, w)
+	}
+	return workers, nil
+}
+
+// check holds the client to its windows, and to one cancel for each call. x.mu is held.
+func (x *session) check(req *Request) error {
+	switch {
+	case req.Kind == cancel && x.cancels == 0:
+		return errors.New("it has more cancels than calls")
+	case req.Kind == cancel:
+		x.cancels--
+	case req.tag%2 != req.Kind.lane():
+		return fmt.Errorf("tag %d is for another kind of call", req.tag)
+	case x.mu.open[req.tag]:
+		return fmt.Errorf("tag %d is in use", req.tag)
+	default:
+		x.cancels = min(x.cancels+1, 4*window) // more than a client can have open
+	}
+	return nil
+}
+
+// queue gives a reply to the writer. x.mu is held.
+func (x *session) queue(reply *Reply) {
+	out := &x.mu.out
+	before := out.bytes
+	if before == 0 {
+		signal(x.wake)
+	}
+	out.last = appendReply(out.last, reply)
+	out.added()
+	x.mu.replied = append(x.mu.replied, reply.tag)
+	x.server.unsent.Add(int64(out.bytes - before))
+	if out.bytes > maxUnsent {
+		x.endUnread()
+	}
+}
+
+func (x *session) endUnread() {
+	x.end(status.Error(codes.ResourceExhausted, "the client does not read its replies"))
+}
+
+// write sends the greeting, and then the replies. It returns nil after the last message.
+func (x *session) write() error {
+	limit := x.server.Clock.AfterFunc(sendLimit, x.endUnread)
+	defer limit.Stop()
+	frames, bytes, last := [][]byte{nil}, 0, false
+	for {
+		err := x.send(frames, last, limit)
+		x.server.unsent.Add(-int64(bytes))
+		if err != nil || last {
+			return err
+		}
+		select {
+		case <-x.wake:
+		case <-x.wire.Context().Done():
+			return x.wire.Context().Err()
+		}
+		runtime.Gosched() // calls that were answered together shall share a message
+		frames, bytes, last = x.takeReplies()
+	}
+}
+
+func (x *session) send(frames [][]byte, last bool, limit clock.Timer) error {
+	defer limit.Stop()
+	cluster, leader := x.handler.Headers()
+	for i, items := range frames {
+		limit.Reset(sendLimit)
+		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: last && i == len(frames)-1}
+		if err := x.wire.Send(frame); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeReplies empties the outbox, and frees the tags. last says that each call that was
+// made has its reply now, and that no more are made.
+func (x *session) takeReplies() (frames [][]byte, bytes int, last bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.mu.closed { // replies are lost: the stream must not end as if all were sent
+		return nil, 0, false
+	}
+	for _, tag := range x.mu.replied {
+		x.mu.open[tag] = false
+	}
+	x.mu.replied = x.mu.replied[:0]
+	bytes, last = x.mu.out.bytes, x.mu.leaving && len(x.mu.busy) == 0
+	if frames = x.mu.out.take(); last && frames == nil {
+		frames = [][]byte{nil}
+	}
+	return frames, bytes, last
+}

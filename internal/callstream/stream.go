@@ -1,0 +1,362 @@
+package callstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+const (
+	// Briefly is how long WaitBriefly takes at most. It gives up after half of that, at the
+	// earliest.
+	Briefly = 100 * time.Millisecond
+
+	// maxMetadata keeps large calls off the stream, where they would delay renewals.
+	maxMetadata = 1 << 10
+	// maxQueued is how many bytes may wait to be sent before acquires take the other way.
+	maxQueued = 256 << 10
+)
+
+// Stream is the client's end of a stream. All methods may be called concurrently.
+type Stream struct {
+	heard func(cluster, leader string) error
+	wake  chan struct{} // there is something to send
+	done  chan struct{}
+	pool  sync.Pool   // of *Call
+	open  atomic.Bool // changes only under mu
+
+	mu struct {
+		sync.Mutex
+		greeted bool
+		out     outbox
+		batch   uint64 // counts what the writer has taken from out
+		slots   [2][]slot
+		free    [2][]int32 // tags
+
+		// One timer serves WaitBriefly of all calls.
+		sweeper  *time.Timer
+		sweeping bool
+		sweeps   uint64
+	}
+}
+
+// slot is a tag. It stays in use until the reply has come, even if the caller has left.
+type slot struct {
+	used bool
+	call *Call // nil if the caller has left
+}
+
+// Call is a call on a stream. It belongs to one goroutine, which must call Wait unless
+// WaitBriefly has returned true.
+type Call struct {
+	// Reply and Err are set when a wait has returned true. Err says why the stream broke.
+	// The outcome of the call is unknown then.
+	Reply Reply
+	Err   error
+
+	stream *Stream
+	events chan bool // at most one false from the sweeper, then true when the call is over
+	over   bool      // true was received
+	tag    int32
+	batch  uint64
+	sweeps uint64 // of the stream, when the call began
+}
+
+// Open opens a stream in the background. The stream ends with ctx, or with the connection.
+// heard is called for each message of the member. If it returns an error, the replies in
+// that message are dropped, and the stream ends.
+func Open(ctx context.Context, conn grpc.ClientConnInterface, heard func(cluster, leader string) error) *Stream {
+	s := &Stream{heard: heard, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	go func() {
+		defer close(s.done)
+		s.run(ctx, conn)
+	}()
+	return s
+}
+
+// Done is closed when the stream and its goroutines have ended.
+func (s *Stream) Done() <-chan struct{} { return s.done }
+
+// IsOpen reports whether the stream takes calls.
+func (s *Stream) IsOpen() bool { return s.open.Load() }
+
+// WasOpen reports whether the member has accepted the stream.
+func (s *Stream) WasOpen() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.greeted
+}
+
+// Start sends a call. It never blocks. It returns nil if the stream is not open, or has no
+// room for this call. The request must be within the bounds of package input.
+func (s *Stream) Start(req *Request) *Call {
+	if sizeOf(req.Metadata) > maxMetadata {
+		return nil
+	}
+	c, ok := s.pool.Get().(*Call)
+	if !ok {
+		c = &Call{stream: s, events: make(chan bool, 2)}
+	}
+	s.mu.Lock()
+	if !s.open.Load() || req.Kind == Acquire && s.mu.out.bytes > maxQueued || !s.assign(c, req.Kind.lane()) {
+		s.mu.Unlock()
+		s.pool.Put(c)
+		return nil
+	}
+	req.tag, c.batch, c.sweeps = c.tag, s.mu.batch, s.mu.sweeps
+	s.queue(req)
+	if !s.mu.sweeping {
+		s.mu.sweeping = true
+		s.mu.sweeper.Reset(Briefly / 2)
+	}
+	s.mu.Unlock()
+	return c
+}
+
+func sizeOf(m map[string]string) (size int) {
+	for key, value := range m {
+		size += len(key) + len(value)
+	}
+	return size
+}
+
+// assign gives a call a tag, if its lane has one. s.mu is held.
+func (s *Stream) assign(c *Call, lane int32) bool {
+	switch free, slots := s.mu.free[lane], s.mu.slots[lane]; {
+	case len(free) > 0:
+		c.tag, s.mu.free[lane] = free[len(free)-1], free[:len(free)-1]
+	case len(slots) < window:
+		c.tag, s.mu.slots[lane] = 2*int32(len(slots))+lane, append(slots, slot{})
+	default:
+		return false
+	}
+	*s.slot(c.tag) = slot{used: true, call: c}
+	return true
+}
+
+// slot is nil for a tag that was never assigned. s.mu is held.
+func (s *Stream) slot(tag int32) *slot {
+	if slots := s.mu.slots[tag%2]; int(tag/2) < len(slots) {
+		return &slots[tag/2]
+	}
+	return nil
+}
+
+// queue gives an item to the writer. s.mu is held.
+func (s *Stream) queue(req *Request) {
+	out := &s.mu.out
+	if out.bytes == 0 {
+		signal(s.wake)
+	}
+	out.last = appendRequest(out.last, req)
+	out.added()
+}
+
+// sweep ends WaitBriefly of the calls that were open at the sweep before.
+func (s *Stream) sweep() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.sweeps++
+	s.mu.sweeping = false
+	s.eachCall(func(c *Call) {
+		switch s.mu.sweeps - c.sweeps {
+		case 1:
+			s.mu.sweeping = true
+		case 2:
+			c.events <- false
+		}
+	})
+	if s.mu.sweeping {
+		s.mu.sweeper.Reset(Briefly / 2)
+	}
+}
+
+// eachCall visits the calls for which somebody waits. s.mu is held.
+func (s *Stream) eachCall(visit func(*Call)) {
+	for _, slots := range s.mu.slots {
+		for _, slot := range slots {
+			if slot.call != nil {
+				visit(slot.call)
+			}
+		}
+	}
+}
+
+// WaitBriefly reports whether the call is over within a short time, and before ctx ends.
+// Most calls are, and so need no timer of their own.
+func (c *Call) WaitBriefly(ctx context.Context) bool {
+	if ctx.Done() == nil {
+		c.over = <-c.events
+		return c.over
+	}
+	select {
+	case c.over = <-c.events:
+	case <-ctx.Done():
+	}
+	return c.over
+}
+
+// Wait waits until the call is over. If ctx ends first, it cancels the call and returns
+// false. The outcome of the call is unknown then.
+func (c *Call) Wait(ctx context.Context) bool {
+	for !c.over && ctx.Err() == nil {
+		c.WaitBriefly(ctx)
+	}
+	if !c.over && c.leave() {
+		return false
+	}
+	for !c.over { // the reader has the reply already
+		c.over = <-c.events
+	}
+	return true
+}
+
+// leave cancels the call, unless it is over.
+func (c *Call) leave() bool {
+	s := c.stream
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	slot := s.slot(c.tag)
+	if slot == nil || slot.call != c {
+		return false
+	}
+	slot.call = nil
+	s.queue(&Request{Kind: cancel, tag: c.tag})
+	return true
+}
+
+// Recycle keeps a call that is over for reuse. Do not use it afterwards.
+func (c *Call) Recycle() {
+	*c = Call{stream: c.stream, events: c.events}
+	c.stream.pool.Put(c)
+}
+
+// run opens the stream, and reads from it until it ends.
+func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
+	ctx, stop := context.WithCancel(ctx)
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer stop()
+	wire, err := pb.NewCallsClient(conn).Open(ctx)
+	if err != nil {
+		return // the calls go the other way, and tell what is wrong
+	}
+	hello, err := wire.Recv() // only now does a member without the service say so
+	if err != nil || hello.GetLast() || s.heard(hello.GetCluster(), hello.GetLeader()) != nil {
+		return
+	}
+	s.mu.Lock()
+	s.open.Store(true)
+	s.mu.greeted, s.mu.sweeping = true, true
+	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
+	s.mu.Unlock()
+	writer.Go(func() {
+		if s.write(ctx, wire) != nil {
+			s.shut() // the reader learns why, after the replies that have come
+		}
+	})
+	s.end(s.read(wire))
+}
+
+func (s *Stream) shut() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open.Store(false)
+}
+
+// write sends what the callers queue. They never send themselves: that can block.
+func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
+	for {
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		runtime.Gosched() // callers that were woken together shall share a message
+		s.mu.Lock()
+		frames := s.mu.out.take()
+		s.mu.batch++
+		s.mu.Unlock()
+		for _, items := range frames {
+			if err := wire.Send(&pb.Requests{Items: items}); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// read hands out replies. It returns nil after the member's last message.
+func (s *Stream) read(wire pb.Calls_OpenClient) error {
+	var replies []Reply
+	var calls []*Call
+	for {
+		frame, err := wire.Recv()
+		if err != nil {
+			return errors.New(status.Convert(err).Message())
+		}
+		if err := s.heard(frame.GetCluster(), frame.GetLeader()); err != nil {
+			return err
+		}
+		d := decoder{rest: frame.GetItems()}
+		for replies = replies[:0]; len(d.rest) > 0 && len(replies) <= 2*window; {
+			replies = append(replies, d.reply())
+		}
+		if d.err != nil {
+			return d.err
+		}
+		calls, err = s.match(replies, calls[:0])
+		for _, c := range calls {
+			c.events <- true
+		}
+		if err != nil || frame.GetLast() {
+			return err
+		}
+		clear(replies)
+	}
+}
+
+// match gives each reply to its call, frees the tags, and adds the calls to a list.
+func (s *Stream) match(replies []Reply, calls []*Call) ([]*Call, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range replies {
+		tag := replies[i].tag
+		found := s.slot(tag)
+		if found == nil || !found.used {
+			return calls, fmt.Errorf("the member answers call %d, which is not open", tag)
+		}
+		if found.call != nil {
+			found.call.Reply = replies[i]
+			calls = append(calls, found.call)
+		}
+		*found = slot{}
+		s.mu.free[tag%2] = append(s.mu.free[tag%2], tag)
+	}
+	return calls, nil
+}
+
+// end ends all calls. broken is nil if the member has said that it did not make them.
+func (s *Stream) end(broken error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.eachCall(func(c *Call) {
+		if sent := c.batch != s.mu.batch; sent && broken != nil {
+			c.Err = broken
+		} else {
+			c.Reply.Kind = Declined
+		}
+		c.events <- true
+	})
+	s.open.Store(false)
+	s.mu.out, s.mu.slots = outbox{}, [2][]slot{}
+	s.mu.sweeper.Stop()
+}

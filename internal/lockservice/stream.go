@@ -1,0 +1,232 @@
+package lockservice
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// RegisterStream registers pb.Calls, the stream for Acquire, Release and Renew. The server's
+// unary interceptors do not see these calls. The gate does. Drain the service before
+// GracefulStop, which waits for streams.
+func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
+	f := &streams{service: s, server: callstream.Server{Clock: s.clock}}
+	name := pb.RaftLock_ServiceDesc.ServiceName
+	f.methods = [...]streamMethod{
+		callstream.Acquire: {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire"), s.streamAcquire},
+		callstream.Release: {pb.RaftLock_Release_FullMethodName, s.counter(name, "Release"), s.streamRelease},
+		callstream.Renew:   {pb.RaftLock_Renew_FullMethodName, s.counter(name, "Renew"), s.streamRenew},
+	}
+	pb.RegisterCallsServer(registrar, f)
+}
+
+// streamMethod is the unary method that a call on the stream is checked and counted as.
+type streamMethod struct {
+	name    string
+	counter *rpcCounter
+	run     func(context.Context, *callstream.Request) (callstream.Reply, error)
+}
+
+// streams serves pb.Calls.
+type streams struct {
+	pb.UnimplementedCallsServer
+	service *Service
+	server  callstream.Server
+	methods [callstream.Renew + 1]streamMethod // by kind
+}
+
+// Open serves one stream. The cluster is checked once: a member's id never changes.
+func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
+	s, ctx := f.service, wire.Context()
+	defer func() {
+		if p := recover(); p != nil {
+			err = s.panicked(p)
+		}
+	}()
+	if _, _, err := s.admit(ctx, pb.Calls_Open_FullMethodName, nil); err != nil {
+		return err
+	}
+	if err := s.checkCluster(ctx); err != nil {
+		return err
+	}
+	leaving, leave := context.WithCancel(s.leaving)
+	defer leave()
+	return f.server.Serve(wire, &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave}, leaving.Done())
+}
+
+// streamCalls makes the calls of one stream. Each takes the steps of a unary call.
+type streamCalls struct {
+	*streams
+	caller   guard.Call  // without a method and a lock
+	leave    func()      // ends the stream
+	stranger atomic.Bool // the gate no longer accepts the caller
+
+	refusals struct {
+		sync.Mutex
+		since time.Time
+		count int
+	}
+}
+
+// Headers implements callstream.Handler.
+func (c *streamCalls) Headers() (cluster, leader string) {
+	if c.stranger.Load() {
+		return "", ""
+	}
+	_, leader = c.service.cfg.Leader()
+	return c.service.cfg.Cluster(), leader
+}
+
+// Call implements callstream.Handler.
+func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstream.Reply {
+	method, clock := &c.methods[req.Kind], c.service.clock
+	method.counter.start()
+	begun := clock.Now()
+	reply := c.call(ctx, method, req)
+	code := codes.OK
+	switch reply.Kind {
+	case callstream.Failed:
+		code = statusCodeOf(reply.Error)
+	case callstream.Declined:
+		code = codes.Unavailable
+	}
+	method.counter.finish(code, clock.Now().Sub(begun))
+	return reply
+}
+
+func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *callstream.Request) (reply callstream.Reply) {
+	s := c.service
+	defer func() {
+		if p := recover(); p != nil {
+			reply = callstream.Reply{Kind: callstream.Failed, Error: detailIn(s.panicked(p))}
+		}
+	}()
+	call := c.caller
+	call.Lock, call.Method = req.LockID, method.name
+	admitted, err := s.gate.Admit(ctx, call)
+	if err != nil {
+		return c.notAdmitted(ctx, err)
+	}
+	if s.begin() != nil {
+		return callstream.Reply{Kind: callstream.Declined}
+	}
+	defer s.end()
+	if reply, err = method.run(admitted, req); err == nil {
+		return reply
+	}
+	reply.Kind, reply.Error = callstream.Failed, s.detailOf(err)
+	var deadline error
+	if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+		deadline = context.DeadlineExceeded
+	}
+	if s.explain(deadline, ctx, reply.Error); inBand(reply.Error) {
+		reply.Kind = callstream.Refused
+	}
+	return reply
+}
+
+// promptRefusals is how many refusals of the gate a stream gets at once in a second.
+const promptRefusals = 100
+
+// notAdmitted is the reply to a call that the gate has refused. After many of them, it waits
+// until the second is over. The call keeps its tag meanwhile, so a client that ignores its
+// limits cannot keep the member busy with refusals.
+func (c *streamCalls) notAdmitted(ctx context.Context, err error) callstream.Reply {
+	s := c.service
+	if errors.Is(err, guard.ErrUnknownCaller) {
+		// The credentials of the stream may be out of date. A unary call brings new ones.
+		c.stranger.Store(true)
+		c.leave()
+		return callstream.Reply{Kind: callstream.Declined}
+	}
+	if delay := c.countRefusal(s.clock.Now()); delay > 0 {
+		timer := s.clock.NewTimer(delay)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+		case <-s.leaving.Done():
+		}
+	}
+	return callstream.Reply{Kind: callstream.Failed, Error: s.detailOf(err)}
+}
+
+func (c *streamCalls) countRefusal(now time.Time) (delay time.Duration) {
+	r := &c.refusals
+	r.Lock()
+	defer r.Unlock()
+	if now.Sub(r.since) >= time.Second {
+		r.since, r.count = now, 0
+	}
+	if r.count++; r.count <= promptRefusals {
+		return 0
+	}
+	return time.Second - now.Sub(r.since)
+}
+
+// detailIn returns the detail of an error of statusOf.
+func detailIn(err error) *pb.ErrorDetail {
+	for _, d := range status.Convert(err).Details() {
+		if detail, ok := d.(*pb.ErrorDetail); ok {
+			return detail
+		}
+	}
+	return &pb.ErrorDetail{Code: pb.ErrorCode_INTERNAL_ERROR}
+}
+
+func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+	ask := &client.AcquireRequest{
+		LockID: req.LockID, ClientID: req.ClientID, TTL: req.TTL, Wait: req.Wait,
+		Priority: req.Priority, Metadata: req.Metadata, RequestID: req.RequestID, Attempt: req.Attempt,
+		Weight: req.Weight, Limit: req.Limit,
+	}
+	if ask.Wait {
+		ask.WaitTimeout = req.WaitTimeout
+	}
+	result, err := s.locks.Acquire(ctx, ask)
+	switch {
+	case err == nil:
+		return s.granted(result.Lock), nil
+	case result == nil:
+		return callstream.Reply{}, err
+	}
+	return callstream.Reply{Advice: advice(result.BackoffAdvice)}, err
+}
+
+func (s *Service) streamRelease(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+	result, err := s.locks.Release(ctx, &client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})
+	if err != nil {
+		return callstream.Reply{}, err
+	}
+	return callstream.Reply{Kind: callstream.Released, Promoted: result.WaiterPromoted}, nil
+}
+
+func (s *Service) streamRenew(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+	result, err := s.locks.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, NewTTL: req.TTL})
+	if err != nil {
+		return callstream.Reply{}, err
+	}
+	return s.granted(result.Lock), nil
+}
+
+func (s *Service) granted(l *client.Lock) callstream.Reply {
+	reply := callstream.Reply{
+		Kind: callstream.Granted, Version: l.Version, Floor: l.Floor, Metadata: l.Metadata,
+		Remaining: max(0, l.ExpiresAt.Sub(s.clock.Now())),
+	}
+	if !l.AcquiredAt.IsZero() {
+		reply.AcquiredAt = l.AcquiredAt.UnixMicro()
+	}
+	return reply
+}

@@ -66,6 +66,7 @@ func plagues() []fault {
 		{"lost unsynced writes", func(n *nemesis) bool { return n.stop(n.member(), n.c.LoseUnsynced) }},
 		{"restart of all", done((*nemesis).restartAll)},
 		{"pause", (*nemesis).pause},
+		{"silent member", done((*nemesis).silence)},
 		{"isolation", done(func(n *nemesis) { n.c.Isolate(n.member()) })},
 		{"partition", done((*nemesis).partition)},
 		{"cut link", done((*nemesis).cutLink)},
@@ -87,6 +88,7 @@ func plagues() []fault {
 		{"transfer", (*nemesis).transfer},
 		{"add", (*nemesis).add},
 		{"remove", (*nemesis).remove},
+		{"replace", (*nemesis).replace},
 	}
 }
 
@@ -100,7 +102,7 @@ func faultKinds() (kinds []string) {
 			kinds = append(kinds, f.kind)
 		}
 	}
-	return kinds
+	return append(kinds, "first start")
 }
 
 // rage strikes for a while. After some strikes there is peace for a moment, or

@@ -165,6 +165,9 @@ func newLab(t *testing.T, seed uint64) *lab {
 }
 
 func (l *lab) run() {
+	if l.seed%2 == 0 {
+		l.nemesis.firstStart()
+	}
 	for i := range 2 * len(l.desks) {
 		w := &worker{lab: l, name: fmt.Sprint("w", i), desk: l.desks[i%len(l.desks)], dice: rand.New(rand.NewPCG(l.seed, uint64(i+1)))}
 		l.work.Go(w.run)
@@ -246,9 +249,10 @@ func (l *lab) ends(ctx context.Context, i int) error {
 // takes back.
 func (l *lab) serves(ctx context.Context, i int) error {
 	err := fmt.Errorf("it is down")
+	lock := fmt.Sprintf("served by %s at %v", memberName(i), time.Since(l.begun)) // its RequestIDs are new
 	for try := 0; ctx.Err() == nil; try++ {
 		if n := l.c.Running(i); n != nil {
-			fault := l.usesOnce(ctx, n.Client(), fmt.Sprint("served by ", memberName(i)), try)
+			fault := l.usesOnce(ctx, n.Client(), lock, try)
 			if fault == nil {
 				return nil
 			}

@@ -1,0 +1,108 @@
+package testcluster_test
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raftlock/raftlock"
+)
+
+// firstStart makes the cluster anew from empty disks, before any client has used it.
+// Members start in any order, crash, lose power and are cut off. One may lose its disk.
+func (n *nemesis) firstStart() {
+	for _, i := range n.members {
+		n.c.LoseDisk(i)
+		n.down[i], n.joined[i] = true, false
+	}
+	unlucky := n.member()
+	for range 6 * len(n.members) {
+		time.Sleep(n.short())
+		switch i := n.member(); n.dice.IntN(12) {
+		case 0:
+			n.stop(i, n.c.Crash)
+		case 1:
+			n.stop(i, n.c.LoseUnsynced)
+		case 2:
+			n.c.Isolate(i)
+		case 3:
+			n.c.DelayDisk(i, n.short(), n.short())
+		case 4:
+			n.c.LoseDisk(unlucky)
+			n.down[unlucky] = true
+		case 5, 6:
+			n.c.Heal()
+		default:
+			n.restartOne()
+			n.restart(i)
+		}
+	}
+	n.finishFirstStart(unlucky)
+	n.struck.add("first start", 1)
+}
+
+// finishFirstStart ends the faults and waits until all members vote. If the cluster
+// was made with a disk that is lost, an operator replaces that member.
+func (n *nemesis) finishFirstStart(unlucky int) {
+	n.peace()
+	for limit := time.Now().Add(simRecovers); !n.votes(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(limit) {
+			n.lab.t.Fatalf("without faults the first start does not end within %v", simRecovers)
+		}
+		for _, i := range n.members {
+			switch r := n.c.Running(i); {
+			case r == nil || r.Err() == nil:
+			case i != unlucky || !errors.Is(r.Err(), raftlock.ErrDiskLost):
+				n.lab.t.Fatalf("member %s has ended in the first start: %v", memberName(i), r.Err())
+			default:
+				n.replaceFrom(n.members[(i+1)%len(n.members)], i)
+			}
+			n.restart(i)
+		}
+	}
+	n.relent()
+}
+
+// replaceFrom asks one member once to replace another. If that fails, the other ends again.
+func (n *nemesis) replaceFrom(asked, lost int) {
+	ctx, cancel := context.WithTimeout(n.lab.ctx, 2*time.Second)
+	defer cancel()
+	if r := n.c.Running(asked); r != nil && r.ReplaceMember(ctx, memberName(lost)) == nil {
+		n.changed.add("replace", 1)
+	}
+}
+
+// replace has a member replaced that may still run, in the middle of other faults. Its
+// successor starts at once at the same address, where the old streams still arrive.
+func (n *nemesis) replace() bool {
+	i := n.member()
+	if i == 0 || n.lost != -1 || !n.idle() {
+		return false
+	}
+	n.leaving = i
+	return n.begin("replace", true, func(ctx context.Context, r *raftlock.Node) error { return r.ReplaceMember(ctx, memberName(i)) }, func(bool) {
+		n.c.LoseDisk(i)
+		n.leaving, n.joined[i], n.lost = -1, false, i
+		n.restart(i)
+	})
+}
+
+// silence stops one member while all else is well. Its connections stay open. The other
+// members must serve.
+func (n *nemesis) silence() {
+	n.relent()
+	silent := n.member()
+	n.c.Pause(silent)
+	defer n.resume(silent)
+	ctx, cancel := context.WithTimeout(n.lab.ctx, simRecovers)
+	defer cancel()
+	for _, i := range n.members {
+		if i == silent {
+			continue
+		}
+		if err := n.lab.serves(ctx, i); err != nil {
+			n.lab.t.Errorf("member %s does not serve while %s is silent: %v", memberName(i), memberName(silent), err)
+		}
+	}
+	time.Sleep(time.Duration(n.dice.Int64N(int64(2 * time.Second)))) // waits at the silent member lose their place
+}

@@ -97,7 +97,7 @@ func endedLook(ctx context.Context, op string) error {
 //
 // The name must be one that no member has; to add it once more with the same
 // address is no error. Errors: ErrMemberExists, ErrChangeRefused if the cluster has
-// 32 members already, and those that are common to all changes:
+// 24 members already, and those that are common to all changes:
 //
 // A change may be made at any member and is made by the leader, one at a time;
 // others wait for their turn. It blocks until a majority has the change on disk,

@@ -60,7 +60,7 @@ func (p *planner) next(req *membership.Request) step {
 // maxMembers bounds the members, also those that have not come yet. Every handshake names
 // them all, and each needs connections at the others. Only the leader checks it, so that
 // logs with more members still apply.
-const maxMembers = 32
+const maxMembers = 24
 
 func (p *planner) add(c membership.Change, m *membership.Member) step {
 	switch {

@@ -38,7 +38,7 @@ func (c *recorded) Acquire(ctx context.Context, req *client.AcquireRequest) (*cl
 	}
 	ask := Op{
 		Call: Acquire, Client: c.name, Lock: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID,
-		TTL: req.TTL, Wait: req.Wait, Timeout: req.WaitTimeout, Priority: req.Priority,
+		TTL: req.TTL, Wait: req.Wait, Timeout: c.waitWithin(ctx, req.WaitTimeout), Priority: req.Priority,
 	}
 	if weight := max(req.Weight, 1); req.Limit > weight {
 		ask.Weight, ask.Limit = weight, req.Limit
@@ -54,6 +54,17 @@ func (c *recorded) Acquire(ctx context.Context, req *client.AcquireRequest) (*cl
 		return true
 	})
 	return res, err
+}
+
+// waitWithin is how long a wait lasts for certain. A client may let it end before the
+// deadline of ctx, so that the answer arrives in time: by 250 ms or a quarter, if that is less.
+func (c *recorded) waitWithin(ctx context.Context, wait time.Duration) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok || wait <= 0 {
+		return wait
+	}
+	left := deadline.Sub(c.clock.Now())
+	return min(wait, max(left-min(left/4, 250*time.Millisecond), 1))
 }
 
 func (c *recorded) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {

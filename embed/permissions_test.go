@@ -1,6 +1,7 @@
 package embed_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -210,6 +212,52 @@ func TestListsShowOnlyWhatMayBeSeen(t *testing.T) {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestWatchesShowOnlyWhatMayBeSeen(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"look": ["open*"]}, "bob": {"lock": ["*"]}}`)
+	ada, bob := g.dial("ada", "n1"), g.dial("bob", "n1")
+	g.take(bob, "open1", "web")
+	g.take(bob, "secret1", "web")
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	for _, err := range client.Watch(ctx, ada, "secret1") { // it must not look free
+		wantError(t, "the watch of a hidden lock", err, client.ErrPermissionDenied)
+	}
+	var seen []string
+	for lock, err := range client.Watch(ctx, ada, "*") {
+		g.must(err)
+		if seen = append(seen, lock.LockID+" "+lock.OwnerID); len(seen) == 2 {
+			break
+		}
+		g.take(bob, "secret2", "web")
+		g.take(bob, "open2", "web")
+	}
+	if want := []string{"open1 bob::web", "open2 bob::web"}; !slices.Equal(seen, want) {
+		t.Errorf("ada sees %q", seen)
+	}
+
+	// A call that waits is answered by the rights that the caller has at its end.
+	page, err := ada.GetLocks(ctx, &client.GetLocksRequest{})
+	g.must(err)
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		page, err = ada.GetLocks(ctx, &client.GetLocksRequest{After: page.Revision, Wait: time.Minute})
+	})
+	eventually(t, "the call has arrived", func() bool {
+		return slices.ContainsFunc(g.members["n1"].Metrics(ctx).RPCs, func(rpc metrics.RPC) bool {
+			return rpc.Method == "GetLocks" && rpc.Started > rpc.Handled["OK"]+rpc.Handled["PermissionDenied"]
+		})
+	})
+	g.setPolicy(`{"ada": {"look": ["secret3"]}, "bob": {"lock": ["*"]}}`)
+	g.take(bob, "open3", "web")
+	g.take(bob, "secret3", "web")
+	waiting.Wait()
+	g.must(err)
+	if slices.ContainsFunc(page.Locks, func(lock *client.LockInfo) bool { return lock.LockID != "secret3" }) {
+		t.Errorf("after the change ada is shown %+v", page.Locks[0])
 	}
 }
 

@@ -64,6 +64,9 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 	if cfg.Stream == client.StreamOn || cfg.Stream == client.StreamAuto && len(cfg.ServerOptions) == 0 {
 		service.RegisterStream(o.server)
 	}
+	if certs.client != nil { // without TLS, a flood looks like the idle connections of clients
+		o.listener.GroupByHost()
+	}
 	go func() {
 		err := o.server.Serve(o.listener)
 		close(o.served)
@@ -74,24 +77,19 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 	return o
 }
 
-// grouping tells the listener whose each connection is: first by its address, and after the
-// handshake by its certificate. So a flood of connections displaces only its own.
+// grouping tells the listener whose a connection is, once its handshake is done. So a
+// flood of connections displaces only its own.
 type grouping struct {
 	credentials.TransportCredentials
 }
 
 func (g grouping) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	accepted, ok := raw.(*connlimit.Conn)
-	if !ok {
-		return g.TransportCredentials.ServerHandshake(raw)
-	}
-	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // "" for a socket of this machine
-	accepted.Group("before TLS, from " + host)
 	conn, info, err := g.TransportCredentials.ServerHandshake(raw)
-	if secured, ok := info.(credentials.TLSInfo); ok {
+	accepted, limited := raw.(*connlimit.Conn)
+	if secured, ok := info.(credentials.TLSInfo); ok && limited {
 		var call guard.Call
 		call.SetTLS(&secured.State)
-		accepted.Group(cmp.Or(call.Name(), "from "+host))
+		accepted.Group(cmp.Or(call.Name(), "with TLS from "+accepted.Host()))
 	}
 	return conn, info, err
 }

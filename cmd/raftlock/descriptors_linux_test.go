@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 // Clients that connect and say nothing cannot use up the files that a member may
@@ -65,5 +67,44 @@ func TestServeKeepsFilesForItself(t *testing.T) {
 	c.stop("n1")
 	if said := c.runs["n1"].err.String(); !strings.Contains(said, "refuse a client connection") {
 		t.Errorf("the log does not say that connections are refused:\n%s", said)
+	}
+}
+
+// With TLS, connections that say nothing do not keep a new client out. That holds for a
+// flood at the health port, too: it takes the same files.
+func TestServeMakesRoomForNewClients(t *testing.T) {
+	t.Parallel()
+	files := certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})
+	for _, port := range []string{"client", "health"} {
+		health := testport.Reserve(t)
+		c := newCrew(t, 1, "--client-cert", files.Cert, "--client-key", files.Key, "--client-ca", files.CA, "--listen-health", health)
+		c.start("n1")
+		c.ready("n1")
+		if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 256, Max: 256}, nil); err != nil {
+			t.Fatal(err)
+		}
+		flood := make([]net.Conn, 200)
+		for i := range flood {
+			var err error
+			if flood[i], err = net.Dial("tcp", map[string]string{"client": c.clients["n1"], "health": health}[port]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, _ = flood[50].Read(make([]byte, 1)) // until the member has run short of files
+		locks, err := client.Dial(client.Config{Endpoints: []string{c.clients["n1"]}, TLSFiles: client.TLSFiles(files), DialTimeout: patience})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := locks.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
+			t.Errorf("during a flood at the %s port: %v", port, err)
+		}
+		_ = locks.Close()
+		for _, conn := range flood {
+			_ = conn.Close()
+		}
+		c.stop("n1")
+		if said := c.runs["n1"].err.String(); strings.Contains(said, "few files left") {
+			t.Errorf("a flood at the %s port has used up the files:\n%s", port, said)
+		}
 	}
 }

@@ -81,7 +81,8 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s: %w", flag, err)
 	}
-	l, scheme := net.Listener(connlimit.New(plain, log)), "http://"
+	// A flood here must not take all files of the process, and keep clients out of their port.
+	l, scheme := net.Listener(connlimit.New(plain, log).GroupByHost()), "http://"
 	if secure != nil {
 		l, scheme = tls.NewListener(l, secure), "https://"
 	}

@@ -9,8 +9,13 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// spared is how many unclaimed connections each group may always keep.
-const spared = 16
+const (
+	// spared is how many unclaimed connections each group may always keep.
+	spared = 16
+	// displaced is how many are closed at a time. The new connection keeps its high file
+	// number until it is the oldest. So a group of n needs n/displaced high numbers.
+	displaced = 8
+)
 
 // Conn is a connection of a Listener. It is unclaimed until a call on it is accepted.
 type Conn struct {
@@ -54,10 +59,22 @@ func (c *Conn) Group(name string) {
 		return
 	}
 	c.leaveGroup()
-	if l.mu.groups[name] == nil {
-		l.mu.groups[name] = list.New()
+	c.join(name)
+}
+
+// Host is the address of the other end without its port; "" for a socket of this machine.
+func (c *Conn) Host() string {
+	host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
+	return host
+}
+
+// join needs the listener's mutex.
+func (c *Conn) join(name string) {
+	groups := c.listener.mu.groups
+	if groups[name] == nil {
+		groups[name] = list.New()
 	}
-	c.group, c.place = name, l.mu.groups[name].PushBack(c)
+	c.group, c.place = name, groups[name].PushBack(c)
 }
 
 // leaveGroup needs the listener's mutex.
@@ -112,8 +129,7 @@ func (c *Conn) forget() {
 	}
 }
 
-// makeRoom closes unclaimed connections of the largest group. It closes two for each new
-// one, so that the files that are free move away from the limit. The caller has mu.
+// makeRoom closes unclaimed connections of the largest group. The caller has mu.
 func (l *Listener) makeRoom() {
 	var largest *list.List
 	for _, group := range l.mu.groups {
@@ -121,7 +137,7 @@ func (l *Listener) makeRoom() {
 			largest = group
 		}
 	}
-	for range 2 {
+	for range displaced {
 		if largest == nil || largest.Len() <= spared {
 			return
 		}

@@ -22,8 +22,9 @@ const (
 // Listener accepts connections while there is room for them.
 type Listener struct {
 	net.Listener
-	max int
-	log *slog.Logger
+	max    int
+	log    *slog.Logger
+	byHost bool
 
 	mu struct {
 		sync.Mutex
@@ -47,6 +48,13 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 	l := &Listener{Listener: Retry(listener, logger), max: maxOpen, log: logger}
 	l.mu.open = map[*Conn]struct{}{}
 	l.mu.groups = map[string]*list.List{}
+	return l
+}
+
+// GroupByHost puts each new connection into the group of its host: see Conn.Group. Call it
+// before Accept. It returns l.
+func (l *Listener) GroupByHost() *Listener {
+	l.byHost = true
 	return l
 }
 
@@ -90,6 +98,9 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 	default:
 		c := &Conn{Conn: accepted, listener: l}
 		l.mu.open[c] = struct{}{}
+		if l.byHost {
+			c.join("from " + c.Host())
+		}
 		return c
 	}
 	return nil

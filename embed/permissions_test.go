@@ -303,6 +303,33 @@ func TestAnswersHideOtherIdentities(t *testing.T) {
 	}
 }
 
+func TestHoldersOfASharedLockAreFiltered(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"], "look": ["*"]}}`)
+	ada, bob := g.dial("ada", "n1"), g.dial("bob", "n1")
+	var tokens []int64
+	for _, locks := range []client.Client{bob, ada} {
+		got, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "web", RequestID: "r", TTL: longTTL, Limit: 2})
+		g.must(err)
+		tokens = append(tokens, got.Lock.Version)
+	}
+	wantError(t, "ada releases bob's share", errorOf(ada.Release(t.Context(), &client.ReleaseRequest{LockID: "a", ClientID: "web", Version: tokens[0]})), client.ErrNotLockOwner)
+	for want, locks := range map[string]client.Client{"(hidden): web": ada, "web: web ada::web": bob} {
+		info := g.look(locks, "a")
+		got := info.OwnerID + ":"
+		for _, h := range info.Holders {
+			got += " " + h.ClientID
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	info, err := ada.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a", Version: tokens[0]})
+	if err != nil || info.OwnerID != "(hidden)" {
+		t.Errorf("asked by bob's token, ada sees %+v, %v", info, err)
+	}
+}
+
 func TestPolicyChangesWhileCallsWait(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"]}, "probe": {}}`)

@@ -65,7 +65,11 @@ func invoke(ctx context.Context, conn *grpc.ClientConn, method string, request p
 func TestEveryMethodHasARule(t *testing.T) {
 	cluster := testcluster.New(t, 1)
 	for name, serverOf := range map[string]func(*lockservice.Service) *grpc.Server{
-		"the member's server": func(s *lockservice.Service) *grpc.Server { return lockservice.NewServer(s, nil) },
+		"the member's server": func(s *lockservice.Service) *grpc.Server {
+			server := lockservice.NewServer(s, nil)
+			s.RegisterStream(server)
+			return server
+		},
 		"a host's server": func(s *lockservice.Service) *grpc.Server {
 			server := grpc.NewServer()
 			s.Register(server)

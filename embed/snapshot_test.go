@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,13 +27,18 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	cl := members["n1"].Client()
-	for i := range 1500 {
-		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint("l", i), ClientID: "me", TTL: time.Hour}); err != nil {
+	metadata := map[string]string{}
+	for i := range 4 {
+		metadata[fmt.Sprint(i)] = strings.Repeat("v", 256)
+	}
+	for i := range 100 { // enough for one snapshot, and too little for a second
+		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint("l", i), ClientID: "me", TTL: time.Hour, Metadata: metadata}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	damaged := 0
 	for _, name := range []string{"n1", "n2"} {
+		eventually(t, name+" has taken a snapshot", func() bool { return s.log.says("snapshot taken", "member="+name) })
 		files, err := filepath.Glob(filepath.Join(s.dir, name, "snap*", "*.snap"))
 		if err != nil {
 			t.Fatal(err)

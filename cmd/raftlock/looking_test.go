@@ -165,7 +165,7 @@ func TestConnection(t *testing.T) {
 		"--cert=x":                                 "belong together",
 		"--cert=/no/such --key=/no/such":           "read --cert and --key",
 		"--ca=/no/such":                            "read --ca: open /no/such",
-		"--ca=connection.go":                       "has no certificate",
+		"--ca=connection.go":                       "no certificate in PEM format",
 		"--timeout=-1s":                            "must not be negative",
 		"--timeout=soon":                           "invalid argument",
 	} {

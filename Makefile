@@ -42,10 +42,12 @@ test: ## run the tests of all modules with few rounds (a minute)
 	$(GO) -C $(STRANGER) test -vet=off ./...
 
 # Package internal/testsize tells the tests how many rounds to do. The package that
-# takes longest comes first, or a processor would idle at the end.
+# takes longest comes first, or a processor would idle at the end. Packages that never
+# ask for the size are left out: make test runs them in full.
+LONG = $(sort $(dir $(shell grep -rlE --include='*_test.go' 'testsize\.(Pick|Long)|RAFTLOCK_LONG' .)))
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong
-	RAFTLOCK_LONG=1 $(GO) test -vet=off ./testcluster ./...
+	RAFTLOCK_LONG=1 $(GO) test -vet=off ./testcluster $(filter-out ./testcluster/,$(LONG))
 
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler)

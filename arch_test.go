@@ -82,6 +82,7 @@ var arrows = map[string][]string{
 
 	"internal/walstore":      {""},
 	"internal/peerwire":      {""},
+	"internal/recovery":      {"internal/walstore"},
 	"internal/locate":        {""},
 	"internal/memnet":        {""},
 	"internal/storagetest":   {""},
@@ -91,7 +92,7 @@ var arrows = map[string][]string{
 	"internal/connlimit":     {},
 	"internal/e2e":           {}, // nothing but tests
 	"internal/supervise":     {},
-	"cmd/raftlock":           {"", "client", "embed", "history", "prommetrics", "internal/overview", "internal/supervise", "internal/connlimit"},
+	"cmd/raftlock":           {"", "internal/recovery", "client", "embed", "history", "prommetrics", "internal/overview", "internal/supervise", "internal/connlimit"},
 	"examples/":              {"", "client", "embed", "fence"}, // each of them
 }
 
@@ -131,7 +132,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 		for _, dep := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "internal/e2e"}, place)
+			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "internal/e2e", "internal/recovery"}, place)
 			if dep == module+"/embed" && !user {
 				t.Errorf("package %q, or a test of it, imports embed: only programs and tests of whole processes do", p.name)
 			}

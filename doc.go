@@ -82,6 +82,7 @@
 //	dedup.go         pure: request ids that must not come back
 //	quota.go         pure: what each identity has, and may have
 //	query.go         pure: one lock, or a page of them
+//	recovered.go     pure: the table of a cluster that was recovered
 //	snapshot.go      pure: the table's part of a snapshot
 //
 // Pure files use no clock, no I/O, no goroutine and no configuration. So all members
@@ -109,7 +110,7 @@
 // The others in internal are adapters: walstore is the disk, peerwire the network between
 // members, and lockservice the gRPC service for clients. guard checks their permissions,
 // callstream carries their calls on one stream, certs reads certificates, and locate finds
-// the members for an instance that is a client.
+// the members for an instance that is a client. recovery makes a cluster from one disk.
 // overview and statuspage show a cluster to people.
 //
 // docs/locktable.md specifies the table. docs/design.md gives the reasons.

@@ -25,7 +25,8 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	own := clock.Of(c)
 	if o.req.WaitTimeout == 0 {
 		l, err := o.takeBefore(ctx, c, own.Now())
-		for waitIsOver(err) && ctx.Err() == nil { // the cluster limits a wait, 24 h by default
+		// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
+		for (waitIsOver(err) || o.req.Wait && isPaused(err)) && ctx.Err() == nil {
 			pause(ctx, own, holdPause)
 			l, err = o.takeBefore(ctx, c, own.Now())
 		}
@@ -80,6 +81,11 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 // waitIsOver reports whether the cluster has answered that a wait has timed out.
 func waitIsOver(err error) bool {
 	return errors.Is(err, ErrTimeout) && detailsOf(err)["outcome"] == "not_acquired"
+}
+
+// isPaused reports whether a recovered cluster has refused a call, and nothing came of it.
+func isPaused(err error) bool {
+	return detailsOf(err)["recovery"] != "" && !errors.Is(err, ErrOutcomeUnknown)
 }
 
 // prepare makes a call that must succeed before the work can start. With WithWait it
@@ -163,6 +169,8 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 		text += ": held by " + owner
 	case details["upgrade"] != "":
 		text += ": shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
+	case details["recovery"] != "":
+		text += ": the cluster was recovered, and grants nothing for another " + details["recovery"]
 	case late && details["outcome"] == "not_acquired":
 		text += ": held by another client"
 	case late && errors.Is(err, ErrLeaderUnavailable):

@@ -8,6 +8,8 @@
 //	raftlock status                  ask every member how it is
 //	raftlock member                  list and change the members
 //	raftlock serve                   run a member for programs that do not embed one
+//	raftlock recover, restore        make a new cluster from a survivor, or from a backup
+//	raftlock backup                  write a member's locks to a file
 //	raftlock check                   say whether a recorded history keeps the promises
 //	raftlock demo                    a cluster of three in one process: tokens, a
 //	                                 queue, a leader that dies, a stale token that
@@ -30,6 +32,7 @@
 // once.go, watch.go, ls.go, get.go, release.go, status.go and member.go are the commands of those names, view.go
 // how locks are shown. serve.go runs a member, papers.go reads its certificates,
 // keypair.go reads them again when they are renewed.
+// recover.go has recover, restore and backup.
 // check.go holds a history against rules and searches for an order of it, model.go
 // is the lock for that search.
 // demo.go is the demo's script, trio.go its cluster, links.go the connections that

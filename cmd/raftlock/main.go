@@ -64,7 +64,7 @@ func rootCommand() *cobra.Command {
 	}
 	root.AddCommand(
 		lockCommand(), onceCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
-		serveCommand(), demoCommand(), checkCommand(), versionCommand(),
+		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
 	)
 	return root
 }

@@ -255,7 +255,7 @@ func diskLostRemedy(name string) string {
 func anotherDirectory(name string) string {
 	return fmt.Sprintf("member %q has another data directory than when this first start began; the first start begins anew by itself "+
 		"when all members are up; if it does not, more than half of the directories are other ones: "+
-		"see \"When a majority of the disks is lost\" in docs/operations.md", name)
+		"empty all data directories if no member has ever served, or see docs/disasters.md", name)
 }
 
 // Answer is the hello that answers theirs, and the error that its refusal says.

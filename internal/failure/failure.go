@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
@@ -84,6 +85,14 @@ const DetailUpgrade = "upgrade"
 func NeedsUpgrade(members string) *Failure {
 	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "shared locks need a newer build on all members; upgrade or start %s", members)
 	f.Details[DetailUpgrade] = members
+	return f
+}
+
+// Paused is the refusal of a new grant by a cluster that was recovered.
+func Paused(left time.Duration) *Failure {
+	left = (left + time.Second - 1).Truncate(time.Second)
+	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the cluster was recovered, and grants nothing for another %v", left)
+	f.Details["recovery"] = left.String()
 	return f
 }
 

@@ -7,6 +7,10 @@ import (
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
+// PauseLock is held in a recovered cluster for as long as that must grant nothing. No
+// client can take it. An operator can release it by force.
+const PauseLock = "raftlock:recovery"
+
 // Machine is the lock table as the code that replicates it sees it. One goroutine
 // owns it. No method blocks, except restore.
 type Machine interface {
@@ -15,6 +19,10 @@ type Machine interface {
 	ApplyEach(e *command.Entry, each func(i int, r *command.Result)) Outcome
 	// Restore loads a snapshot into an empty table. After an error the table is of no use.
 	Restore(from io.Reader) (*snapshot.Header, error)
+
+	// Recovered returns a new table for a cluster that has lost the end of its log. It has
+	// the same grants, but for PauseLock, and no waiters. Its next token is above floor.
+	Recovered(floor int64) Machine
 
 	// Now is the stamp of the last entry.
 	Now() command.Time

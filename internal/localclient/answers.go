@@ -47,6 +47,9 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 	if f.Details[failure.DetailUpgrade] != "" {
 		err = fmt.Errorf("%w: %s", err, f.Message)
 	}
+	if f.Details["recovery"] != "" {
+		err = fmt.Errorf("%w: %s", err, f.Message)
+	}
 	if f.Reason != "" {
 		err = fmt.Errorf("%w: %s", err, f.Reason)
 	}

@@ -75,7 +75,7 @@ func (m *Member) report() report {
 
 func (m *Member) raftReport(r *replica.Replica) report {
 	st := r.Status()
-	own := report{Role: roleName(st.Role), Term: st.Term, Problem: m.notServing(&st)}
+	own := report{Role: roleName(st.Role), Term: st.Term, Problem: m.notServing(&st), Warnings: pauseNote(r)}
 	if st.Leads() {
 		own.Lags = map[string]uint64{m.cfg.Name: 0}
 		for _, p := range r.Progress() {

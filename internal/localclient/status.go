@@ -151,8 +151,17 @@ func (m *Member) health(r *replica.Replica) *client.HealthStatus {
 	if why := m.notServing(&st); why != "" {
 		health.Status, health.Message = client.HealthStatusNotServing, why
 	}
-	health.Message = withNotes(health.Message, m.suspects())
+	health.Message = withNotes(health.Message, append(pauseNote(r), m.suspects()...))
 	return health
+}
+
+// pauseNote says so if a recovered cluster grants nothing yet. It serves all the same:
+// holders must reach it to renew.
+func pauseNote(r *replica.Replica) []string {
+	if left, paused := r.Pause(); paused {
+		return []string{failure.Paused(left).Message}
+	}
+	return nil
 }
 
 // suspects returns the warning about clients that should perhaps be members, if there is one.

@@ -67,6 +67,7 @@ type Replica struct {
 	applied       uint64         // the index of the last applied entry
 	stampTerm     uint64         // the term of the last applied entry with a stamp
 	newestApplied command.Format // the newest format of the applied entries
+	mayPause      bool           // the table may hold fsm.PauseLock
 
 	roster *membership.Roster // the members as of applied; never nil
 	told   *membership.Roster // the members as a peer has told them; nil before one has

@@ -47,6 +47,9 @@ func (r *Replica) enqueue(c *Call) {
 		r.answer(c, Reply{Failure: c.Refusal})
 	case c.Change != nil:
 		r.changes.add(c)
+	case r.isPaused(c):
+		left, _ := r.Pause()
+		r.answer(c, Reply{Failure: failure.Paused(left)})
 	case c.Cmd.Share.IsSet() && !r.takesShares():
 		r.refuseShare(c)
 	case c.Read != readNone || r.asksFirst(c):

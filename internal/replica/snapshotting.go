@@ -124,7 +124,7 @@ func (r *Replica) install(snap *raftpb.Snapshot) error {
 func (r *Replica) restore(s *fsm.Loaded) {
 	h := s.Header
 	r.table, r.applied, r.stampTerm, r.newestApplied = s.Table, h.Index, h.StampTerm, h.Format
-	r.commit = max(r.commit, h.Index)
+	r.commit, r.mayPause = max(r.commit, h.Index), true
 	r.roster, r.conf = &h.Members, h.Meta().GetConfState()
 	r.log.floor = r.roster.Index
 	r.clock.applied(r.table.Now())

@@ -1,0 +1,20 @@
+// Package recovery makes a new cluster from what is left of an old one: the data directory
+// of one member, or a backup. It works on files, while that member is stopped.
+//
+//	report, err := recovery.Recover(ctx, dir, recovery.Options{Now: time.Now(), Pause: new(time.Minute)})
+//
+// The survivor may lack the end of the log. Each thing that it cannot know has an answer:
+//
+//	unknown                  answer
+//	grants and renewals      no new grant until they have run out: fsm.PauseLock
+//	releases and expiries    known grants can be renewed and released, but not acquired again
+//	waits that have ended    all waiters are dropped; their calls wait again
+//	tokens                   the next token is a day ahead of the clock: tokenFloor
+//	changes of the members   the new roster has a higher index than any old one
+//
+// The cluster keeps its id, so clients go on. The survivor is its only voter. The other
+// members' places wait for empty disks. An old member that meets the new roster finds that it
+// was removed, and ends. So does the member of an earlier recovery.
+//
+// docs/disasters.md is the page for operators.
+package recovery

@@ -175,8 +175,14 @@ func (h *Held) Token() int64 { return h.set.token() }
 
 // Lock returns a copy of the grant as last heard of, also after its end. Its
 // ExpiresAt is the end in the cluster; the hold ends a little before. With And it
-// is the grant of the lock that Hold was called with.
-func (h *Held) Lock() *Lock { return h.lease.grant() }
+// is the grant of the lock that Hold was called with, and its Floor is Token.
+func (h *Held) Lock() *Lock {
+	lock := h.lease.grant()
+	if len(h.set) > 1 {
+		lock.Floor = h.Token() // its own token may be below that of a former holder of another lock
+	}
+	return lock
+}
 
 // Release ends the hold and gives the lock back; the first of the queue holds it
 // from the same instant. It may be called again: after a success it returns nil,

@@ -109,6 +109,7 @@ func TestTokenOfASet(t *testing.T) {
 		h := mustHold(t, cl, "a", client.And("b"))
 		equal(t, "the token", h.Token(), info(t, cl, "b").Version)
 		equal(t, "the token of its own grant", h.Lock().Version, info(t, cl, "a").Version)
+		equal(t, "the floor", h.Lock().Floor, h.Token())
 		equal(t, "the release", h.Release(t.Context()), nil)
 
 		// The set has "a" and waits for "c". Before it could notice, "a" goes to another

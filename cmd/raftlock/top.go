@@ -143,8 +143,12 @@ func lockRows(locks []overview.Lock) [][]string {
 		for _, w := range l.Queue {
 			queue = append(queue, fmt.Sprintf("%s (%s)", w.Client, overview.Span(w.Waited)))
 		}
+		holder := printable(l.Holder)
+		if l.Holders > 1 {
+			holder += fmt.Sprintf(" +%d", l.Holders-1)
+		}
 		rows = append(rows, []string{
-			printable(l.Name), printable(l.Holder), overview.Span(l.HeldFor), span(l.Left), fmt.Sprint(l.Waiters),
+			printable(l.Name), holder, overview.Span(l.HeldFor), span(l.Left), fmt.Sprint(l.Waiters),
 			orDash(printable(strings.Join(queue, ", "))),
 		})
 	}

@@ -123,6 +123,20 @@ func TestCandidatesOfLeadAreNoFinding(t *testing.T) {
 	})
 }
 
+func TestSharedLockShowsItsOldestHolderAndHowMany(t *testing.T) {
+	inScene(t, func(s scene) {
+		for _, reader := range []string{"web-2", "web-1"} {
+			req := &client.AcquireRequest{LockID: "a", ClientID: reader, RequestID: "r", Weight: 1, Limit: client.Unlimited}
+			if _, err := s.Node(s.leader).Client().Acquire(s.Context(), req); err != nil {
+				s.Fatal(err)
+			}
+		}
+		if locks := s.read("").Locks; len(locks) != 1 || locks[0].Holder != "web-2" || locks[0].Holders != 2 {
+			s.Errorf("the view has %+v", locks)
+		}
+	})
+}
+
 func TestFollowerShowsTheLagOfAMemberThatIsDown(t *testing.T) {
 	inScene(t, func(s scene) {
 		time.Sleep(time.Second)

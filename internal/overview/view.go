@@ -62,10 +62,11 @@ type Table struct {
 	LocksError string `json:"locks_error,omitempty"`
 }
 
-// Lock is a lock that is held.
+// Lock is a lock that is held. For a shared lock, it describes the oldest grant.
 type Lock struct {
-	Name   string `json:"name"`
-	Holder string `json:"holder"`
+	Name    string `json:"name"`
+	Holder  string `json:"holder"`
+	Holders int32  `json:"holders"`
 	// Token is a string in JSON, because JavaScript rounds large numbers.
 	Token   int64     `json:"token,string"`
 	Since   time.Time `json:"since"`
@@ -121,7 +122,7 @@ func lockOf(info *client.LockInfo, now time.Time) Lock {
 	l := Lock{
 		Name: info.LockID, Holder: info.OwnerID, Token: info.Version, Since: info.AcquiredAt.UTC(),
 		HeldFor: seconds(now.Sub(info.AcquiredAt)), Left: seconds(info.ExpiresAt.Sub(now)), Waiters: info.WaiterCount,
-		Lead: info.Metadata[input.LeadKey] != "",
+		Holders: max(1, info.HolderCount), Lead: info.Metadata[input.LeadKey] != "",
 	}
 	for _, w := range info.WaitersInfo {
 		waited := seconds(now.Sub(w.EnqueuedAt))

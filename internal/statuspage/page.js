@@ -80,6 +80,7 @@ function fillLock(row, lock) {
   put($(".name", row), lock.name);
   put($(".token", row), `token ${lock.token}`);
   put($(".holder", row), lock.holder);
+  put($(".others", row), lock.holders > 1 ? `and ${number(lock.holders - 1)} more` : "");
   put($(".held", row), span(lock.held_seconds));
   put($(".since", row), `since ${timeOfDay.format(new Date(lock.since))}`);
   put($(".left", row), span(Math.ceil(lock.left_seconds)));

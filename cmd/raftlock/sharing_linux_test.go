@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // takeShare takes a share for an hour. It repeats the call until the members have met.
@@ -89,7 +90,8 @@ func TestLookingAtShares(t *testing.T) {
 }
 
 // The holders have so much metadata that one answer cannot list them all.
-func TestForcedReleaseOfManyHolders(t *testing.T) {
+func TestLongForcedReleaseOfManyHolders(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	const holders = 350
 	f := newFleet(t, 1, nil)

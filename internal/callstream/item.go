@@ -1,6 +1,7 @@
 package callstream
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/raftlock/raftlock/pb"
@@ -103,6 +104,20 @@ func (o *outbox) take() [][]byte {
 	frames := append(o.full, o.last)
 	*o = outbox{last: make([]byte, 0, min(2*o.bytes, maxFrame+1024))}
 	return frames
+}
+
+// gather yields the processor as long as more is queued. So goroutines that were woken
+// together share a message.
+func gather(queued func() int) {
+	before := queued()
+	for range 16 {
+		runtime.Gosched()
+		now := queued()
+		if now == before {
+			return
+		}
+		before = now
+	}
 }
 
 // signal wakes the goroutine that waits for c. c has room for one token.

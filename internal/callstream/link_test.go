@@ -29,7 +29,8 @@ type link struct {
 	leave   chan struct{}
 	proceed chan struct{} // lets the calls for the lock "slow" return
 	calls   atomic.Int64
-	alien   atomic.Bool // the client does not believe the headers
+	bursts  atomic.Int64 // that have not ended
+	alien   atomic.Bool  // the client does not believe the headers
 
 	mu     sync.Mutex
 	causes []error // of the calls whose context ended
@@ -39,6 +40,7 @@ func withLink(t *testing.T, test func(*testing.T, *link)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &link{t: t, grpc: grpc.NewServer(grpc.WaitForHandlers(true)), leave: make(chan struct{}), proceed: make(chan struct{})}
+		l.server.Bursts = l
 		pb.RegisterCallsServer(l.grpc, l)
 		listener := bufconn.Listen(64 << 10)
 		go func() { _ = l.grpc.Serve(listener) }() // until Stop
@@ -58,6 +60,9 @@ func withLink(t *testing.T, test func(*testing.T, *link)) {
 			}
 		}()
 		test(t, l)
+		if synctest.Wait(); l.bursts.Load() != 0 { // calls of others would not wake the member
+			t.Errorf("%d bursts have not ended", l.bursts.Load())
+		}
 	})
 }
 
@@ -69,6 +74,9 @@ func (l *link) Open(wire pb.Calls_OpenServer) error {
 }
 
 func (l *link) Headers() (cluster, leader string) { return "cluster", "leader" }
+
+func (l *link) BeginBurst() { l.bursts.Add(1) }
+func (l *link) EndBurst()   { l.bursts.Add(-1) }
 
 // Call grants the version that the request names.
 func (l *link) Call(ctx context.Context, req *Request) Reply {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,9 +41,17 @@ type Handler interface {
 	Headers() (cluster, leader string)
 }
 
+// Bursts is told when the calls of a message begin to start, and when all have started.
+// Bursts may overlap. The methods must not block.
+type Bursts interface {
+	BeginBurst()
+	EndBurst()
+}
+
 // Server is the member's end of all streams.
 type Server struct {
-	Clock clock.Clock
+	Clock  clock.Clock
+	Bursts Bursts // may be nil
 
 	workers, unsent atomic.Int64
 }
@@ -60,6 +67,8 @@ type session struct {
 	hired   chan struct{}   // there is a new worker
 	ended   chan error      // takes the first reason to end
 	working sync.WaitGroup
+
+	starting atomic.Int64 // workers that were woken and do not run yet, and the reader while it wakes them
 
 	cancels int // how many the client may still send; belongs to the reader
 
@@ -162,41 +171,54 @@ func (x *session) close() {
 }
 
 func (x *session) read() error {
-	const atOnce = 128 // bounds what a stream keeps while it is idle
-	var requests []Request
-	var workers []*worker
-	var d decoder
-	var err error
 	for {
-		if len(d.rest) == 0 {
-			if d.rest, err = x.receive(); err != nil {
-				return err
-			}
+		frame, err := x.wire.Recv()
+		if err != nil {
+			return err
 		}
-		for requests = requests[:0]; len(d.rest) > 0 && len(requests) < atOnce; {
+		if size := len(frame.GetItems()); size == 0 || size > maxFrame {
+			return violation{fmt.Errorf("a message has %d bytes of items", size)}
+		}
+		if err := x.dispatch(frame.GetItems()); err != nil {
+			return err
+		}
+	}
+}
+
+// dispatch starts the calls of a message, as one burst.
+func (x *session) dispatch(items []byte) error {
+	if x.starting.Add(1) == 1 && x.server.Bursts != nil {
+		x.server.Bursts.BeginBurst()
+	}
+	defer x.started()
+	const atOnce = 32 // under one lock
+	var requestRoom [atOnce]Request
+	var workerRoom [atOnce]*worker
+	for d := (decoder{rest: items}); len(d.rest) > 0; {
+		requests := requestRoom[:0]
+		for len(d.rest) > 0 && len(requests) < atOnce {
 			requests = append(requests, d.request())
 		}
 		if d.err != nil {
 			return violation{d.err}
 		}
-		workers, err = x.take(requests, workers[:0])
+		workers, err := x.take(requests, workerRoom[:0])
+		x.starting.Add(int64(len(workers)))
 		for _, w := range workers {
 			w.next <- struct{}{}
 		}
 		if err != nil {
 			return err
 		}
-		clear(requests)
-		clear(workers)
 	}
+	return nil
 }
 
-func (x *session) receive() ([]byte, error) {
-	frame, err := x.wire.Recv()
-	if size := len(frame.GetItems()); err == nil && (size == 0 || size > maxFrame) {
-		err = violation{fmt.Errorf("a message has %d bytes of items", size)}
+// started ends the burst when its last worker runs.
+func (x *session) started() {
+	if x.starting.Add(-1) == 0 && x.server.Bursts != nil {
+		x.server.Bursts.EndBurst()
 	}
-	return frame.GetItems(), err
 }
 
 // take gives requests to workers, and adds those to a list. The caller must wake them.
@@ -282,9 +304,15 @@ func (x *session) write() error {
 		case <-x.wire.Context().Done():
 			return x.wire.Context().Err()
 		}
-		runtime.Gosched() // calls that were answered together shall share a message
+		gather(x.queued)
 		frames, bytes, last = x.takeReplies()
 	}
+}
+
+func (x *session) queued() int {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.mu.out.bytes
 }
 
 func (x *session) send(frames [][]byte, last bool, limit clock.Timer) error {

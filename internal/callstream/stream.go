@@ -2,17 +2,11 @@ package callstream
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
-
-	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -30,6 +24,7 @@ const (
 type Stream struct {
 	heard func(cluster, leader string) error
 	wake  chan struct{} // there is something to send
+	pacer pacer
 	done  chan struct{}
 	pool  sync.Pool   // of *Call
 	open  atomic.Bool // changes only under mu
@@ -38,7 +33,7 @@ type Stream struct {
 		sync.Mutex
 		greeted bool
 		out     outbox
-		batch   uint64 // counts what the writer has taken from out
+		batch   *batch // the calls in out
 		slots   [2][]slot
 		free    [2][]int32 // tags
 
@@ -67,7 +62,7 @@ type Call struct {
 	events chan bool // at most one false from the sweeper, then true when the call is over
 	over   bool      // true was received
 	tag    int32
-	batch  uint64
+	batch  *batch
 	sweeps uint64 // of the stream, when the call began
 }
 
@@ -76,6 +71,7 @@ type Call struct {
 // that message are dropped, and the stream ends.
 func Open(ctx context.Context, conn grpc.ClientConnInterface, heard func(cluster, leader string) error) *Stream {
 	s := &Stream{heard: heard, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	s.mu.batch, s.pacer.calm = new(batch), make(chan struct{}, 1)
 	go func() {
 		defer close(s.done)
 		s.run(ctx, conn)
@@ -113,6 +109,7 @@ func (s *Stream) Start(req *Request) *Call {
 		return nil
 	}
 	req.tag, c.batch, c.sweeps = c.tag, s.mu.batch, s.mu.sweeps
+	c.batch.missing.Add(1)
 	s.queue(req)
 	if !s.mu.sweeping {
 		s.mu.sweeping = true
@@ -195,14 +192,21 @@ func (s *Stream) eachCall(visit func(*Call)) {
 // Most calls are, and so need no timer of their own.
 func (c *Call) WaitBriefly(ctx context.Context) bool {
 	if ctx.Done() == nil {
-		c.over = <-c.events
-		return c.over
+		return c.take(<-c.events)
 	}
 	select {
-	case c.over = <-c.events:
+	case over := <-c.events:
+		return c.take(over)
 	case <-ctx.Done():
+		return false
 	}
-	return c.over
+}
+
+func (c *Call) take(over bool) bool {
+	if c.over = over; over {
+		c.stream.pacer.back(c.batch)
+	}
+	return over
 }
 
 // Wait waits until the call is over. If ctx ends first, it cancels the call and returns
@@ -212,10 +216,11 @@ func (c *Call) Wait(ctx context.Context) bool {
 		c.WaitBriefly(ctx)
 	}
 	if !c.over && c.leave() {
+		c.stream.pacer.back(c.batch)
 		return false
 	}
 	for !c.over { // the reader has the reply already
-		c.over = <-c.events
+		c.take(<-c.events)
 	}
 	return true
 }
@@ -238,125 +243,4 @@ func (c *Call) leave() bool {
 func (c *Call) Recycle() {
 	*c = Call{stream: c.stream, events: c.events}
 	c.stream.pool.Put(c)
-}
-
-// run opens the stream, and reads from it until it ends.
-func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
-	ctx, stop := context.WithCancel(ctx)
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	defer stop()
-	wire, err := pb.NewCallsClient(conn).Open(ctx)
-	if err != nil {
-		return // the calls go the other way, and tell what is wrong
-	}
-	hello, err := wire.Recv() // only now does a member without the service say so
-	if err != nil || hello.GetLast() || s.heard(hello.GetCluster(), hello.GetLeader()) != nil {
-		return
-	}
-	s.mu.Lock()
-	s.open.Store(true)
-	s.mu.greeted, s.mu.sweeping = true, true
-	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
-	s.mu.Unlock()
-	writer.Go(func() {
-		if s.write(ctx, wire) != nil {
-			s.shut() // the reader learns why, after the replies that have come
-		}
-	})
-	s.end(s.read(wire))
-}
-
-func (s *Stream) shut() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.open.Store(false)
-}
-
-// write sends what the callers queue. They never send themselves: that can block.
-func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
-	for {
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
-			return nil
-		}
-		runtime.Gosched() // callers that were woken together shall share a message
-		s.mu.Lock()
-		frames := s.mu.out.take()
-		s.mu.batch++
-		s.mu.Unlock()
-		for _, items := range frames {
-			if err := wire.Send(&pb.Requests{Items: items}); err != nil {
-				return err
-			}
-		}
-	}
-}
-
-// read hands out replies. It returns nil after the member's last message.
-func (s *Stream) read(wire pb.Calls_OpenClient) error {
-	var replies []Reply
-	var calls []*Call
-	for {
-		frame, err := wire.Recv()
-		if err != nil {
-			return errors.New(status.Convert(err).Message())
-		}
-		if err := s.heard(frame.GetCluster(), frame.GetLeader()); err != nil {
-			return err
-		}
-		d := decoder{rest: frame.GetItems()}
-		for replies = replies[:0]; len(d.rest) > 0 && len(replies) <= 2*window; {
-			replies = append(replies, d.reply())
-		}
-		if d.err != nil {
-			return d.err
-		}
-		calls, err = s.match(replies, calls[:0])
-		for _, c := range calls {
-			c.events <- true
-		}
-		if err != nil || frame.GetLast() {
-			return err
-		}
-		clear(replies)
-	}
-}
-
-// match gives each reply to its call, frees the tags, and adds the calls to a list.
-func (s *Stream) match(replies []Reply, calls []*Call) ([]*Call, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range replies {
-		tag := replies[i].tag
-		found := s.slot(tag)
-		if found == nil || !found.used {
-			return calls, fmt.Errorf("the member answers call %d, which is not open", tag)
-		}
-		if found.call != nil {
-			found.call.Reply = replies[i]
-			calls = append(calls, found.call)
-		}
-		*found = slot{}
-		s.mu.free[tag%2] = append(s.mu.free[tag%2], tag)
-	}
-	return calls, nil
-}
-
-// end ends all calls. broken is nil if the member has said that it did not make them.
-func (s *Stream) end(broken error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.eachCall(func(c *Call) {
-		if sent := c.batch != s.mu.batch; sent && broken != nil {
-			c.Err = broken
-		} else {
-			c.Reply.Kind = Declined
-		}
-		c.events <- true
-	})
-	s.open.Store(false)
-	s.mu.out, s.mu.slots = outbox{}, [2][]slot{}
-	s.mu.sweeper.Stop()
 }

@@ -53,6 +53,7 @@ func (x *session) worker() *worker {
 	x.working.Go(func() {
 		defer x.server.workers.Add(-1)
 		for range w.next {
+			x.started()
 			if reply := x.call(w); !x.finish(w, &reply) {
 				return
 			}

@@ -48,6 +48,10 @@ func (c *localClient) Clock() clock.Clock { return c.member.life.Clock }
 // Logger is the member's, for client.Lead.
 func (c *localClient) Logger() *slog.Logger { return c.member.life.Logger }
 
+// BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
+func (c *localClient) BeginBurst() { c.member.loop.BeginBurst() }
+func (c *localClient) EndBurst()   { c.member.loop.EndBurst() }
+
 // SetRetryPolicy governs the repeats of calls made from now on.
 func (c *localClient) SetRetryPolicy(policy client.RetryPolicy) {
 	policy.RetryableErrors = slices.Clone(policy.RetryableErrors)

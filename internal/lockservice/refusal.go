@@ -126,19 +126,18 @@ func settle(err error) (*pb.ErrorDetail, error) {
 
 // detailOf is what an error of a client says on the wire.
 func (s *Service) detailOf(err error) *pb.ErrorDetail {
-	detail := &pb.ErrorDetail{Code: codeOf(err), Message: err.Error(), Details: map[string]string{}}
-	var ce *client.ClientError
-	if errors.As(err, &ce) {
+	detail, worded := &pb.ErrorDetail{Code: codeOf(err)}, err
+	if ce, ok := errors.AsType[*client.ClientError](err); ok {
 		detail.Details = maps.Clone(ce.Details)
 		if ce.Err != nil {
-			detail.Message = ce.Err.Error()
+			worded = ce.Err
 		}
 	}
+	detail.Message = worded.Error()
 	if detail.Details == nil {
 		detail.Details = map[string]string{}
 	}
-	var invalid *client.ValidationError
-	if errors.As(err, &invalid) && detail.Details["field"] == "" {
+	if invalid, ok := errors.AsType[*client.ValidationError](err); ok && detail.Details["field"] == "" {
 		detail.Details["field"] = invalid.Field
 	}
 	if errors.Is(err, client.ErrOutcomeUnknown) {
@@ -154,8 +153,7 @@ func (s *Service) detailOf(err error) *pb.ErrorDetail {
 // codeOf is the code of an error: the one that it bears, otherwise the first
 // whose error it is, by the table of package client.
 func codeOf(err error) pb.ErrorCode {
-	var ce *client.ClientError
-	if errors.As(err, &ce) && ce.Code != pb.ErrorCode_ERROR_CODE_UNSPECIFIED && ce.Code != pb.ErrorCode_OK {
+	if ce, ok := errors.AsType[*client.ClientError](err); ok && ce.Code != pb.ErrorCode_ERROR_CODE_UNSPECIFIED && ce.Code != pb.ErrorCode_OK {
 		return ce.Code
 	}
 	for _, number := range slices.Sorted(maps.Keys(pb.ErrorCode_name)) {

@@ -22,6 +22,7 @@ import (
 // GracefulStop, which waits for streams.
 func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 	f := &streams{service: s, server: callstream.Server{Clock: s.clock}}
+	f.server.Bursts, _ = s.cfg.Client.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{
 		callstream.Acquire: {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire"), s.streamAcquire},

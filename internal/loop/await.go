@@ -36,6 +36,13 @@ func (l *Loop) Recycle(c *replica.Call) {
 	l.calls.pool.Put(c)
 }
 
+// BeginBurst says that many calls are about to come. They do not wake the loop before
+// EndBurst, so they share one entry. Nothing between the two may block.
+func (l *Loop) BeginBurst() { l.inbox.burst(1) }
+
+// EndBurst ends what BeginBurst has begun.
+func (l *Loop) EndBurst() { l.inbox.burst(-1) }
+
 // Patience is how long a call of this member usually waits to be proposed.
 func (l *Loop) Patience() time.Duration { return min(replica.HoldLimit, l.cfg.RequestTimeout) }
 

@@ -27,6 +27,7 @@ type inbox struct {
 		next   arrivals
 		turn   uint64 // counts what the loop has taken
 		closed bool
+		bursts int // while there are any, a call does not wake the loop
 	}
 }
 
@@ -84,9 +85,24 @@ func (in *inbox) call(c *replica.Call) bool {
 	}
 	c.Arrive(in.clock.Now())
 	in.mu.next.calls = append(in.mu.next.calls, c)
+	wake := in.mu.bursts == 0
 	in.mu.Unlock()
-	in.signal()
+	if wake {
+		in.signal()
+	}
 	return true
+}
+
+// burst counts a burst in, or out with a sign of -1. The end of any burst wakes the loop,
+// so bursts that overlap cannot keep a call waiting.
+func (in *inbox) burst(sign int) {
+	in.mu.Lock()
+	in.mu.bursts += sign
+	wake := sign < 0 && len(in.mu.next.calls) > 0
+	in.mu.Unlock()
+	if wake {
+		in.signal()
+	}
 }
 
 // request puts in something to be done in the loop. False as in call.

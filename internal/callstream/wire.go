@@ -1,0 +1,149 @@
+package callstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// The two goroutines of a Stream: one writes, one reads.
+
+// run opens the stream, and reads from it until it ends.
+func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
+	ctx, stop := context.WithCancel(ctx)
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer stop()
+	wire, err := pb.NewCallsClient(conn).Open(ctx)
+	if err != nil {
+		return // the calls go the other way, and tell what is wrong
+	}
+	hello, err := wire.Recv() // only now does a member without the service say so
+	if err != nil || hello.GetLast() || s.heard(hello.GetCluster(), hello.GetLeader()) != nil {
+		return
+	}
+	s.mu.Lock()
+	s.open.Store(true)
+	s.mu.greeted, s.mu.sweeping = true, true
+	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
+	s.mu.Unlock()
+	writer.Go(func() {
+		if s.write(ctx, wire) != nil {
+			s.shut() // the reader learns why, after the replies that have come
+		}
+	})
+	s.end(s.read(wire))
+}
+
+func (s *Stream) shut() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.open.Store(false)
+}
+
+// write sends what the callers queue. They never send themselves: that can block.
+func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
+	for {
+		select {
+		case <-s.wake:
+		case <-ctx.Done():
+			return nil
+		}
+		s.pacer.wait()
+		gather(s.queuedBytes)
+		frames, taken := s.takeBatch()
+		s.pacer.sends(taken)
+		for _, items := range frames {
+			if err := wire.Send(&pb.Requests{Items: items}); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (s *Stream) queuedBytes() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.out.bytes
+}
+
+func (s *Stream) takeBatch() (frames [][]byte, taken *batch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	taken, s.mu.batch = s.mu.batch, new(batch)
+	return s.mu.out.take(), taken
+}
+
+// read hands out replies. It returns nil after the member's last message.
+func (s *Stream) read(wire pb.Calls_OpenClient) error {
+	var replies []Reply
+	var calls []*Call
+	for {
+		frame, err := wire.Recv()
+		if err != nil {
+			return errors.New(status.Convert(err).Message())
+		}
+		if err := s.heard(frame.GetCluster(), frame.GetLeader()); err != nil {
+			return err
+		}
+		d := decoder{rest: frame.GetItems()}
+		for replies = replies[:0]; len(d.rest) > 0 && len(replies) <= 2*window; {
+			replies = append(replies, d.reply())
+		}
+		if d.err != nil {
+			return d.err
+		}
+		calls, err = s.match(replies, calls[:0])
+		for _, c := range calls {
+			c.events <- true
+		}
+		if err != nil || frame.GetLast() {
+			return err
+		}
+		clear(replies)
+	}
+}
+
+// match gives each reply to its call, frees the tags, and adds the calls to a list.
+func (s *Stream) match(replies []Reply, calls []*Call) ([]*Call, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range replies {
+		tag := replies[i].tag
+		found := s.slot(tag)
+		if found == nil || !found.used {
+			return calls, fmt.Errorf("the member answers call %d, which is not open", tag)
+		}
+		if found.call != nil {
+			found.call.Reply = replies[i]
+			calls = append(calls, found.call)
+		}
+		*found = slot{}
+		s.mu.free[tag%2] = append(s.mu.free[tag%2], tag)
+	}
+	return calls, nil
+}
+
+// end ends all calls. broken is nil if the member has said that it did not make them.
+func (s *Stream) end(broken error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.eachCall(func(c *Call) {
+		if sent := c.batch != s.mu.batch; sent && broken != nil {
+			c.Err = broken
+		} else {
+			c.Reply.Kind = Declined
+		}
+		c.events <- true
+	})
+	s.open.Store(false)
+	s.mu.out, s.mu.slots = outbox{}, [2][]slot{}
+	s.mu.sweeper.Stop()
+}

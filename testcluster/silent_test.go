@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,13 +15,16 @@ import (
 // who waits at a member that is cut off from the others.
 func TestWaiterOfASilentMember(t *testing.T) {
 	for name, test := range map[string]struct {
-		leads bool
-		fail  func(*testcluster.Cluster, int)
+		leads, stream bool
+		fail          func(*testcluster.Cluster, int)
 	}{
-		"leader hangs":        {true, (*testcluster.Cluster).Pause},
-		"follower hangs":      {false, (*testcluster.Cluster).Pause},
-		"leader is cut off":   {true, (*testcluster.Cluster).Isolate},
-		"follower is cut off": {false, (*testcluster.Cluster).Isolate},
+		"leader hangs":        {true, false, (*testcluster.Cluster).Pause},
+		"follower hangs":      {false, false, (*testcluster.Cluster).Pause},
+		"leader is cut off":   {true, false, (*testcluster.Cluster).Isolate},
+		"follower is cut off": {false, false, (*testcluster.Cluster).Isolate},
+
+		"on the stream, leader hangs":      {true, true, (*testcluster.Cluster).Pause},
+		"on the stream, leader is cut off": {true, true, (*testcluster.Cluster).Isolate},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -35,6 +39,9 @@ func TestWaiterOfASilentMember(t *testing.T) {
 				if test.leads {
 					look(t, far, "a") // now it knows who leads
 					synctest.Wait()
+				}
+				if test.stream {
+					streaming(t, far)
 				}
 				first := waiting(t.Context(), far, client.AcquireRequest{LockID: "a", ClientID: "first", RequestID: "r", TTL: time.Minute})
 				time.Sleep(1500 * time.Millisecond)
@@ -52,4 +59,24 @@ func TestWaiterOfASilentMember(t *testing.T) {
 			}, testcluster.WithGRPC())
 		})
 	}
+}
+
+// A call on the stream of a leader that hangs leaves it after half of its time, as a unary
+// call does. The calls after it do not go there first.
+func TestRenewalOnTheStreamOfASilentMember(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		far := streaming(t, remote(t, c, nil, 0, 1, 2))
+		lock := hold(t, far, "a", "holder")
+		c.Pause(c.Leader())
+		for _, want := range []time.Duration{2 * time.Second, 0} {
+			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+			begun := time.Now()
+			_, err := far.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "holder", Version: lock.Version, NewTTL: longTTL})
+			cancel()
+			if err != nil {
+				t.Fatal(err)
+			}
+			within(t, "the time of the renewal", time.Since(begun), want, want+late)
+		}
+	}, testcluster.WithGRPC())
 }

@@ -29,6 +29,8 @@ import (
 const (
 	// readyInterval is the pause between two questions whether the cluster serves.
 	readyInterval = 100 * time.Millisecond
+	// readyLimit bounds one such question.
+	readyLimit = 2 * time.Second
 	// surveyTicks is the pause between two questions to members that have never answered,
 	// in ticks: 5 s by default. maxSurveyPause bounds it, so that members keep the warning.
 	surveyTicks    = 100
@@ -117,15 +119,8 @@ func dialMembers(cfg *Config, own *certificates) (*remote, error) {
 	if source != nil {
 		options = append(options, grpc.WithTransportCredentials(locate.Credentials{TransportCredentials: source.Credentials(nil)}))
 	}
-	stream := cfg.Stream
-	if stream == client.StreamAuto && len(cfg.DialOptions) == 0 {
-		stream = client.StreamOn // the options above have no interceptor
-	}
 	if err == nil {
-		r.locks, err = client.Dial(client.Config{
-			Endpoints: r.locator.Endpoints(), NoLookup: true, RequestTimeout: cfg.RequestTimeout,
-			DialOptions: append(options, cfg.DialOptions...), Logger: cfg.Logger, Stream: stream,
-		})
+		r.locks, err = client.Dial(cfg.clientConfig(r.locator.Endpoints(), options))
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.transport.Close())
@@ -139,6 +134,20 @@ func dialMembers(cfg *Config, own *certificates) (*remote, error) {
 	r.running.Go(func() { r.awaitCluster(ctx) })
 	r.running.Go(func() { r.watchMissing(ctx, pause) })
 	return r, nil
+}
+
+func (c *Config) clientConfig(endpoints []string, own []grpc.DialOption) client.Config {
+	cfg := client.Config{
+		Endpoints: endpoints, NoLookup: true, RequestTimeout: c.RequestTimeout,
+		DialOptions: append(own, c.DialOptions...), Logger: c.Logger, Stream: c.Stream, RetryPolicy: client.DefaultRetryPolicy(),
+	}
+	// A member keeps its own process's calls while there is no leader. So that all instances
+	// bear the same outage, a client repeats its calls for about half a minute.
+	cfg.RetryPolicy.MaxRetries, cfg.RetryPolicy.MaxBackoff = 30, time.Second
+	if cfg.Stream == client.StreamAuto && len(c.DialOptions) == 0 { // own has no interceptor
+		cfg.Stream = client.StreamOn
+	}
+	return cfg
 }
 
 // dialingCertificates turns the TLS of the client port into that of a client. The members
@@ -158,7 +167,9 @@ func (c *Config) dialingCertificates(log *slog.Logger) (*certs.Source, error) {
 func (r *remote) awaitCluster(ctx context.Context) {
 	logged := time.Now()
 	for {
-		_, err := r.locks.Health(ctx, &client.HealthRequest{})
+		asking, cancel := context.WithTimeout(ctx, readyLimit)
+		_, err := r.locks.Health(asking, &client.HealthRequest{})
+		cancel()
 		if err == nil {
 			close(r.ready)
 			return

@@ -32,7 +32,7 @@
 // once.go, watch.go, ls.go, get.go, release.go, status.go and member.go are the commands of those names, view.go
 // how locks are shown. serve.go runs a member, papers.go reads its certificates,
 // keypair.go reads them again when they are renewed.
-// recover.go has recover, restore and backup.
+// notify.go tells systemd when it serves. recover.go has recover, restore and backup.
 // check.go holds a history against rules and searches for an order of it, model.go
 // is the lock for that search.
 // demo.go is the demo's script, trio.go its cluster, links.go the connections that

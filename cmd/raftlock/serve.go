@@ -188,7 +188,7 @@ func attend(ctx context.Context, out io.Writer, name string, m *embed.Member) er
 	select {
 	case <-m.Ready():
 		_, err := fmt.Fprintf(out, "ready name=%s client=%s peer=%s\n", name, m.ClientAddr(), m.PeerAddr())
-		if err != nil {
+		if err := errors.Join(err, notifyReady()); err != nil {
 			return err
 		}
 	case <-m.Done():

@@ -1,0 +1,18 @@
+# Build it in the root of the repository:
+#   docker build -f contrib/Dockerfile -t raftlock .
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /out/raftlock ./cmd/raftlock && mkdir /out/data
+
+FROM scratch
+COPY --from=build /out/raftlock /raftlock
+COPY --from=build --chown=65532:65532 /out/data /data
+USER 65532:65532
+ENV RAFTLOCK_DATA_DIR=/data/raftlock
+VOLUME /data
+EXPOSE 7001 7101
+ENTRYPOINT ["/raftlock"]
+CMD ["serve"]

@@ -11,6 +11,8 @@ FUZZBUILD ?= -fuzz=.
 DURATION  ?= 10m
 BENCH     ?= .
 BENCHPKGS ?= ./...
+TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
+VULNDB    ?= golang.org/x/vulndb@latest
 
 # The most that a function may weigh before it has to be taken apart.
 COGNITION := 20
@@ -83,6 +85,39 @@ lint-static:
 .PHONY: lint-size
 lint-size:
 	$(TOOL) gocognit -exact-recursion -over $(COGNITION) -ignore '_test\.go$$|\.pb\.go$$' . $(TOOLS)
+
+.PHONY: systems
+systems: ## type-check all code and tests for macOS and Windows (seconds)
+	cd $(TOOLS) && $(GO) run ./typecheck -root ../.. darwin windows
+
+# With -trimpath, it shares the compiled dependencies with make release.
+.PHONY: cross
+cross: ## build and vet for macOS and Windows (minutes)
+	for system in darwin windows; do \
+		export GOOS=$$system CGO_ENABLED=0; $(GO) build -trimpath ./...; $(GO) vet -trimpath ./...; \
+	done
+
+# The database is a module, so the module proxy is all that this needs.
+.PHONY: vuln
+vuln: ## fail if the code calls something with a known vulnerability
+	@db=$$(cd / && $(GO) mod download -json '$(VULNDB)' | sed -n 's/^\t"Dir": "\(.*\)",$$/\1/p') || true; \
+	if [ -d "$$db/data/osv" ]; then \
+		echo "database: $${db##*/}"; $(TOOL) govulncheck -db "file://$$db/data/osv" ./...; \
+	else \
+		echo '!!! VULNERABILITIES WERE NOT CHECKED: cannot fetch $(VULNDB) !!!' >&2; \
+	fi
+
+.PHONY: release
+release: ## write archives, SBOMs and checksums for TARGETS to bin/release
+	@mkdir -p bin; rm -rf bin/release
+	cd $(TOOLS) && $(GO) run ./release -root ../.. -out ../../bin/release $(TARGETS)
+
+.PHONY: upgrade
+upgrade: ## run this version and the commit FROM in one cluster, up and down, under load
+	@old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; git archive '$(FROM)' | tar -x -C "$$old"; \
+	mkdir "$$old/pod"; cp internal/deploytest/pod_linux_test.go "$$old/pod"; \
+	$(GO) -C "$$old" test -vet=off -c -o pod.test ./pod; \
+	$(GO) test -vet=off -count=1 -v -run UpgradeUnderLoad ./internal/deploytest -old "$$old/pod.test"
 
 .PHONY: gen
 gen: ## generate the Go code of all .proto files

@@ -214,7 +214,7 @@ func TestUseAfterTheEnd(t *testing.T) {
 
 // silent are the methods that only this package's tests have, and those that do
 // nothing to a cluster.
-var silent = map[string]bool{"ClientOn": true, "KeepDisk": true, "Logged": true}
+var silent = map[string]bool{"ClientOn": true, "Instance": true, "KeepDisk": true, "Logged": true}
 
 // calls are the methods of a client, which tell by their errors, if at all.
 var calls = func() map[string]bool {

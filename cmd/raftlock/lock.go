@@ -329,7 +329,7 @@ func (l *locking) say(format string, args ...any) {
 func (l *locking) notAcquired(err error) error {
 	e, _ := errors.AsType[*client.ClientError](err)
 	switch {
-	case e != nil && e.Details["upgrade"] != "":
+	case e != nil && (e.Details["upgrade"] != "" || e.Details["recovery"] != ""):
 		return &exit{exitNoCluster, err}
 	case errors.Is(err, client.ErrLockHeld):
 		holder := "another"

@@ -97,14 +97,19 @@ cross: ## build and vet for macOS and Windows (minutes)
 		export GOOS=$$system CGO_ENABLED=0; $(GO) build -trimpath ./...; $(GO) vet -trimpath ./...; \
 	done
 
-# The database is a module, so the module proxy is all that this needs.
+# The database is a module, so the module proxy is all that this needs. The first scan claims
+# a future Go, and so finds only what go.mod can mend. The second adds the installed Go's library.
 .PHONY: vuln
-vuln: ## fail if the code calls something with a known vulnerability
-	@db=$$(cd / && $(GO) mod download -json '$(VULNDB)' | sed -n 's/^\t"Dir": "\(.*\)",$$/\1/p') || true; \
-	if [ -d "$$db/data/osv" ]; then \
-		echo "database: $${db##*/}"; $(TOOL) govulncheck -db "file://$$db/data/osv" ./...; \
-	else \
-		echo '!!! VULNERABILITIES WERE NOT CHECKED: cannot fetch $(VULNDB) !!!' >&2; \
+vuln: ## fail if a dependency's package has a known vulnerability; STRICT=yes: also Go's own
+	@db=$$(cd / && $(GO) mod download -json '$(VULNDB)' | sed -n 's/^.*"Dir": "\(.*\)",$$/\1/p') || true; \
+	if [ ! -d "$$db/data/osv" ]; then \
+		echo '!!! VULNERABILITIES WERE NOT CHECKED: cannot fetch $(VULNDB) !!!' >&2; [ -z '$(STRICT)' ]; exit; \
+	fi; \
+	echo "database: $${db##*/}"; scan=("$$($(TOOL) -n govulncheck)" -db "file://$$db/data/osv" -scan package ./...); \
+	GOVERSION=go1.999.0 "$${scan[@]}"; \
+	if ! found=$$("$${scan[@]}"); then \
+		grep -E '^Vulnerability|Fixed in' <<<"$$found" | paste - - || true; \
+		echo "!!! $$($(GO) env GOVERSION) HAS KNOWN VULNERABILITIES: build releases with a newer Go !!!" >&2; [ -z '$(STRICT)' ]; \
 	fi
 
 .PHONY: release

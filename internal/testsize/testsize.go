@@ -39,9 +39,9 @@ func Pick[T any](usual, long T) T {
 }
 
 // Raced returns few in a short run under the race detector ("make race"), and n
-// otherwise.
+// otherwise. In TestMain, before the flags are parsed, every such run counts as short.
 func Raced[T any](few, n T) T {
-	if Race && testing.Short() {
+	if Race && (!flag.Parsed() || testing.Short()) {
 		return few
 	}
 	return n

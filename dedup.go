@@ -59,11 +59,11 @@ type requestMemory struct {
 	tree requestTree
 	sum  uint64
 	// index is derived. Every Acquire with a request id asks it.
-	index map[seat]command.Time
+	index map[callerKey]command.Time
 }
 
 func newRequestMemory() requestMemory {
-	return requestMemory{tree: newRequestTree(), index: map[seat]command.Time{}}
+	return requestMemory{tree: newRequestTree(), index: map[callerKey]command.Time{}}
 }
 
 func (m *requestMemory) len() int { return len(m.index) }
@@ -73,7 +73,7 @@ func (m *requestMemory) find(lock string, id command.Caller) (told denial, ok bo
 	if len(m.index) == 0 {
 		return denial{}, false
 	}
-	end, ok := m.index[seat{lock, id}]
+	end, ok := m.index[callerKey{lock, id}]
 	if !ok {
 		return denial{}, false
 	}
@@ -84,11 +84,11 @@ func (m *requestMemory) find(lock string, id command.Caller) (told denial, ok bo
 // add remembers a request in the place of what was known of it, and forgets the
 // one whose end comes first if there are too many.
 func (m *requestMemory) add(r request) {
-	if old, ok := m.index[seat{r.lock, r.id}]; ok {
+	if old, ok := m.index[callerKey{r.lock, r.id}]; ok {
 		m.remove(request{end: old, lock: r.lock, id: r.id})
 	}
 	m.tree.ReplaceOrInsert(r)
-	m.index[seat{r.lock, r.id}] = r.end
+	m.index[callerKey{r.lock, r.id}] = r.end
 	m.sum += r.hash()
 	for m.len() > maxRemembered {
 		first, _ := m.tree.Min()
@@ -100,7 +100,7 @@ func (m *requestMemory) add(r request) {
 func (m *requestMemory) remove(key request) {
 	if old, had := m.tree.Delete(key); had {
 		m.sum -= old.hash()
-		delete(m.index, seat{key.lock, key.id})
+		delete(m.index, callerKey{key.lock, key.id})
 	}
 }
 

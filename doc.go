@@ -82,7 +82,6 @@
 //	dedup.go         pure: request ids that must not come back
 //	quota.go         pure: what each identity has, and may have
 //	query.go         pure: one lock, or a page of them
-//	recovered.go     pure: the table of a cluster that was recovered
 //	snapshot.go      pure: the table's part of a snapshot
 //
 // Pure files use no clock, no I/O, no goroutine and no configuration. So all members

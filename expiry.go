@@ -117,9 +117,9 @@ func (t *table) standGrant(l *lockRecord, number uint64) {
 	t.stand(deadline{end: l.end, kind: endHeld, lock: l.id, number: number})
 }
 
-// standWaiter does the same for a waiter, by the whole order of its end: a
+// scheduleWaiter does the same for a waiter, by the whole order of its end: a
 // time-out comes before a detachment of the same instant.
-func (t *table) standWaiter(w *waiter) {
+func (t *table) scheduleWaiter(w *waiter) {
 	end, kind := w.end()
 	if w.key != 0 && (w.key < end || w.key == end && w.keyKind <= kind) {
 		return
@@ -253,7 +253,7 @@ func (t *table) sweep() (more bool) {
 			break
 		}
 		t.ends.pop()
-		n += max(1, t.bring(&d))
+		n += max(1, t.expireDue(&d))
 	}
 	for t.freed.len() > 0 && t.freed.first().end <= limit {
 		t.dropFreed()
@@ -262,8 +262,8 @@ func (t *table) sweep() (more bool) {
 	return more
 }
 
-// bring brings one end about. It returns how many waiters got the lock by it.
-func (t *table) bring(d *deadline) (promoted int) {
+// expireDue brings one end about. It returns how many waiters got the lock by it.
+func (t *table) expireDue(d *deadline) (promoted int) {
 	const nobody = command.Time(-1 << 63) // overdue ends came before this one
 	l := t.open(d.lock)
 	l.dirty = true

@@ -21,7 +21,7 @@ func (t *table) grantTo(l *openLock, id command.Caller) *lockRecord {
 	case l.heldBy(id):
 		return &l.lockRecord
 	case l.shared():
-		return t.openShare(l, t.shares.index[seat{l.id, id}])
+		return t.openShare(l, t.shares.index[callerKey{l.id, id}])
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (t *table) admits(l *lockRecord, c *command.Command) bool {
 		return true
 	}
 	first, _ := t.queue.first(l.id)
-	_, waits := t.queue.index[seat{l.id, c.Caller()}]
+	_, waits := t.queue.index[callerKey{l.id, c.Caller()}]
 	return !waits && c.Priority > first.priority
 }
 
@@ -311,8 +311,8 @@ type shareSet struct {
 
 	bytes   int64
 	usage   usage
-	index   map[seat]int64   // the token of each holder
-	tallies map[string]tally // by lock
+	index   map[callerKey]int64 // the token of each holder
+	tallies map[string]tally    // by lock
 }
 
 // tally sums up the further grants of one lock.
@@ -322,7 +322,7 @@ type tally struct {
 }
 
 func newShareSet() shareSet {
-	return shareSet{tree: shareTree{btree.NewG(32, shareLess)}, usage: usage{}, index: map[seat]int64{}, tallies: map[string]tally{}}
+	return shareSet{tree: shareTree{btree.NewG(32, shareLess)}, usage: usage{}, index: map[callerKey]int64{}, tallies: map[string]tally{}}
 }
 
 func (s *shareSet) len() int { return s.tree.Len() }
@@ -335,7 +335,7 @@ func (s *shareSet) put(g *lockRecord) {
 	}
 	s.bytes += g.bytes()
 	s.usage.add(g.owner, 1, g.bytes())
-	s.index[seat{g.id, g.holder()}] = g.version
+	s.index[callerKey{g.id, g.holder()}] = g.version
 	share, all := g.terms.share, s.tallies[g.id]
 	i, _ := slices.BinarySearch(all.limits, share.Limit)
 	s.tallies[g.id] = tally{all.weight + int64(share.Weight), slices.Insert(all.limits, i, share.Limit)}
@@ -347,7 +347,7 @@ func (s *shareSet) remove(g *lockRecord) {
 	s.sum -= old.hash()
 	s.bytes -= old.bytes()
 	s.usage.add(old.owner, -1, old.bytes())
-	delete(s.index, seat{old.id, old.holder()})
+	delete(s.index, callerKey{old.id, old.holder()})
 	share, all := old.terms.share, s.tallies[old.id]
 	if len(all.limits) == 1 {
 		delete(s.tallies, old.id)

@@ -51,7 +51,7 @@ func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool
 	if l.end <= at || l.heldBy(c.Caller()) || t.admits(&l, c) {
 		return command.Lock{}, false
 	}
-	if _, holds := t.shares.index[seat{c.Lock, c.Caller()}]; holds {
+	if _, holds := t.shares.index[callerKey{c.Lock, c.Caller()}]; holds {
 		return command.Lock{}, false
 	}
 	if c.Request != "" {

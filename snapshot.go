@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/codec"
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/snapshot"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -181,7 +182,7 @@ func (l *tableLoader) lock(b []byte) error {
 // mayFollow reports whether g can be the next grant of the last lock.
 func (l *tableLoader) mayFollow(g *lockRecord) bool {
 	first, _ := l.table.locks.get(g.id)
-	_, twice := l.table.shares.index[seat{g.id, g.holder()}]
+	_, twice := l.table.shares.index[callerKey{g.id, g.holder()}]
 	return first.shared() && l.table.fits(&first, g.terms.share) &&
 		g.version > l.lastToken && g.modified == 0 && !twice && !first.heldBy(g.holder())
 }
@@ -229,7 +230,7 @@ func (l *tableLoader) waiter(b []byte) error {
 	}
 	w.terms = keepTerms(pairs, share)
 	lock, _ := l.table.locks.get(w.lock)
-	_, twice := l.table.queue.index[seat{w.lock, w.identity()}]
+	_, twice := l.table.queue.index[callerKey{w.lock, w.identity()}]
 	switch {
 	case f.Err != nil:
 	case l.lastWaiter.lock != "" && !waiterLess(l.lastWaiter, w):
@@ -320,4 +321,36 @@ func (t *table) loadWaiter(w waiter) {
 func (t *table) finishLoad() {
 	t.ends.order()
 	slices.SortFunc(t.freed.queue, func(a, b freedLock) int { return cmp.Compare(a.place, b.place) })
+}
+
+// Recovered implements fsm.Machine.
+func (t *table) Recovered(floor int64) fsm.Machine {
+	next := newTable()
+	next.at, next.token, next.seq, next.freeings = t.at, max(t.token, floor), t.seq, t.freeings
+	t.locks.from("", func(l *lockRecord) bool {
+		if l.id != fsm.PauseLock {
+			next.loadLock(recoveredGrant(*l))
+			t.shares.tree.of(l.id, func(g lockRecord) bool {
+				next.loadShare(recoveredGrant(g))
+				return true
+			})
+		}
+		return true
+	})
+	t.memory.tree.Ascend(func(r request) bool {
+		next.memory.add(r)
+		return true
+	})
+	next.finishLoad()
+	return next
+}
+
+// recoveredGrant is a grant that its holder can renew and release, but not acquire again.
+// The grant may have ended in the lost part of the log. An Acquire would then get a token
+// that is smaller than one that was given since.
+func recoveredGrant(g lockRecord) lockRecord {
+	if g.held() {
+		g.request, g.flags = fmt.Sprintf("recovered-%d", g.version), 0
+	}
+	return g
 }

@@ -492,7 +492,7 @@ func (c *checker) holders(l *lockRecord) {
 		c.grant(&g, uint64(g.version))
 		c.shares, c.shareSum, c.bytes = c.shares+1, c.shareSum+g.hash(), c.bytes+g.bytes()
 		all = tally{all.weight + int64(g.terms.share.Weight), append(all.limits, g.terms.share.Limit)}
-		if g.version <= l.version || g.version > c.t.token || c.t.shares.index[seat{g.id, g.holder()}] != g.version {
+		if g.version <= l.version || g.version > c.t.token || c.t.shares.index[callerKey{g.id, g.holder()}] != g.version {
 			c.failf("%s has a further grant with token %d", l.id, g.version)
 		}
 		return true
@@ -542,7 +542,7 @@ func (c *checker) freeLock(l *lockRecord) {
 func (c *checker) request(r request) bool {
 	c.memory += r.hash()
 	c.remembered++
-	if end, ok := c.t.memory.index[seat{r.lock, r.id}]; !ok || end != r.end {
+	if end, ok := c.t.memory.index[callerKey{r.lock, r.id}]; !ok || end != r.end {
 		c.failf("%v is not in the index", r)
 	}
 	return true

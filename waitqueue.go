@@ -134,8 +134,8 @@ func (t waiterTree) of(lock string, fn func(w waiter) bool) {
 	})
 }
 
-// seat is what the index finds a waiter by.
-type seat struct {
+// callerKey is what the index finds a waiter by.
+type callerKey struct {
 	lock string
 	id   command.Caller
 }
@@ -161,7 +161,7 @@ type waitQueue struct {
 	usage usage // derived
 	// index is derived. Without it, a claim or a cancel would walk the queue,
 	// and a thousand callers that go away together cost a million steps.
-	index map[seat]queuePlace
+	index map[callerKey]queuePlace
 	// lines is derived. It has the order of those long queues of which a
 	// position in the middle was asked for: after a failover ten thousand
 	// waiters may claim their places, and each is told how many stand before.
@@ -172,7 +172,7 @@ type waitQueue struct {
 const longQueue = 64
 
 func newWaitQueue() waitQueue {
-	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[seat]queuePlace{}, lines: map[string][]queuePlace{}}
+	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[callerKey]queuePlace{}, lines: map[string][]queuePlace{}}
 }
 
 func (q *waitQueue) len() int { return q.tree.Len() }
@@ -184,7 +184,7 @@ func (q *waitQueue) put(w *waiter) {
 		q.sum -= old.hash()
 		q.count(&old, -1)
 	} else {
-		q.index[seat{w.lock, w.identity()}] = w.place()
+		q.index[callerKey{w.lock, w.identity()}] = w.place()
 		if line, kept := q.lines[w.lock]; kept {
 			i, _ := slices.BinarySearchFunc(line, w.place(), comparePlaces)
 			q.lines[w.lock] = slices.Insert(line, i, w.place())
@@ -208,7 +208,7 @@ func (q *waitQueue) remove(w *waiter) {
 	}
 	q.sum -= old.hash()
 	q.count(&old, -1)
-	delete(q.index, seat{w.lock, w.identity()})
+	delete(q.index, callerKey{w.lock, w.identity()})
 	line, kept := q.lines[w.lock]
 	switch i, _ := slices.BinarySearchFunc(line, w.place(), comparePlaces); {
 	case !kept:
@@ -223,7 +223,7 @@ func (q *waitQueue) remove(w *waiter) {
 
 // find returns an identity's waiter at a lock.
 func (q *waitQueue) find(lock string, id command.Caller) (waiter, bool) {
-	p, ok := q.index[seat{lock, id}]
+	p, ok := q.index[callerKey{lock, id}]
 	if !ok {
 		return waiter{}, false
 	}
@@ -308,7 +308,7 @@ func (t *table) waiterOf(l *openLock, id command.Caller) (waiter, bool) {
 
 // saveWaiter writes a waiter and sees to it that its end is met.
 func (t *table) saveWaiter(w *waiter) {
-	t.standWaiter(w)
+	t.scheduleWaiter(w)
 	t.queue.put(w)
 }
 

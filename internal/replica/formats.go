@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -29,6 +31,16 @@ func newFormats(own command.Format) formats {
 	return formats{own: own, announced: map[uint64]command.Format{}, writes: command.OldestFormat}
 }
 
+// knowsOlderBuild reports whether a member has said that it reads less than this one.
+func (f *formats) knowsOlderBuild() bool {
+	for _, reads := range f.announced {
+		if reads < f.own {
+			return true
+		}
+	}
+	return false
+}
+
 // peerReads notes what a member announced when it was met.
 func (r *Replica) peerReads(member uint64, newest command.Format) {
 	r.formats.announced[member] = newest
@@ -55,7 +67,11 @@ func (r *Replica) agreeOnFormat() {
 		all = append(all, r.reader(id))
 	})
 	if least := slices.Min(all); least != r.formats.writes {
-		r.cfg.Logger.Info("log entries are written in a format that all members read", "format", least, "own", r.formats.own)
+		level := slog.LevelDebug // it also changes at every start, while the members meet
+		if r.formats.knowsOlderBuild() {
+			level = slog.LevelInfo
+		}
+		r.cfg.Logger.Log(context.Background(), level, "log entries are written in a format that all members read", "format", least, "own", r.formats.own)
 		r.formats.writes = least
 	}
 }

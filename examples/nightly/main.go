@@ -36,15 +36,16 @@ func main() {
 	}
 	defer member.Close()
 
-	if err := nightly(ctx, member.Client(), writeReport); err != nil { // call this at 2:00 on every instance
+	if err := nightly(ctx, member.Client(), time.Now(), writeReport); err != nil { // also call this at 2:00, on every instance
 		log.Print(err)
 	}
 	<-ctx.Done() // the service runs on: the others need its member
 }
 
 // nightly has the report of this night written, if no other instance has done it.
-func nightly(ctx context.Context, locks client.RaftLockClient, write func(ctx context.Context, token int64) error) error {
-	ran, err := client.Once(ctx, locks, "report", 20*time.Hour, write)
+func nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, write func(ctx context.Context, token int64) error) error {
+	tonight := "report/" + now.Format(time.DateOnly)
+	ran, err := client.Once(ctx, locks, tonight, 48*time.Hour, write)
 	if err == nil && !ran {
 		fmt.Println("another instance has written the report")
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/testport"
 	"github.com/raftlock/raftlock/testcluster"
@@ -67,7 +68,7 @@ func TestReportIsWrittenAfterACrash(t *testing.T) {
 		first, written := cluster.Client(), 0
 		failed := make(chan error, 1)
 		go func() {
-			failed <- nightly(t.Context(), first, func(ctx context.Context, _ int64) error {
+			failed <- nightly(t.Context(), first, time.Now(), func(ctx context.Context, _ int64) error {
 				<-ctx.Done()
 				return ctx.Err()
 			})
@@ -75,7 +76,7 @@ func TestReportIsWrittenAfterACrash(t *testing.T) {
 		synctest.Wait()
 		first.Cut()
 		for range 2 {
-			err := nightly(t.Context(), cluster.Client(), func(context.Context, int64) error {
+			err := nightly(t.Context(), cluster.Client(), time.Now(), func(context.Context, int64) error {
 				written++
 				return nil
 			})
@@ -85,6 +86,26 @@ func TestReportIsWrittenAfterACrash(t *testing.T) {
 		}
 		if err := <-failed; err == nil || written != 1 {
 			t.Errorf("the first instance ends with %v, the others have written %d reports", err, written)
+		}
+	})
+}
+
+// A report that is written late in the day does not suppress the next night's.
+func TestLateReportSkipsNoNight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, written := testcluster.New(t, 1).Client(), 0
+		write := func(context.Context, int64) error {
+			written++
+			return nil
+		}
+		for _, now := range []string{"2030-01-01 09:00", "2030-01-01 23:00", "2030-01-02 02:00"} {
+			at, _ := time.Parse("2006-01-02 15:04", now) // they are valid
+			if err := nightly(t.Context(), locks, at, write); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if written != 2 {
+			t.Errorf("%d reports in two nights", written)
 		}
 	})
 }

@@ -38,16 +38,16 @@ systemctl() {
 start() { for n; do ssh $n systemctl start --no-block raftlock; done; for n; do ssh $n systemctl start raftlock; done; }
 crash() { for n; do kill -9 $(cat $n.pid); wait $(cat $n.pid) || true; rm $n.pid; done; }
 lose() { crash "$@"; for n; do rm -r $n/*; done; }
-token() { raftlock lock probe --wait 1m -- sh -c 'echo $RAFTLOCK_TOKEN'; }
+token() { raftlock lock $1 --wait 1m -- sh -c 'echo $RAFTLOCK_TOKEN'; }
 start n1 n2 n3
-before=$(token)
+before=$(token before)
 `
 
 // repaired checks what must hold after each disaster.
 const repaired = `
 start n1 n2 n3
 until [ $(raftlock member list | grep -c 'voter\|leader') = 3 ]; do sleep 0.05; done
-after=$(token)
+after=$(token after)
 [ $after -gt $before ]
 crash n1 n2 n3
 `
@@ -91,8 +91,10 @@ func TestLongDisastersPage(t *testing.T) {
 			for i := 1; i <= 3; i++ {
 				local = append(local, fmt.Sprintf("10.0.0.%d:7001", i), testport.Reserve(t), fmt.Sprintf("10.0.0.%d:7101", i), testport.Reserve(t))
 			}
-			// On a busy machine, a member may be in an election at the moment of a status.
-			local = append(local, "\nraftlock status\n", "\nuntil raftlock status; do sleep 0.05; done\n")
+			// On a busy machine, these may meet an election. An operator would repeat them.
+			for _, command := range []string{"raftlock status", "raftlock member replace n3", "raftlock member list"} {
+				local = append(local, "\n"+command+"\n", "\nuntil "+command+"; do sleep 0.05; done\n")
+			}
 			runScript(t, strings.NewReplacer(local...).Replace(script+repaired))
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/input"
 )
@@ -97,7 +98,7 @@ type candidate struct {
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		h, err := c.options.hold(ctx, ctx, c.client, c.clock.Now())
+		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now())
 		if err == nil || wouldRepeat(err) {
 			return h, err
 		}

@@ -279,6 +279,27 @@ func TestLeadWithAClientThatIsClosed(t *testing.T) {
 	})
 }
 
+func TestLeadThatWaitsWhenItsClientIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithGRPC())
+		observer := c.Client()
+		leader := startLead(t, observer)
+		term := leader.works()
+		for _, cl := range []client.Client{c.Node(0).Client(), c.Client(), c.Dial(c.ClientConfig())} {
+			in := startLead(t, cl)
+			in.waits(time.Second)
+			_ = cl.Close()
+			err := in.returns()
+			is(t, "the result", err, client.ErrClientClosed)
+			equal(t, "whether it says cancelled", errors.Is(err, context.Canceled), false)
+			time.Sleep(shortTTL)
+			equal(t, "the waiters that are left", info(t, observer, "a").WaiterCount, int32(0))
+		}
+		term.result <- nil
+		equal(t, "the leader's result", leader.returns(), nil)
+	})
+}
+
 func TestLeadWhoseWorkPanics(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		defer func() {

@@ -297,5 +297,8 @@ var (
 	nilRequest   = failure.New(pb.ErrorCode_INVALID_ARGUMENT, failure.OutcomeNotProposed, "request is nil")
 )
 
+// closedMeanwhile is the failure of a call that Close has ended.
+var closedMeanwhile = failure.New(pb.ErrorCode_UNAVAILABLE, failure.OutcomeUnknown, "the client was closed during the call")
+
 // longest bounds durations that are computed, far below an overflow.
 const longest = 10 * 365 * 24 * time.Hour

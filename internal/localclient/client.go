@@ -2,6 +2,7 @@ package localclient
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -26,12 +27,16 @@ type localClient struct {
 	member *Member
 	closed atomic.Bool
 	policy atomic.Pointer[client.RetryPolicy]
+
+	open    context.Context // ends with Close
+	endOpen context.CancelFunc
 }
 
 var _ client.Client = (*localClient)(nil)
 
 func newLocalClient(m *Member) *localClient {
 	c := &localClient{member: m}
+	c.open, c.endOpen = context.WithCancel(context.Background())
 	c.SetRetryPolicy(client.DefaultRetryPolicy())
 	return c
 }
@@ -39,6 +44,7 @@ func newLocalClient(m *Member) *localClient {
 // Close closes this client only.
 func (c *localClient) Close() error {
 	c.closed.Store(true)
+	c.endOpen()
 	return nil
 }
 
@@ -73,6 +79,21 @@ func (c *localClient) GetLeaderAddress() string {
 }
 
 func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if !callctx.EndsOnClose(ctx) {
+		return c.acquire(ctx, req)
+	}
+	call, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.open, cancel)()
+	result, err := c.acquire(call, req)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		err = ErrorOf("Acquire", closedMeanwhile, client.ErrClientClosed)
+		result.Error = detailOf(err)
+	}
+	return result, err
+}
+
+func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	const op = "Acquire"
 	if req == nil {
 		detail, err := c.refuse(op, nilRequest)

@@ -153,15 +153,27 @@ func (j *job) isDue(h *Held, before *LockInfo) (bool, error) {
 		return false, nil
 	}
 	if err == nil && record.OwnerID != "" {
-		_, err = j.client.Release(h.ctx, &ReleaseRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version})
-	}
-	if isRefusal(err) { // its TTL has ended meanwhile
-		err = nil
+		err = j.erase(h.ctx, record)
 	}
 	if err = withLoss(err, h.ctx.ended()); err != nil {
 		return false, fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)
 	}
 	return true, nil
+}
+
+// erase releases a record whose period is over. A refusal means that its TTL has ended
+// meanwhile, or that it belongs to another identity. In the second case no success could be
+// recorded, and every instance would run the job.
+func (j *job) erase(ctx context.Context, record *LockInfo) error {
+	_, refusal := j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version})
+	if !isRefusal(refusal) {
+		return refusal
+	}
+	now, err := j.look(ctx)
+	if err != nil || now.OwnerID == "" {
+		return err
+	}
+	return fmt.Errorf("cannot release %q, which %s holds; give all instances the same identity, or release it by force: %w", j.done, now.OwnerID, refusal)
 }
 
 // record takes the lock that says that the job has succeeded. It repeats the call until the

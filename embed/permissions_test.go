@@ -117,6 +117,32 @@ func requestFor(method, lock string) proto.Message {
 	return &pb.CancelWaitRequest{LockId: lock} // likewise the lock; without a ClientID nothing changes
 }
 
+// The period of a job is over, but its record stands, as after a downtime. Another identity
+// cannot replace that record. If it ran the job, each of its instances would.
+func TestOnceWithTheRecordOfAnotherIdentity(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "look": ["*"]}}`)
+	ctx, ada, inProcess := t.Context(), g.dial("ada", "n1"), g.members["n1"].Client()
+	_, err := inProcess.Acquire(ctx, &client.AcquireRequest{
+		LockID: "job:done", ClientID: "member", TTL: longTTL, Metadata: map[string]string{"once_until": "2000-01-01T00:00:00.000Z"},
+	})
+	g.must(err)
+	runs := 0
+	job := func(context.Context, int64) error { runs++; return nil }
+	for range 2 {
+		if ran, err := client.Once(ctx, ada, "job", time.Hour, job); ran || !errors.Is(err, client.ErrNotLockOwner) {
+			t.Errorf("Once of another identity returns %v, %v", ran, err)
+		}
+	}
+	for _, locks := range []client.Client{inProcess, ada} {
+		_, err := client.Once(ctx, locks, "job", time.Hour, job)
+		g.must(err)
+	}
+	if runs != 1 {
+		t.Errorf("the job has run %d times", runs)
+	}
+}
+
 // Two identities may take the same lock. One knows the other's ClientID, RequestID and token.
 func TestNobodyActsForAnotherIdentity(t *testing.T) {
 	t.Parallel()

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -219,21 +220,21 @@ func TestWatchedHealth(t *testing.T) {
 // With TLS only who shows the right certificate is served.
 func TestClientTLS(t *testing.T) {
 	t.Parallel()
-	ca, stranger := newAuthority(t), newAuthority(t)
+	ca, stranger := certtest.NewCA(t, "test CA"), certtest.NewCA(t, "test CA")
 	m := openMember(t, embed.Config{
-		Name: "n1", DataDir: t.TempDir(), Standalone: true, TickInterval: tick, ListenClient: "127.0.0.1:0", ClientTLS: ca.mutual("n1"),
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, TickInterval: tick, ListenClient: "127.0.0.1:0", ClientTLS: ca.Mutual(t, "n1"),
 	})
 	awaitReady(t, "n1", m)
-	dialing := func(a *authority) *tls.Config {
-		config := a.mutual("client")
-		config.RootCAs, config.ServerName = ca.pool, "127.0.0.1"
+	dialing := func(a *certtest.CA) *tls.Config {
+		config := a.Mutual(t, "client")
+		config.RootCAs, config.ServerName = ca.Pool(), "127.0.0.1"
 		return config
 	}
 	take(t, remote(t, m.ClientAddr(), credentials.NewTLS(dialing(ca))), "a", "one")
 	for name, creds := range map[string]credentials.TransportCredentials{
 		"no TLS":            insecure.NewCredentials(),
 		"another authority": credentials.NewTLS(dialing(stranger)),
-		"no certificate":    credentials.NewTLS(&tls.Config{RootCAs: ca.pool, ServerName: "127.0.0.1"}),
+		"no certificate":    credentials.NewTLS(&tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1"}),
 	} {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		_, err := pb.NewRaftLockClient(remote(t, m.ClientAddr(), creds)).Health(ctx, &pb.HealthRequest{})

@@ -38,7 +38,7 @@ func TestPeerCheckIsOffOnlyWhenAsked(t *testing.T) {
 		"does not verify who connects": func(c *tls.Config) { c.ClientAuth = tls.RequireAnyClientCert },
 		"has InsecureSkipVerify":       func(c *tls.Config) { c.InsecureSkipVerify = true },
 	} {
-		cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, PeerTLS: newAuthority(t).mutual("n1")}
+		cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, PeerTLS: certtest.NewCA(t, "test CA").Mutual(t, "n1")}
 		weaken(cfg.PeerTLS)
 		if _, err := embed.Open(cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Fatalf("got %v, want %q", err, want)

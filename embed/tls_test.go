@@ -2,84 +2,18 @@ package embed_test
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"math/big"
-	"net"
 	"testing"
-	"time"
 
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certtest"
 )
-
-// authority signs the certificates of a test.
-type authority struct {
-	tb   testing.TB
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	pool *x509.CertPool
-}
-
-func newAuthority(tb testing.TB) *authority {
-	tb.Helper()
-	a := &authority{tb: tb, pool: x509.NewCertPool()}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"},
-		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}
-	_, a.cert, a.key = a.sign(template, template, nil)
-	a.pool.AddCert(a.cert)
-	return a
-}
-
-// sign makes a key and a certificate for it; without a signer it signs itself.
-func (a *authority) sign(template, parent *x509.Certificate, signer *ecdsa.PrivateKey) ([]byte, *x509.Certificate, *ecdsa.PrivateKey) {
-	a.tb.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.tb.Fatal(err)
-	}
-	if signer == nil {
-		signer = key
-	}
-	raw, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, signer)
-	if err != nil {
-		a.tb.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(raw)
-	if err != nil {
-		a.tb.Fatal(err)
-	}
-	return raw, cert, key
-}
-
-// mutual is the TLS configuration of a member: it shows a certificate of this
-// authority and wants one from its peers.
-func (a *authority) mutual(name string) *tls.Config {
-	a.tb.Helper()
-	raw, _, key := a.sign(&x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: name},
-		NotBefore: time.Unix(0, 0), NotAfter: time.Now().Add(24 * time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		KeyUsage:    x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}, a.cert, a.key)
-	return &tls.Config{
-		Certificates: []tls.Certificate{{Certificate: [][]byte{raw}, PrivateKey: key}},
-		RootCAs:      a.pool, ClientCAs: a.pool, ClientAuth: tls.RequireAndVerifyClientCert,
-	}
-}
 
 func TestMutualTLS(t *testing.T) {
 	t.Parallel()
-	ca := newAuthority(t)
+	ca := certtest.NewCA(t, "test CA")
 	s := newSite(t, names(3)...)
-	s.adjust = func(cfg *embed.Config) { cfg.PeerTLS = ca.mutual(cfg.Name) }
+	s.adjust = func(cfg *embed.Config) { cfg.PeerTLS = ca.Mutual(t, cfg.Name) }
 	for name, m := range s.start(names(3)...) {
 		acquire(t, m, "lock-of-"+name, name)
 	}
@@ -92,7 +26,7 @@ func TestPeerWithoutTheRightCertificate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("short")
 	}
-	ca, stranger := newAuthority(t), newAuthority(t)
+	ca, stranger := certtest.NewCA(t, "test CA"), certtest.NewCA(t, "test CA")
 	for name, test := range map[string]struct {
 		tls        func() *tls.Config
 		here, peer string // what the logs say
@@ -100,15 +34,15 @@ func TestPeerWithoutTheRightCertificate(t *testing.T) {
 		"none": {func() *tls.Config {
 			// It shows one when it is dialled, for it must listen, but has none
 			// for where it dials.
-			both := ca.mutual("n3")
+			both := ca.Mutual(t, "n3")
 			certificate := both.Certificates[0]
 			both.Certificates = nil
 			both.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &certificate, nil }
 			return both
 		}, "client didn't provide a certificate", "certificate required"},
 		"of another authority": {func() *tls.Config {
-			wrong := stranger.mutual("n3")
-			wrong.RootCAs = ca.pool
+			wrong := stranger.Mutual(t, "n3")
+			wrong.RootCAs = ca.Pool()
 			return wrong
 		}, "certificate signed by unknown authority", "unknown certificate authority"},
 		"no TLS": {func() *tls.Config { return nil }, "first record does not look like a TLS handshake", "does it expect TLS?"},
@@ -116,7 +50,7 @@ func TestPeerWithoutTheRightCertificate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newSite(t, names(3)...)
-			s.adjust = func(cfg *embed.Config) { cfg.PeerTLS = ca.mutual(cfg.Name) }
+			s.adjust = func(cfg *embed.Config) { cfg.PeerTLS = ca.Mutual(t, cfg.Name) }
 			members := map[string]*embed.Member{"n1": s.open("n1"), "n2": s.open("n2")}
 			good, log := s.adjust, s.log
 			s.log = &logBook{}
@@ -149,15 +83,15 @@ func TestRestartWithoutTheRightCertificate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("short")
 	}
-	ca, stranger := newAuthority(t), newAuthority(t)
+	ca, stranger := certtest.NewCA(t, "test CA"), certtest.NewCA(t, "test CA")
 	s := newSite(t, names(3)...)
-	s.adjust = func(cfg *embed.Config) { cfg.PeerTLS = ca.mutual(cfg.Name) }
+	s.adjust = func(cfg *embed.Config) { cfg.PeerTLS = ca.Mutual(t, cfg.Name) }
 	members := s.start(names(3)...)
 	if err := members["n3"].Close(); err != nil {
 		t.Errorf("close: %v", err)
 	}
 	cfg := s.config("n3")
-	cfg.PeerTLS = stranger.mutual("n3")
+	cfg.PeerTLS = stranger.Mutual(t, "n3")
 	ctx, cancel := context.WithTimeout(context.Background(), 50*tick)
 	defer cancel()
 	if m, err := embed.Start(ctx, cfg); err == nil {

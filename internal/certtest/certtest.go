@@ -1,4 +1,4 @@
-// Package certtest makes certificates for tests, as files.
+// Package certtest makes certificates for tests, as files or in memory.
 //
 //	ca := certtest.NewCA(t, "test CA")
 //	files := ca.Files(t, certtest.Leaf{Name: "n1"})
@@ -8,6 +8,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -71,8 +72,7 @@ func (ca *CA) Files(tb testing.TB, leaf Leaf) certs.Files {
 	return files
 }
 
-// Issue writes a new certificate to files.Cert, then its key to files.Key.
-func (ca *CA) Issue(tb testing.TB, files certs.Files, leaf Leaf) {
+func (ca *CA) issue(tb testing.TB, leaf Leaf) *CA {
 	tb.Helper()
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: leaf.Name}, NotAfter: leaf.Expires,
@@ -84,11 +84,45 @@ func (ca *CA) Issue(tb testing.TB, files certs.Files, leaf Leaf) {
 	if !leaf.ClientOnly {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
-	issued := sign(tb, template, ca)
+	return sign(tb, template, ca)
+}
+
+// Issue writes a new certificate to files.Cert, then its key to files.Key.
+func (ca *CA) Issue(tb testing.TB, files certs.Files, leaf Leaf) {
+	tb.Helper()
+	issued := ca.issue(tb, leaf)
 	der, err := x509.MarshalECPrivateKey(issued.key)
 	check(tb, err)
 	check(tb, os.WriteFile(files.Cert, issued.pem(), 0o600))
 	check(tb, os.WriteFile(files.Key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), 0o600))
+}
+
+// Certificate returns a new certificate with its key.
+func (ca *CA) Certificate(tb testing.TB, leaf Leaf) tls.Certificate {
+	tb.Helper()
+	issued := ca.issue(tb, leaf)
+	return tls.Certificate{Certificate: [][]byte{issued.cert.Raw}, PrivateKey: issued.key}
+}
+
+// Pool returns a new pool with only this CA.
+func (ca *CA) Pool() *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AddCert(ca.cert)
+	return pool
+}
+
+// OneSided returns a configuration with a new certificate. It does not ask clients for one.
+func (ca *CA) OneSided(tb testing.TB, name string) *tls.Config {
+	tb.Helper()
+	return &tls.Config{Certificates: []tls.Certificate{ca.Certificate(tb, Leaf{Name: name})}, RootCAs: ca.Pool()}
+}
+
+// Mutual is like OneSided, but clients must show a certificate of this CA.
+func (ca *CA) Mutual(tb testing.TB, name string) *tls.Config {
+	tb.Helper()
+	config := ca.OneSided(tb, name)
+	config.ClientCAs, config.ClientAuth = ca.Pool(), tls.RequireAndVerifyClientCert
+	return config
 }
 
 // Trust replaces files.CA with these CAs.

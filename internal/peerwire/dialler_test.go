@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/certtest"
 )
 
 // refused dials and checks that the error names the address and says why.
@@ -69,7 +70,7 @@ func mute(t *testing.T) string {
 }
 
 func TestDialMuteAcceptor(t *testing.T) {
-	for name, config := range map[string]*tls.Config{"plain": nil, "tls": newAuthority(t).oneSided(t)} {
+	for name, config := range map[string]*tls.Config{"plain": nil, "tls": certtest.NewCA(t, "test CA").OneSided(t, "member")} {
 		t.Run(name, func(t *testing.T) {
 			addr := mute(t)
 			client, _ := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
@@ -101,26 +102,26 @@ func TestDialMuteAcceptor(t *testing.T) {
 }
 
 func TestTLS(t *testing.T) {
-	ours, theirs := newAuthority(t), newAuthority(t)
-	stranger := ours.mutual(t)
-	stranger.Certificates = theirs.mutual(t).Certificates
-	distrustful := ours.mutual(t)
-	distrustful.RootCAs = theirs.pool()
-	named := ours.mutual(t)
+	ours, theirs := certtest.NewCA(t, "test CA"), certtest.NewCA(t, "test CA")
+	stranger := ours.Mutual(t, "member")
+	stranger.Certificates = theirs.Mutual(t, "member").Certificates
+	distrustful := ours.Mutual(t, "member")
+	distrustful.RootCAs = theirs.Pool()
+	named := ours.Mutual(t, "member")
 	named.ServerName = "elsewhere.example"
 	for _, c := range []struct {
 		name           string
 		server, client *tls.Config
 		words          []string // none: the stream is taken
 	}{
-		{"one-sided", ours.oneSided(t), &tls.Config{RootCAs: ours.pool()}, nil},
-		{"mutual", ours.mutual(t), ours.mutual(t), nil},
-		{"acceptor of another authority", ours.oneSided(t), distrustful, []string{"TLS handshake", "unknown authority"}},
-		{"acceptor with another name", ours.mutual(t), named, []string{"TLS handshake", "elsewhere.example"}},
-		{"dialler of another authority", ours.mutual(t), stranger, []string{"remote error", "unknown certificate authority"}},
-		{"dialler without certificate", ours.mutual(t), &tls.Config{RootCAs: ours.pool()}, []string{"remote error", "certificate required"}},
-		{"plain dialler", ours.mutual(t), nil, []string{"does it expect TLS?"}},
-		{"plain acceptor", nil, ours.mutual(t), []string{"TLS handshake", "does not look like a TLS handshake"}},
+		{"one-sided", ours.OneSided(t, "member"), &tls.Config{RootCAs: ours.Pool()}, nil},
+		{"mutual", ours.Mutual(t, "member"), ours.Mutual(t, "member"), nil},
+		{"acceptor of another authority", ours.OneSided(t, "member"), distrustful, []string{"TLS handshake", "unknown authority"}},
+		{"acceptor with another name", ours.Mutual(t, "member"), named, []string{"TLS handshake", "elsewhere.example"}},
+		{"dialler of another authority", ours.Mutual(t, "member"), stranger, []string{"remote error", "unknown certificate authority"}},
+		{"dialler without certificate", ours.Mutual(t, "member"), &tls.Config{RootCAs: ours.Pool()}, []string{"remote error", "certificate required"}},
+		{"plain dialler", ours.Mutual(t, "member"), nil, []string{"does it expect TLS?"}},
+		{"plain acceptor", nil, ours.Mutual(t, "member"), []string{"TLS handshake", "does not look like a TLS handshake"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			server, addr := open(t, "", Config{TLS: sourceOf(t, c.server)}, defaultLimits)
@@ -136,9 +137,9 @@ func TestTLS(t *testing.T) {
 }
 
 func TestTLSErrorIsWrapped(t *testing.T) {
-	server, addr := open(t, "", Config{TLS: sourceOf(t, newAuthority(t).oneSided(t))}, defaultLimits)
+	server, addr := open(t, "", Config{TLS: sourceOf(t, certtest.NewCA(t, "test CA").OneSided(t, "member"))}, defaultLimits)
 	serve(t, server, echoAll)
-	client, _ := open(t, "", Config{TLS: sourceOf(t, newAuthority(t).oneSided(t))}, defaultLimits)
+	client, _ := open(t, "", Config{TLS: sourceOf(t, certtest.NewCA(t, "test CA").OneSided(t, "member"))}, defaultLimits)
 	var unknown x509.UnknownAuthorityError
 	if err := refused(t, client, addr); !errors.As(err, &unknown) {
 		t.Errorf("%v, want an x509.UnknownAuthorityError", err)
@@ -147,7 +148,7 @@ func TestTLSErrorIsWrapped(t *testing.T) {
 
 // The config is not changed by using it: the next address has another name.
 func TestTLSConfigIsCloned(t *testing.T) {
-	config := newAuthority(t).mutual(t)
+	config := certtest.NewCA(t, "test CA").Mutual(t, "member")
 	server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 	serve(t, server, echoAll)
 	echoes(t, server, addr)
@@ -193,10 +194,11 @@ func TestDialAcceptReturnsAtOnce(t *testing.T) {
 
 // A dialler is held against the host that it must prove when it is dialled.
 func TestSpeaksFor(t *testing.T) {
-	ca := newAuthority(t)
-	named := ca.mutual(t)
+	ca := certtest.NewCA(t, "test CA")
+	named := ca.Mutual(t, "member")
 	named.ServerName = "127.0.0.1"
-	both, onlyClients := ca.issue(t), ca.issue(t, x509.ExtKeyUsageClientAuth)
+	both := ca.Certificate(t, certtest.Leaf{Name: "member"})
+	onlyClients := ca.Certificate(t, certtest.Leaf{Name: "member", ClientOnly: true})
 	for name, c := range map[string]struct {
 		server     *tls.Config
 		check      Check
@@ -204,16 +206,16 @@ func TestSpeaksFor(t *testing.T) {
 		name, addr string
 		good       bool
 	}{
-		"its own host":                   {ca.mutual(t), CheckHost, both, "n1", "127.0.0.1:7101", true},
-		"another host":                   {ca.mutual(t), CheckHost, both, "n1", "10.0.0.2:7101", false},
-		"a host that it does not say":    {ca.mutual(t), CheckHost, both, "n1", "", false},
-		"its own host, as a client":      {ca.mutual(t), CheckHost, onlyClients, "n1", "127.0.0.1:7101", false},
+		"its own host":                   {ca.Mutual(t, "member"), CheckHost, both, "n1", "127.0.0.1:7101", true},
+		"another host":                   {ca.Mutual(t, "member"), CheckHost, both, "n1", "10.0.0.2:7101", false},
+		"a host that it does not say":    {ca.Mutual(t, "member"), CheckHost, both, "n1", "", false},
+		"its own host, as a client":      {ca.Mutual(t, "member"), CheckHost, onlyClients, "n1", "127.0.0.1:7101", false},
 		"one name for all":               {named, CheckHost, both, "n1", "10.0.0.2:7101", true},
-		"its own name":                   {ca.mutual(t), CheckName, both, "member", "127.0.0.1:7101", true},
-		"another name":                   {ca.mutual(t), CheckName, both, "n1", "127.0.0.1:7101", false},
-		"its own name at another host":   {ca.mutual(t), CheckName, both, "member", "10.0.0.2:7101", false},
-		"certificates are not asked for": {ca.oneSided(t), CheckHost, both, "n1", "127.0.0.1:7101", false},
-		"the check is off":               {ca.oneSided(t), CheckNothing, both, "n1", "10.0.0.2:7101", true},
+		"its own name":                   {ca.Mutual(t, "member"), CheckName, both, "member", "127.0.0.1:7101", true},
+		"another name":                   {ca.Mutual(t, "member"), CheckName, both, "n1", "127.0.0.1:7101", false},
+		"its own name at another host":   {ca.Mutual(t, "member"), CheckName, both, "member", "10.0.0.2:7101", false},
+		"certificates are not asked for": {ca.OneSided(t, "member"), CheckHost, both, "n1", "127.0.0.1:7101", false},
+		"the check is off":               {ca.OneSided(t, "member"), CheckNothing, both, "n1", "10.0.0.2:7101", true},
 		"no TLS":                         {nil, CheckHost, both, "n1", "10.0.0.2:7101", true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -222,7 +224,7 @@ func TestSpeaksFor(t *testing.T) {
 			serve(t, server, func(s raftlock.PeerStream) { said <- s.(*stream).SpeaksFor(c.name, c.addr) })
 			config := Config{}
 			if c.server != nil {
-				own := ca.mutual(t)
+				own := ca.Mutual(t, "member")
 				own.Certificates = []tls.Certificate{c.shown}
 				config.TLS = sourceOf(t, own)
 			}

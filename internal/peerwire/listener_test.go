@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/certtest"
 )
 
 // knock connects to addr, sends data, and reads until the other side closes.
@@ -51,7 +52,7 @@ func TestGarbage(t *testing.T) {
 	}
 	short := defaultLimits
 	short.opening = 1500 * time.Millisecond // enough for an honest dialler on a busy machine
-	for name, config := range map[string]*tls.Config{"plain": nil, "tls": newAuthority(t).mutual(t)} {
+	for name, config := range map[string]*tls.Config{"plain": nil, "tls": certtest.NewCA(t, "test CA").Mutual(t, "member")} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, short)
@@ -170,11 +171,11 @@ func (b *lockedBuffer) String() string {
 // The acceptor's log says why a peer does not get in, and once is enough.
 func TestRefusalIsLogged(t *testing.T) {
 	var log lockedBuffer
-	ours, theirs := newAuthority(t), newAuthority(t)
-	server, addr := open(t, "", Config{TLS: sourceOf(t, ours.mutual(t)), Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
+	ours, theirs := certtest.NewCA(t, "test CA"), certtest.NewCA(t, "test CA")
+	server, addr := open(t, "", Config{TLS: sourceOf(t, ours.Mutual(t, "member")), Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
 	serve(t, server, echoAll)
-	stranger := ours.mutual(t)
-	stranger.Certificates = theirs.mutual(t).Certificates
+	stranger := ours.Mutual(t, "member")
+	stranger.Certificates = theirs.Mutual(t, "member").Certificates
 	client, _ := open(t, "", Config{TLS: sourceOf(t, stranger)}, defaultLimits)
 	for range 3 {
 		refused(t, client, addr)

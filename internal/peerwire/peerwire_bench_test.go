@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/certtest"
 )
 
 // serveBench returns a stream to a fresh transport that runs accept.
@@ -43,7 +44,7 @@ func countAll(n int, done chan<- error) func(raftlock.PeerStream) {
 
 // configs are plain text and mutual TLS.
 func configs(b *testing.B) map[string]Config {
-	return map[string]Config{"plain": {}, "mtls": {TLS: sourceOf(b, newAuthority(b).mutual(b))}}
+	return map[string]Config{"plain": {}, "mtls": {TLS: sourceOf(b, certtest.NewCA(b, "test CA").Mutual(b, "member"))}}
 }
 
 // BenchmarkRoundTrip sends a frame there and back, one at a time.

@@ -2,6 +2,7 @@ package peerwire
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"testing"
 	"time"
@@ -9,6 +10,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/internal/transporttest"
 )
@@ -110,7 +113,7 @@ func TestContractMutualTLS(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the plain one runs")
 	}
-	transporttest.Run(t, factory(Config{TLS: sourceOf(t, newAuthority(t).mutual(t))}))
+	transporttest.Run(t, factory(Config{TLS: sourceOf(t, certtest.NewCA(t, "test CA").Mutual(t, "member"))}))
 }
 
 func TestNewNeedsListener(t *testing.T) {
@@ -145,4 +148,13 @@ func TestStreamsDoNotPile(t *testing.T) {
 	if err := goleak.Find(before); err != nil {
 		t.Error(err)
 	}
+}
+
+func sourceOf(tb testing.TB, config *tls.Config) *certs.Source {
+	tb.Helper()
+	source, err := certs.Open(config, certs.Files{}, nil)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return source
 }

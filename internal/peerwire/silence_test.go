@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/testsize"
 )
 
@@ -50,7 +51,7 @@ func TestLongSilentPeerIsNoticed(t *testing.T) {
 // A peer that reads nothing delays Close neither by what is unsent nor by
 // TLS' good-bye, which may take 5 s.
 func TestCloseDoesNotWaitForPeer(t *testing.T) {
-	config := newAuthority(t).mutual(t)
+	config := certtest.NewCA(t, "test CA").Mutual(t, "member")
 	server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 	filled := make(chan struct{})
 	serve(t, server, func(s raftlock.PeerStream) {

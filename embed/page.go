@@ -34,8 +34,9 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // Config.PageRelease is set.
 //
 // It follows the rules for clients, and answers 403 otherwise. Without TLS it serves only
-// callers on this machine, unless Insecure is set. If clients must use TLS or show a
-// certificate, so must the page's callers: see StatusTLS. Authorize decides what they see.
+// callers on this machine that ask for localhost or a loopback address, unless Insecure is
+// set. If clients must use TLS or show a certificate, so must the page's callers: see
+// StatusTLS. Authorize decides what they see.
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
@@ -85,6 +86,9 @@ func (m *Member) clientOf(r *http.Request) (guard.Remote, error) {
 		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS)
 	case r.TLS == nil && !m.page.insecure && !isLoopback(r.RemoteAddr):
 		err = errors.New("without TLS, this member shows itself only to its own machine: use TLS, or set Insecure")
+	case r.TLS == nil && !m.page.insecure && !isLoopback(r.Host) && !isLoopback(r.Host+":80"):
+		// A web site could point its own name at 127.0.0.1, and act through the operator's browser.
+		err = errors.New("without TLS, this member answers only for localhost: use that name, use TLS, or set Insecure")
 	default:
 		who.SetTLS(r.TLS) // as on a gRPC server of the host
 	}

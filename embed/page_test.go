@@ -37,7 +37,7 @@ func visit(handler http.Handler, from string, state *tls.ConnectionState, form s
 		r.Method = "POST"
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
-	r.RemoteAddr, r.TLS = from, state
+	r.RemoteAddr, r.TLS, r.Host = from, state, "localhost"
 	handler.ServeHTTP(w, r)
 	return w
 }
@@ -63,6 +63,20 @@ func TestPageWithoutTLSIsForThisMachine(t *testing.T) {
 		}
 		if code := visit(page, here, nil, "token=1").Code; code != http.StatusMethodNotAllowed {
 			t.Errorf("a release gets status %d", code)
+		}
+	}
+}
+
+// A web site can point its own name at 127.0.0.1. The operator's browser then takes the page
+// for a part of that site.
+func TestPageWithoutTLSIsForLocalNames(t *testing.T) {
+	t.Parallel()
+	page := openMember(t, newSite(t, "n1").config("n1")).StatusHandler()
+	for host, want := range map[string]int{"evil.example:7201": 403, "evil.example": 403, "localhost": 200, "127.0.0.1:7201": 200, "[::1]": 200} {
+		r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+		r.RemoteAddr, r.Host = here, host
+		if page.ServeHTTP(w, r); w.Code != want {
+			t.Errorf("host %s: status %d, want %d", host, w.Code, want)
 		}
 	}
 }

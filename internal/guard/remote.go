@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/pb"
@@ -28,8 +29,16 @@ func (r Remote) admit(ctx context.Context, method, lock string) (context.Context
 	return r.gate.Admit(ctx, r.who)
 }
 
-func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call func(context.Context, Q) (*R, error), req Q) (*R, error) {
-	ctx, err := r.admit(ctx, method, lock)
+func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call func(context.Context, Q) (*R, error), req Q) (_ *R, err error) {
+	defer func() { // no handler of gRPC or HTTP need be above this goroutine
+		if p := recover(); p != nil {
+			c := caller{gate: r.gate, call: r.who}
+			c.call.Method, c.call.Lock = method, lock
+			c.refused(fmt.Errorf("panic: %v", p)) // it may come from Authorize, and tell secrets
+			err = fmt.Errorf("panic: the audit log of the member says more: %w", client.ErrOutcomeUnknown)
+		}
+	}()
+	ctx, err = r.admit(ctx, method, lock)
 	if err != nil {
 		return nil, err
 	}

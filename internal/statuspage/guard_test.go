@@ -1,0 +1,41 @@
+package statuspage
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/internal/overview"
+	"github.com/raftlock/raftlock/pb"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// guardedPage is the page of a member at which check can refuse each call.
+func guardedPage(t *testing.T, check func(access.Call) error) http.Handler {
+	locks := testcluster.New(t, 1).Node(0).Client()
+	gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
+		return access.Rights{Identity: "ada", Look: []string{"*"}}, check(call)
+	}, nil)
+	return New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
+		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
+	}})
+}
+
+// The page reads in goroutines of its own. A panic there would end the host's process.
+func TestPageOutlivesAPanicOfAuthorize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page := guardedPage(t, func(call access.Call) error {
+			if call.Method == pb.RaftLock_GetLocks_FullMethodName {
+				panic("secret")
+			}
+			return nil
+		})
+		if got := ask(t.Context(), page, "GET", "?format=json", "").Body.String(); !strings.Contains(got, "locks_error") || strings.Contains(got, "secret") {
+			t.Errorf("the view is %s", got)
+		}
+	})
+}

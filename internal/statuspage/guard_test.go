@@ -2,10 +2,13 @@ package statuspage
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/internal/guard"
@@ -36,6 +39,27 @@ func TestPageOutlivesAPanicOfAuthorize(t *testing.T) {
 		})
 		if got := ask(t.Context(), page, "GET", "?format=json", "").Body.String(); !strings.Contains(got, "locks_error") || strings.Contains(got, "secret") {
 			t.Errorf("the view is %s", got)
+		}
+	})
+}
+
+// Otherwise a stolen key keeps all places of viewers after it was removed from the policy.
+func TestStreamEndsWhenItsViewerIsNoLongerKnown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var removed atomic.Bool
+		page := guardedPage(t, func(access.Call) error {
+			if removed.Load() {
+				return errors.New("removed")
+			}
+			return nil
+		})
+		time.AfterFunc(5*time.Second, func() { removed.Store(true) })
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		begun := time.Now()
+		ask(ctx, page, "GET", "?format=events", "")
+		if took := time.Since(begun); took < 5*time.Second || took > 6*time.Second {
+			t.Errorf("the stream ends after %v, and the viewer was removed after 5s", took)
 		}
 	})
 }

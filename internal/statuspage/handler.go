@@ -69,14 +69,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case format == "json":
 		h.view(w, r, caller, sendJSON)
 	case format == "events":
-		h.view(w, r, caller, sendEvents)
+		h.view(w, r, caller, h.sendEvents)
 	default:
 		http.Error(w, "format must be json or events", http.StatusBadRequest)
 	}
 }
 
 // view runs send if there is room for another viewer, and ends it with the member.
-func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(context.Context, http.ResponseWriter, overview.Source, string)) {
+func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(http.ResponseWriter, *http.Request, overview.Source)) {
 	select {
 	case h.viewers <- struct{}{}:
 		defer func() { <-h.viewers }()
@@ -93,21 +93,27 @@ func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Sou
 		case <-ctx.Done():
 		}
 	}()
-	send(ctx, w, from, r.URL.Query().Get("search"))
+	send(w, r.WithContext(ctx), from)
 }
 
-func sendJSON(ctx context.Context, w http.ResponseWriter, from overview.Source, search string) {
-	view := overview.Read(ctx, from, search)
+func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
+	view := overview.Read(r.Context(), from, r.URL.Query().Get("search"))
 	w.Header().Set("Content-Type", "application/json")
 	_ = write(w, "", view, "\n") // it fails when the viewer is gone
 }
 
-func sendEvents(ctx context.Context, w http.ResponseWriter, from overview.Source, search string) {
+// sendEvents ends when its viewer is no longer accepted. That frees the viewer's place.
+func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overview.Source) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
-	for view := range overview.Follow(ctx, from, search) {
+	for view := range overview.Follow(r.Context(), from, r.URL.Query().Get("search")) {
 		if write(w, "data: ", view, "\n\n") != nil {
 			return
+		}
+		if view.StatusError != "" {
+			if _, err := h.cfg.ClientOf(r); err != nil {
+				return
+			}
 		}
 	}
 }

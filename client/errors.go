@@ -70,6 +70,7 @@ var (
 
 	// ErrPermissionDenied is returned by any call that the member's policy does not
 	// allow. The caller got nothing by it. A retry cannot help until the policy changes.
+	// A wait that loses its permission is ErrOutcomeUnknown too: it keeps its place for 2 s.
 	ErrPermissionDenied = errors.New("permission denied")
 
 	// ErrClientClosed is returned by every call on a client, or on what was

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/raftlock/raftlock/access"
@@ -51,6 +52,17 @@ type revoked struct{ refusal error }
 
 func (r *revoked) Error() string { return r.refusal.Error() }
 
+// withOutcomeOf is the refusal that has ended a call with err. It does not claim that nothing
+// was proposed if the call may be in the log.
+func withOutcomeOf(err, denied error) error {
+	refused, ok := errors.AsType[*client.ClientError](denied)
+	if !ok || !errors.Is(err, client.ErrOutcomeUnknown) {
+		return denied
+	}
+	why := fmt.Errorf("%w: %w", refused.Err, client.ErrOutcomeUnknown)
+	return client.NewClientError(refused.Op, why, refused.Code, map[string]string{"outcome": "unknown"})
+}
+
 // Acquire takes a lock. If the caller loses the permission while it waits, the wait ends as
 // if the connection was lost: it is gone after 2 s, and so is a grant that it won meanwhile.
 func (g Client) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
@@ -70,7 +82,7 @@ func (g Client) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		defer stop()
 		result, err := g.locks.Acquire(call, &own)
 		if why := context.Cause(allowed); errors.Is(why, client.ErrPermissionDenied) && err != nil {
-			return nil, &revoked{why}
+			return nil, &revoked{withOutcomeOf(err, why)}
 		}
 		if result != nil {
 			grant(result.Lock, req.ClientID)

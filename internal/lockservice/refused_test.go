@@ -2,15 +2,21 @@ package lockservice_test
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // The wait was in the log, and can still win the lock for a moment.
@@ -43,4 +49,54 @@ func TestRevokedWaitHasAnUnknownOutcome(t *testing.T) {
 			}
 		})
 	}
+}
+
+// acquireItem is an Acquire of the lock "a" with that many keys of metadata, of 4 bytes each.
+func acquireItem(tag, keys int64) []byte {
+	b := binary.AppendVarint([]byte{byte(callstream.Acquire)}, tag)
+	b = binary.AppendVarint(append(b, 0, 2, 'a', 2, 'c', 0, 0, 0, 0, 0, 0, 0, 0), keys)
+	for i := range keys {
+		b = append(b, 4, byte(i/128), byte(i%128), 0)
+	}
+	return b
+}
+
+func liveBytes() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// Decoded metadata can take twenty times its size on the wire. Refused calls pause, and their
+// workers stay for a while. So a caller without any permission could fill the memory.
+func TestRefusedCallsOnAStreamKeepNoMetadata(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		var asked atomic.Int64
+		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			asked.Add(1)
+			return access.Rights{Identity: "ada"}, nil
+		}, nil)
+		p.serve(true)
+		conn, err := grpc.NewClient("passthrough:///n1", p.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		wire, err := pb.NewCallsClient(conn).Open(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		const prompt, paused = 100, 60
+		before := liveBytes()
+		for i := range int64(prompt + paused) {
+			if err := wire.Send(&pb.Requests{Items: acquireItem(2*i, 3700*(i/prompt))}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if kept := liveBytes() - before; asked.Load() != 1+prompt+paused || kept > 6<<20 {
+			t.Errorf("%d calls keep %d KiB", asked.Load(), kept>>10)
+		}
+	})
 }

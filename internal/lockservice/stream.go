@@ -117,6 +117,7 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 	call.Lock, call.Method = req.LockID, method.name
 	admitted, err := s.gate.Admit(ctx, call)
 	if err != nil {
+		req.Metadata = nil // nobody has checked its size, and the worker keeps req for seconds
 		return c.notAdmitted(ctx, err)
 	}
 	if s.begin() != nil {

@@ -69,5 +69,5 @@
 //     objectStore. The SDK must not repeat such a put by itself, or the change must
 //     be idempotent.
 //
-// docs/guarantees.md tells what tokens can do and what they cannot.
+// docs/tokens.md tells what tokens can do and what they cannot.
 package fence

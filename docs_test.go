@@ -1,6 +1,8 @@
 package raftlock_test
 
 import (
+	"go/scanner"
+	"go/token"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -71,6 +73,17 @@ func TestDocExample(t *testing.T) {
 	want := "//\t" + strings.ReplaceAll(code, "\n", "\n//\t") + "\n"
 	if !strings.Contains(readText(t, "doc.go"), want) {
 		t.Errorf("doc.go does not have the example as it is run:\n%s", want)
+	}
+}
+
+// TestClientDocExample checks that the example in client/doc.go is one that is run.
+func TestClientDocExample(t *testing.T) {
+	code := regexp.MustCompile(`(?ms)^\terr = client\.Do\(.*?^\t}\)$`).FindString(readText(t, "client/example_dial_test.go"))
+	if code == "" {
+		t.Fatal("client/example_dial_test.go does not call Do")
+	}
+	if want := "//" + strings.ReplaceAll(code, "\n", "\n//"); !strings.Contains(readText(t, "client/doc.go"), want) {
+		t.Errorf("client/doc.go does not have the example as it is run:\n%s", want)
 	}
 }
 
@@ -159,6 +172,56 @@ func TestMentions(t *testing.T) {
 			}
 			if !strings.Contains(tests.String(), function) {
 				t.Errorf("%s names the test %s, which is not there", name, m[1])
+			}
+		}
+	}
+}
+
+// productStrings returns the string literals of all files but tests, one in each line.
+func productStrings(t *testing.T) string {
+	t.Helper()
+	var all strings.Builder
+	for _, dir := range goDirs(t) {
+		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			if strings.HasSuffix(name, "_test.go") {
+				continue
+			}
+			source := []byte(readText(t, name))
+			var s scanner.Scanner
+			s.Init(token.NewFileSet().AddFile(name, -1, len(source)), source, nil, 0)
+			for _, kind, text := s.Scan(); kind != token.EOF; _, kind, text = s.Scan() {
+				if kind == token.STRING {
+					all.WriteString(text + "\n")
+				}
+			}
+		}
+	}
+	return all.String()
+}
+
+var (
+	quotedCell = regexp.MustCompile("(?m)^\\| (`.*?) \\|")
+	quotedText = regexp.MustCompile("`([^`]+)`")
+)
+
+// TestTroubleshootingMentions checks that the code has each error and log line in the
+// first column of docs/troubleshooting.md. An ellipsis stands for a part that varies.
+func TestTroubleshootingMentions(t *testing.T) {
+	literals := productStrings(t)
+	cells := quotedCell.FindAllStringSubmatch(readText(t, "docs/troubleshooting.md"), -1)
+	if len(cells) == 0 {
+		t.Fatal("docs/troubleshooting.md quotes nothing")
+	}
+	for _, cell := range cells {
+		for _, quote := range quotedText.FindAllStringSubmatch(cell[1], -1) {
+			for part := range strings.SplitSeq(quote[1], "…") {
+				if !strings.Contains(literals, strings.TrimSpace(part)) {
+					t.Errorf("docs/troubleshooting.md quotes %q, but no string in the code has %q", quote[1], part)
+				}
 			}
 		}
 	}

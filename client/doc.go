@@ -1,55 +1,62 @@
-// Package client is the door to a raftlock cluster: the calls, what goes into
-// them and comes out, the errors, and the settings of a client.
+// Package client takes locks in a raftlock cluster. Most programs need five functions:
 //
-// # What it promises
+//   - [Do] runs a function while it holds a lock.
+//   - [Hold] takes a lock that you release in another place.
+//   - [Once] runs a scheduled job on one instance.
+//   - [Lead] runs a function on one instance at a time, and again after it lost the lock.
+//   - [Dial] connects to a cluster. If your program embeds a member, use its Client instead.
 //
-// A lock has at most one holder, unless all its holders use Shared or Permits.
-// Every grant carries a Version, the fencing
-// token: it is unique and grows over all locks of the cluster, so that a
-// resource which remembers the highest one it has seen can refuse a holder
-// whose time is over. A grant never ends before its time-to-live has passed.
-// The same interfaces are served by a client over the network and by one that
-// shares a process with the cluster; programs cannot tell them apart, and
-// mocks of the interfaces keep compiling: they never get another method.
+// For example:
 //
-// A call that is refused returns both, a result that says why (its Error, and
-// advice on when to come back) and an error. The error is a *ClientError
-// around one of the Err… values of this package: test it with errors.Is, never
-// with == and never by its text.
-//
-// # What it refuses
-//
-// It never says that a lock was not acquired, or is not released, when it does
-// not know. A command that was sent and not answered ends with an error that
-// is ErrOutcomeUnknown, and repeating it with the same identity finds out.
-// Nor does it retry what the cluster has decided: a refusal is final.
-//
-// # Who a caller is
-//
-// The pair (ClientID, RequestID) holds and waits, and empty is a value. A
-// ClientID names one running process (see NewClientID); a RequestID names one
-// call, over all its attempts. Two callers with the same pair share one grant
-// and one token instead of excluding each other.
-//
-// # Work under a lock
-//
-//	err := client.Do(ctx, c, "invoices/2024", func(ctx context.Context, token int64) error {
-//		return writeInvoices(ctx, token)
+//	err = client.Do(context.Background(), c, "invoices", func(_ context.Context, token int64) error {
+//		fmt.Println("held under a token:", token > 0)
+//		return nil
 //	})
 //
-// Do waits for its turn, keeps the lock renewed while the function runs, and
-// gives it back. The function's context ends before the lock can be granted to
-// another, network or not; the token goes along with every write. Hold is the
-// same for work that is not one function; LockHandle and AutoRenewer are its
-// parts. Under all of them are the calls of RaftLockClient: Acquire, Renew and
-// Release, and whoever makes those himself also has to know when to stop.
+// Do waits for the lock, renews it, and releases it when the function returns. If the lock
+// is lost, Do cancels the function's context before another holder can get the lock. Real
+// work must stop then. That cannot stop a paused process, or a write that is already sent.
+// So send the token with every read and write, and check it there: see package fence.
 //
-// Lead runs a function on one instance at a time, and again after it has lost the
-// lock. Once runs a scheduled job on one instance. The option And takes several locks.
-// Watch tells who holds a lock, and when that changes.
+// The options are [WithTTL], [WithWait], [NoWait], [WithPriority], [WithMetadata] and
+// [WithClientID]. [And] takes several locks. [Shared] and [Permits] allow several holders.
+// [Locks] lists locks, and [Watch] tells when their holders change.
 //
-// A process that was suspended is told at its first look, and what it has under
-// way by then is stopped by its token alone.
+// # For existing programs
+//
+// These are published, and keep working. New programs do not need them:
+//
+//   - [NewRaftLockClient], [NewAdminClient], [NewAdvancedClient] and
+//     [NewRaftLockClientBuilder]: use [Dial].
+//   - [DoWithLock] and [RunWithLock]: use [Do].
+//   - [NewLockHandle], [NewAutoRenewer] and [WithClock]: use [Hold].
+//
+// The interfaces never get another method, so your mocks keep compiling. A client over the
+// network and an embedded member's client behave the same.
+//
+// # Promises
+//
+// A lock has at most one holder, unless all its holders use Shared or Permits. A grant never
+// expires before its TTL has passed. Its Version is the fencing token, which is unique and
+// grows over all locks of the cluster.
+//
+// # Errors
+//
+// An error is a [*ClientError] around one of the Err… values. Test it with errors.Is, never
+// with == or by its text. A refused call also returns a result, which says why and when to
+// try again. The client does not retry what the cluster has refused.
+//
+// If a command was sent and no answer came, the error is [ErrOutcomeUnknown]. The command
+// may have been applied. Repeat it with the same ClientID and RequestID to find out. After
+// its context has ended, an Acquire needs a new RequestID.
+//
+// # Calling Acquire yourself
+//
+// [RaftLockClient] has the basic calls: Acquire, Renew and Release. With them, you must renew
+// in time, and stop the work in time. Give each process its own ClientID ([NewClientID]).
+// Use a new RequestID for each call, and keep it for that call's retries. Two callers with the
+// same ClientID and RequestID share one grant and do not exclude each other. That holds for
+// an empty RequestID, too. Do and Hold take care of all this.
 //
 // # The files, in reading order
 //
@@ -62,6 +69,7 @@
 //	errors.go      every error of the package, and the codes behind them
 //	validation.go  a field that was refused before anything was sent
 //	config.go      the settings of a client, and what is wrong with them
+//	tlsfiles.go    certificates that are read from files
 //	retry.go       when and how often a call is repeated
 //	identity.go    a fresh ClientID
 //	do.go          work under a lock: Do, DoWithLock, RunWithLock
@@ -86,6 +94,8 @@
 //	looking.go     the calls that do not
 //	exchange.go    one call over all its attempts: passes, redirects, the verdict
 //	attempt.go     one attempt
+//	stream.go      the stream that Acquire, Release and Renew share
+//	streamed.go    an attempt on that stream
 //	silence.go     leaving a member that does not answer while calls wait there
 //	failure.go     why an attempt or a call failed, and the error that says so
 //	checks.go      what is refused before anything is sent

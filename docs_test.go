@@ -94,7 +94,7 @@ var fenced = regexp.MustCompile("(?ms)^```([a-z]*)\n(.*?)^```$")
 // crontab's test is in cmd/raftlock.
 func TestReadmePrograms(t *testing.T) {
 	const sql = "fence/sqlrow/example_test.go"
-	from := []string{"examples/nightly/main.go", "examples/nightly/main.go", sql, sql, sql, "examples/embedded/invoicer_test.go"}
+	from := []string{"examples/nightly/main.go", "examples/nightly/main.go", sql, sql, sql}
 	for _, block := range fenced.FindAllStringSubmatch(readText(t, "README.md"), -1) {
 		if block[1] != "go" && block[1] != "sql" {
 			continue

@@ -147,9 +147,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		return nil, err
 	}
 	work, cancel := context.WithCancelCause(parent)
-	for _, l := range set {
-		l.onEnd(cancel)
-	}
+	set.onEnd(cancel)
 	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, set.look}}, nil
 }
 

@@ -137,3 +137,10 @@ func (s leaseSet) each(call func(*lease) error) error {
 	calls.Wait()
 	return cmp.Or(errs...)
 }
+
+// onEnd has end called when any lock of the set ends.
+func (s leaseSet) onEnd(end context.CancelCauseFunc) {
+	for _, l := range s {
+		l.onEnd(end)
+	}
+}

@@ -42,6 +42,7 @@ const (
 // token. So send the token with every write.
 //
 // The options are those of Hold. NoWait and WithWait are ErrInvalidArgument: use Do.
+// So are Shared and Permits, which would give several leaders.
 // Lead adds raftlock_lead=true to the metadata, so that its waiters cause no alert.
 func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	o, err := optionsOf(c, name, opts)
@@ -50,6 +51,8 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 		return err
 	case fn == nil:
 		return badArgument("Lead", "fn", nil, "must not be nil")
+	case o.req.Limit != 0:
+		return badArgument("Lead", "limit", o.req.Limit, "cannot go with Lead: one instance leads, without Shared or Permits")
 	case !o.req.Wait || o.req.WaitTimeout != 0:
 		return badArgument("Lead", "wait", o.req.WaitTimeout, "Lead waits until its context ends; use Do with NoWait or WithWait")
 	}

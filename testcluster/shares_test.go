@@ -134,6 +134,11 @@ func TestBadSharesAreRefused(t *testing.T) {
 		if ran, err := client.Once(t.Context(), cl, "l", time.Hour, nothing, client.Permits(1, 2)); ran || !errors.Is(err, client.ErrInvalidArgument) {
 			t.Errorf("Once: %v, %v", ran, err)
 		}
+		for _, share := range []client.HoldOption{client.Shared(), client.Permits(1, 2)} {
+			if err := client.Lead(t.Context(), cl, "l", nothing, share); !errors.Is(err, client.ErrInvalidArgument) {
+				t.Errorf("Lead: %v", err)
+			}
+		}
 		take(t, cl, &client.AcquireRequest{LockID: "l", ClientID: "a", Weight: 5, Limit: 5}) // alone: it needs no RequestID
 		if h := look(t, cl, "l").Holders[0]; h.Weight != 1 || h.Limit != 1 {
 			t.Errorf("5 of 5 is shown as %d of %d", h.Weight, h.Limit)

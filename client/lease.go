@@ -67,6 +67,7 @@ type lease struct {
 		left    time.Duration
 		timer   clock.Timer // never fires after the local end; may fire before
 		over    error       // why it is not held any more
+		failure error       // of the last renewal; nil if it succeeded
 		cancels []context.CancelCauseFunc
 	}
 }
@@ -231,9 +232,18 @@ func (l *lease) look() error {
 
 func (l *lease) lookLocked() error {
 	if l.mu.over == nil && l.leftLocked() <= 0 {
-		l.endLocked(errExpired)
+		l.endLocked(expiredAfter(l.mu.failure))
 	}
 	return l.mu.over
+}
+
+// expiredAfter adds the last renewal's failure to errExpired. It adds only the text:
+// errors.Is must not take a lost lock for a failure that may pass.
+func expiredAfter(failure error) error {
+	if failure == nil {
+		return errExpired
+	}
+	return fmt.Errorf("%w; the last renewal failed: %v", errExpired, failure)
 }
 
 func (l *lease) leftLocked() time.Duration { return l.mu.left - l.clock.Since(l.mu.from) }
@@ -308,6 +318,9 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()
 	from := l.clock.Mark()
 	lock, err := l.askToRenew(ctx, ttl)
+	l.mu.Lock()
+	l.mu.failure = err
+	l.mu.Unlock()
 	if err == nil {
 		err = l.raise(lock, from, ttl)
 	} else if isRefusal(err) || errors.Is(err, ErrClientClosed) {

@@ -450,3 +450,18 @@ func TestLocalEnd(t *testing.T) {
 		})
 	}
 }
+
+func TestLossTellsWhyRenewalsFailed(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		ended := beside(t, "Do", m, "a", 3*time.Second)
+		m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+			return nil, client.ErrPermissionDenied
+		})
+		cause := (<-ended).cause
+		is(t, "the cause", cause, client.ErrLockLost)
+		isNot(t, "the cause", cause, client.ErrPermissionDenied)
+		equal(t, "the cause", cause.Error(), fmt.Sprintf("%v: its time was over before it was renewed; the last renewal failed: %v",
+			client.ErrLockLost, client.ErrPermissionDenied))
+	})
+}

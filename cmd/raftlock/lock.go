@@ -212,7 +212,7 @@ func (l *locking) runLocked(s *invocation) error {
 	case result.Reason == supervise.ByItself && loss != nil:
 		return loss
 	}
-	return l.ended(s.cmd.Context(), result, held)
+	return l.ended(s, result, held)
 }
 
 // supervise runs the command.
@@ -410,10 +410,10 @@ func (l *locking) release(held *client.Held, loud bool) error {
 }
 
 // ended is how the command has ended.
-func (l *locking) ended(ctx context.Context, result supervise.Result, held holding) error {
+func (l *locking) ended(s *invocation, result supervise.Result, held holding) error {
 	switch result.Reason {
 	case supervise.OutOfTime:
-		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time; the command was ended", l.what())}
+		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time%s; the command was ended", l.what(), s.witness.whyNotRenewed())}
 	case supervise.LockLost:
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost (%s); the command was ended", l.what(), reason(held.Err()))}
 	case supervise.Unwatched:
@@ -423,7 +423,7 @@ func (l *locking) ended(ctx context.Context, result supervise.Result, held holdi
 	if !ok || !status.Signaled() {
 		return code(result.State.ExitCode())
 	}
-	if status.Signal() == syscall.SIGINT && ctx.Err() != nil {
+	if status.Signal() == syscall.SIGINT && s.cmd.Context().Err() != nil {
 		dieOf(syscall.SIGINT)
 	}
 	return code(exitSignal + int(status.Signal()))

@@ -129,7 +129,7 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	case err != nil:
 		return notRun(err)
 	case !exited:
-		return o.ended(s.cmd.Context(), result, t)
+		return o.ended(s, result, t)
 	case lost:
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what())}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -18,13 +19,14 @@ type witness struct {
 	client.Client
 	ttl time.Duration
 
-	mu    sync.Mutex
-	locks map[string]supervise.Instant // the end of each; 0 until it is granted
-	ends  chan supervise.Instant       // has the newest that was not taken; never closed
+	mu     sync.Mutex
+	locks  map[string]supervise.Instant // the end of each; 0 until it is granted
+	ends   chan supervise.Instant       // has the newest that was not taken; never closed
+	failed map[string]error             // the last renewal of each lock; nil if it succeeded
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
-	w := &witness{Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1)}
+	w := &witness{Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1), failed: map[string]error{}}
 	for _, name := range locks {
 		w.locks[name] = 0
 	}
@@ -67,7 +69,24 @@ func (w *witness) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 	if err == nil && res.Renewed && res.Lock != nil {
 		w.note(req.LockID, ends(res.Lock))
 	}
+	if !errors.Is(ctx.Err(), context.Canceled) { // the hold is over: that explains nothing
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.failed[req.LockID] = err
+	}
 	return res, err
+}
+
+// whyNotRenewed is the error of the last renewal, in brackets. It is empty if none failed.
+func (w *witness) whyNotRenewed() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, lock := range slices.Sorted(maps.Keys(w.failed)) {
+		if err := w.failed[lock]; err != nil {
+			return " (" + reason(err) + ")"
+		}
+	}
+	return ""
 }
 
 // clock is taken before a call, and then turns the end of a grant, which is in

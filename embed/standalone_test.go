@@ -81,6 +81,7 @@ func TestGrowFromOneToThree(t *testing.T) {
 	}
 	for _, says := range []string{
 		"start this member with InitialCluster n1=" + s.addrs["n1"] + ",", "`raftlock member add n2 " + s.addrs["n2"] + "`",
+		"If n2 was removed, take it out of InitialCluster",
 	} {
 		if !strings.Contains(err.Error(), says) {
 			t.Errorf("the error does not say %q: %v", says, err)

@@ -73,18 +73,24 @@ func report(ctx context.Context, err error, path string, parsed bool, errOut io.
 	case own && e.err == nil:
 		return e.code
 	case own && e.code != exitUsage:
-		fmt.Fprintf(errOut, "raftlock: %v\n", err)
+		printError(errOut, err)
 		return e.code
 	case ctx.Err() != nil:
 		fmt.Fprintln(errOut, "raftlock: interrupted")
 		return exitInterrupted
 	case own || !parsed:
-		fmt.Fprintf(errOut, "raftlock: %v\nTry `%s --help`.\n", err, path)
+		printError(errOut, err)
+		fmt.Fprintf(errOut, "Try `%s --help`.\n", path)
 		return exitUsage
 	case errors.Is(err, client.ErrUnavailable), errors.Is(err, client.ErrLeaderUnavailable):
-		fmt.Fprintf(errOut, "raftlock: %v\n", err)
+		printError(errOut, err)
 		return exitNoCluster
 	}
-	fmt.Fprintf(errOut, "raftlock: %v\n", err)
+	printError(errOut, err)
 	return exitFailed
+}
+
+// printError puts the program's name before an error. The library's errors have it already.
+func printError(to io.Writer, err error) {
+	fmt.Fprintf(to, "raftlock: %s\n", strings.TrimPrefix(err.Error(), "raftlock: "))
 }

@@ -30,7 +30,7 @@ func withQueuedOutput(run func(*cobra.Command, []string) error) func(*cobra.Comm
 		cmd.SetOut(out)
 		err := run(cmd, args)
 		if e, ok := errors.AsType[*exit](err); ok && e.code == exitFailed {
-			fmt.Fprintf(log, "raftlock: %v\n", err) // report would write past the queue
+			printError(log, err) // report would write past the queue
 			return code(exitFailed)
 		}
 		return err

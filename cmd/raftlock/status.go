@@ -62,6 +62,7 @@ type memberView struct {
 	Peers    map[string]peerView `json:"peers,omitempty"`
 
 	answered bool
+	counted  bool // Locks and Waiters are known: a policy may hide them
 }
 
 // peerView is a member as its leader sees it.
@@ -132,6 +133,7 @@ func (v *memberView) fill(status *client.ClusterStatus) {
 	}
 	if stats := status.LockStats; stats != nil {
 		v.Locks, v.Waiters = stats.ActiveLocksCount, stats.TotalWaitersCount
+		v.counted = true
 	}
 	if health := status.Health; health != nil {
 		v.Serving = health.Status == client.HealthStatusServing
@@ -157,8 +159,8 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 			continue
 		}
 		rows = append(rows, []string{
-			v.Endpoint, orDash(v.Member), orDash(v.Role), orDash(v.Leader), fmt.Sprint(v.Term), fmt.Sprint(v.Applied),
-			fmt.Sprint(v.Locks), fmt.Sprint(v.Waiters), span(v.Uptime), state,
+			v.Endpoint, orDash(v.Member), orDash(v.Role), orDash(v.Leader), fmt.Sprint(v.Term), ifKnown(v.Applied != 0, v.Applied),
+			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), span(v.Uptime), state,
 		})
 		for _, name := range slices.Sorted(maps.Keys(v.Peers)) {
 			peer, alive := v.Peers[name], "no"
@@ -175,6 +177,14 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 		return err
 	}
 	return table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS"}}, behind...))
+}
+
+// ifKnown prints a number, or a dash if the member did not tell it.
+func ifKnown(known bool, number any) string {
+	if !known {
+		return "-"
+	}
+	return fmt.Sprint(number)
 }
 
 // verdict is the exit code: the table has said the rest.

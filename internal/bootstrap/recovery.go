@@ -227,8 +227,8 @@ func howToGrow(wanted map[string]string, present []string) string {
 	if len(more) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(". To add %s: start this member with InitialCluster %s, run `raftlock member add %s %s` (Node.AddMember), and start %s. Add one member after the other",
-		more[0], strings.Join(stay, ","), more[0], wanted[more[0]], more[0])
+	return fmt.Sprintf(". If %s was removed, take it out of InitialCluster. To add %s: start this member with InitialCluster %s, run `raftlock member add %s %s` (Node.AddMember), and start %s. Add one member after the other",
+		more[0], more[0], strings.Join(stay, ","), more[0], wanted[more[0]], more[0])
 }
 
 // firstNames are the names in InitialCluster at the member's first start.

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"go.etcd.io/raft/v3"
 )
@@ -24,7 +25,15 @@ func (l raftLogger) Infof(format string, v ...any) { l.to.Debug(fmt.Sprintf(form
 
 func (l raftLogger) Warning(v ...any) { l.to.Warn(fmt.Sprint(v...)) }
 
-func (l raftLogger) Warningf(format string, v ...any) { l.to.Warn(fmt.Sprintf(format, v...)) }
+// Warningf logs two warnings at debug level. A healthy member causes them after a restart,
+// if it is due to campaign before it has applied its log.
+func (l raftLogger) Warningf(format string, v ...any) {
+	if strings.Contains(format, "is unpromotable and can not campaign") || strings.Contains(format, "pending configuration changes") {
+		l.Debugf(format, v...)
+		return
+	}
+	l.to.Warn(fmt.Sprintf(format, v...))
+}
 
 func (l raftLogger) Error(v ...any) { l.to.Error(fmt.Sprint(v...)) }
 

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/supervise"
+)
+
+func TestErrorNamesTheProgramOnce(t *testing.T) {
+	var out strings.Builder
+	report(t.Context(), raftlock.ErrRemoved, "raftlock serve", true, &out)
+	if out.String() != "raftlock: member was removed from the cluster\n" {
+		t.Errorf("it prints %q", &out)
+	}
+}
+
+func TestStatusShowsHiddenNumbersAsDashes(t *testing.T) {
+	v := memberView{Endpoint: "e", answered: true}
+	v.fill(&client.ClusterStatus{RaftStatus: &client.RaftStatus{NodeID: "n1", Role: "Leader", LeaderID: "n1", Term: 2}})
+	var out strings.Builder
+	noError(t, (&asking{}).print(&out, []memberView{v}))
+	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "e n1 Leader n1 2 - - - ") {
+		t.Errorf("it prints\n%s", &out)
+	}
+}
+
+// revoked is a client whose permission was revoked.
+type revoked struct{ client.Client }
+
+func (revoked) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return nil, client.ErrPermissionDenied
+}
+
+func TestLockTellsWhyItWasNotRenewed(t *testing.T) {
+	w := newWitness(revoked{}, 0, "a")
+	_, refusal := w.Renew(t.Context(), &client.RenewRequest{LockID: "a"})
+	err := (&locking{name: "a"}).ended(&invocation{witness: w}, supervise.Result{Reason: supervise.OutOfTime}, nil)
+	if want := "could not be renewed in time (" + refusal.Error() + ")"; !strings.Contains(err.Error(), want) {
+		t.Errorf("got %q, want %q in it", err, want)
+	}
+}

@@ -87,11 +87,7 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 		l, scheme = tls.NewListener(l, secure), "https://"
 	}
 	log.Info("listening for HTTP", "flag", flag, "url", scheme+plain.Addr().String())
-	server := &http.Server{
-		Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
-		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
-		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log
-	}
+	server := newHTTPServer(handler, log)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -101,4 +97,14 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 		_ = server.Close() // nothing is lost with it
 		<-served
 	}, nil
+}
+
+// newHTTPServer returns a server that gives up on slow clients.
+func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
+	return &http.Server{
+		Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		ReadTimeout:  30 * time.Second,                                  // for a request with its body; it does not end the page's stream
+		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
+		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log
+	}
 }

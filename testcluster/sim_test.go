@@ -42,7 +42,7 @@ func TestSimulation(t *testing.T) {
 	plan, total := simPlan(t), newTally()
 	begun, told := time.Now(), time.Now()
 	for plan.goesOn(total.seeds, time.Since(begun)) {
-		seed := rand.Uint64()
+		seed := plan.first + uint64(total.seeds)
 		if plan.seed != nil {
 			seed = *plan.seed
 		}
@@ -62,13 +62,14 @@ func TestSimulation(t *testing.T) {
 
 // simulation is how much of it is wanted.
 type simulation struct {
+	first uint64
 	seeds int
 	seed  *uint64 // the only one
 	time  time.Duration
 }
 
 func simPlan(t *testing.T) simulation {
-	plan := simulation{seeds: testsize.Pick(2, 6)}
+	plan := simulation{first: testsize.FirstSeed(), seeds: testsize.Pick(2, 6)}
 	if text := os.Getenv("RAFTLOCK_SIM_SEEDS"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {

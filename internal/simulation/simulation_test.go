@@ -3,7 +3,6 @@ package simulation
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
@@ -117,7 +116,7 @@ type simPlan struct {
 
 func simPlanOf(t *testing.T) simPlan {
 	t.Helper()
-	p := simPlan{first: rand.Uint64(), count: 6}
+	p := simPlan{first: testsize.FirstSeed(), count: 6}
 	if testing.Short() {
 		p.count = 2
 	}

@@ -11,6 +11,7 @@ package testsize
 
 import (
 	"flag"
+	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -62,4 +63,13 @@ func CollectLess() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(400)
 	}
+}
+
+// FirstSeed is where a simulation begins to count its seeds: RAFTLOCK_SIM_FIRST if that is
+// a number, and a random one otherwise.
+func FirstSeed() uint64 {
+	if seed, err := strconv.ParseUint(os.Getenv("RAFTLOCK_SIM_FIRST"), 10, 64); err == nil {
+		return seed
+	}
+	return rand.Uint64()
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 
@@ -50,7 +51,7 @@ func lockDir(dir string) (*fileutil.LockedFile, error) {
 	if err := makeDir(dir); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
-	lock, err := fileutil.TryLockFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
+	lock, err := lockSoon(filepath.Join(dir, lockName))
 	if errors.Is(err, fileutil.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", raftlock.ErrLocked, dir)
 	}
@@ -128,4 +129,18 @@ func exists(path string) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// lockSoon locks a file, and tries for half a second if it is locked. A child process that
+// the host is starting keeps a copy of each open file until it runs its program. So a lock
+// can outlive Close for a moment.
+func lockSoon(path string) (*fileutil.LockedFile, error) {
+	const tries, pause = 25, 20 * time.Millisecond
+	for try := 1; ; try++ {
+		lock, err := fileutil.TryLockFile(path, os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
+		if !errors.Is(err, fileutil.ErrLocked) || try == tries {
+			return lock, err
+		}
+		<-time.After(pause)
+	}
 }

@@ -96,7 +96,7 @@ type Store struct {
 // Open takes the directory's lock, making the directory if need be, and reads
 // nothing yet. An error around raftlock.ErrLocked means that another Store has
 // it, in this process or another; it can be tried again when that one is
-// closed. It does not wait for the lock.
+// closed. It waits for the lock for half a second at most.
 func Open(cfg Config) (*Store, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("walstore: Config.Dir is empty")

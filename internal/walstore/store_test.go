@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/goleak"
@@ -84,6 +86,18 @@ func TestOpenRefusesASecondHold(t *testing.T) {
 	}
 	must(t, first.Close())
 	open(t, dir)
+}
+
+// The lock of a closed store can linger in a child process that has not run its program yet.
+func TestOpenWaitsForALockThatLingers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		first := open(t, dir)
+		closed := make(chan error, 1)
+		time.AfterFunc(100*time.Millisecond, func() { closed <- first.Close() })
+		open(t, dir)
+		must(t, <-closed)
+	})
 }
 
 func TestOpenSaysWhatIsMissing(t *testing.T) {

@@ -288,6 +288,11 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 // of the program's context is known by its name only if it is in signals too.
 func (l *locking) interrupted(sig os.Signal, signals <-chan os.Signal) error {
 	if sig == nil {
+		// A signal reaches the context and signals one after the other. Stop returns only
+		// when no signal is on its way.
+		flush := make(chan os.Signal, 1)
+		signal.Notify(flush, heeded(endings()...)...)
+		signal.Stop(flush)
 		select {
 		case sig = <-signals:
 		default:

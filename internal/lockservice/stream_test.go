@@ -2,6 +2,7 @@ package lockservice_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -183,6 +184,7 @@ func TestStreamAnswersAsUnaryCallsDo(t *testing.T) {
 	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
 		withPort(t, func(t *testing.T, p *port) {
 			c, ctx := p.dial(mode), t.Context()
+			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // a cluster starts within 0 to 2 ms
 			before := p.unary.Load()
 			note := func(result any, err error) { said[mode] = append(said[mode], result, fmt.Sprint(err)) }
 			got, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: time.Second, Metadata: map[string]string{"k": "v"}})
@@ -210,7 +212,9 @@ func TestStreamAnswersAsUnaryCallsDo(t *testing.T) {
 	}
 	for i, want := range said[client.StreamOff] {
 		if got := said[client.StreamOn][i]; !reflect.DeepEqual(got, want) {
-			t.Errorf("call %d: the stream says %+v, a unary call %+v", i/2, got, want)
+			gotText, _ := json.Marshal(got) // it follows pointers
+			wantText, _ := json.Marshal(want)
+			t.Errorf("call %d: the stream says %s, a unary call %s", i/2, gotText, wantText)
 		}
 	}
 }

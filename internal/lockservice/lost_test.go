@@ -224,7 +224,7 @@ func TestOtherClientsDoNotWaitAtAMemberThatIsCutOff(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		ours := wait(ctx, d.rpc, "ours", 1)
-		time.Sleep(time.Minute)
+		time.Sleep(30 * time.Second) // both waits time out after a minute
 		if len(other) > 0 {
 			t.Errorf("the wait ends with %v", <-other)
 		}

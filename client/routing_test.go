@@ -168,6 +168,7 @@ func TestAnotherClusterIsNotBelieved(t *testing.T) {
 		}
 		f.member(n2, nil).cluster = "c2"
 		ours.stop()
+		synctest.Wait() // the client has noticed it
 		_, err := c.Acquire(t.Context(), acquireReq())
 		if !is(err, ErrUnavailable) || is(err, ErrOutcomeUnknown) {
 			t.Errorf("ended with %v", err)

@@ -48,12 +48,17 @@ test: ## run the tests of all modules with few rounds (a minute)
 # ask for the size are left out: make test runs them in full.
 LONG = $(sort $(dir $(shell grep -rlE --include='*_test.go' 'testsize\.(Pick|Long)|RAFTLOCK_LONG' .)))
 .PHONY: long
-long: ## run the tests with all their rounds, and those named TestLong
-	RAFTLOCK_LONG=1 $(GO) test -vet=off ./testcluster $(filter-out ./testcluster/,$(LONG))
+long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp)
+	RAFTLOCK_LONG=1 $(GO) test -vet=off -run '$(RUN)' ./testcluster $(filter-out ./testcluster/,$(LONG))
 
+# One processor: with two, the detector itself can crash on timers in a synctest bubble
+# ("ThreadSanitizer: CHECK failed"). It finds races by their order, not by their timing.
+# Left out are the packages that run on one goroutine, or whose work is done by other
+# processes. make race-long has them.
+NORACE := pb|examples/.*|internal/(bootstrap|command|deploytest|e2e|frame|input|membership|replica|simulation|testport)
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler)
-	$(GO) test -race -short -vet=off -timeout 20m ./testcluster ./...
+	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m ./testcluster $$($(GO) list ./... | grep -vE '/raftlock(/($(NORACE)))?$$')
 
 .PHONY: race-long
 race-long: ## run every test under the race detector

@@ -18,8 +18,8 @@ import (
 func TestMain(m *testing.M) {
 	testsize.CollectLess()
 	// In a bubble few goroutines can run at once, so a second processor mostly spins.
-	// The long run and the race detector keep it, for the interleavings that it adds.
-	if !testsize.Long() && !testsize.Race {
+	// The long run keeps it, for the interleavings that it adds.
+	if !testsize.Long() {
 		runtime.GOMAXPROCS(1)
 	}
 	goleak.VerifyTestMain(m)

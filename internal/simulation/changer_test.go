@@ -58,7 +58,8 @@ func (g *simChanger) step() {
 }
 
 // change begins something. A disk is lost in a cluster in which all is well: it must not
-// be while others do not know yet who votes.
+// be while others do not know yet who votes, nor before an entry has followed the last
+// change. docs/guarantees.md has that among the known limits.
 func (g *simChanger) change() {
 	s := g.s
 	records := s.leader().r.Status().Roster.Members
@@ -75,7 +76,7 @@ func (g *simChanger) change() {
 	case kind == 1 && voters > 3:
 		g.busy++
 		g.wish("remove", membership.Change{Kind: membership.Remove, Name: rec.Name, Since: rec.Since}, func() { g.busy-- })
-	case kind == 2 && s.united():
+	case kind == 2 && s.united() && s.leader().r.Status().Applied > s.leader().r.Status().Roster.Index:
 		g.busy++
 		g.loseDisk(s.byNode(rec.Node))
 	default:

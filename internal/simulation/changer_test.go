@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
@@ -30,6 +31,16 @@ func (g *simChanger) begin() {
 		g.add()
 	}
 	g.s.after(g.s.draw(time.Second), g.step)
+}
+
+// idle reports whether nothing that the operator asked for is still under way.
+func (g *simChanger) idle() bool {
+	for _, m := range g.s.living() {
+		if slices.ContainsFunc(m.open, func(k *simCall) bool { return k.c.Change != nil }) {
+			return false
+		}
+	}
+	return g.busy == 0
 }
 
 // joined notes that a newcomer has begun.

@@ -28,6 +28,9 @@ type scene struct {
 func inScene(t *testing.T, play func(s scene)) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.New(t, 3)
+		for i := range 3 {
+			<-cluster.Node(i).Ready()
+		}
 		leader := cluster.Leader()
 		play(scene{t, cluster, leader, (leader + 1) % 3, (leader + 2) % 3})
 	})

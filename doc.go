@@ -98,7 +98,7 @@
 //	bootstrap    identity, handshake, first start
 //	raftlog      writes the log
 //	frame        what members send to each other
-//	failure      why a call was not answered, with the texts
+//	failure      why a call was not answered; refusals are worded in client/errors.go
 //	fsm          the lock table as an interface
 //	snapshot     the format of a snapshot file
 //	membership   who belongs to the cluster

@@ -104,6 +104,7 @@ func (w *waiter) hash() uint64 {
 }
 
 // waiterLess orders the waiters of all locks: by lock, then as the queue goes.
+// To change the order, change comparePlaces, head and tail with it.
 func waiterLess(a, b waiter) bool {
 	if a.lock != b.lock {
 		return a.lock < b.lock

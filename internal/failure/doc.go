@@ -7,6 +7,6 @@
 //		// repeat the call with the same RequestID to find out
 //	}
 //
-// The texts of all common failures are in failure.go. They are shared: never change one.
+// The texts of all common failures are in failure.go. Calls share these values: never write to one.
 // Package localclient turns failures, and the table's refusals, into errors.
 package failure

@@ -1,7 +1,8 @@
 // Package snapshot is the format of a snapshot file.
 //
 // A snapshot has a Header, the records of the lock table, and an end. file.go describes the
-// blocks and checksums, header.go the records. The table writes and reads its own records:
+// blocks and checksums, header.go the fields, and records.go their order.
+// The table writes and reads its own records:
 // see snapshot.go in the root package.
 //
 //	w := snapshot.NewWriter(file, &header)

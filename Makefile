@@ -58,7 +58,7 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 NORACE := pb|examples/.*|internal/(bootstrap|command|deploytest|e2e|frame|input|membership|replica|simulation|testport)
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler)
-	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m ./testcluster $$($(GO) list ./... | grep -vE '/raftlock(/($(NORACE)))?$$')
+	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m ./testcluster $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)))?$$')
 
 .PHONY: race-long
 race-long: ## run every test under the race detector

@@ -152,6 +152,13 @@ func (x *index) keeps(op int) time.Duration {
 	return o.From + atLeast(d)
 }
 
+// mayHaveMissedItsTurn reports whether a call for a share may have won an earlier grant
+// that nobody heard of. Unlike a grant for one holder, that holds up nobody behind it.
+// The call is granted a second time only after the first grant has lapsed.
+func (x *index) mayHaveMissedItsTurn(op int) bool {
+	return x.ops[op].asksForShare() && x.ops[op].To >= x.keeps(op)
+}
+
 // checkQueue holds that waiters are served by priority, then in order of arrival.
 // Only what is certain counts: a wait stood in the queue when somebody saw it
 // there, and kept its place as long as keeps says. Within that time nobody may be
@@ -163,7 +170,7 @@ func (l *lock) checkQueue(x *index) {
 	}
 	var stays []*stay
 	for _, s := range l.stays(x) {
-		if s.token > 0 {
+		if s.token > 0 && !x.mayHaveMissedItsTurn(s.op) {
 			stays = append(stays, s)
 		}
 	}
@@ -183,16 +190,14 @@ func (l *lock) checkList(x *index, shown list) {
 		if call < 0 || !x.ops[call].extends() {
 			continue
 		}
-		if ahead < 0 {
-			ahead = call
-			continue
+		if ahead >= 0 {
+			x.report.compared(QueueOrder)
+			if g := l.byToken[x.ops[call].Token]; g.token < x.ops[ahead].Token && g.exists < x.keeps(ahead) {
+				x.broken(QueueOrder, ahead, call, "operation %d shows the first ahead of the second in the queue of lock %q, and the second was served before it",
+					shown.op+1, l.name)
+			}
 		}
-		x.report.compared(QueueOrder)
-		if g := l.byToken[x.ops[call].Token]; g.token < x.ops[ahead].Token && g.exists < x.keeps(ahead) {
-			x.broken(QueueOrder, ahead, call, "operation %d shows the first ahead of the second in the queue of lock %q, and the second was served before it",
-				shown.op+1, l.name)
-		}
-		if x.ops[call].Token > x.ops[ahead].Token {
+		if !x.mayHaveMissedItsTurn(call) && (ahead < 0 || x.ops[call].Token > x.ops[ahead].Token) {
 			ahead = call
 		}
 	}

@@ -100,3 +100,26 @@ func TestLateAttemptIsServed(t *testing.T) {
 		}
 	}
 }
+
+// A share that nobody hears of holds up nobody. When it has lapsed, its call is served
+// again, with a greater token. A call that was answered before that has no such excuse.
+func TestUnheardShareHoldsUpNobody(t *testing.T) {
+	const ms = time.Millisecond
+	for name, queue := range map[string][]Place{"listed behind": {{ClientID: "a"}, {ClientID: "b"}}, "asked later": {{ClientID: "a"}}} {
+		for answered, want := range map[time.Duration]int{150 * ms: 1, 900 * ms: 0} {
+			asked := 3 * ms
+			if len(queue) == 1 {
+				asked = 7 * ms
+			}
+			h := History{Ops: []Op{
+				{Call: Acquire, To: ms, Outcome: OK, Lock: "x", ClientID: "holder", TTL: 30 * ms, Token: 1, Expires: 30 * ms},
+				{Call: Acquire, From: 2 * ms, To: answered, Outcome: OK, Lock: "x", ClientID: "a", RequestID: "r", Weight: 1, Limit: 2, TTL: 200 * ms, Wait: true, Timeout: time.Minute, Token: 4, Expires: answered + 50*ms},
+				{Call: Acquire, From: asked, To: 40 * ms, Outcome: OK, Lock: "x", ClientID: "b", RequestID: "r", Weight: 1, Limit: 2, TTL: 100 * ms, Wait: true, Timeout: time.Minute, Token: 3, Expires: 130 * ms},
+				{Call: Look, From: 5 * ms, To: 6 * ms, Outcome: OK, Seen: []Sight{{Lock: "x", Owner: "holder", Held: true, Token: 1, Waiters: int32(len(queue)), Queue: queue}}},
+			}}
+			if report := h.Check(Bounds{}); report.Broken[QueueOrder] != want {
+				t.Errorf("%s, the first answered at %v: %d violations, want %d: %v", name, answered, report.Broken[QueueOrder], want, report.Err())
+			}
+		}
+	}
+}

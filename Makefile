@@ -185,7 +185,7 @@ sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the 
 	RAFTLOCK_SIM_SEED=$$other bin/replicas.test $(SIM) '^TestSimulation' >bin/sim-2.log 2>&1 || failed=1; \
 	wait $$half || failed=1; \
 	for log in bin/sim-1.log bin/sim-2.log bin/sim-stack.log; do \
-		if [ ! -e $$log ]; then continue; elif [ -n "$$failed" ]; then cat $$log; else grep -E '^ +sim[a-z_]*.go:|^ +faults|^ +changes|^(PASS|---) ' $$log | grep -v '/'; fi; \
+		if [ ! -e $$log ]; then continue; elif ! grep -qx PASS $$log; then grep -vE '^=== RUN|^ +--- PASS' $$log; else grep -E '^ +sim[a-z_]*.go:|^ +faults|^ +changes|^(PASS|---) ' $$log | grep -v '/'; fi; \
 	done; \
 	[ -z "$$failed" ]
 

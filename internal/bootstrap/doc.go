@@ -7,5 +7,15 @@
 // Every stream between members begins with a Hello; handshake.go has the rules for it.
 //
 // It promises that members form one cluster at most, and that a member that has lost its
-// disk never votes again under its old identity.
+// disk never votes again under its old identity. Keep these rules:
+//
+//   - The cluster id and the members are on disk before anybody hears of them.
+//   - A member neither votes nor stores entries before it is Started. Only because of that may
+//     it forget a first start that cannot end (isVoid). If more than half of the disks are new,
+//     the lost ones may have granted locks, and the operator must decide.
+//   - A member believes that it has lost its disk only from a peer that it has dialed itself.
+//     Anybody could connect and say so.
+//   - The peer first asks a majority: the member may have been replaced meanwhile.
+//   - A member ends as a second cluster only if it is alone (isSplitFrom). If both clusters have
+//     several members, nothing tells which is the second. A wrong address must not stop a cluster.
 package bootstrap

@@ -13,4 +13,9 @@
 //
 // Sending never blocks the loop. Calls never delay raft's messages. What a peer sends ends
 // its stream at most.
+//
+// A member talks to the newest roster that it has heard of, in its log or from a peer. Otherwise
+// it could refuse a leader that was added while it was away. Such a peer must know the cluster id
+// and this member's incarnation, so a wrong address makes nobody a peer. A peer's roster only opens
+// streams. Votes and commits are counted by the log alone.
 package peers

@@ -11,14 +11,28 @@ import (
 // the next leader can go on where the last one stopped.
 //
 // No lock expires early, because the time between two stamps is never more than the real time
-// between them. These rules see to that; docs/design.md numbers them:
+// between them. Ten rules see to that. The tests named TestRule have the same numbers.
 //
-//   - Each applied entry becomes the anchor: its stamp, and the instant of applying it (1, 4).
-//   - Only time in contact with a leader counts. A new leader starts at the anchor, plus the
-//     time until the old leader's last message (2).
-//   - A jump between two turns counts only up to maxJump: a paused member had no contact (2).
-//   - A leader stamps from its base, which is fixed when its no-op is applied. Its own entries
-//     do not move the base, or the latency of each commit would be lost (3, 4).
+//  1. Each applied entry, and each loaded snapshot, becomes the anchor: its stamp, and the
+//     instant of applying it. So a quiet cluster loses no time at a failover.
+//  2. Only time in contact with a leader counts. A new leader starts at the anchor, plus the
+//     time until the old leader's last message. A jump between two turns counts only up to
+//     maxJump: a paused member had no contact.
+//  3. A leader fixes its base when its no-op is applied. It answers nothing, not even reads,
+//     until its first stamped entry is applied.
+//  4. A leader stamps from its base, which ends with its term. Its own entries do not move
+//     the base, or the latency of each commit would be lost.
+//  5. A stamp is taken in the loop, right before the proposal, and never falls.
+//  6. A deposed leader's entry may commit late, with its old stamp. Its grants then last
+//     longer, never shorter. Its callers hear "unknown" unless it is seen applied or overwritten.
+//  7. A member that was down or cut off lacks the quiet time. So the leader commits an entry
+//     when it hears that member again, and before a hand-over.
+//  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go).
+//  9. Go's monotonic clock stops while a machine is suspended. That is safe on a member. A
+//     holder must add that time (package clock).
+//  10. A command carries its arrival, and expires its lock only if the end had come by then.
+//     A stamp is never later than the arrival of a renewal or release that the entry leaves
+//     behind. So a slow disk does not expire a lock whose renewal came in time.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.

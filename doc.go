@@ -112,6 +112,6 @@
 // the members for an instance that is a client. recovery makes a cluster from one disk.
 // overview and statuspage show a cluster to people.
 //
-// docs/locktable.md specifies the table. docs/design.md gives the reasons.
+// docs/locktable.md specifies the table. docs/design.md says how it all works.
 // docs/guarantees.md names the tests of each promise.
 package raftlock

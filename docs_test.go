@@ -164,7 +164,7 @@ func TestMentions(t *testing.T) {
 			tests.WriteString(readText(t, name))
 		}
 	}
-	for _, name := range []string{"README.md", "CONTRIBUTING.md", "docs/design.md", "docs/locktable.md"} {
+	for _, name := range []string{"README.md", "CONTRIBUTING.md", "docs/design.md", "docs/formats.md", "docs/locktable.md", "docs/locktable-commands.md", "docs/locktable-shares.md"} {
 		for _, m := range mentionPattern.FindAllStringSubmatch(readText(t, name), -1) {
 			function := "\nfunc " + m[1]
 			if m[2] == "" {
@@ -232,7 +232,7 @@ var (
 	testDecl     = regexp.MustCompile(`(?m)^func (Test[A-Za-z0-9]+)\(t \*testing\.T\) \{(?: //.*)?\n((?:\t.*\n|\n)*)`)
 )
 
-// TestContractNamesTests holds docs/contract.md and docs/guarantees.md: every
+// TestContractNamesTests holds docs/contract*.md and docs/guarantees.md: every
 // sentence of a table has a test, the tests exist, and those that are marked run at
 // every place.
 func TestContractNamesTests(t *testing.T) {
@@ -249,7 +249,15 @@ func TestContractNamesTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(readText(t, "docs/contract.md") + readText(t, "docs/guarantees.md")) {
+	pages, err := filepath.Glob("docs/contract*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("no pages of the contract: %v", err)
+	}
+	text := readText(t, "docs/guarantees.md")
+	for _, page := range pages {
+		text += readText(t, page)
+	}
+	for line := range strings.Lines(text) {
 		cells := strings.Split(strings.Trim(line, "|\n "), " | ")
 		if len(cells) != 2 || cells[1] == "tests" {
 			continue

@@ -87,30 +87,7 @@ func TestClientDocExample(t *testing.T) {
 	}
 }
 
-var fenced = regexp.MustCompile("(?ms)^```([a-z]*)\n(.*?)^```$")
-
-// TestReadmePrograms holds that the README's programs are compiled and run: they
-// are parts of examples, whose tests run them with three instances at once. The
-// crontab's test is in cmd/raftlock.
-func TestReadmePrograms(t *testing.T) {
-	const sql = "fence/sqlrow/example_test.go"
-	from := []string{"examples/nightly/main.go", "examples/nightly/main.go", sql, sql, sql}
-	for _, block := range fenced.FindAllStringSubmatch(readText(t, "README.md"), -1) {
-		if block[1] != "go" && block[1] != "sql" {
-			continue
-		}
-		if len(from) == 0 {
-			t.Fatalf("a program in README.md that no example has:\n%s", block[2])
-		}
-		if !strings.Contains(readText(t, from[0]), strings.TrimSuffix(block[2], "\n")) {
-			t.Errorf("this program of README.md is not in %s:\n%s", from[0], block[2])
-		}
-		from = from[1:]
-	}
-	if len(from) > 0 {
-		t.Errorf("README.md does not show %v", from)
-	}
-}
+var fenced = regexp.MustCompile("(?ms)^ *```([a-z]*)\n(.*?)^ *```$")
 
 // TestReadmeCommands holds the promise of two commands, and that CI runs the
 // second; the first one's test is in cmd/raftlock.
@@ -128,22 +105,62 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-var linkPattern = regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
+// TestReadmeGetsAPackage checks what go get would look for. The command itself would fetch
+// a published version, not this one.
+func TestReadmeGetsAPackage(t *testing.T) {
+	readme := readText(t, "README.md")
+	if !slices.ContainsFunc(modulePackages(t), func(p *goPackage) bool { return strings.Contains(readme, "\ngo get "+p.ImportPath+"\n") }) {
+		t.Error("the go get of README.md names no package of this module")
+	}
+}
 
-// TestLinks holds that what the documents point to is there.
+// documents returns the names of the Markdown files in the root and in docs.
+func documents(t *testing.T) []string {
+	t.Helper()
+	root, err := filepath.Glob("*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	docs, err := fs.Glob(os.DirFS("."), "docs/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append(root, docs...)
+}
+
+var (
+	linkPattern    = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
+	headingPattern = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInAnchor    = regexp.MustCompile(`[^\pL\pN _-]`)
+)
+
+// prose returns a document without its code blocks.
+func prose(t *testing.T, name string) string {
+	t.Helper()
+	return fenced.ReplaceAllString(readText(t, name), "")
+}
+
+// anchors returns the anchors that GitHub gives to the headings of a document.
+func anchors(t *testing.T, name string) (all []string) {
+	t.Helper()
+	for _, heading := range headingPattern.FindAllStringSubmatch(prose(t, name), -1) {
+		all = append(all, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-"))
+	}
+	return all
+}
+
+// TestLinks checks that each link leads to a file, and to a heading in it if it names one.
 func TestLinks(t *testing.T) {
-	documents, err := filepath.Glob("*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	more, err := filepath.Glob("docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range append(documents, more...) {
-		for _, link := range linkPattern.FindAllStringSubmatch(readText(t, name), -1) {
-			if _, err := os.Stat(filepath.Join(filepath.Dir(name), link[1])); err != nil {
+	for _, name := range documents(t) {
+		for _, link := range linkPattern.FindAllStringSubmatch(prose(t, name), -1) {
+			target, anchor := name, link[2]
+			if link[1] != "" {
+				target = filepath.Join(filepath.Dir(name), link[1])
+			}
+			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s points to %s, which is not there", name, link[1])
+			} else if anchor != "" && !slices.Contains(anchors(t, target), anchor) {
+				t.Errorf("%s points to #%s, but %s has no such heading", name, anchor, target)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/operations.md says what each one means, and what to do.
+# Alerts for Prometheus. docs/monitoring.md says what to do about each one.
 # They assume one job for each cluster. Test them: promtool test rules alerts_test.yml
 groups:
   - name: raftlock

@@ -71,6 +71,7 @@
 //		time.Sleep(time.Hour) // renewed all the time
 //	})
 //
-// docs/testing.md has more of that, and what the cluster says to a test that does
-// otherwise.
+// Call t.Run and t.Parallel outside the bubble. A test that hangs there usually waits for
+// a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints.
+// docs/first-steps.md has a first test.
 package testcluster

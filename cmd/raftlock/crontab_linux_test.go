@@ -10,17 +10,17 @@ import (
 
 var crontab = regexp.MustCompile(`(?m)^0 2 \* \* \*  raftlock (once .* -- \./report)$`)
 
-// The line for the crontab in README.md, on three machines at once, runs the report
+// The line for the crontab in docs/recipes.md, on three machines at once, runs the report
 // once. No machine prints anything: cron would mail it.
-func TestReadmeCrontab(t *testing.T) {
+func TestCrontabRecipe(t *testing.T) {
 	t.Parallel()
-	readme, err := os.ReadFile("../../README.md")
+	page, err := os.ReadFile("../../docs/recipes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	line := crontab.FindSubmatch(readme)
+	line := crontab.FindSubmatch(page)
 	if line == nil {
-		t.Fatal("README.md has no such line")
+		t.Fatal("docs/recipes.md has no such line")
 	}
 	f, dir := newFleet(t, 3, nil), t.TempDir()
 	// A link, because a script that was just written may be "busy" while other tests fork.

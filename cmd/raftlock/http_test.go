@@ -132,18 +132,18 @@ func TestEveryAlertIsTestedAndExplained(t *testing.T) {
 		noError(t, err)
 		return string(text)
 	}
-	rules, tests, advice, metrics := read("contrib/alerts.yml"), read("contrib/alerts_test.yml"), read("docs/operations.md"), read("docs/monitoring.md")
+	rules, tests, page := read("contrib/alerts.yml"), read("contrib/alerts_test.yml"), read("docs/monitoring.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
-	if explained := strings.Count(advice, "\n**Raftlock"); len(alerts) == 0 || len(alerts) != explained {
+	if explained := strings.Count(page, "\n| `Raftlock"); len(alerts) == 0 || len(alerts) != explained {
 		t.Errorf("%d alerts, and %d are explained", len(alerts), explained)
 	}
 	for _, m := range alerts {
-		if !strings.Contains(tests, "alertname: "+m[1]+"\n") || !strings.Contains(advice, "\n**"+m[1]+".** ") {
-			t.Errorf("%s lacks a test, or a paragraph in docs/operations.md", m[1])
+		if !strings.Contains(tests, "alertname: "+m[1]+"\n") || !regexp.MustCompile("\n\\| `"+m[1]+"` \\| [^|]").MatchString(page) {
+			t.Errorf("%s lacks a test, or a row in docs/monitoring.md", m[1])
 		}
 	}
 	for _, name := range regexp.MustCompile(`raftlock_\w+`).FindAllString(rules, -1) {
-		if !regexp.MustCompile("`" + strings.TrimSuffix(name, "_bucket") + "[`{]").MatchString(metrics) {
+		if !regexp.MustCompile("`" + strings.TrimSuffix(name, "_bucket") + "[`{]").MatchString(page) {
 			t.Errorf("an alert uses %s, which is no documented metric", name)
 		}
 	}

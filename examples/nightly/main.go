@@ -1,5 +1,6 @@
-// Command nightly is a service of three instances. Each calls nightly at the same time,
-// and one of them writes the report. Start all three:
+// Command nightly is a service of three instances. Each calls client.Once at its start,
+// and one of them writes the report. A real service also calls it each night.
+// Instances that MEMBERS does not name run as clients. Start all three:
 //
 //	export MEMBERS=n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
 //	go run ./examples/nightly n1 & go run ./examples/nightly n2 & go run ./examples/nightly n3
@@ -27,29 +28,17 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	member, err := embed.Start(ctx, embed.Config{ // waits until all three are up
-		Name: name, DataDir: "locks-" + name, InitialCluster: members, Logger: slog.Default(),
-		ListenClient: "127.0.0.1:0", // instances that MEMBERS does not name become clients
-	})
+
+	member, err := embed.Start(ctx, embed.Config{Name: name, DataDir: "locks-" + name,
+		InitialCluster: members, ListenClient: "127.0.0.1:0", Logger: slog.Default()})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer member.Close()
-
-	if err := nightly(ctx, member.Client(), time.Now(), writeReport); err != nil { // also call this at 2:00, on every instance
-		log.Print(err)
-	}
-	<-ctx.Done() // the service runs on: the others need its member
-}
-
-// nightly has the report of this night written, if no other instance has done it.
-func nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, write func(ctx context.Context, token int64) error) error {
-	tonight := "report/" + now.Format(time.DateOnly)
-	ran, err := client.Once(ctx, locks, tonight, 48*time.Hour, write)
-	if err == nil && !ran {
-		fmt.Println("another instance has written the report")
-	}
-	return err
+	tonight := "report/" + time.Now().Format(time.DateOnly)
+	ran, err := client.Once(ctx, member.Client(), tonight, 48*time.Hour, writeReport)
+	fmt.Println("ran here:", ran, "error:", err)
+	<-ctx.Done() // keep running: the others need this member
 }
 
 func writeReport(_ context.Context, token int64) error {

@@ -15,11 +15,8 @@ import (
 type Work = func(ctx context.Context, token int64) error
 
 // Nightly is called at 2:00 on every machine.
-func Nightly(ctx context.Context, locks client.RaftLockClient, report Work) error {
-	ran, err := client.Once(ctx, locks, "nightly-report", 20*time.Hour, report)
-	if err == nil && !ran {
-		log.Print("another machine has written the report")
-	}
+func Nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, report Work) error {
+	_, err := client.Once(ctx, locks, "report/"+now.Format(time.DateOnly), 48*time.Hour, report)
 	return err
 }
 

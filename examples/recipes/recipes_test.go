@@ -78,9 +78,61 @@ func (c *crowd) work(context.Context, int64) error {
 func TestNightly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var reports crowd
-		together(t, 3, func(_ int, locks *testcluster.Client) error { return Nightly(t.Context(), locks, reports.work) })
+		together(t, 3, func(_ int, locks *testcluster.Client) error {
+			return Nightly(t.Context(), locks, time.Now(), reports.work)
+		})
 		if reports.all != 1 {
 			t.Errorf("the report was written %d times", reports.all)
+		}
+	})
+}
+
+// The instance that writes the report is cut off halfway. Another one writes it in the
+// same night, and no third one does.
+func TestReportIsWrittenAfterACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3)
+		first, written := cluster.Client(), 0
+		failed := make(chan error, 1)
+		go func() {
+			failed <- Nightly(t.Context(), first, time.Now(), func(ctx context.Context, _ int64) error {
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		}()
+		synctest.Wait()
+		first.Cut()
+		for range 2 {
+			err := Nightly(t.Context(), cluster.Client(), time.Now(), func(context.Context, int64) error {
+				written++
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := <-failed; err == nil || written != 1 {
+			t.Errorf("the first instance ends with %v, the others have written %d reports", err, written)
+		}
+	})
+}
+
+// A report that is written late in the day does not suppress the next night's.
+func TestLateReportSkipsNoNight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, written := testcluster.New(t, 1).Client(), 0
+		write := func(context.Context, int64) error {
+			written++
+			return nil
+		}
+		for _, now := range []string{"2030-01-01 09:00", "2030-01-01 23:00", "2030-01-02 02:00"} {
+			at, _ := time.Parse("2006-01-02 15:04", now) // they are valid
+			if err := Nightly(t.Context(), locks, at, write); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if written != 2 {
+			t.Errorf("%d reports in two nights", written)
 		}
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/raftlock/raftlock/internal/input"
 )
 
-// View is a cluster at one moment. Its JSON is documented in docs/monitoring.md.
+// View is a cluster at one moment. The page serves it as JSON (docs/monitoring.md).
 type View struct {
 	// State is the most severe level among the findings, or OK.
 	State    Level     `json:"state"`

@@ -1,0 +1,91 @@
+package raftlock_test
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A claim says which test runs code blocks of a page.
+//
+// With source, it covers the blocks that this file contains. Without, the test reads the
+// page, and the claim covers the shell blocks that begin with prefix.
+type claim struct {
+	page, source, prefix string
+	file, test           string
+}
+
+var claims = []claim{
+	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "docs_test.go", test: "TestReadmeCommands"},
+	{page: "README.md", prefix: "go get ", file: "docs_test.go", test: "TestReadmeGetsAPackage"},
+	{page: "README.md", prefix: "export MEMBERS=", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
+	{page: "README.md", source: "examples/nightly/main.go", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
+	{page: "docs/first-steps.md", source: "examples/single/main.go", file: "examples/single/main_test.go", test: "TestMainTwice"},
+	{page: "docs/first-steps.md", source: "embed/example_pages_test.go", test: "TestProgramOfFirstSteps"},
+	{page: "docs/first-steps.md", source: "examples/single/lost_test.go", test: "TestServeStopsWhenItLosesTheLock"},
+	{page: "docs/recipes.md", source: "examples/recipes/recipes.go", file: "examples/recipes/recipes_test.go", test: "TestPageShowsThesePrograms"},
+	{page: "docs/recipes.md", file: "cmd/raftlock/recipes_linux_test.go", test: "TestShellRecipes"},
+	{page: "docs/tokens.md", source: "fence/sqlrow/example_test.go", test: "Example"},
+	{page: "docs/migration.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
+	{page: "docs/migration.md", source: "examples/recipes/testdata/before.go"}, // needs other services; see there
+	{page: "docs/deployment.md", file: "cmd/raftlock/deployment_linux_test.go", test: "TestLongDeploymentPage"},
+	{page: "docs/disasters.md", file: "cmd/raftlock/disasters_linux_test.go", test: "TestLongDisastersPage"},
+	{page: "docs/security.md", file: "cmd/raftlock/security_linux_test.go", test: "TestLongSecurityPage"},
+	{page: "docs/security.md", source: "embed/example_access_test.go", test: "TestProgramOfTheSecurityPage"},
+	{page: "docs/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},
+}
+
+// The blocks of these pages are formats, measurements and targets of the Makefile.
+var withoutClaims = regexp.MustCompile(`^(CHANGELOG|CONTRIBUTING|docs/(benchmarks|contract.*|design|formats|guarantees|locktable.*))\.md$`)
+
+var indentation = regexp.MustCompile(`(?m)^\t+`)
+
+func (c claim) covers(t *testing.T, language, code string) bool {
+	t.Helper()
+	if c.source == "" {
+		return language == "sh" && strings.HasPrefix(code, c.prefix)
+	}
+	source, code := indentation.ReplaceAllString(readText(t, c.source), ""), indentation.ReplaceAllString(code, "")
+	return strings.Contains(source, strings.TrimSuffix(code, "\n"))
+}
+
+// TestEveryCodeBlockIsRun fails for a block that no test claims, and for a claim without a block.
+func TestEveryCodeBlockIsRun(t *testing.T) {
+	used := map[claim]bool{}
+	for _, page := range documents(t) {
+		if withoutClaims.MatchString(page) {
+			continue
+		}
+		for _, block := range fenced.FindAllStringSubmatch(readText(t, page), -1) {
+			i := slices.IndexFunc(claims, func(c claim) bool { return c.page == page && c.covers(t, block[1], block[2]) })
+			if i < 0 {
+				t.Errorf("no test runs this block of %s. Write one, and add it to claims:\n%s", page, block[2])
+				continue
+			}
+			used[claims[i]] = true
+		}
+	}
+	for _, c := range claims {
+		if !used[c] {
+			t.Errorf("this claim covers no block: %+v", c)
+		}
+	}
+}
+
+func TestClaimsNameTestsThatExist(t *testing.T) {
+	for _, c := range claims {
+		file := c.file
+		if file == "" {
+			file = c.source
+		}
+		text := readText(t, file)
+		if c.test != "" && !strings.Contains(text, "\nfunc "+c.test+"(") {
+			t.Errorf("%s has no %s", file, c.test)
+		}
+		if c.source == "" && !strings.Contains(text, path.Base(c.page)+`")`) {
+			t.Errorf("%s does not read %s", file, c.page)
+		}
+	}
+}

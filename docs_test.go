@@ -293,3 +293,13 @@ func TestContractNamesTests(t *testing.T) {
 		}
 	}
 }
+
+// TestPagesAreShort counts words as wc -w does.
+func TestPagesAreShort(t *testing.T) {
+	const most = 1500
+	for _, name := range documents(t) {
+		if words := len(strings.Fields(readText(t, name))); words > most && strings.HasPrefix(name, "docs/") {
+			t.Errorf("%s has %d words, and may have %d: shorten or split it", name, words, most)
+		}
+	}
+}

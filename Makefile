@@ -149,6 +149,16 @@ verify-gen: ## fail if the committed generated code is not what gen makes
 bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(BENCHPKGS)
 
+# bench is a module of its own, so that nobody depends on the systems that it measures.
+.PHONY: compare
+compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/benchmarks.md (5 minutes; ARGS=flags)
+	$(GO) -C bench run . -docs ../docs $(ARGS)
+
+.PHONY: compare-check
+compare-check: ## vet and test the module bench, with a moment of work for each system
+	$(GO) -C bench vet ./...
+	$(GO) -C bench test -vet=off
+
 # An instrumented binary for each package, then four targets at a time with a worker
 # each. What fails is shown, with the input, which lies in testdata/fuzz then. What
 # is found to be of interest stays in Go's cache, for the next time.

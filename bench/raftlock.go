@@ -1,0 +1,125 @@
+package main
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+)
+
+func startAtLeader(ctx context.Context, in *instance) error   { return startInProcess(ctx, in, 0) }
+func startAtFollower(ctx context.Context, in *instance) error { return startInProcess(ctx, in, 1) }
+func startRemote(ctx context.Context, in *instance) error     { return startDialed(ctx, in, nil) }
+
+func startRemoteTLS(ctx context.Context, in *instance) error {
+	secure, err := mutualTLS()
+	if err != nil {
+		return err
+	}
+	return startDialed(ctx, in, secure)
+}
+
+func startInProcess(ctx context.Context, in *instance, member int) error {
+	cluster, err := startMembers(ctx, in, nil)
+	if err != nil {
+		return err
+	}
+	in.acquire = raftlockAcquire(cluster[member].Client())
+	return nil
+}
+
+func startDialed(ctx context.Context, in *instance, secure *tls.Config) error {
+	cluster, err := startMembers(ctx, in, secure)
+	if err != nil {
+		return err
+	}
+	config := client.Config{TLS: secure}
+	for _, m := range cluster {
+		config.Endpoints = append(config.Endpoints, m.ClientAddr())
+	}
+	c, err := client.Dial(config)
+	if err != nil {
+		return err
+	}
+	in.onClose(c.Close)
+	in.acquire = raftlockAcquire(c)
+	return nil
+}
+
+// startMembers starts a cluster with the default settings. The leader comes first.
+func startMembers(ctx context.Context, in *instance, secure *tls.Config) (cluster []*embed.Member, err error) {
+	addrs, err := freeAddrs(2 * members)
+	if err != nil {
+		return nil, err
+	}
+	peers := map[string]string{}
+	for i := range members {
+		peers[fmt.Sprint("n", i)] = addrs[i]
+	}
+	for i := range members {
+		name := fmt.Sprint("n", i)
+		m, err := embed.Open(embed.Config{
+			Name: name, DataDir: filepath.Join(in.dir, name), InitialCluster: peers,
+			ListenClient: addrs[members+i], PeerTLS: secure, ClientTLS: secure,
+		})
+		if err != nil {
+			return nil, err
+		}
+		in.onClose(m.Close)
+		cluster = append(cluster, m)
+	}
+	leader, err := awaitLeader(ctx, cluster, func(m *embed.Member) bool { return m.Node().IsLeader() })
+	if err != nil {
+		return nil, err
+	}
+	cluster[0], cluster[leader] = cluster[leader], cluster[0]
+	return cluster, nil
+}
+
+func raftlockAcquire(c client.Client) acquireFunc {
+	const clientID = "bench"
+	return func(ctx context.Context, lock, id string) (func() error, error) {
+		got, err := c.Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: clientID, RequestID: id, TTL: ttl})
+		if errors.Is(err, client.ErrLockHeld) {
+			return nil, errHeld
+		} else if err != nil {
+			return nil, err
+		}
+		return func() error {
+			_, err := c.Release(ctx, &client.ReleaseRequest{LockID: lock, ClientID: clientID, Version: got.Lock.Version})
+			return err
+		}, nil
+	}
+}
+
+// mutualTLS returns a configuration for members and clients, with one self-signed certificate.
+func mutualTLS() (*tls.Config, error) {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	if err != nil {
+		return nil, err
+	}
+	leaf, err := x509.ParseCertificate(der)
+	if err != nil {
+		return nil, err
+	}
+	pool := x509.NewCertPool()
+	pool.AddCert(leaf)
+	return &tls.Config{
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private, Leaf: leaf}},
+		RootCAs:      pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
+	}, nil
+}

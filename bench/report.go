@@ -1,0 +1,248 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// The tables stand between these lines of benchmarks.md.
+const (
+	beginMarker = "<!-- make compare: begin -->"
+	endMarker   = "<!-- make compare: end -->"
+)
+
+// report holds the samples of a run.
+type report struct {
+	plan
+	machine string
+	samples map[cell][]sample
+}
+
+type cell struct {
+	system string
+	load   load
+}
+
+// figure sums up the rounds of one cell.
+type figure struct{ low, median, high float64 }
+
+func summarize(values []float64) figure {
+	sorted, n := slices.Sorted(slices.Values(values)), len(values)
+	return figure{sorted[0], (sorted[(n-1)/2] + sorted[n/2]) / 2, sorted[n-1]}
+}
+
+// String is the median, and half the range as a share of it.
+func (f figure) String() string {
+	return fmt.Sprintf("%s ±%.0f%%", short(f.median), 50*(f.high-f.low)/f.median)
+}
+
+// short rounds to three digits, and writes thousands as k.
+func short(v float64) string {
+	if v >= 999.5 {
+		return short(v/1000) + "k"
+	}
+	return strconv.FormatFloat(v, 'g', 3, 64)
+}
+
+func (r *report) figure(at cell, of func(sample) float64) figure {
+	var values []float64
+	for _, s := range r.samples[at] {
+		values = append(values, of(s))
+	}
+	return summarize(values)
+}
+
+func (r *report) rate(system string, l load) figure {
+	return r.figure(cell{system, l}, func(s sample) float64 { return s.rate })
+}
+
+func (r *report) cpu(system string, l load) figure {
+	return r.figure(cell{system, l}, func(s sample) float64 { return s.cpu })
+}
+
+// headline is the load of the bars: 256 workers, or else the most.
+func (r *report) headline() load {
+	if slices.Contains(r.workers, 256) {
+		return load{workers: 256}
+	}
+	return load{workers: slices.Max(r.workers)}
+}
+
+func (r *report) header(first string) []string {
+	row := []string{first}
+	for _, l := range r.loads() {
+		if l.refusals {
+			row = append(row, fmt.Sprintf("refusals (%d)", l.workers))
+		} else {
+			row = append(row, strconv.Itoa(l.workers))
+		}
+	}
+	return row
+}
+
+// summary is what the documentation shows.
+func (r *report) summary() string {
+	rates := [][]string{append(r.header("pairs/s, by workers"), fmt.Sprintf("CPU/pair (%d)", r.headline().workers))}
+	for _, s := range r.systems {
+		row := []string{s.label}
+		for _, l := range r.loads() {
+			row = append(row, r.rate(s.name, l).String())
+		}
+		rates = append(rates, append(row, fmt.Sprintf("%.0fµs", r.cpu(s.name, r.headline()).median)))
+	}
+	ratios := [][]string{r.header("raftlock's ratio")}
+	for _, c := range r.comparisons() {
+		row := []string{c.label}
+		for _, l := range r.loads() {
+			row = append(row, fmt.Sprintf("%.2f", r.ratio(c, l)))
+		}
+		ratios = append(ratios, row)
+	}
+	return fmt.Sprintf("%s; %d × %v.\n\n%s\n%s", r.machine, r.rounds, r.duration, table(rates), table(ratios))
+}
+
+func (r *report) cpuTable() string {
+	rows := [][]string{r.header("µs of CPU each, by workers")}
+	for _, s := range r.systems {
+		row := []string{s.label}
+		for _, l := range r.loads() {
+			row = append(row, r.cpu(s.name, l).String())
+		}
+		rows = append(rows, row)
+	}
+	return table(rows)
+}
+
+// comparison is the rate of one system divided by that of another.
+type comparison struct {
+	label, ours, other string
+	goals              map[load]goal
+}
+
+type goal struct{ required, wanted float64 }
+
+var comparisons = []comparison{
+	{"remote to Redis", "remote", "redis", map[load]goal{
+		{workers: 1}: {0.5, 0.6}, {workers: 64}: {1, 1.2}, {workers: 256}: {1.3, 1.5}, {workers: 1024}: {1.8, 2.3},
+		{workers: 256, refusals: true}: {1, 1},
+	}},
+	{"remote to Redis pipelined", "remote", "redis-pipelined", nil},
+	{"remote to etcd", "remote", "etcd-remote", map[load]goal{
+		{workers: 1}: {1.5, 1.8}, {workers: 64}: {8, 12}, {workers: 256}: {10, 13}, {workers: 1024}: {14, 19},
+	}},
+	{"TLS to plaintext", "tls", "remote", map[load]goal{
+		{workers: 1}: {0.7, 0.7}, {workers: 64}: {0.7, 0.7}, {workers: 256}: {0.7, 0.7}, {workers: 1024}: {0.7, 0.7},
+	}},
+	{"in process to etcd", "leader", "etcd", map[load]goal{
+		{workers: 64}: {7, 8}, {workers: 256}: {10, 12}, {workers: 1024}: {15, 20},
+	}},
+	{"in process to hashicorp/raft", "leader", "hashicorp", nil},
+}
+
+// comparisons returns those whose two systems were measured.
+func (r *report) comparisons() []comparison {
+	return slices.DeleteFunc(slices.Clone(comparisons), func(c comparison) bool {
+		return r.samples[cell{c.ours, r.headline()}] == nil || r.samples[cell{c.other, r.headline()}] == nil
+	})
+}
+
+func (r *report) ratio(c comparison, l load) float64 {
+	return r.rate(c.ours, l).median / r.rate(c.other, l).median
+}
+
+func (r *report) goalTable() string {
+	rows := [][]string{{"goal", "workers", "ratio", "required", "wanted", "result"}}
+	for _, c := range r.comparisons() {
+		for i, l := range r.loads() {
+			if g, ok := c.goals[l]; ok {
+				ratio := r.ratio(c, l)
+				rows = append(rows, []string{c.label, r.header("")[i+1], fmt.Sprintf("%.2f", ratio), short(g.required), short(g.wanted), g.verdict(ratio)})
+			}
+		}
+	}
+	return table(rows)
+}
+
+func (g goal) verdict(ratio float64) string {
+	switch {
+	case ratio >= g.wanted:
+		return "wanted"
+	case ratio >= g.required:
+		return "required"
+	}
+	return "MISSED"
+}
+
+// table writes Markdown whose columns line up in a terminal. It is empty if there is only a header.
+func table(rows [][]string) string {
+	if len(rows) < 2 {
+		return ""
+	}
+	lines := make([]string, len(rows)+1)
+	for column := range rows[0] {
+		width := 0
+		for _, row := range rows {
+			width = max(width, utf8.RuneCountInString(row[column]))
+		}
+		format, rule := "| %*s ", "|"+strings.Repeat("-", width+1)+":"
+		if column == 0 {
+			format, rule = "| %-*s ", "|"+strings.Repeat("-", width+2)
+		}
+		lines[0] += fmt.Sprintf(format, width, rows[0][column])
+		lines[1] += rule
+		for i, row := range rows[1:] {
+			lines[i+2] += fmt.Sprintf(format, width, row[column])
+		}
+	}
+	return strings.Join(lines, "|\n") + "|\n"
+}
+
+// writeDocs replaces the tables in benchmarks.md, and the charts beside it.
+func (r *report) writeDocs(dir string) error {
+	name := filepath.Join(dir, "benchmarks.md")
+	page, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	before, rest, _ := strings.Cut(string(page), beginMarker)
+	_, after, ok := strings.Cut(rest, endMarker)
+	if !ok {
+		return fmt.Errorf("%s needs the line %s, and below it %s", name, beginMarker, endMarker)
+	}
+	for file, text := range map[string]string{
+		"benchmarks.md":    before + beginMarker + "\n\n" + r.summary() + "\n" + endMarker + after,
+		"bench-bars.svg":   r.bars(),
+		"bench-curves.svg": r.curves(),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// describeMachine leaves out what it cannot find.
+func describeMachine() string {
+	text := fmt.Sprintf("%s, %d cores", time.Now().Format(time.DateOnly), runtime.NumCPU())
+	if info, err := os.ReadFile("/proc/cpuinfo"); err == nil {
+		if m := regexp.MustCompile(`model name\s*: (.+)`).FindSubmatch(info); m != nil {
+			text += fmt.Sprintf(" (%s)", m[1])
+		}
+	}
+	text += ", " + runtime.Version()
+	if version, err := exec.Command(redisServer, "--version").Output(); err == nil {
+		if m := regexp.MustCompile(`v=(\S+)`).FindSubmatch(version); m != nil {
+			text += fmt.Sprintf(", Redis %s", m[1])
+		}
+	}
+	return text
+}

@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	members = 3
+	ttl     = 5 * time.Minute
+	anyPort = "127.0.0.1:0"
+)
+
+var (
+	errHeld    = errors.New("somebody else holds the lock")
+	errNotHeld = errors.New("the lock was lost before its release")
+)
+
+// acquireFunc tries a lock once, and does not wait. The id is new for each call.
+type acquireFunc func(ctx context.Context, lock, id string) (release func() error, err error)
+
+// system is a lock service, and one way to call it.
+type system struct {
+	name    string // for -systems
+	label   string // for tables and charts
+	family  string // its color in charts
+	dashes  string // its line in charts
+	program string // what it needs on PATH
+	start   func(ctx context.Context, in *instance) error
+}
+
+var systems = []system{
+	{name: "leader", label: "raftlock in process", family: "raftlock", dashes: "8 4", start: startAtLeader},
+	{name: "follower", label: "raftlock at a follower", family: "raftlock", dashes: "10 3 2 3", start: startAtFollower},
+	{name: "remote", label: "raftlock remote", family: "raftlock", start: startRemote},
+	{name: "tls", label: "raftlock remote, TLS", family: "raftlock", dashes: "2 3", start: startRemoteTLS},
+	{name: "redis", label: "Redis", family: "redis", program: redisServer, start: startRedis},
+	{name: "redis-pipelined", label: "Redis pipelined", family: "redis", dashes: "2 3", program: redisServer, start: startRedisPipelined},
+	{name: "hashicorp", label: "hashicorp/raft in process", family: "hashicorp", dashes: "8 4", start: startHashicorp},
+	{name: "etcd", label: "etcd in process", family: "etcd", dashes: "8 4", start: startEtcd},
+	{name: "etcd-remote", label: "etcd remote", family: "etcd", start: startEtcdRemote},
+}
+
+func systemNames() (names []string) {
+	for _, s := range systems {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+// chooseSystems returns the named systems, without those whose program is missing.
+func chooseSystems(names []string, warnings io.Writer) (chosen []system, err error) {
+	for _, name := range names {
+		if !slices.Contains(systemNames(), name) {
+			return nil, fmt.Errorf("-systems: %q is none of %s", name, strings.Join(systemNames(), ", "))
+		}
+	}
+	for _, s := range systems {
+		if !slices.Contains(names, s.name) {
+			continue
+		}
+		if _, err := exec.LookPath(s.program); s.program != "" && err != nil {
+			fmt.Fprintf(warnings, "%s is LEFT OUT: install %s and put it on PATH\n", s.label, s.program)
+			continue
+		}
+		chosen = append(chosen, s)
+	}
+	if len(chosen) == 0 {
+		return nil, errors.New("no system is left to measure")
+	}
+	return chosen, nil
+}
+
+// instance is a running system. The caller sets dir and workers, start sets the rest.
+type instance struct {
+	dir     string // empty, for its data
+	workers int    // the most that will call at once
+
+	acquire  acquireFunc
+	childCPU func(context.Context) (time.Duration, error) // nil without a child process
+	closers  []func() error
+}
+
+func (in *instance) onClose(f func() error) { in.closers = append(in.closers, f) }
+
+func (in *instance) close() (err error) {
+	for _, f := range slices.Backward(in.closers) {
+		err = errors.Join(err, f())
+	}
+	return err
+}
+
+// await polls until check succeeds, for at most 30 seconds.
+func await(ctx context.Context, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	for {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return errors.Join(err, ctx.Err())
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+}
+
+// awaitLeader returns the index of the member that leads.
+func awaitLeader[M any](ctx context.Context, cluster []M, leads func(M) bool) (leader int, err error) {
+	err = await(ctx, func() error {
+		if leader = slices.IndexFunc(cluster, leads); leader < 0 {
+			return errors.New("the cluster has no leader")
+		}
+		return nil
+	})
+	return leader, err
+}
+
+// freeAddrs returns n different addresses at which nobody listens.
+func freeAddrs(n int) (addrs []string, err error) {
+	for range n {
+		l, err := net.Listen("tcp", anyPort)
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		addrs = append(addrs, l.Addr().String())
+	}
+	return addrs, nil
+}

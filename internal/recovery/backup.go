@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -88,7 +87,7 @@ type Target struct {
 
 // Restore makes the first data directory of a new cluster from a backup. Without a file it
 // begins with no locks, and with a new cluster id. The directory must be empty or missing.
-// If the process dies within the call, empty it and call again.
+// If the process dies while it writes, no member starts on the directory: call Restore again.
 func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, err error) {
 	old, err := readBackup(file)
 	if err == nil {
@@ -103,7 +102,7 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 	if err != nil || o.DryRun {
 		return report, err
 	}
-	disk, err := walstore.Open(walstore.Config{Dir: to.Dir})
+	disk, err := walstore.Create(walstore.Config{Dir: to.Dir})
 	if err != nil {
 		return Report{}, err
 	}
@@ -121,7 +120,10 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 	if err := disk.Join(id); err != nil {
 		return Report{}, err
 	}
-	return report, next.install(ctx, disk)
+	if err := next.install(ctx, disk); err != nil {
+		return Report{}, err
+	}
+	return report, disk.Finish()
 }
 
 func readBackup(name string) (*state, error) {
@@ -161,12 +163,5 @@ func (to *Target) check(s *state) error {
 		}
 		return fmt.Errorf("%q is not among the members %v", to.Name, names)
 	}
-	files, err := os.ReadDir(to.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return f.Name() != "lost+found" }) {
-		return fmt.Errorf("%s is not empty: if it is a member's data directory, recover from it, or empty it", to.Dir)
-	}
-	return nil
+	return walstore.CanCreate(to.Dir)
 }

@@ -36,13 +36,20 @@ type site struct {
 	locks          client.Client
 }
 
-// newSite starts a cluster.
-func newSite(t *testing.T, names ...string) *site {
+// emptySite has addresses for members, and starts nothing.
+func emptySite(t *testing.T, names ...string) *site {
 	s := &site{t: t, root: t.TempDir(), peers: map[string]string{}, clients: map[string]string{}, members: map[string]*embed.Member{}}
-	cfg := client.DefaultClientConfig()
-	cfg.RetryPolicy = client.RetryPolicy{InitialBackoff: time.Millisecond} // the tests repeat calls
 	for _, name := range names {
 		s.peers[name], s.clients[name] = testport.Reserve(t), testport.Reserve(t)
+	}
+	return s
+}
+
+// newSite starts a cluster.
+func newSite(t *testing.T, names ...string) *site {
+	s, cfg := emptySite(t, names...), client.DefaultClientConfig()
+	cfg.RetryPolicy = client.RetryPolicy{InitialBackoff: time.Millisecond} // the tests repeat calls
+	for _, name := range names {
 		cfg.Endpoints = append(cfg.Endpoints, s.clients[name])
 	}
 	cfg.DialTimeout = time.Second // also bounds the pause before it connects again

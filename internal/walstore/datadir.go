@@ -16,6 +16,7 @@ import (
 // The names within a data directory. Part of the disk format, do not change.
 const (
 	lockName       = "LOCK"
+	restoringName  = "RESTORING"
 	identityName   = "member.json"
 	walName        = "wal"
 	newWALName     = "wal.new"

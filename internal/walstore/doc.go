@@ -5,6 +5,7 @@
 //
 //	dir/                       one member's; mode 0700
 //	├── LOCK                   empty; locked from Open to Close, never removed
+//	├── RESTORING              empty; there from Create to Finish, and Open refuses it
 //	├── member.json            the identity
 //	├── member.json.tmp        the next identity, being written
 //	├── wal/                   the log, in segments, present from Bootstrap or Join on

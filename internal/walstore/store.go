@@ -96,8 +96,20 @@ type Store struct {
 // Open takes the directory's lock, making the directory if need be, and reads
 // nothing yet. An error around raftlock.ErrLocked means that another Store has
 // it, in this process or another; it can be tried again when that one is
-// closed. It waits for the lock for half a second at most.
+// closed. It waits for the lock for half a second at most. It refuses a
+// directory whose restore did not finish: see Create.
 func Open(cfg Config) (*Store, error) {
+	s, err := openDir(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.refuseRestoring(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func openDir(cfg Config) (*Store, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("walstore: Config.Dir is empty")
 	}

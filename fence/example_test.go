@@ -54,3 +54,37 @@ func ExampleStaleError() {
 	// Output:
 	// account 7 41 42 true
 }
+
+// Two readers hold a shared lock, with the tokens 41 and 42. Then a writer gets it.
+func ExampleGuard_Admit() {
+	var guard fence.Guard
+	fmt.Println(guard.Admit("catalog", 42, 41))
+	fmt.Println(guard.Admit("catalog", 41, 41)) // the older reader is still valid
+	fmt.Println(guard.Admit("catalog", 43, 43)) // the writer
+	fmt.Println(errors.Is(guard.Admit("catalog", 42, 41), fence.ErrStale))
+	// Output:
+	// <nil>
+	// <nil>
+	// <nil>
+	// true
+}
+
+// Forget a resource that is deleted for good, so that the guard does not grow.
+func ExampleGuard_Forget() {
+	var guard fence.Guard
+	fmt.Println(guard.Check("upload 7", 42), guard.Len())
+	guard.Forget("upload 7")
+	fmt.Println(guard.Len())
+	// Output:
+	// <nil> 1
+	// 0
+}
+
+func ExampleParseToken() {
+	fmt.Println(fence.ParseToken("1795695685863181"))
+	_, err := fence.ParseToken("") // the header was missing, for example
+	fmt.Println(errors.Is(err, fence.ErrInvalidToken))
+	// Output:
+	// 1795695685863181 <nil>
+	// true
+}

@@ -8,19 +8,18 @@ import (
 	"github.com/raftlock/raftlock/internal/clock"
 )
 
-// Do calls fn while it holds a lock, and gives it back when fn has returned,
-// panicked, or ended its goroutine. It waits in the lock's queue for its turn and
-// renews the lock in the background; the options are those of Hold.
+// Do calls fn while it holds a lock. It waits in the lock's queue, and renews the lock in
+// the background. It releases the lock when fn returns, panics or ends its goroutine. The
+// options are those of Hold.
 //
-// The context that fn gets is a child of ctx. It ends, with a cause around
-// ErrLockLost, before the cluster may grant the lock to another; see Hold. When
-// ctx ends, fn's context ends too, and the lock is kept until fn has returned.
-// The token goes with every read and write that the lock protects.
+// fn must stop when its context ends. That happens when ctx ends: Do then keeps the lock
+// until fn has returned. It also happens when the lock is lost, before another holder can
+// get it. The context's cause is then ErrLockLost. Send the token with every read and write
+// that the lock protects.
 //
-// Do returns what fn returned, and if the lock was lost before that also an
-// error around ErrLockLost, the two joined. A release that fails is no error of
-// Do's: the lock lapses. When the lock was not acquired, fn is not called, and
-// the error is that of Hold.
+// Do returns fn's error. If the lock was lost, it joins ErrLockLost to that. If Do does not
+// get the lock, it does not call fn, and returns the error of Hold. A failed release is no
+// error: the lock then expires with its TTL.
 func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	if fn == nil {
 		return badArgument("Do", "fn", nil, "must not be nil")

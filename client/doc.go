@@ -30,6 +30,7 @@
 //     [NewRaftLockClientBuilder]: use [Dial].
 //   - [DoWithLock] and [RunWithLock]: use [Do].
 //   - [NewLockHandle], [NewAutoRenewer] and [WithClock]: use [Hold].
+//   - [NewLockHandleFunc] and [NewAutoRenewerFunc]: test with package testcluster.
 //
 // The interfaces never get another method, so your mocks keep compiling. A client over the
 // network and an embedded member's client behave the same.

@@ -85,27 +85,21 @@ type Held struct {
 //	defer cancel()
 //	held, err := client.Hold(ctx, locks, "device-7") // the 5 s are only for getting the lock
 //
-// The end of ctx ends the wait. It does not end the hold: a program that forgets
-// Release keeps the lock until it ends, or closes its client. Use Do where you can.
+// The end of ctx ends the wait, but not the hold. If you forget Release, the program keeps
+// the lock until it ends or closes its client. Use Do where you can.
 //
-// The work that the lock protects takes its context from Held.Context: that ends
-// before the cluster may grant the lock to another, also when the network is
-// gone, as long as this process runs. A process that was stopped meanwhile is
-// told when it looks the next time, by Err or by any method of the context; what
-// it has under way by then only its token can stop. So send the Token along
-// with every write, and have the other side refuse smaller ones than it has
-// seen.
+// Do the work with Held.Context. It ends before another holder can get the lock, also when
+// the network is down. A paused process learns of the loss at its next call of Err, or of
+// any method of the context. That cannot stop a write that is already on its way. So send
+// the Token with every write, and let the receiver refuse smaller ones than it has seen.
 //
-// Release needs the client: call it before you close that. A client that is closed
-// under a hold can neither renew nor release; the hold is told so at the next
-// renewal, and ends as lost.
+// Call Release before you close the client. A closed client cannot renew or release: the
+// hold ends as lost at its next renewal.
 //
-// When Hold returns an error nothing is held and nothing waits, or will soon: what an
-// Acquire of unknown outcome (ErrOutcomeUnknown) may have won is withdrawn, and lapses
-// with its TTL if the cluster cannot be reached.
-// Errors: those of RaftLockClient.Acquire, and an error around ErrLockLost when
-// the grant was over by the time that this process heard of it. They name the lock,
-// and its holder if that is why.
+// Hold returns the errors of RaftLockClient.Acquire, and ErrLockLost if the grant expired
+// before its answer arrived. The error names the lock, and the holder if that is the reason.
+// After an error you have nothing to release. After ErrOutcomeUnknown, Hold withdraws its
+// request. If it cannot reach the cluster, a lock that the request got expires with its TTL.
 func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOption) (*Held, error) {
 	return hold(ctx, context.WithoutCancel(ctx), c, lockID, opts)
 }

@@ -116,11 +116,11 @@ func TestClientConfigFaults(t *testing.T) {
 		"config: ClientTLS: is required to listen at :7001":         func(c *embed.Config) { c.ListenClient = ":7001" },
 		"config: ClientTLS: has no certificate":                     func(c *embed.Config) { c.ClientTLS = new(tls.Config) },
 		"config: ListenClient: address nowhere: missing port":       func(c *embed.Config) { c.ListenClient = "nowhere" },
-		"config: ListenClient: is set beside ClientListener": func(c *embed.Config) {
+		"config: ListenClient: is set, and so is ClientListener": func(c *embed.Config) {
 			c.ListenClient, c.ClientListener = "127.0.0.1:0", l
 		},
-		"config: AdvertiseClient: 0.0.0.0:7001 is no address": func(c *embed.Config) { c.AdvertiseClient = "0.0.0.0:7001" },
-		"config: AdvertiseClient: address a: missing port":    func(c *embed.Config) { c.AdvertiseClient = "a" },
+		"config: AdvertiseClient: clients cannot connect to 0.0.0.0:7001": func(c *embed.Config) { c.AdvertiseClient = "0.0.0.0:7001" },
+		"config: AdvertiseClient: address a: missing port":                func(c *embed.Config) { c.AdvertiseClient = "a" },
 	} {
 		cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), TickInterval: 1} // one fault more
 		change(&cfg)

@@ -140,24 +140,25 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// ParseCluster reads "n1=host:port,n2=host:port", as a command line gives it.
-// Blanks around names and addresses are dropped. It refuses an empty name or
-// address, a name that comes twice, and an address without a port.
+// ParseCluster reads a list of members for Config.InitialCluster, as a flag or an environment
+// variable gives it: "n1=host:port,n2=host:port". It ignores spaces around names and
+// addresses. It refuses an empty list, name or address, a repeated name, and a missing port.
 func ParseCluster(s string) (map[string]string, error) {
+	if strings.TrimSpace(s) == "" {
+		return nil, errors.New("the list of members is empty: give one like n1=10.0.0.1:7101,n2=10.0.0.2:7101,n3=10.0.0.3:7101")
+	}
 	cluster := map[string]string{}
 	for part := range strings.SplitSeq(s, ",") {
 		name, addr, ok := strings.Cut(strings.TrimSpace(part), "=")
 		name, addr = strings.TrimSpace(name), strings.TrimSpace(addr)
 		switch {
 		case !ok || name == "" || addr == "":
-			return nil, fmt.Errorf("cluster %q: %q is not name=host:port", s, part)
+			return nil, fmt.Errorf("members %q: %q is not name=host:port, like n1=10.0.0.1:7101", s, part)
 		case cluster[name] != "":
-			return nil, fmt.Errorf("cluster %q: member %q comes twice", s, name)
+			return nil, fmt.Errorf("members %q: two members have the name %q", s, name)
 		}
-		if _, port, err := net.SplitHostPort(addr); err != nil {
-			return nil, fmt.Errorf("cluster %q: address of member %q: %w", s, name, err)
-		} else if port == "" {
-			return nil, fmt.Errorf("cluster %q: address of member %q: %s has no port", s, name, addr)
+		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
+			return nil, fmt.Errorf("members %q: the address of %q is not host:port, like 10.0.0.1:7101 or [::1]:7101", s, name)
 		}
 		cluster[name] = addr
 	}
@@ -195,10 +196,10 @@ func (c *Config) validate() error {
 		errs = append(errs, fmt.Errorf("config: %s: %s", field, fmt.Sprintf(format, args...)))
 	}
 	if c.DataDir == "" {
-		fault("DataDir", "is required")
+		fault("DataDir", "is required: give each member a directory of its own that survives a restart")
 	}
 	if !canListen(c.PeerTLS, c.PeerTLSFiles) {
-		fault("PeerTLS", "has no certificate to listen with")
+		fault("PeerTLS", "has no certificate: set PeerTLSFiles.Cert and Key, or PeerTLS.Certificates")
 	}
 	if c.PeerTLSFiles.Cert != "" && c.PeerTLSFiles.CA == "" {
 		fault("PeerTLSFiles", "CA is required: it decides who may be a member")
@@ -243,7 +244,7 @@ func (c *Config) validateListener(fault func(field, format string, args ...any))
 	listen := c.ListenPeer
 	if c.PeerListener != nil {
 		if listen != "" {
-			fault("ListenPeer", "is set beside PeerListener")
+			fault("ListenPeer", "is set, and so is PeerListener: set only one")
 		}
 		listen = c.PeerListener.Addr().String()
 	}
@@ -267,19 +268,19 @@ func (c *Config) validateListener(fault func(field, format string, args ...any))
 
 func (c *Config) validateClient(fault func(field, format string, args ...any)) {
 	if !canListen(c.ClientTLS, c.ClientTLSFiles) {
-		fault("ClientTLS", "has no certificate to listen with")
+		fault("ClientTLS", "has no certificate: set ClientTLSFiles.Cert and Key, or ClientTLS.Certificates")
 	}
 	if a := c.AdvertiseClient; a != "" {
 		if host, port, err := net.SplitHostPort(a); err != nil {
 			fault("AdvertiseClient", "%v", err)
 		} else if isWildcard(host) || port == "" || port == "0" {
-			fault("AdvertiseClient", "%s is no address that clients could reach", a)
+			fault("AdvertiseClient", "clients cannot connect to %s: give the host and port that they reach this member at", a)
 		}
 	}
 	listen := c.ListenClient
 	if c.ClientListener != nil {
 		if listen != "" {
-			fault("ListenClient", "is set beside ClientListener")
+			fault("ListenClient", "is set, and so is ClientListener: set only one")
 		}
 		if _, ok := c.ClientListener.Addr().(*net.TCPAddr); !ok {
 			return // a socket of this machine, or of this process

@@ -183,7 +183,11 @@ func TestParseCluster(t *testing.T) {
 		if (err == nil) != (want != nil) || !maps.Equal(got, want) {
 			t.Errorf("ParseCluster(%q) = %v, %v; want %v", text, got, err, want)
 		}
-		if err != nil && !strings.Contains(err.Error(), fmt.Sprintf("%q", text)) {
+		read := fmt.Sprintf("%q", text)
+		if text == "" {
+			read = "the list of members is empty: give one like n1="
+		}
+		if err != nil && !strings.Contains(err.Error(), read) {
 			t.Errorf("ParseCluster(%q) does not say what it read: %v", text, err)
 		}
 	}

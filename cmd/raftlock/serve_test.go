@@ -242,7 +242,7 @@ func TestServeRefuses(t *testing.T) {
 			[]string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "new")}, exitFailed, "--initial-cluster: names no other member. For one cluster of several members, name all of them and their addresses, the same on each. For a cluster of one member, give --standalone;",
 		},
 		"a cluster that is none": {
-			append(minimal, "--initial-cluster", "n1"), exitUsage, `--initial-cluster: cluster "n1"`,
+			append(minimal, "--initial-cluster", "n1"), exitUsage, `--initial-cluster: members "n1"`,
 		},
 		"a level that is none": {append(minimal, "--log-level", "loud"), exitUsage, `--log-level "loud"`},
 		"half a pair":          {append(minimal, "--client-cert", own.cert), exitUsage, "--client-cert and --client-key are both needed"},

@@ -21,7 +21,7 @@ func checkCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "check FILE",
-		Short: "Say whether a recorded history keeps the promises",
+		Short: "Check a recorded history of calls for violations",
 		Long: `Reads a history that package history has recorded, and says whether the cluster
 kept its promises. Each violation names a rule and the two operations that break it.
 FILE - is standard input.

@@ -26,11 +26,11 @@ type connection struct {
 // register adds the flags; each can come from the environment too.
 func (c *connection) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "`addresses` of members, host:port, separated by commas; name all of them")
-	f.BoolVar(&c.secure, "tls", false, "use TLS; so do --ca, --cert and --server-name")
-	f.StringVar(&c.ca, "ca", "", "`file` of the authorities that members' certificates come from, PEM; default: the system's")
-	f.StringVar(&c.cert, "cert", "", "`file` of the own certificate, PEM, for members that ask for one")
-	f.StringVar(&c.key, "key", "", "`file` of the certificate's key, PEM")
+	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "client `addresses` of all members: host:port,host:port,...")
+	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
+	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")
+	f.StringVar(&c.cert, "cert", "", "PEM `file` with your client certificate")
+	f.StringVar(&c.key, "key", "", "PEM `file` with the key of --cert")
 	f.StringVar(&c.server, "server-name", "", "`name` that members' certificates must have; default: the endpoint's host")
 	f.BoolVar(&c.insecure, "insecure", false, "allow connections without TLS to other machines")
 	fromEnvironment(cmd, "endpoints", "tls", "ca", "cert", "key", "server-name", "insecure")
@@ -38,7 +38,7 @@ func (c *connection) register(cmd *cobra.Command) {
 
 // registerTimeout adds the bound of a command that makes a call or two.
 func (c *connection) registerTimeout(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&c.timeout, "timeout", 10*time.Second, "how `long` the cluster may take to answer")
+	cmd.Flags().DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for an answer of the cluster")
 	fromEnvironment(cmd, "timeout")
 }
 

@@ -17,12 +17,11 @@ func getCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get NAME",
 		Short: "Show one lock",
-		Long: `Shows one lock: who holds it, with which fencing token, how long the grant
-lasts unless it is renewed, and with --waiters who waits for it, in order. Of a
-shared lock or a semaphore it lists all holders.
+		Long: `Shows one lock: its holder, the fencing token, and the TTL that is left. For a shared
+lock or a semaphore it lists all holders. --waiters adds the queue, in order.
 
-It exits with 1 if the lock is not known: nobody has taken it, or it was given
-back more than a minute ago.`,
+It exits with 1 if the lock is not known: nobody has taken it, or it was released
+more than a minute ago.`,
 		Example: `  raftlock get nightly-report
   raftlock get nightly-report --waiters
   raftlock get nightly-report --json | jq .token`,

@@ -34,33 +34,33 @@ func lockCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock NAME [flags] -- COMMAND [ARG...]",
 		Short: "Run a command while holding a lock",
-		Long: `Waits for the lock NAME, runs COMMAND while it holds and renews it, and gives it
-back when COMMAND has ended. Machines that run the same line run COMMAND one after
-the other, each once. COMMAND finds the name in RAFTLOCK_LOCK and the fencing token
-of its grant in RAFTLOCK_TOKEN. It sends the token along with what it reads and
-writes, and the other side refuses smaller ones than it has seen.
+		Long: `Waits for the lock NAME, and runs COMMAND. It renews the lock while COMMAND runs, and
+releases it afterwards. Machines that run the same line take turns. If only one of
+them should run COMMAND, use raftlock once.
+
+COMMAND gets the lock's name in RAFTLOCK_LOCK, and its fencing token in RAFTLOCK_TOKEN.
+Send the token with every read and write, and let the receiver refuse smaller ones
+than it has seen.
 
 With --shared or --permits, several commands hold the lock at the same time. Each
 has its own token. RAFTLOCK_FLOOR is the smallest one that was valid at the start.
 
-COMMAND never runs longer than its lock. If the lock cannot be renewed, because
-no member can be reached, because this process is stopped or hangs, or because it
-is killed, a second process, the watchdog, ends COMMAND's process group before
-the cluster may grant the lock to another: SIGTERM, and --kill-after later
-SIGKILL. What COMMAND leaves running when it ends is ended the same way before
-the lock is given back. This needs Linux. docs/command.md has the details, and
-what no watchdog can do.
+If the lock cannot be renewed, a watchdog process ends COMMAND's process group before
+another holder can get the lock. It sends SIGTERM, and SIGKILL after --kill-after.
+That also works if raftlock hangs or is killed. Processes that COMMAND leaves running
+are ended in the same way, before the release. This needs Linux. The watchdog cannot
+help if the whole machine is paused: only the token can.
 
 Signals are passed on to COMMAND. Exit codes:
 
   COMMAND's own, and 128+n if signal n ended it
-  64   the command line makes no sense
+  64   a flag or an argument is wrong
   69   no member of the cluster can be reached
-  70   the command could not be watched over; it has not run, or was ended
-  75   another has the lock: with --try, or when --wait was over
+  70   the watchdog failed; COMMAND has not run, or was ended
+  75   another holder has the lock: with --try, or when --wait was over
   76   the lock was lost, and COMMAND was ended
   126  COMMAND cannot be executed
-  127  COMMAND is not there`,
+  127  COMMAND was not found`,
 		Example: `  raftlock lock nightly-report --ttl 30s -- ./report --month 2026-11
   raftlock lock deploy --try -- make deploy || echo "somebody else deploys"
   raftlock lock encoder --permits 1/5 -- ./encode film.mov
@@ -78,11 +78,11 @@ Signals are passed on to COMMAND. Exit codes:
 func (l *locking) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
-	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "how `long` the lock outlives a holder that has vanished; at least 1s, renewed every third of it")
-	f.DurationVar(&l.wait, "wait", 0, "wait at most so `long` for the lock; default: as long as it takes")
-	f.BoolVar(&l.try, "try", false, "do not wait if another has the lock")
-	f.Int32Var(&l.priority, "priority", 0, "`place` in the queue: higher first, equal ones in order of arrival")
-	f.StringToStringVar(&l.metadata, "metadata", nil, "`key=value` for whoever looks at the lock; may be given several times")
+	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; renewed after each third")
+	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock; default: no limit")
+	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
+	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
+	f.StringToStringVar(&l.metadata, "metadata", nil, "`key=value` to show with the lock; may be given several times")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: made of host, process and a random part")
 	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
 	fromEnvironment(cmd, "ttl", "wait", "priority", "client-id", "kill-after")
@@ -129,11 +129,11 @@ func (l *locking) check(cmd *cobra.Command) error {
 	changed := cmd.Flags().Changed
 	switch {
 	case l.ttl < shortestTTL:
-		return misuse("--ttl %v is too short: below %v there is no time to end a command between a renewal that fails and the end", l.ttl, shortestTTL)
+		return misuse("--ttl %v is too short: give at least %v, so that there is time to end the command if a renewal fails", l.ttl, shortestTTL)
 	case l.try && changed("wait"):
 		return misuse("--try does not wait, --wait does: give one of them")
 	case changed("wait") && l.wait <= 0:
-		return misuse("--wait %v is no time to wait: use --try not to wait", l.wait)
+		return misuse("--wait %v must be positive: to not wait at all, use --try", l.wait)
 	case l.grace < 0:
 		return misuse("--kill-after %v must not be negative", l.grace)
 	case l.grace > l.ttl/3:

@@ -15,12 +15,13 @@ func lsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ls [PATTERN]",
 		Short: "List locks",
-		Long: `Lists the locks that are held, in the order of their names: holder, fencing
-token, how long it has been held, the TTL that is left, and how many wait. In
-PATTERN, which must fit the whole name, * stands for anything and ? for one
-character; quote it, so that the shell leaves it alone.
+		Long: `Lists the locks that are held, sorted by name. It shows the holder, the fencing token,
+how long the lock has been held, the TTL that is left, and the number of waiters.
 
-A lock that was given back is remembered for a minute; --all shows those too.`,
+PATTERN must match the whole name. * stands for anything and ? for one character.
+Quote it, so that the shell does not expand it.
+
+The cluster remembers a released lock for a minute. --all shows those too.`,
 		Example: `  raftlock ls
   raftlock ls 'report-*' --contested
   raftlock ls --owner 'web-*' --json`,

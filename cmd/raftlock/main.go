@@ -53,9 +53,11 @@ func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "raftlock",
 		Short: "Distributed locks with fencing tokens, on raft",
-		Long: "raftlock is a lock cluster that a Go service carries in its own process.\n" +
-			"This command runs members of one for other programs, takes its locks for them,\n" +
-			"looks at it, and shows one at work: run `raftlock demo`.",
+		Long: `raftlock runs commands under a distributed lock, shows who holds what, and runs and
+repairs the members of a lock cluster. To see a cluster at work, run: raftlock demo
+
+Commands that talk to a cluster need --endpoints, the client addresses of its members.
+A flag that the help shows with [$RAFTLOCK_...] can also come from that variable.`,
 		Example:           "  raftlock lock nightly-report -- ./report\n  raftlock ls\n  raftlock status",
 		Version:           buildinfo.Version(),
 		SilenceErrors:     true, // run prints the error, once

@@ -37,8 +37,8 @@ type memberChange struct {
 func memberChanges() []memberChange {
 	return []memberChange{
 		{
-			"add NAME ADDRESS", "Make a place for a new member",
-			"Makes a place for a new member, which the others reach at ADDRESS, host:port, and\nwhose name no member has or had. Start it then, with an empty data directory: it\ncatches up with the others and takes part in votes after that.",
+			"add NAME ADDRESS", "Add a new member",
+			"Adds a member. ADDRESS is the host:port at which the other members reach it. Then\nstart it with an empty data directory. It votes when it has caught up with the others.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Add(ctx, &pb.AddMemberRequest{Name: args[0], PeerAddress: args[1]})
 				return err
@@ -47,7 +47,7 @@ func memberChanges() []memberChange {
 		},
 		{
 			"replace NAME", "Let a member that has lost its disk come back",
-			"Lets a member whose data directory is gone come back with an empty one. Start it\nthen. What is left of the old one must not be started again: it is refused.",
+			"Lets a member that has lost its data come back. Then start it with an empty data\ndirectory. The cluster refuses its old directory from now on.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Replace(ctx, &pb.ReplaceMemberRequest{Name: args[0]})
 				return err
@@ -55,8 +55,8 @@ func memberChanges() []memberChange {
 			"%s can come back; start it now, with an empty data directory",
 		},
 		{
-			"remove NAME", "Take a member out of the cluster for good",
-			"Takes a member out of the cluster for good. Its data directory is of no use then.",
+			"remove NAME", "Remove a member from the cluster",
+			"Removes a member from the cluster. The cluster refuses its data directory from now on.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Remove(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 				return err
@@ -65,7 +65,7 @@ func memberChanges() []memberChange {
 		},
 		{
 			"transfer NAME", "Hand the leadership to a member",
-			"Hands the leadership to a member, before the leader's machine is taken down say.",
+			"Makes NAME the leader. Use it before you shut down the leader's machine, for example.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Transfer(ctx, &pb.TransferLeadershipRequest{Name: args[0]})
 				return err
@@ -79,10 +79,11 @@ func memberCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "member",
 		Short: "List and change the members of a cluster",
-		Long: `Lists the members of a cluster, adds, replaces and removes them, and hands the
-leadership over. Ask any member. Members that serve clients of other machines
-without certificates must be started with --allow-member-changes. A change is done
-when a majority has it on disk. It is safe to repeat one.`,
+		Long: `Lists, adds, replaces and removes members, and moves the leadership. You can ask any
+member. A change is done when a majority has it on disk. It is safe to repeat one.
+
+If members serve other machines without client certificates, start them with
+--allow-member-changes. Otherwise they refuse these commands.`,
 		Example: `  raftlock member list
   raftlock member replace n2
   raftlock member add n4 10.0.0.4:7101
@@ -123,7 +124,7 @@ func memberListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the members",
-		Long:    "Lists the members as the cluster knows them; `raftlock status` asks each for itself.",
+		Long:    "Lists the members of the cluster. To see which of them are up, use raftlock status.",
 		Example: "  raftlock member list\n  raftlock member list --json",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

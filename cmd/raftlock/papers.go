@@ -14,9 +14,9 @@ type papersOf struct{ cert, key, ca string }
 
 func (p *papersOf) register(cmd *cobra.Command, side, whom string) {
 	f := cmd.Flags()
-	f.StringVar(&p.cert, side+"-cert", "", "`file` of the certificate to show to "+whom+", PEM")
-	f.StringVar(&p.key, side+"-key", "", "`file` of that certificate's key, PEM")
-	f.StringVar(&p.ca, side+"-ca", "", "`file` of the authorities of certificates that "+whom+" must show, PEM")
+	f.StringVar(&p.cert, side+"-cert", "", "PEM `file` with the certificate that this member shows to "+whom)
+	f.StringVar(&p.key, side+"-key", "", "PEM `file` with the key of --"+side+"-cert")
+	f.StringVar(&p.ca, side+"-ca", "", "PEM `file` with a CA; "+whom+" must show a certificate from it")
 }
 
 // files checks the flags and the files. With a CA, only those who have one of its
@@ -29,7 +29,7 @@ func (p *papersOf) files(side string) (embed.TLSFiles, error) {
 	case p.cert == "" || p.key == "":
 		return files, misuse("--%s-cert and --%s-key are both needed for TLS", side, side)
 	case p.ca == "" && side == "peer": // who is accepted there can take any lock
-		return files, misuse("--peer-ca is required: members let nobody in without a certificate of its authorities")
+		return files, misuse("--peer-ca is required: only a certificate from this CA makes a peer a member")
 	}
 	return files, checkFiles("--"+side+"-", files)
 }

@@ -24,7 +24,7 @@ type recovering struct {
 func (r *recovering) register(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&r.dir, "data-dir", "", dir)
-	f.DurationVar(&r.pause, "pause", 0, "how `long` the new cluster grants nothing: the longest TTL of your programs; default: 31 days")
+	f.DurationVar(&r.pause, "pause", 0, "how long the new cluster grants nothing: give the longest TTL of your programs; default: 31 days")
 	f.Int64Var(&r.options.TokenAbove, "token-above", 0, "the greatest `token` that your databases have seen; needed only if a clock is wrong")
 	f.BoolVar(&r.options.DryRun, "dry-run", false, "say what is known and what would happen, and change nothing")
 	fromEnvironment(cmd, "data-dir")
@@ -51,7 +51,9 @@ func recoverCommand() *cobra.Command {
 and run it on ONE of them. Then start all as usual, the others with empty directories.
 
 Holders that this member knows keep their locks. It may not know all of them. So the
-new cluster grants nothing for --pause. docs/disasters.md has the steps.`,
+new cluster grants nothing for --pause. docs/disasters.md has the steps.
+
+If the command is interrupted, run it again.`,
 		Example: "  raftlock recover --data-dir /var/lib/raftlock --dry-run\n  raftlock recover --data-dir /var/lib/raftlock --pause 30s",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -80,7 +82,9 @@ func restoreCommand() *cobra.Command {
 and run it on ONE of them. Then start all as usual, the others with empty directories.
 
 The new cluster grants nothing for --pause, and its tokens are greater than all
-before. docs/disasters.md has the steps.`,
+before. docs/disasters.md has the steps.
+
+If the command is interrupted, run it again before you start any member.`,
 		Example: "  raftlock restore --from locks.backup --name n1 --data-dir /var/lib/raftlock --pause 30s",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {

@@ -15,16 +15,15 @@ func releaseCommand() *cobra.Command {
 	r := &releasing{}
 	cmd := &cobra.Command{
 		Use:   "release NAME",
-		Short: "Give a lock back, or take it away from its holder",
-		Long: `Gives back a lock that --client-id holds under --token, both as they were given
-at the grant; get shows them.
+		Short: "Release a lock, also by force",
+		Long: `Releases a lock. Give the holder's --client-id and --token: raftlock get shows them.
 
-With --force it takes the lock away from whoever holds it. The holder finds out
-when it tries to renew, up to a third of its TTL later, and may go on working
-until then beside the next one: only fencing tokens keep the two apart. Do it when
-you know that the holder is dead, or that it does not matter.
+--force releases the lock whoever holds it. This does not stop the holder. It notices
+at its next renewal, up to a third of its TTL later. Until then it may work at the same
+time as the next holder, and only fencing tokens protect your data. So use --force
+when you know that the holder is dead.
 
-Of a shared lock or a semaphore, --force ends all holders. Add --token to end one.`,
+For a shared lock or a semaphore, --force ends all holders. Add --token to end one.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
   raftlock release nightly-report --force --reason "its machine is gone"`,
 		Args: exactly("NAME"),

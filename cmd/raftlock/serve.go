@@ -23,19 +23,23 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --name NAME --data-dir DIR (--initial-cluster MEMBERS | --standalone)",
 		Short: "Run a member of a cluster for programs that do not embed one",
-		Long: `Runs one member of a lock cluster until it is told to end. First start and restart
-are the same command line. Give all members the same --initial-cluster. For a
-cluster of one member, give --standalone instead.
+		Long: `Runs one member of a lock cluster. Use the same command line for the first start and
+for restarts. Give all members the same --initial-cluster. The first start waits until
+all of them are up. For a cluster of one member, give --standalone instead.
 
-When the member can serve it prints one line on standard output,
+Members on several machines need TLS: --peer-cert, --peer-key and --peer-ca. To serve
+clients on other machines, give --client-cert, --client-key, --client-ca and --policy.
+On a network that you trust, --insecure replaces all of these.
+
+When the member can serve, it prints one line on standard output:
 
   ready name=n1 client=127.0.0.1:7001 peer=127.0.0.1:7101
 
-and nothing else; its log goes to standard error. SIGTERM and SIGINT end it
-gracefully: who waits in a queue is sent to another member and keeps the place,
-the leadership is handed over, and the exit code is 0. SIGHUP does nothing. A member
-that fails exits with 1. Every flag can come from the environment: --data-dir from
-RAFTLOCK_DATA_DIR, and so on. docs/operations.md tells how to run members.`,
+Its log goes to standard error. After SIGTERM or SIGINT, it hands over the leadership
+and exits with 0. Waiters move to another member and keep their places. SIGHUP does
+nothing. A member that fails exits with 1.
+
+Every flag can come from the environment: --data-dir from RAFTLOCK_DATA_DIR, and so on.`,
 		Example: `  raftlock serve --name n1 --data-dir /var/lib/raftlock --standalone
   raftlock serve --name n1 --data-dir d1 --listen-client 127.0.0.1:7001 \
     --listen-peer 127.0.0.1:7101 --initial-cluster n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103`,
@@ -60,25 +64,25 @@ type serving struct {
 func (s *serving) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&s.cfg.Name, "name", "", "`name` of this member, unique in the cluster and the same at every start")
-	f.StringVar(&s.cfg.DataDir, "data-dir", "", "`directory` of this member alone; made if it is missing")
+	f.StringVar(&s.cfg.DataDir, "data-dir", "", "`directory` for this member's data; created if it is missing")
 	f.StringVar(&s.cluster, "initial-cluster", "", "all members of the first start, this one included, and where peers reach them: `name=host:port,...`")
 	f.BoolVar(&s.cfg.Standalone, "standalone", false, "make a cluster of this member alone")
 	f.StringVar(&s.cfg.ClusterName, "cluster-name", "", "`name` that keeps clusters apart; default: raftlock")
-	f.StringVar(&s.cfg.ListenClient, "listen-client", "127.0.0.1:7001", "`address` to serve programs at, host:port")
-	f.StringVar(&s.cfg.AdvertiseClient, "advertise-client", "", "`address` at which programs reach this member, if it is another one")
-	f.StringVar(&s.cfg.ListenPeer, "listen-peer", "", "`address` to listen for the other members at; default: this member's in --initial-cluster")
-	s.client.register(cmd, "client", "programs")
+	f.StringVar(&s.cfg.ListenClient, "listen-client", "127.0.0.1:7001", "`address` to listen at for clients, host:port")
+	f.StringVar(&s.cfg.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this member, if it differs from --listen-client")
+	f.StringVar(&s.cfg.ListenPeer, "listen-peer", "", "`address` to listen at for the other members; default: this member's in --initial-cluster")
+	s.client.register(cmd, "client", "clients")
 	s.peer.register(cmd, "peer", "other members")
-	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "`what` a peer's certificate must name: host, name (the member's name, too) or off; default: host")
+	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "what a peer's certificate must name: host, name (the member's name, too) or off; default: host")
 	s.guarding.register(cmd)
 	f.BoolVar(&s.cfg.Insecure, "insecure", false, "allow connections from other machines without TLS and without a policy")
 	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca) or are on this machine")
-	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "`unit` of raft's time, more than the round trip between members; default: 50ms")
-	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader until a member wants to be one; default: 10")
-	f.StringVar(&s.health, "listen-health", "", "`address` to answer HTTP requests about this member's health at: 200 or 503")
+	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "length of a tick; must be longer than a round trip between members; default: 50ms")
+	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader before an election begins; default: 10")
+	f.StringVar(&s.health, "listen-health", "", "`address` for HTTP health checks; it answers 200 or 503")
 	f.StringVar(&s.http, "listen-http", "", "`address` to serve the status page, /metrics and /health at; with the TLS and the policy of clients")
 	f.BoolVar(&s.cfg.PageRelease, "allow-page-release", false, "let the status page release locks by force")
-	f.StringVar(&s.level, "log-level", "info", "least `level` that is logged: debug, info, warn or error")
+	f.StringVar(&s.level, "log-level", "info", "lowest `level` to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "`format` of the log: text or json")
 	fromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "cluster-name", "listen-client", "advertise-client",
 		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",

@@ -20,10 +20,10 @@ func statusCommand() *cobra.Command {
 	s := &asking{}
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Ask every endpoint how it is",
-		Long: `Asks each of --endpoints for its own view, all at once: which member it is, its
-part in the raft group, how far it has applied the log, how many locks are held,
-and whether it can serve. The leader also tells how far the others are behind.
+		Short: "Show the health of each member",
+		Long: `Asks each of --endpoints for its name, its role, how far it has applied the log, how
+many locks are held, and whether it can serve. The leader also reports how far the
+others are behind.
 
 It exits with 0 if all of them serve, with 1 if some do not, and with 69 if none
 answers.`,

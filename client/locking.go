@@ -39,9 +39,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		lock := t.lock(req.LockID, req.ClientID)
 		took := c.succeeded(op, &t)
 		call.note(ctx, nil)
-		if req.Wait {
-			c.confirm(ctx, lock, t.sent, took)
-		}
+		c.confirm(ctx, lock, req.Wait, t.sent, took)
 		return &AcquireResult{Acquired: true, Lock: lock}, nil
 	}
 	answer := new(pb.AcquireResponse)
@@ -66,9 +64,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		return result, err
 	}
 	result.Lock = lockOf(answer.GetLock(), x.sent)
-	if req.Wait {
-		c.confirm(ctx, result.Lock, x.sent, x.took)
-	}
+	c.confirm(ctx, result.Lock, req.Wait, x.sent, x.took)
 	return result, nil
 }
 
@@ -87,13 +83,18 @@ const waitedShare = 500
 // confirm asks once more how long a grant has left when it was waited for: its
 // end counts from when the attempt was sent, and most of the time since then was
 // the wait. An end that cannot be confirmed stays as it is, too early.
-func (c *remote) confirm(ctx context.Context, lock *Lock, sent time.Time, took time.Duration) {
-	remaining := lock.ExpiresAt.Sub(sent)
-	if took <= remaining/waitedShare {
-		return
+//
+// It also asks if the member answered zero, because it could not tell. Only
+// RequestTimeout bounds that question.
+func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) {
+	if remaining := lock.ExpiresAt.Sub(sent); remaining != 0 {
+		if !waited || took <= remaining/waitedShare {
+			return
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = c.clock.WithTimeout(ctx, remaining)
+		defer cancel()
 	}
-	ctx, cancel := c.clock.WithTimeout(ctx, remaining)
-	defer cancel()
 	answer := new(pb.GetLockInfoResponse)
 	read := askLockInfo(&GetLockInfoRequest{LockID: lock.LockID, Version: lock.Version}, answer)
 	read.quiet = true

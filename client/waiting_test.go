@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/pb"
 )
@@ -318,4 +319,30 @@ func TestAWaitIsBounded(t *testing.T) {
 			t.Errorf("%v after %v", err, time.Since(begun))
 		}
 	})
+}
+
+// A member that was just removed cannot tell how long its last grant lasts, and answers
+// zero. The client asks again, or the lock would be lost before it is used.
+func TestAGrantWithoutTimeIsConfirmed(t *testing.T) {
+	for _, wait := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				answer, err := yes(ctx, method, req)
+				if granted, ok := answer.(*pb.AcquireResponse); ok {
+					granted.Lock.Remaining = durationpb.New(0)
+				}
+				return answer, err
+			})
+			req := acquireReq()
+			req.Wait = wait
+			res, err := f.client(nil, n1).Acquire(t.Context(), req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if left := time.Until(res.Lock.ExpiresAt); left != grantedTTL {
+				t.Errorf("wait %t: the grant has %v left, want %v", wait, left, grantedTTL)
+			}
+		})
+	}
 }

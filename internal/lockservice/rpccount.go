@@ -14,7 +14,7 @@ import (
 )
 
 // rpcCounter counts the calls of one method. It costs much less than the interceptor of
-// go-grpc-middleware (docs/benchmarks.md), and also works on a server of the host.
+// go-grpc-middleware, and also works on a server of the host.
 type rpcCounter struct {
 	service, method string
 

@@ -28,8 +28,9 @@ const (
 //	ran, err := client.Once(ctx, c, "nightly-report", 20*time.Hour, report)
 //
 // After a success, fn does not run again for period, counted from the start of the run.
-// Choose a period clearly shorter than the schedule: 20 h for a nightly job, 50 min for an
-// hourly one. It is at least 1 s, and at most the cluster's longest TTL (ErrInvalidTTL).
+// With one name for all runs, choose a period clearly shorter than the schedule: 20 h for a
+// nightly job. With the date in the name, choose a longer one: 48 h. Then a late run cannot
+// suppress the next. It is at least 1 s, and at most the cluster's longest TTL (ErrInvalidTTL).
 //
 //	true, nil     fn ran here and succeeded
 //	false, nil    it had succeeded before, or succeeded elsewhere during this call

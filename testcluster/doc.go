@@ -4,7 +4,7 @@
 //
 //	func TestMyService(t *testing.T) {
 //		c := testcluster.New(t, 3)
-//		svc := NewService(c.Client()) // a client.Client
+//		svc := NewService(c.Client()) // a client.RaftLockClient
 //		…
 //		c.CrashLeader() // what does the service do now?
 //	}

@@ -248,7 +248,8 @@ var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost
 // whichever side finds out.
 func diskLostRemedy(name string) string {
 	return fmt.Sprintf("put that directory back, or call ReplaceMember(%q) at a member that runs "+
-		"(raftlock member replace %s) and start this one again, with an empty data directory", name, name)
+		"(raftlock member replace %s) and start this one again, with an empty data directory; "+
+		"if most disks are lost, use raftlock recover instead (docs/disasters.md)", name, name)
 }
 
 // anotherDirectory says of the first start that a disk was lost in it, see isVoid.

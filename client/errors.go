@@ -12,6 +12,7 @@ var (
 	// ErrLockHeld is returned by Acquire without Wait when another identity
 	// holds the lock, and by EnqueueWaiter when the caller itself does. Nothing
 	// was changed; try again after the BackoffAdvice, or wait in the queue.
+	// Hold and Do also return it, with ErrTimeout, when they waited in vain.
 	ErrLockHeld = errors.New("lock is already held by another client")
 
 	// ErrNotLockOwner is returned by Release and Renew when another client

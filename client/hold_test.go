@@ -182,8 +182,8 @@ func TestTimeoutNamesTheHolder(t *testing.T) {
 			text string
 			want []error
 		}{
-			{t.Context(), client.WithWait(3 * time.Second), `did not get lock "invoices" within 3s: held by web-2`, []error{client.ErrTimeout}},
-			{short, client.WithPriority(0), `did not get lock "invoices" within 3s: held by web-2`, []error{client.ErrTimeout, context.DeadlineExceeded}},
+			{t.Context(), client.WithWait(3 * time.Second), `did not get lock "invoices" within 3s: held by web-2`, []error{client.ErrTimeout, client.ErrLockHeld}},
+			{short, client.WithPriority(0), `did not get lock "invoices" within 3s: held by web-2`, []error{client.ErrTimeout, client.ErrLockHeld, context.DeadlineExceeded}},
 			{t.Context(), client.NoWait(), `did not get lock "invoices": held by web-2`, []error{client.ErrLockHeld}},
 		} {
 			if test.ctx == short {
@@ -222,6 +222,7 @@ func TestWaitWithoutALeader(t *testing.T) {
 				h, err := client.Hold(t.Context(), cl, name, client.WithWait(time.Minute))
 				if alone == time.Hour {
 					is(t, name, err, client.ErrTimeout)
+					isNot(t, name, err, client.ErrLockHeld)
 					equal(t, "the time that it took", time.Since(begun), time.Minute)
 					heal.Stop()
 					c.Heal()

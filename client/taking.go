@@ -148,10 +148,14 @@ func detailsOf(err error) map[string]string {
 type notTakenError struct {
 	text string
 	err  error
+	held bool // the cluster has answered that the wait ended while another held the lock
 }
 
 func (e *notTakenError) Error() string { return e.text }
 func (e *notTakenError) Unwrap() error { return e.err }
+
+// Is lets a caller tell a wait for a held lock from an outage. Both are ErrTimeout.
+func (e *notTakenError) Is(target error) bool { return e.held && target == ErrLockHeld }
 
 // explain says which lock was not acquired, in what time, and why.
 func (o *holdOptions) explain(err error, within time.Duration) error {
@@ -180,7 +184,7 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	default:
 		text += ": " + reasonOf(err)
 	}
-	return &notTakenError{text, err}
+	return &notTakenError{text: text, err: err, held: waitIsOver(err)}
 }
 
 // reasonOf is an error without the name of the call and its codes.

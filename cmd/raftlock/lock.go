@@ -336,7 +336,7 @@ func (l *locking) notAcquired(err error) error {
 	switch {
 	case e != nil && (e.Details["upgrade"] != "" || e.Details["recovery"] != ""):
 		return &exit{exitNoCluster, err}
-	case errors.Is(err, client.ErrLockHeld):
+	case errors.Is(err, client.ErrLockHeld) && !errors.Is(err, client.ErrTimeout):
 		holder := "another"
 		if e != nil && e.Details["owner_id"] != "" {
 			holder = e.Details["owner_id"]

@@ -100,6 +100,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	n.recorder = observe.New(n.life.Clock, n.life.Logger)
 	n.loop = loop.New(loop.Config{
 		Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Recorder: n.recorder,
+		Rest: loop.RestOf(cfg.Storage),
 	})
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot,

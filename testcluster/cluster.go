@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/memnet"
 )
 
@@ -36,7 +37,8 @@ type Cluster struct {
 	limits  raftlock.Limits
 	snaps   raftlock.Snapshots
 	roll    roll
-	front   *front // nil unless WithGRPC
+	front   *front     // nil unless WithGRPC
+	rest    *loop.Rest // nil outside of a bubble
 	journal journal
 	watch   watch
 	seed    uint64        // of the faults
@@ -113,6 +115,9 @@ func New(tb testing.TB, size int, opts ...Option) *Cluster {
 	checkBubble(tb)
 	checkSockets(tb)
 	c := &Cluster{tb: tb, network: memnet.New(), seed: rand.Uint64(), over: make(chan struct{})}
+	if inBubble() {
+		c.rest = loop.NewRest(c.mayRest)
+	}
 	for _, opt := range opts {
 		opt(c)
 	}
@@ -181,6 +186,7 @@ func (c *Cluster) start(i int) {
 	}
 	m.mu.disk = m.mu.disk.Reopen()
 	m.mu.hold = newFaultyDisk(m.mu.disk, &m.faults, m.warp.Clock())
+	m.mu.hold.rest = c.rest
 	m.mu.transport = c.network.Transport(m.addr)
 	if m.mu.initial == nil {
 		m.mu.initial = present

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/loop"
 )
 
 // errDiskFails is what a disk that FailDisk broke says.
@@ -106,6 +107,7 @@ type faultyDisk struct {
 	*raftlock.MemoryStorage
 	faults  *faults
 	process process
+	rest    *loop.Rest    // may be nil
 	gone    chan struct{} // closed by pull
 	pulled  sync.Once
 

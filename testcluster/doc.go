@@ -10,7 +10,7 @@
 //	}
 //
 // Inside a testing/synctest bubble everything works unchanged and time is
-// virtual: ten minutes of TTL cost less than a second. Give New the bubble's own t.
+// virtual: an idle hour costs milliseconds. Give New the bubble's own t.
 //
 // # Faults
 //
@@ -61,7 +61,11 @@
 //   - It ends its goroutines before the test's function returns: holds are
 //     released, contexts cancelled.
 //
-// A holder for an hour, in seconds:
+// Idle members skip their heartbeats in a bubble. Locks end and leaders change at the same
+// instants as with them. Members skip nothing while one of them has no leader, or during
+// Pause, SkewRate, Delay, Drop, Duplicate or Reorder: then a virtual minute costs 0.1 s.
+//
+// A holder for an hour, in less than a second:
 //
 //	synctest.Test(t, func(t *testing.T) { // this t, not the outer one
 //		c := testcluster.New(t, 3)

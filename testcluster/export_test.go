@@ -2,10 +2,12 @@ package testcluster
 
 import (
 	"crypto/tls"
+	"sync/atomic"
 	"testing"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/loop"
 )
 
 // WithTLS is WithGRPC for clients that use TLS.
@@ -13,6 +15,27 @@ func WithTLS(server *tls.Config) Option {
 	return func(c *Cluster) {
 		WithGRPC()(c)
 		c.front.tls = server
+	}
+}
+
+// WithoutRest has the members send every heartbeat in a bubble, too, as in production.
+func WithoutRest() Option {
+	return func(c *Cluster) { c.rest = nil }
+}
+
+// CountRests counts how often the members begin to rest, if they do.
+func CountRests(n *atomic.Int32) Option {
+	return func(c *Cluster) {
+		if c.rest == nil {
+			return
+		}
+		c.rest = loop.NewRest(func() bool {
+			may := c.mayRest()
+			if may {
+				n.Add(1)
+			}
+			return may
+		})
 	}
 }
 

@@ -26,11 +26,11 @@ const (
 	longTTL = time.Hour
 )
 
-// bubble runs a test on a cluster of its own in virtual time.
+// bubble runs a test on a cluster of its own in virtual time. Its members tick as in production.
 func bubble(t *testing.T, size int, test func(t *testing.T, c *testcluster.Cluster), opts ...testcluster.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, size, opts...)
+		c := testcluster.New(t, size, append(slices.Clip(opts), testcluster.WithoutRest())...)
 		for i := range size {
 			<-c.Node(i).Ready()
 		}

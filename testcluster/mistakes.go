@@ -33,9 +33,10 @@ func (c *Cluster) isOver() bool {
 }
 
 // isAlive reports whether a method can be served, and complains if it is called
-// after the end of the test.
+// after the end of the test. Each fault begins here, so it also wakes members that rest.
 func (c *Cluster) isAlive(method string) bool {
 	c.tb.Helper()
+	c.rest.Stir()
 	if !c.isOver() {
 		return true
 	}

@@ -155,7 +155,7 @@ func newLab(t *testing.T, seed uint64) *lab {
 	}
 	l.record = history.New()
 	t.Cleanup(l.keep) // after that of the cluster, which judges as well
-	l.c = testcluster.New(t, size, smallSnapshots(), testcluster.WithSeed(seed), testcluster.WithLimits(limits), testcluster.WithGRPC())
+	l.c = testcluster.New(t, size, smallSnapshots(), testcluster.WithSeed(seed), testcluster.WithLimits(limits), testcluster.WithGRPC(), testcluster.WithoutRest())
 	l.holders = newHolders(l)
 	for i := range 6 {
 		l.desks = append(l.desks, l.newDesk(fmt.Sprint("desk ", i), i%size, l.dice.IntN(3) == 0))

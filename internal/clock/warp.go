@@ -82,6 +82,13 @@ func (w *Warp) Paused() bool {
 	return w.mu.paused
 }
 
+// InStep reports whether the clock runs at the rate of package time.
+func (w *Warp) InStep() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.mu.paused && w.mu.rate == 1
+}
+
 // await waits until the clock goes, or done is closed.
 func (w *Warp) await(done <-chan struct{}) {
 	w.mu.Lock()

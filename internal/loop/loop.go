@@ -26,6 +26,7 @@ type Config struct {
 	Tick           time.Duration
 	RequestTimeout time.Duration
 	Recorder       *observe.Recorder
+	Rest           *Rest // nil outside of test clusters
 }
 
 // Network is the way to the other members. No method may block, or keep a slice.
@@ -62,6 +63,8 @@ type Loop struct {
 	peers    Network
 	members  *membership.Roster // as peers was told last
 	probe    *replica.Call      // the read that finds out whether the member is ready
+
+	electionTimeout time.Duration
 }
 
 // View is who leads, as of the last turn.
@@ -96,6 +99,10 @@ func (l *Loop) Run(cfg replica.Config, peers Network) error {
 		return err
 	}
 	l.log, l.peers, l.members = cfg.Log, peers, r.KnownMembers()
+	l.electionTimeout = time.Duration(cfg.ElectionTicks) * cfg.Tick
+	if l.cfg.Rest != nil {
+		defer l.cfg.Rest.join(l.inbox)()
+	}
 	self := cfg.Self
 	l.appender = raftlog.NewAppender(l.cfg.Recorder.Timed(l.cfg.Storage), l.log, func(responses []*raftpb.Message) { l.deliver(responses, self) })
 	l.life.Go("write the log", func() {
@@ -169,6 +176,9 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		}
 		var now time.Time
 		in, now = l.inbox.take(in.reset())
+		if l.cfg.Rest != nil {
+			ticks.Rested(r, l.cfg.Rest.wake(l.inbox))
+		}
 		r.Begin(now)
 		for range ticks.Due(now) {
 			r.Tick(l.appender.Progress())
@@ -176,7 +186,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		if err := l.turn(r, &in); err != nil {
 			return err
 		}
-		alarm.Reset(ticks.Sleep(r))
+		alarm.Reset(l.sleep(r, ticks, &in))
 		if r.WantsTurn() && ctx.Err() == nil {
 			continue
 		}

@@ -33,4 +33,5 @@
 //
 // ticker.go says how often a leader sends heartbeats. clustertime.go explains why no lock
 // expires early. limits.go checks what callers ask. formats.go makes upgrades safe.
+// rest.go is for test clusters alone.
 package replica

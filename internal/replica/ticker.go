@@ -40,7 +40,11 @@ func (t *Ticker) Due(now time.Time) int {
 
 // Sleep returns how long the owner of r may sleep after a turn, if nothing arrives.
 func (t *Ticker) Sleep(r *Replica) time.Duration {
-	wait := t.next(r.now, r.idleTicks())
+	return r.nextDuty(t.next(r.now, r.idleTicks()))
+}
+
+// nextDuty is how long it is until this member must do more than tick, but at most wait.
+func (r *Replica) nextDuty(wait time.Duration) time.Duration {
 	if left, ok := r.nextEnd(); ok {
 		wait = min(wait, left)
 	}

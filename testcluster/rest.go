@@ -1,0 +1,26 @@
+package testcluster
+
+import (
+	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/memnet"
+)
+
+// mayRest reports whether the members may skip idle time; see loop.Rest. They may not while a
+// fault makes one heartbeat differ from the next.
+func (c *Cluster) mayRest() bool {
+	members := c.roll.list()
+	for _, from := range members {
+		if !from.warp.InStep() {
+			return false
+		}
+		for _, to := range members {
+			if from != to && c.network.Weather(from.addr, to.addr) != (memnet.Weather{}) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// Rest is for loop.RestOf.
+func (d *faultyDisk) Rest() *loop.Rest { return d.rest }

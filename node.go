@@ -89,7 +89,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	}
 	boot := &bootstrap.Config{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, InitialCluster: cfg.InitialCluster, ClientAddress: cfg.ClientAddress,
-		Storage: cfg.Storage, Clock: clock.Of(cfg.Storage), Newest: command.NewestFormat, NewTable: NewStateMachine,
+		Storage: cfg.Storage, Clock: clock.Of(cfg.Storage).Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine,
 	}
 	start, found, err := bootstrap.Open(boot)
 	if err != nil {

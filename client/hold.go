@@ -97,6 +97,9 @@ type Held struct {
 // Call Release before you close the client. A closed client cannot renew or release: the
 // hold ends as lost at its next renewal.
 //
+// All holds of a client share one timer. From 64 holds on, they renew a little early, in
+// batches. A batch needs only a few messages on the stream.
+//
 // Hold returns the errors of RaftLockClient.Acquire, and ErrLockLost if the grant expired
 // before its answer arrived. The error names the lock, and the holder if that is the reason.
 // After an error you have nothing to release. After ErrOutcomeUnknown, Hold withdraws its

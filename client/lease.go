@@ -65,9 +65,10 @@ type lease struct {
 		lock    *Lock      // as last granted
 		from    clock.Mark // the local end is left after it
 		left    time.Duration
-		timer   clock.Timer // never fires after the local end; may fire before
-		over    error       // why it is not held any more
-		failure error       // of the last renewal; nil if it succeeded
+		alarm   *clock.Entry // never runs after the local end; may run before
+		renewal *clock.Entry // nil unless keep was called
+		over    error        // why it is not held any more
+		failure error        // of the last renewal; nil if it succeeded
 		cancels []context.CancelCauseFunc
 	}
 }
@@ -85,7 +86,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 		want.WaitTimeout = longestWait
 	}
 	l := &lease{
-		client: c, clock: clock.Of(c), lockID: want.LockID, clientID: want.ClientID,
+		client: c, clock: clock.Of(c).Shared(), lockID: want.LockID, clientID: want.ClientID,
 		releasing: make(chan struct{}, 1),
 	}
 	l.mu.over = errReleased // until it begins
@@ -189,7 +190,8 @@ func (l *lease) begin(ctx context.Context, lock *Lock, from clock.Mark, ttl time
 		remaining = min(left, ttl)
 	}
 	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-margin(remaining)
-	l.mu.timer = l.clock.AfterFunc(l.leftLocked(), l.expire)
+	l.mu.alarm = l.clock.Agenda().Alarm(l.expire)
+	l.mu.alarm.Set(l.leftLocked())
 	return l.lookLocked() == nil
 }
 
@@ -273,12 +275,12 @@ func (l *lease) grant() *Lock {
 	return &own
 }
 
-// expire is what the timer calls. Renewals leave the timer where it was.
+// expire ends a lease whose time is over, and sets the alarm of any other.
 func (l *lease) expire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lookLocked() == nil {
-		l.mu.timer.Reset(l.leftLocked())
+		l.mu.alarm.Set(l.leftLocked())
 	}
 }
 
@@ -295,7 +297,10 @@ func (l *lease) end(cause error) {
 // what look says. Contexts call nobody back when they are cancelled.
 func (l *lease) endLocked(cause error) {
 	l.mu.over = cause
-	l.mu.timer.Stop()
+	l.mu.alarm.Stop()
+	if l.mu.renewal != nil {
+		l.mu.renewal.Stop()
+	}
 	for _, cancel := range l.mu.cancels {
 		cancel(cause)
 	}
@@ -357,33 +362,38 @@ func (l *lease) raise(lock *Lock, from clock.Mark, ttl time.Duration) error {
 	left -= margin(left)
 	if left-l.clock.Since(from) > l.leftLocked() {
 		l.mu.lock, l.mu.from, l.mu.left = lock, from, left
+		l.mu.alarm.Set(l.leftLocked())
 	}
 	return nil
 }
 
-// keep renews the lease every third of ttl, until it ends. What fails is tried
-// again soon; no attempt takes so long that there is no time for another one.
+// keep has the lease renewed every third of ttl, until it ends. What fails is tried
+// again soon; no attempt takes so long that there is no time for another one. Between
+// renewals, the lease has no goroutine and no timer of its own.
 func (l *lease) keep(ttl time.Duration) {
-	interval := renewalDue(l.left(), ttl/3, ttl)
-	wait := interval
-	for {
-		timer := l.clock.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-l.life.Done():
-			timer.Stop()
-			return
-		}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.over != nil {
+		return
+	}
+	interval := renewalDue(l.leftLocked(), ttl/3, ttl)
+	l.mu.renewal = l.clock.Agenda().Job(func() {
+		l.expire() // if the machine has slept, the alarm is late by that much
 		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval))
 		err := l.renew(ctx, ttl)
 		cancel()
-		if err != nil {
-			wait = retryPause(interval)
-			continue
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		switch {
+		case l.mu.over != nil:
+		case err != nil:
+			l.mu.renewal.Set(retryPause(interval))
+		default:
+			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
+			l.mu.renewal.Set(interval)
 		}
-		interval = renewalDue(l.left(), ttl/3, ttl)
-		wait = interval
-	}
+	})
+	l.mu.renewal.Set(interval)
 }
 
 // renewalDue is when to renew a grant: after the interval, or after a third of what

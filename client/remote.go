@@ -48,7 +48,7 @@ const (
 )
 
 func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
-	c := &remote{cfg: cfg}
+	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared()}
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.afterlife, c.endAfterlife = context.WithCancel(context.Background())
 	c.mu.idle = make(chan struct{})

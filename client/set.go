@@ -37,7 +37,7 @@ func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.
 	if err != nil {
 		return nil, err
 	}
-	go l.keep(o.ttl)
+	l.keep(o.ttl)
 	return leaseSet{l}, nil
 }
 
@@ -53,7 +53,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 			return nil, o.giveUp(ctx, set, err)
 		}
 		l.onEnd(stop) // without this lock, the next one is of no use
-		go l.keep(o.ttl)
+		l.keep(o.ttl)
 		set = append(set, l)
 	}
 	// The set uses the last token for all its locks. That is safe only if nobody else was

@@ -14,7 +14,8 @@ import (
 
 // Clock tells the time and makes timers. Its methods may be called concurrently.
 type Clock struct {
-	warp *Warp // nil for package time
+	warp   *Warp   // nil for package time
+	agenda *Agenda // nil unless the clock is shared
 }
 
 // Of is the clock that something lives by, a client or the disk of a member, so

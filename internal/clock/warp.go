@@ -11,6 +11,8 @@ import (
 // not at all for a while. Its methods may be called concurrently. It works on
 // timers of package time, and so in a synctest bubble as well.
 type Warp struct {
+	clock Clock
+
 	mu struct {
 		sync.Mutex
 		rate   float64 // own seconds for each of package time
@@ -29,11 +31,19 @@ func NewWarp() *Warp {
 	now := time.Now()
 	w.mu.rate, w.mu.real, w.mu.own = 1, now, now
 	w.mu.timers = map[*warpTimer]struct{}{}
+	w.clock = Clock{warp: w}.Shared()
 	return w
 }
 
 // Clock returns the clock that this one moves.
-func (w *Warp) Clock() Clock { return Clock{warp: w} }
+func (w *Warp) Clock() Clock { return w.clock }
+
+// Timers is how many timers of this clock are set.
+func (w *Warp) Timers() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.mu.timers)
+}
 
 // SkewRate lets the clock gain ppm microseconds in each second from now on, or
 // lose them if it is negative. It must be above minus a million.

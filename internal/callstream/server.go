@@ -16,10 +16,6 @@ import (
 )
 
 const (
-	// maxWorkers and maxUnsentOfAll bound all streams of a server together. Beyond them,
-	// calls are declined.
-	maxWorkers     = 32_768
-	maxUnsentOfAll = 64 << 20
 	// A stream ends when its client leaves maxUnsent bytes unread, or takes longer than
 	// sendLimit to make room for one message.
 	maxUnsent = 4 << 20
@@ -53,13 +49,17 @@ type Server struct {
 	Clock  clock.Clock
 	Bursts Bursts // may be nil
 
-	workers, unsent atomic.Int64
+	load // of all streams
+
+	mu          sync.Mutex
+	connections map[string]*connection // by the client's address
 }
 
 // session is one stream. The reader never waits for a call or for the writer, so a renewal
 // never stands behind a wait.
 type session struct {
 	server  *Server
+	conn    *connection
 	wire    pb.Calls_OpenServer
 	handler Handler
 	base    context.Context // has the values of the stream, and does not end
@@ -90,8 +90,10 @@ type violation struct{ error }
 // Serve serves a stream until it breaks, or until leave is closed. After leave, it ends the
 // waits, declines new calls, and returns when the other calls have their replies.
 func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan struct{}) error {
+	conn, disconnect := s.connect(wire.Context())
+	defer disconnect()
 	x := &session{
-		server: s, wire: wire, handler: handler, base: context.WithoutCancel(wire.Context()),
+		server: s, conn: conn, wire: wire, handler: handler, base: context.WithoutCancel(wire.Context()),
 		wake: make(chan struct{}, 1), hired: make(chan struct{}, 1), ended: make(chan error, 1),
 	}
 	x.mu.busy = map[int32]*worker{}
@@ -164,7 +166,7 @@ func (x *session) close() {
 		w.lose()
 	}
 	x.dismiss(len(x.mu.idle))
-	x.server.unsent.Add(-int64(x.mu.out.bytes))
+	x.countUnsent(-x.mu.out.bytes)
 	x.mu.out = outbox{}
 	x.mu.Unlock()
 	x.working.Wait()
@@ -278,7 +280,7 @@ func (x *session) queue(reply *Reply) {
 	out.last = appendReply(out.last, reply)
 	out.added()
 	x.mu.replied = append(x.mu.replied, reply.tag)
-	x.server.unsent.Add(int64(out.bytes - before))
+	x.countUnsent(out.bytes - before)
 	if out.bytes > maxUnsent {
 		x.endUnread()
 	}
@@ -295,7 +297,7 @@ func (x *session) write() error {
 	frames, bytes, last := [][]byte{nil}, 0, false
 	for {
 		err := x.send(frames, last, limit)
-		x.server.unsent.Add(-int64(bytes))
+		x.countUnsent(-bytes)
 		if err != nil || last {
 			return err
 		}

@@ -3,6 +3,7 @@ package callstream
 import (
 	"context"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -262,5 +264,49 @@ func TestServerWithoutRoomDeclines(t *testing.T) {
 		if calls := l.calls.Load(); calls != 1 {
 			t.Errorf("%d calls were made", calls)
 		}
+	})
+}
+
+// hog is a stream from another address than those of the link.
+type hog struct {
+	pb.Calls_OpenServer
+}
+
+func (h hog) Context() context.Context {
+	return peer.NewContext(h.Calls_OpenServer.Context(), &peer.Peer{Addr: &net.TCPAddr{Port: 666}})
+}
+
+func TestOneConnectionTakesOnlyItsShare(t *testing.T) {
+	const streams = 5 // one more than the share has room for
+	withLink(t, func(t *testing.T, l *link) {
+		other := l.open()
+		l.serve = func(wire pb.Calls_OpenServer) error { return l.server.Serve(hog{wire}, l, l.leave) }
+		for range streams {
+			s := l.open()
+			for range window {
+				l.start(s, slowAcquire)
+			}
+		}
+		if synctest.Wait(); l.server.workers.Load() != maxWorkers/connectionShare {
+			t.Errorf("one connection has %d workers", l.server.workers.Load())
+		}
+		l.want(l.start(other, quickRenew), Granted)
+	})
+	withLink(t, func(t *testing.T, l *link) {
+		other := l.open()
+		l.serve = func(wire pb.Calls_OpenServer) error { return l.server.Serve(hog{wire}, l, l.leave) }
+		for range streams {
+			wire := l.raw()
+			for i := range int32(300) { // 3 MB of replies that nobody reads
+				if err := wire.Send(&pb.Requests{Items: appendRequest(nil, &Request{Kind: Renew, LockID: "large", tag: 2*i + 1})}); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+			}
+		}
+		if unsent := l.server.unsent.Load(); unsent > maxUnsentOfAll/connectionShare+maxFrame {
+			t.Errorf("one connection has %d bytes of unsent replies", unsent)
+		}
+		l.want(l.start(other, quickRenew), Granted)
 	})
 }

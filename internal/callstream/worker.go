@@ -36,7 +36,7 @@ func (w *worker) renew(base context.Context) {
 
 // worker returns an idle or a new worker, or nil if the call must be declined. x.mu is held.
 func (x *session) worker() *worker {
-	if x.mu.leaving || x.server.unsent.Load() > maxUnsentOfAll {
+	if x.mu.leaving || x.tooMuchUnsent() {
 		return nil
 	}
 	if n := len(x.mu.idle) - 1; n >= 0 {
@@ -44,14 +44,14 @@ func (x *session) worker() *worker {
 		x.mu.idle, x.mu.unneeded = x.mu.idle[:n], min(x.mu.unneeded, n)
 		return w
 	}
-	if x.server.workers.Add(1) > maxWorkers {
-		x.server.workers.Add(-1)
+	if !x.countWorker(1) {
+		x.countWorker(-1)
 		return nil
 	}
 	w := &worker{next: make(chan struct{}, 1)}
 	w.renew(x.base)
 	x.working.Go(func() {
-		defer x.server.workers.Add(-1)
+		defer x.countWorker(-1)
 		for range w.next {
 			x.started()
 			if reply := x.call(w); !x.finish(w, &reply) {

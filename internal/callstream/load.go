@@ -1,0 +1,68 @@
+package callstream
+
+import (
+	"context"
+	"sync/atomic"
+
+	"google.golang.org/grpc/peer"
+)
+
+const (
+	// maxWorkers and maxUnsentOfAll bound all streams of a server together. Beyond them,
+	// calls are declined.
+	maxWorkers     = 32_768
+	maxUnsentOfAll = 64 << 20
+	// The streams of one connection get a connectionShare-th of that. Otherwise one client
+	// with many streams could force all others to make unary calls.
+	connectionShare = 8
+)
+
+// load is what streams take of a server.
+type load struct{ workers, unsent atomic.Int64 }
+
+// connection is the load of the streams from one address.
+type connection struct {
+	load
+	streams int // the server's mutex guards it
+}
+
+// connect counts a stream in, until disconnect is called.
+func (s *Server) connect(ctx context.Context) (_ *connection, disconnect func()) {
+	var from string
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		from = p.Addr.String()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.connections == nil {
+		s.connections = map[string]*connection{}
+	}
+	c := s.connections[from]
+	if c == nil {
+		c = new(connection)
+		s.connections[from] = c
+	}
+	c.streams++
+	return c, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if c.streams--; c.streams == 0 {
+			delete(s.connections, from)
+		}
+	}
+}
+
+func (x *session) countUnsent(bytes int) {
+	x.server.unsent.Add(int64(bytes))
+	x.conn.unsent.Add(int64(bytes))
+}
+
+func (x *session) tooMuchUnsent() bool {
+	return x.server.unsent.Load() > maxUnsentOfAll || x.conn.unsent.Load() > maxUnsentOfAll/connectionShare
+}
+
+// countWorker counts a worker in, or out with a sign of -1. False means that there are too many.
+func (x *session) countWorker(sign int64) bool {
+	all, own := x.server.workers.Add(sign), x.conn.workers.Add(sign)
+	return all <= maxWorkers && own <= maxWorkers/connectionShare
+}

@@ -175,7 +175,7 @@ func worker(b *testing.B, c client.Client, id string, names []string, w int, lef
 }
 
 // startBenchCluster starts three members and returns the leader.
-func startBenchCluster(b *testing.B) *embed.Member {
+func startBenchCluster(b *testing.B, edits ...func(*embed.Config)) *embed.Member {
 	cluster, listeners := map[string]string{}, map[string]net.Listener{}
 	for i := range 3 {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -187,9 +187,13 @@ func startBenchCluster(b *testing.B) *embed.Member {
 	}
 	var members []*embed.Member
 	for name, l := range listeners {
-		m, err := embed.Open(embed.Config{
+		cfg := embed.Config{
 			Name: name, DataDir: filepath.Join(b.TempDir(), name), InitialCluster: cluster, PeerListener: l, ListenClient: "127.0.0.1:0",
-		})
+		}
+		for _, edit := range edits {
+			edit(&cfg)
+		}
+		m, err := embed.Open(cfg)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -109,7 +109,7 @@ func releaseMany(t *testing.T, holds []*client.Held) {
 }
 
 func TestManyHoldsShareATimerAndMessages(t *testing.T) {
-	n := testsize.Pick(2000, 10_000)
+	n := testsize.Raced(200, testsize.Pick(2000, 10_000))
 	for name, pause := range map[string]time.Duration{"taken at once": 0, "taken over 10 s": 10 * time.Second / time.Duration(n/5)} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestManyHoldsShareATimerAndMessages(t *testing.T) {
 				_, renewals, _ := m.calls()
 				t.Logf("%d holds: %d timers, %d goroutines, %d messages a second, %d renewals", n, timers, goroutines, rate, len(renewals))
 				// How many calls share a message depends on the scheduler, so the bound is generous.
-				if timers != 1 || goroutines != 0 || rate > int64(n/100) {
+				if timers != 1 || goroutines != 0 || rate > int64(max(20, n/100)) {
 					t.Error("want one timer, no goroutine, and a few messages a second")
 				}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -86,7 +87,7 @@ func floods(kind callstream.Kind) abuse {
 		stream := callstream.Open(ctx, conn, func(_, _ string) error { return nil })
 		defer func() { <-stream.Done() }()
 		var callers sync.WaitGroup
-		for i := range 1024 {
+		for i := range testsize.Raced(64, 1024) {
 			callers.Go(func() {
 				for name := fmt.Sprint("eve-", i); ctx.Err() == nil; {
 					if call := stream.Start(&callstream.Request{Kind: kind, LockID: name, ClientID: "eve", Version: 1, TTL: longTTL}); call != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -41,7 +42,7 @@ func TestIdleMembersSkipVirtualTime(t *testing.T) {
 }
 
 func TestRestChangesNoInstant(t *testing.T) {
-	for idle := time.Second; idle < time.Second+election; idle += 13 * time.Millisecond {
+	for idle := time.Second; idle < time.Second+election; idle += testsize.Raced(election, 13*time.Millisecond) {
 		t.Run(fmt.Sprint(idle), func(t *testing.T) {
 			with, without := instants(t, idle), instants(t, idle, testcluster.WithoutRest())
 			if !slices.Equal(with, without) {

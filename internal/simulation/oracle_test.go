@@ -32,8 +32,9 @@ type simOracle struct {
 	made     []membership.Change // of the members, in order
 	oldRules time.Duration       // when the last entry was applied that the old rules of the table hold for
 
-	left map[simAsk]simLeft // callers who have gone
-	kept map[string]simKept // locks that were granted to them
+	left   map[simAsk]simLeft // callers who have gone
+	kept   map[string]simKept // locks that were granted to them
+	tokens []simToken         // after each entry that gave one
 }
 
 // simAsk is an identity that asks for a lock.
@@ -43,6 +44,13 @@ type simAsk struct{ lock, client, request string }
 type simLeft struct {
 	begun time.Duration
 	last  int64 // the last token by then
+	call  *simCall
+}
+
+// simToken is the last token that an entry gave, and when that entry was proposed.
+type simToken struct {
+	last     int64
+	proposed time.Duration
 }
 
 // simKept is a grant to a caller who had gone.
@@ -252,12 +260,24 @@ func (o *simOracle) compare(m *simMember) {
 	known, old := o.states[index]
 	if !old {
 		o.states[index] = hash
+		o.noteToken(index, m.r.Table().LastToken())
 		return
 	}
 	o.compared++
 	if known != hash {
 		o.s.fail("%s has state %x after entry %d, another has %x", m.name, hash, index, known)
 	}
+}
+
+func (o *simOracle) noteToken(index uint64, last int64) {
+	if n := len(o.tokens); n == 0 || last > o.tokens[n-1].last {
+		o.tokens = append(o.tokens, simToken{last, o.stamped[simPlace{o.entries[index].term, index}]})
+	}
+}
+
+// proposedAt is when the entry was proposed that gave a token.
+func (o *simOracle) proposedAt(token int64) time.Duration {
+	return o.tokens[slices.IndexFunc(o.tokens, func(t simToken) bool { return t.last >= token })].proposed
 }
 
 // callerLeft notes that nobody waits for a call any more. The leader knows it at once if
@@ -282,7 +302,15 @@ func (o *simOracle) noteLeft(k *simCall) {
 	if k.run == nil || !k.run.over || k.run.shared || k.c.Cmd.Kind != command.Acquire || k.run.c.enqueued(k.ask()) {
 		return
 	}
-	o.left[k.ask()] = simLeft{k.run.begun, o.s.leader().r.Table().LastToken()}
+	o.left[k.ask()] = simLeft{k.run.begun, o.s.leader().r.Table().LastToken(), k}
+}
+
+// nobodyKnows reports whether a grant must keep its TTL, although its caller has gone. Its
+// entry was proposed while the caller still waited, and the caller's member has died since.
+// That member could as well have answered first, and no log or disk would differ. Then
+// the caller holds the lock, and a shorter grant would make two holders.
+func (o *simOracle) nobodyKnows(k *simCall, token int64) bool {
+	return (!k.m.alive || k.m.life != k.life) && o.proposedAt(token) < k.left
 }
 
 // simKeeps is for how long a lock may be kept for a caller who has gone.
@@ -300,7 +328,7 @@ func (o *simOracle) watchLocks() {
 	for lock := range o.s.shape.locks {
 		v, _ := leader.r.Table().Info(simLock(lock))
 		left, gone := o.left[simAsk{v.ID, v.Owner, v.Request}]
-		if !gone || v.Version <= left.last || left.begun <= o.oldRules {
+		if !gone || v.Version <= left.last || left.begun <= o.oldRules || o.nobodyKnows(left.call, v.Version) {
 			continue
 		}
 		if o.kept[v.ID].token != v.Version {

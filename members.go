@@ -55,6 +55,7 @@ var (
 // Members returns who belongs to the cluster, by name. The read is linearizable:
 // it sees every change that was answered before. It blocks until a majority has
 // confirmed it, or ctx ends, and returns errors as Client().GetLockInfo does.
+// A new member is shown as a voter only when a power cut cannot take its vote back.
 func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	const op = "Members"
 	if err := n.local.CatchUp(ctx, op); err != nil {
@@ -72,6 +73,11 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	})
 	if err != nil {
 		return nil, endedLook(ctx, op)
+	}
+	// The list may show a promotion that came after the first read. The leader answers
+	// a second read only when that promotion survives a power cut.
+	if err := n.local.CatchUp(ctx, op); err != nil {
+		return nil, err
 	}
 	for i := range members {
 		m := &members[i]

@@ -13,6 +13,11 @@ type leadership struct {
 
 	stampWanted bool // an entry is wanted, although no call waits
 
+	// A promotion survives a power cut when a majority has on disk that it is committed.
+	// Every entry that is proposed after it was applied tells them.
+	promoted uint64 // the index of the last promotion that this member has applied as leader
+	settled  uint64 // the same, as of the proposal of the last applied batch
+
 	handingOver  bool   // the leadership is to go to another member
 	target       uint64 // to which; 0 means the one that has most of the log
 	transferring bool   // raft has been told so
@@ -35,6 +40,10 @@ type startEntry struct {
 
 func (l *leadership) serving() bool { return l.stage == leaderServing }
 
+// servesReads reports whether reads may be answered. After a promotion they wait for one
+// entry: nobody must rely on a new voter that a power cut can take back.
+func (l *leadership) servesReads() bool { return l.serving() && l.settled == l.promoted }
+
 // mustPropose reports whether the entry that ends the start is not proposed yet.
 func (l *leadership) mustPropose() bool { return l.stage == leaderStarting && !l.start.proposed }
 
@@ -55,7 +64,7 @@ func (l *leadership) paused() bool {
 
 // label writes into a batch what it means for the leadership.
 func (l *leadership) label(b *batch) {
-	b.handsOver = l.handingOver
+	b.handsOver, b.settles = l.handingOver, l.promoted
 	if l.stage == leaderStarting {
 		b.starts, b.entry.First = l.start.number, l.start.ofTerm
 	}
@@ -71,6 +80,7 @@ func (l *leadership) proposed() {
 
 // applied notes that a batch of this term is applied.
 func (l *leadership) applied(b *batch) {
+	l.settled = b.settles
 	if b.starts == l.start.number && l.stage == leaderStarting {
 		l.stage, l.start.ofTerm = leaderServing, false
 	}

@@ -41,6 +41,7 @@ type batch struct {
 	proposed    time.Time
 	calls       []*Call // calls[i] waits for the result of entry.commands[i]
 	starts      uint64  // the leader's start that is complete with this entry; 0 for none
+	settles     uint64  // the last promotion that was applied before this entry was proposed
 	handsOver   bool    // the leadership is transferred once this entry is applied
 }
 

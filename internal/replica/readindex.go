@@ -39,7 +39,7 @@ func (r *Replica) expireReads() {
 
 // serveReads answers the rounds whose index is applied.
 func (r *Replica) serveReads() {
-	if r.leads() && !r.leader.serving() {
+	if r.leads() && !r.leader.servesReads() {
 		return
 	}
 	for round := r.reads.next(r.applied); round != nil; round = r.reads.next(r.applied) {

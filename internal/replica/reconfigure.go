@@ -119,6 +119,9 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	// With the next entry, a majority has on disk that this one is committed. An idle
 	// cluster would forget it in a power cut, and need its old majority again.
 	r.leader.stampWanted = r.leader.stampWanted || r.leader.stage != leaderNone
+	if c.Kind == membership.Promote && r.leader.stage != leaderNone {
+		r.leader.promoted = e.GetIndex()
+	}
 	if c.Kind == membership.Demote {
 		r.dispatch(retryChange(asker)) // the removal follows
 	} else if asker != nil {

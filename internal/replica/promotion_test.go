@@ -1,0 +1,87 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
+)
+
+// beginPromotion returns a cluster of n1, the leader, and n2. The promotion of n3 is on
+// all three disks, and n1 has applied it. The disks hang before they get the commit index.
+func beginPromotion(t *testing.T) *harness {
+	l := newHarness(t, 3)
+	n1 := l.nodes[0]
+	l.elect(n1)
+	l.pass(testElection)
+	l.acquire(n1, "a", "me", time.Hour)
+	n1.r.proposeChange(&membership.Change{Kind: membership.Demote, Name: "n3", Since: snapshot.FirstIndex, Node: 3}, nil)
+	for _, votes := range []bool{false, true} { // the leader promotes it again by itself
+		for turns := 0; n1.r.roster.Find("n3").Voter != votes; turns++ {
+			if turns == 100 {
+				t.Fatalf("the members stay %+v", n1.r.roster)
+			}
+			for _, n := range l.nodes {
+				n.diskHung = votes && n.hasPromotion(n1)
+				l.turn(n, 0)
+			}
+		}
+	}
+	for _, n := range l.nodes {
+		n.diskHung = true
+	}
+	l.settle()
+	return l
+}
+
+// hasPromotion reports whether the change that a leader has proposed is on this node's disk.
+func (n *testNode) hasPromotion(leader *testNode) bool {
+	last, _ := n.log.LastIndex() // always nil
+	f := leader.r.changes.flight
+	return leader.r.roster.Find("n3").Voter || f != nil && f.index != 0 && last >= f.index
+}
+
+// mendDisks lets the disks of some nodes work again.
+func (l *harness) mendDisks(nodes ...*testNode) {
+	for _, n := range nodes {
+		n.diskHung = false
+	}
+	l.settle()
+}
+
+// loseDiskAndPower ends one node for good, and cuts the power of the others.
+func (l *harness) loseDiskAndPower(lost *testNode) {
+	lost.cut = true
+	for _, n := range l.nodes {
+		n.stopped = true
+	}
+	for _, n := range l.nodes {
+		if n != lost {
+			n.stopped = false
+			l.cutPower(n)
+		}
+	}
+}
+
+// An operator who has read that a third member votes may rely on two of three.
+func TestReadsWaitUntilAPromotionSurvivesAPowerCut(t *testing.T) {
+	l := beginPromotion(t)
+	n1, n2, n3 := l.nodes[0], l.nodes[1], l.nodes[2]
+	read := &Call{Read: ReadIndex, Done: make(chan struct{}, 1), Patience: HoldLimit}
+	read.Arrive(l.now)
+	n1.r.Submit(read)
+	l.settle()
+	if _, ok := repliedTo(read); ok {
+		t.Fatal("the read is answered, and no disk knows that the promotion is committed")
+	}
+	l.mendDisks(n1, n2)
+	if rep, ok := repliedTo(read); !ok || rep.Failure != nil {
+		t.Fatalf("the read: %+v, answered: %t", rep.Failure, ok)
+	}
+	n3.appends = nil // lost
+	l.loseDiskAndPower(n2)
+	if owner := l.leader().owner("a"); owner != "me" {
+		t.Errorf("the lock is held by %q", owner)
+	}
+}

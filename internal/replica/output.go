@@ -52,6 +52,9 @@ func (r *Replica) send(m *raftpb.Message) {
 		if order, ok := r.snapshots.send(m); ok {
 			r.out.Sends = append(r.out.Sends, order)
 		}
+	case m.GetType() == raftpb.MsgPreVote:
+		r.tellCommitInPreVote(m)
+		r.notices.toPeer(m, r.now, &r.out)
 	default:
 		r.notices.toPeer(m, r.now, &r.out)
 	}

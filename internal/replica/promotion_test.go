@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
@@ -83,5 +85,38 @@ func TestReadsWaitUntilAPromotionSurvivesAPowerCut(t *testing.T) {
 	l.loseDiskAndPower(n2)
 	if owner := l.leader().owner("a"); owner != "me" {
 		t.Errorf("the lock is held by %q", owner)
+	}
+}
+
+// Of the two that are left, only one knows that the third member votes. The other one has
+// the longer log, so it must lead, and must be told.
+func TestLongerLogLearnsOfAPromotion(t *testing.T) {
+	for name, c := range map[string]struct {
+		unaware   int
+		heartbeat bool // of the leader, after the power cut; its commit index is too old
+	}{
+		"an old voter":  {1, false},
+		"the new voter": {2, false},
+		"the new voter, which still believes in the leader": {2, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := beginPromotion(t)
+			leader, unaware, aware := l.nodes[0], l.nodes[c.unaware], l.nodes[3-c.unaware]
+			l.mendDisks(leader, aware)
+			aware.cut = true
+			l.submit(leader, acquireOf("b", "me"))
+			l.settle()
+			aware.cut = false
+			l.loseDiskAndPower(leader)
+			if c.heartbeat {
+				unaware.inbox = append(unaware.inbox, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader.id, To: &unaware.id, Term: new(leader.r.term)})
+			}
+			if unaware.r.roster.Find("n3").Voter || !aware.r.roster.Find("n3").Voter {
+				t.Fatal("the power cut has not left one member that knows of the promotion, and one that does not")
+			}
+			if owner := l.leader().owner("a"); owner != "me" {
+				t.Errorf("the lock is held by %q", owner)
+			}
+		})
 	}
 }

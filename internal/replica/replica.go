@@ -214,10 +214,8 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) {
 		return fmt.Errorf("step %v: %w", m.GetType(), err)
 	}
-	if refusesVote(m) {
-		if err := r.learnCommit(m); err != nil {
-			return err
-		}
+	if err := r.learnCommit(m); err != nil {
+		return err
 	}
 	switch m.GetType() {
 	case raftpb.MsgStorageAppendResp, raftpb.MsgStorageApplyResp:

@@ -10,6 +10,9 @@ import (
 // index from a member while another one is removed. It then needs the vote of the removed
 // one, which refuses it if its own log is longer. Nobody could lead. raft's message has room
 // for the index, and older builds ignore it.
+//
+// A member that asks for a pre-vote says it, too. Why: a power cut may take a promotion from
+// the member with the longest log. That one neither asks the new voter nor votes for another.
 
 // refusesVote reports whether a message is the answer of a peer that does not vote for
 // this member.
@@ -29,15 +32,32 @@ func (r *Replica) tellCommit(answers []*raftpb.Message) {
 	}
 }
 
-// learnCommit raises the commit index to what a refused vote says, if the log has that
-// very entry. Raft learns it from heartbeats only, and so it is given one, and told to
+// tellCommitInPreVote adds the same to a request for a pre-vote. There raft uses LogTerm
+// itself, and never RejectHint.
+func (r *Replica) tellCommitInPreVote(m *raftpb.Message) {
+	if term, err := r.log.Term(r.commit); err == nil { // else the next request says it
+		m.Commit, m.RejectHint = new(r.commit), new(term)
+	}
+}
+
+// learnCommit raises the commit index to what a message about a vote says, if the log has
+// that very entry. Raft learns it from heartbeats only, and so it is given one, and told to
 // forget the leader that it seems to come from.
 func (r *Replica) learnCommit(m *raftpb.Message) error {
-	st := r.raw.BasicStatus()
-	if m.GetCommit() <= st.GetCommit() || st.Lead != 0 {
+	var commitTerm uint64
+	switch {
+	case refusesVote(m):
+		commitTerm = m.GetLogTerm()
+	case m.GetType() == raftpb.MsgPreVote:
+		commitTerm = m.GetRejectHint()
+	default:
 		return nil
 	}
-	if term, err := r.log.Term(m.GetCommit()); err != nil || term != m.GetLogTerm() {
+	st := r.raw.BasicStatus()
+	if m.GetCommit() <= st.GetCommit() || r.hearsLeader(st.Lead) {
+		return nil
+	}
+	if term, err := r.log.Term(m.GetCommit()); err != nil || term != commitTerm {
 		return nil // this member lacks what is committed, and will not be elected
 	}
 	err := r.raw.Step(&raftpb.Message{
@@ -51,4 +71,10 @@ func (r *Replica) learnCommit(m *raftpb.Message) error {
 	}
 	r.refresh()
 	return nil
+}
+
+// hearsLeader reports whether a leader is there to say what is committed. A learner never
+// campaigns, so raft lets it believe in a dead leader for ever.
+func (r *Replica) hearsLeader(lead uint64) bool {
+	return lead == r.cfg.Self || lead != 0 && r.links.silence(lead, r.ticks) <= r.cfg.ElectionTicks
 }

@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
@@ -33,16 +32,6 @@ func (g *simChanger) begin() {
 	g.s.after(g.s.draw(time.Second), g.step)
 }
 
-// idle reports whether nothing that the operator asked for is still under way.
-func (g *simChanger) idle() bool {
-	for _, m := range g.s.living() {
-		if slices.ContainsFunc(m.open, func(k *simCall) bool { return k.c.Change != nil }) {
-			return false
-		}
-	}
-	return g.busy == 0
-}
-
 // joined notes that a newcomer has begun.
 func (g *simChanger) joined(m *simMember) {
 	g.busy--
@@ -69,8 +58,7 @@ func (g *simChanger) step() {
 }
 
 // change begins something. A disk is lost in a cluster in which all is well: it must not
-// be while others do not know yet who votes, nor before an entry has followed the last
-// change. docs/guarantees.md has that among the known limits.
+// be while others do not know yet who votes.
 func (g *simChanger) change() {
 	s := g.s
 	records := s.leader().r.Status().Roster.Members
@@ -87,9 +75,9 @@ func (g *simChanger) change() {
 	case kind == 1 && voters > 3:
 		g.busy++
 		g.wish("remove", membership.Change{Kind: membership.Remove, Name: rec.Name, Since: rec.Since}, func() { g.busy-- })
-	case kind == 2 && s.united() && s.leader().r.Status().Applied > s.leader().r.Status().Roster.Index:
+	case kind == 2 && s.united():
 		g.busy++
-		g.loseDisk(s.byNode(rec.Node))
+		g.loseListedDisk(s.byNode(rec.Node))
 	default:
 		s.tally.Faults["transfer"]++
 		g.ask(&membership.Request{Transfer: rec.Name}, func(*failure.Failure) {})
@@ -101,6 +89,24 @@ func (g *simChanger) add() {
 	g.added++
 	name := fmt.Sprintf("a%d", g.added)
 	g.wish("add", membership.Change{Kind: membership.Add, Name: name, Address: name + ":1"}, func() { g.admit(g.s.newMember(name)) })
+}
+
+// loseListedDisk loses a disk as soon as the operator has read who votes, as Node.Members
+// does. Before that, the cluster does not promise to do without an old voter.
+func (g *simChanger) loseListedDisk(m *simMember) {
+	s, leader := g.s, g.s.leader()
+	listed := leader.r.Status().Roster.Index
+	k := &simCall{s: s, m: leader, c: &replica.Call{Read: replica.ReadIndex, Done: make(chan struct{}, 1), Patience: replica.HoldLimit}}
+	k.answer = func(f *failure.Failure) {
+		s.after(0, func() { // not within the leader's turn
+			if f == nil && !s.calm && s.united() && s.leader().r.Status().Roster.Index == listed {
+				g.loseDisk(m)
+			} else {
+				g.busy--
+			}
+		})
+	}
+	k.arrive()
 }
 
 func (g *simChanger) loseDisk(m *simMember) {

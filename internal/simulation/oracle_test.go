@@ -21,6 +21,7 @@ type simOracle struct {
 	states   map[uint64]uint64 // hashes, by the index of the entry that made them
 	leaders  map[uint64]uint64 // nodes, by term
 	stamped  map[simPlace]time.Duration
+	handed   map[uint64]bool // terms whose leader was asked to hand over
 	removed  map[uint64]bool // nodes
 	slowest  time.Duration   // the least that a stamp was ahead of true time
 	stamps   int
@@ -82,7 +83,7 @@ const simFastest = 500
 func newSimOracle(s *sim) *simOracle {
 	return &simOracle{
 		s: s, entries: map[uint64]simEntry{}, states: map[uint64]uint64{}, leaders: map[uint64]uint64{},
-		stamped: map[simPlace]time.Duration{}, removed: map[uint64]bool{},
+		stamped: map[simPlace]time.Duration{}, removed: map[uint64]bool{}, handed: map[uint64]bool{},
 		ended: map[uint64]time.Duration{}, left: map[simAsk]simLeft{}, kept: map[string]simKept{},
 	}
 }
@@ -100,6 +101,9 @@ func (o *simOracle) wasRemoved(node uint64) bool { return o.removed[node] }
 func (o *simOracle) leads(m *simMember) {
 	if !m.r.Status().Leads() {
 		return
+	}
+	if m.r.Status().HandingOver {
+		o.handed[m.r.Status().Term] = true
 	}
 	node, known := o.leaders[m.r.Status().Term]
 	if !known {

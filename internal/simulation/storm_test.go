@@ -12,7 +12,8 @@ import (
 )
 
 // simStorm is hundreds of callers at once, who want a lock that another holds, in a
-// cluster in which nothing is broken. The leader stays, and the holder can renew.
+// cluster in which nothing is broken. The holder can renew, and the leader stays unless
+// the operator has it hand over.
 type simStorm struct {
 	s      *sim
 	kind   simStormKind
@@ -57,9 +58,7 @@ func (s *sim) storm() {
 	}
 	s.tally.Faults[st.kind.name]++
 	st.term = st.leader.r.Status().Term
-	st.ask(st.leader, command.Command{Kind: command.Acquire, Client: "holder", TTL: command.Span(time.Minute), Metadata: st.metadata}, func(rep *replica.Reply) {
-		st.token = rep.Result.Lock.Version
-	})
+	st.acquire()
 	s.advance(time.Second, func() bool { return st.token != 0 })
 	for range st.kind.callers {
 		s.after(s.draw(st.kind.within), st.call)
@@ -86,6 +85,28 @@ func (st *simStorm) ask(m *simMember, cmd command.Command, then func(*replica.Re
 	k.arrive()
 }
 
+// acquire takes the lock for the holder. A hand-over may cost it an attempt.
+func (st *simStorm) acquire() {
+	st.ask(st.leader, command.Command{Kind: command.Acquire, Client: "holder", TTL: command.Span(time.Minute), Metadata: st.metadata}, func(rep *replica.Reply) {
+		if st.token = rep.Result.Lock.Version; st.token == 0 && st.s.oracle.handed[st.term] {
+			st.s.after(simTick, func() { st.follow(); st.acquire() })
+		}
+	})
+}
+
+// follow goes to the successor of a leader that was asked to hand over. False means that
+// nobody serves yet.
+func (st *simStorm) follow() bool {
+	if !st.s.oracle.handed[st.term] {
+		return true
+	}
+	next := st.s.leader()
+	if next != nil {
+		st.leader, st.term = next, next.r.Status().Term
+	}
+	return next != nil
+}
+
 // call is one of the callers, at a member that passes the call on.
 func (st *simStorm) call() {
 	cmd := command.Command{Kind: command.Acquire, Client: "caller", Request: fmt.Sprint(st.open), Attempt: st.kind.attempt, TTL: command.Span(time.Second)}
@@ -101,12 +122,18 @@ func (st *simStorm) call() {
 // renew is a renewal by the holder, in the leader's process.
 func (st *simStorm) renew() {
 	s, begun := st.s, st.s.now
-	if st.leader.r.Status().Term != st.term || !st.leader.r.Status().Serving {
+	if !st.follow() {
+		return
+	}
+	term := st.term
+	if st.leader.r.Status().Term != term || !st.leader.r.Status().Serving {
 		s.fail("%s: %s has lost the leadership, and nothing is broken", st.kind.name, st.leader.name)
 		return
 	}
 	st.ask(st.leader, command.Command{Kind: command.Renew, Client: "holder", Version: st.token, TTL: command.Span(time.Minute)}, func(rep *replica.Reply) {
 		switch {
+		case s.oracle.handed[term] && (st.leader.r.Status().Term != term || !st.leader.alive):
+			// It has followed the leadership, or its member was removed meanwhile.
 		case rep.Failure != nil:
 			s.fail("%s: a renewal is refused: %v %s", st.kind.name, rep.Failure.Code, rep.Failure.Message)
 		case rep.Result.Code != pb.ErrorCode_OK:

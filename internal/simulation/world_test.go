@@ -181,7 +181,7 @@ func (s *sim) run() (err error) {
 	if s.advance(simRevival, s.revived); s.wrong == nil && !s.revived() {
 		return fmt.Errorf("not everybody is served again %v after the last fault: %s", s.now-begun, s.standing())
 	}
-	if s.wrong == nil && s.one(3) && s.changer.idle() { // or the leader may have to hand over
+	if s.wrong == nil && s.one(3) {
 		s.storm()
 	}
 	s.rest()

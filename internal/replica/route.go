@@ -98,9 +98,9 @@ func (r *Replica) retryHeld() {
 func (r *Replica) Leave(c *Call, how command.Departure) {
 	switch c.stage {
 	case stageAnswered:
-		// A cancelled call with a request id is withdrawn anyway. The reply of a
-		// forwarded call is not kept here: its own member sees to it.
-		if c.Reply.Failure == nil && (how != command.Cancelled || c.Cmd.Request == "") {
+		// Also for a call that is withdrawn: its withdrawal may be late, or get lost.
+		// The reply of a forwarded call is not kept here: its own member sees to it.
+		if c.Reply.Failure == nil {
 			r.Unheard(&c.Reply.Result)
 		}
 	case stageHeld, stageQueued:

@@ -83,6 +83,13 @@ func TestGrantOfACallerWhoHasGone(t *testing.T) {
 			s.turn(s.leader, 0)
 			s.goAway(s.leader, c)
 		},
+		"a call with a RequestID, whose withdrawal does not arrive": func(s *scene) {
+			cmd := acquireOf("a", "you")
+			cmd.Request = "r"
+			c := s.submit(s.leader, cmd)
+			s.turn(s.leader, 0)
+			s.goAway(s.leader, c)
+		},
 		"a call for a free lock at a follower": func(s *scene) {
 			c := s.submit(s.follower, acquireOf("a", "you"))
 			s.turn(s.follower, 0)

@@ -95,12 +95,12 @@ func (r *Replica) retryHeld() {
 }
 
 // Leave takes the news that nobody waits for a call any more.
-func (r *Replica) Leave(c *Call, how command.Departure) {
+func (r *Replica) Leave(c *Call, how frame.Departure) {
 	switch c.stage {
 	case stageAnswered:
 		// A cancelled call with a request id is withdrawn anyway. The reply of a
 		// forwarded call is not kept here: its own member sees to it.
-		if c.Reply.Failure == nil && (how != command.Cancelled || c.Cmd.Request == "") {
+		if c.Reply.Failure == nil && (how != frame.Cancelled || c.Cmd.Request == "") {
 			r.Unheard(&c.Reply.Result)
 		}
 	case stageHeld, stageQueued:

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/goleak"
 
@@ -32,6 +33,22 @@ func TestMain(m *testing.M) {
 	UseSegmentSize(testSegmentSize)
 	testsize.Parallel(4)
 	goleak.VerifyTestMain(m)
+}
+
+// memoryDir is a temporary directory for tests that repeat a scenario for each fault.
+// They end a process, never the machine, so waiting for a real fsync shows nothing more.
+// A long run uses the real disk, and so does a system without /dev/shm.
+func memoryDir(t *testing.T) string {
+	t.Helper()
+	if testsize.Long() {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp("/dev/shm", "raftlock-test-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	return dir
 }
 
 func diskAt(dir string) storagetest.Disk {
@@ -96,6 +113,22 @@ func TestOpenWaitsForALockThatLingers(t *testing.T) {
 		closed := make(chan error, 1)
 		time.AfterFunc(100*time.Millisecond, func() { closed <- first.Close() })
 		open(t, dir)
+		must(t, <-closed)
+	})
+}
+
+// So can the lock of a segment. Bootstrap closes the new log and opens it again at once.
+func TestLoadWaitsForALockThatLingers(t *testing.T) {
+	dir := t.TempDir()
+	must(t, storagetest.Started(t, diskAt(dir)).Close())
+	synctest.Test(t, func(t *testing.T) {
+		lock, err := fileutil.TryLockFile(filepath.Join(dir, walName, firstSegment), os.O_RDWR, 0)
+		must(t, err)
+		closed := make(chan error, 1)
+		time.AfterFunc(100*time.Millisecond, func() { closed <- lock.Close() })
+		if _, err := tryLoad(t, dir); err != nil {
+			t.Error(err)
+		}
 		must(t, <-closed)
 	})
 }

@@ -1,7 +1,6 @@
 package raftlock
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/raftlock/raftlock/internal/command"
@@ -312,10 +311,8 @@ func (f *freedLocks) add(l freedLock) {
 }
 
 func (f *freedLocks) remove(place uint64) {
-	i, ok := slices.BinarySearchFunc(f.queue, place, func(l freedLock, place uint64) int {
-		return cmp.Compare(l.place, place)
-	})
-	if !ok || f.queue[i].id == "" {
+	i := f.search(place)
+	if i == len(f.queue) || f.queue[i].place != place || f.queue[i].id == "" {
 		return
 	}
 	f.queue[i].id = ""
@@ -323,6 +320,20 @@ func (f *freedLocks) remove(place uint64) {
 	for f.head < len(f.queue) && f.queue[f.head].id == "" {
 		f.head++
 	}
+}
+
+// search returns the index of the first place that is not smaller. Most grants come here,
+// and slices.BinarySearchFunc would cost a tenth of an Acquire and Release.
+func (f *freedLocks) search(place uint64) int {
+	low, high := f.head, len(f.queue)
+	for low < high {
+		if mid := (low + high) / 2; f.queue[mid].place < place {
+			low = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return low
 }
 
 // dropFreed forgets the lock that was freed first.

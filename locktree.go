@@ -92,9 +92,14 @@ func (l *lockRecord) viewOf(g *lockRecord) command.Lock {
 	return v
 }
 
-func (l *lockRecord) hash() uint64 {
-	h := codec.HashString(codec.HashSeed+1, l.id)
-	h = codec.HashString(h, l.owner)
+func (l *lockRecord) hash() uint64 { return l.hashAfter(hashOfID(l.id)) }
+
+// hashOfID begins the hash of a record. All states of one lock have it in common.
+func hashOfID(id string) uint64 { return codec.HashString(codec.HashSeed+1, id) }
+
+// hashAfter finishes what hashOfID began.
+func (l *lockState) hashAfter(id uint64) uint64 {
+	h := codec.HashString(id, l.owner)
 	h = codec.HashString(h, l.request)
 	h = codec.HashWord(h, uint64(l.version))
 	h = codec.HashWord(h, uint64(l.end))
@@ -208,12 +213,18 @@ func (t *lockTree) get(id string) (lockRecord, bool) {
 }
 
 func (t *lockTree) put(l *lockRecord) {
-	t.sum += l.hash()
+	item, _ := t.find(l.id)
+	t.replace(item, l)
+}
+
+// replace is put for a caller that has what find returned, with no write of that lock since.
+func (t *lockTree) replace(item lockItem, l *lockRecord) {
+	id := hashOfID(l.id)
+	t.sum += l.hashAfter(id)
 	t.count(l, 1)
-	item, known := t.find(l.id)
-	if known {
+	if item.cell != nil {
 		old := lockRecord{item.id, item.cell.lockState}
-		t.sum -= old.hash()
+		t.sum -= old.hashAfter(id)
 		t.count(&old, -1)
 		if item.cell.gen == t.gen {
 			item.cell.lockState = l.lockState
@@ -322,6 +333,7 @@ func (t *lockTree) from(id string, fn func(l *lockRecord) bool) {
 // gets there only by a grant.
 type openLock struct {
 	lockRecord
+	item     lockItem // where the tree has it, so that close need not search again
 	known    bool
 	dirty    bool
 	revision int64      // of the table when the lock was opened
@@ -330,10 +342,12 @@ type openLock struct {
 
 func (t *table) open(id string) *openLock {
 	l := &t.work
-	l.lockRecord, l.known = t.locks.get(id)
+	l.item, l.known = t.locks.find(id)
 	l.dirty, l.revision = false, t.Revision()
-	if !l.known {
-		l.id = id
+	if l.known {
+		l.id, l.lockState = l.item.id, l.item.cell.lockState
+	} else {
+		l.lockRecord = lockRecord{id: id}
 	}
 	return l
 }
@@ -344,7 +358,7 @@ func (t *table) close(l *openLock) {
 	}
 	if l.dirty {
 		t.standGrant(&l.lockRecord, 0)
-		t.locks.put(&l.lockRecord)
+		t.locks.replace(l.item, &l.lockRecord)
 	}
 }
 

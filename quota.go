@@ -12,9 +12,18 @@ type usage map[string]used
 
 type used struct{ count, bytes int64 }
 
+// identityOf returns the identity of a client, if it has one.
+func identityOf(client string) (identity string, ok bool) {
+	if strings.IndexByte(client, ':') < 0 { // several times faster than Cut, and every write asks
+		return "", false
+	}
+	identity, _, ok = strings.Cut(client, "::")
+	return identity, ok
+}
+
 // add counts a grant or wait of a client: n is 1, or -1 to take it out again.
 func (u usage) add(client string, n, bytes int64) {
-	identity, _, ok := strings.Cut(client, "::")
+	identity, ok := identityOf(client)
 	if !ok {
 		return
 	}
@@ -34,7 +43,7 @@ func (t *table) quotaReached(l *openLock, c *command.Command, wait bool) int64 {
 	if q == (command.Quota{}) || !t.follows(command.Quotas) {
 		return 0
 	}
-	identity, _, ok := strings.Cut(c.Client, "::")
+	identity, ok := identityOf(c.Client)
 	if !ok {
 		return 0
 	}

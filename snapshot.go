@@ -89,7 +89,7 @@ func (r *request) appendTo(dst []byte) []byte {
 
 // appendTo writes the metadata as the field num, weight and limit as the next two.
 func (t *terms) appendTo(dst []byte, num protowire.Number) []byte {
-	return t.wants().AppendTo(command.PutPairs(dst, num, t.pairs()), num+1)
+	return t.wants().AppendTo(t.pairs().AppendTo(dst, num), num+1)
 }
 
 // possible reports whether a grant or waiter with this request id can have these terms.
@@ -101,7 +101,7 @@ func (t *terms) possible(request string) bool {
 // once, in the order of its tree.
 type tableLoader struct {
 	table *table
-	names command.RecentNames
+	names codec.RecentNames
 
 	lastLock    string
 	lastToken   int64 // of that lock
@@ -138,7 +138,7 @@ func (l *tableLoader) lock(b []byte) error {
 		case 4:
 			r.version = int64(f.Uint())
 		case 5:
-			r.end = command.ReadTime(&f)
+			r.end = command.Time(f.NonNegative())
 		case 6:
 			r.since = int64(f.Uint())
 		case 7:
@@ -146,7 +146,7 @@ func (l *tableLoader) lock(b []byte) error {
 		case 8:
 			r.flags = lockFlags(f.Flags(uint64(lockUnclaimed | lockRetried | lockOneCall)))
 		case 9:
-			pairs = command.ReadPair(&f, pairs)
+			pairs.ReadPair(&f)
 		case 10:
 			share.Weight = f.Int32()
 		case 11:
@@ -209,9 +209,9 @@ func (l *tableLoader) waiter(b []byte) error {
 		case 7:
 			w.ttl = command.Span(f.Uint())
 		case 8:
-			w.timeout = command.ReadTime(&f)
+			w.timeout = command.Time(f.NonNegative())
 		case 9:
-			w.detachEnd = command.ReadTime(&f)
+			w.detachEnd = command.Time(f.NonNegative())
 		case 10:
 			w.joined = int64(f.Uint())
 		case 11:
@@ -219,7 +219,7 @@ func (l *tableLoader) waiter(b []byte) error {
 		case 12:
 			w.flags = waiterFlags(f.Flags(uint64(waiterEnqueued | waiterRetried | waiterDetached | waiterOneCall | waiterNewTerm)))
 		case 13:
-			pairs = command.ReadPair(&f, pairs)
+			pairs.ReadPair(&f)
 		case 14:
 			share.Weight = f.Int32()
 		case 15:
@@ -252,7 +252,7 @@ func (l *tableLoader) request(b []byte) error {
 	for f.Next() {
 		switch f.Num {
 		case 1:
-			r.end = command.ReadTime(&f)
+			r.end = command.Time(f.NonNegative())
 		case 2:
 			r.lock = l.names.Lock(f.Text())
 		case 3:

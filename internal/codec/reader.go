@@ -127,6 +127,16 @@ func (f *Reader) Int32() int32 {
 	return int32(v)
 }
 
+// NonNegative reads a number that fits an int64 and is not below zero.
+func (f *Reader) NonNegative() int64 {
+	v := int64(f.Uint())
+	if v < 0 {
+		f.Malformed("out of range")
+		return 0
+	}
+	return v
+}
+
 // Zigzag32 reads a number in zigzag encoding.
 func (f *Reader) Zigzag32() int32 {
 	v := protowire.DecodeZigZag(f.Uint())

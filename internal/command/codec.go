@@ -76,11 +76,11 @@ func (v Format) DecodeEntryInto(b []byte, e *Entry) error {
 		return err
 	}
 	e.Format = Format(b[0])
-	names := &RecentNames{}
+	names := &codec.RecentNames{}
 	for f.Next() {
 		switch f.Num {
 		case 1:
-			e.Stamp = ReadTime(&f)
+			e.Stamp = Time(f.NonNegative())
 		case 2:
 			e.Wall = int64(f.Uint())
 		case 3:
@@ -126,7 +126,7 @@ func (v Format) DecodeCommand(b []byte) (Command, error) {
 		return Command{}, err
 	}
 	var c Command
-	if err := Format(b[0]).decodeCommandFields(b[1:], 0, &RecentNames{}, &c); err != nil {
+	if err := Format(b[0]).decodeCommandFields(b[1:], 0, &codec.RecentNames{}, &c); err != nil {
 		return Command{}, err
 	}
 	return c, nil
@@ -145,7 +145,7 @@ func (v Format) appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	dst = codec.PutUint(dst, 10, uint64(c.Timeout))
 	dst = codec.PutUint(dst, 11, c.Claim)
 	dst = codec.PutUint(dst, 12, uint64(stamp-min(max(c.Arrival, 0), stamp)))
-	dst = PutPairs(dst, 13, c.Metadata)
+	dst = c.Metadata.AppendTo(dst, 13)
 	if v.Has(Shares) { // an older member is asked for the lock alone
 		dst = c.Share.AppendTo(dst, 14)
 	}
@@ -174,7 +174,7 @@ func (v Format) readQuota(f *codec.Reader, q *Quota) {
 	}
 }
 
-func (v Format) decodeCommandFields(b []byte, stamp Time, names *RecentNames, c *Command) error {
+func (v Format) decodeCommandFields(b []byte, stamp Time, names *codec.RecentNames, c *Command) error {
 	f := codec.NewReader(b, "command", 13)
 	c.Arrival = stamp
 	for f.Next() {
@@ -204,7 +204,7 @@ func (v Format) decodeCommandFields(b []byte, stamp Time, names *RecentNames, c 
 		case 12:
 			c.Arrival = readArrival(&f, stamp)
 		case 13:
-			c.Metadata = ReadPair(&f, c.Metadata)
+			c.Metadata.ReadPair(&f)
 		case 14:
 			c.Share.Weight = v.since(Shares, &f).Int32()
 		case 15:
@@ -288,7 +288,7 @@ func appendLockFields(dst []byte, l *Lock) []byte {
 	dst = codec.PutUint(dst, 6, uint64(l.Acquired))
 	dst = codec.PutUint(dst, 7, uint64(l.Modified))
 	dst = codec.PutUint(dst, 8, uint64(int64(l.Waiters)))
-	return PutPairs(dst, 9, l.Metadata)
+	return l.Metadata.AppendTo(dst, 9)
 }
 
 func (v Format) decodeLockFields(b []byte, l *Lock) error {
@@ -304,7 +304,7 @@ func (v Format) decodeLockFields(b []byte, l *Lock) error {
 		case 4:
 			l.Version = int64(f.Uint())
 		case 5:
-			l.End = ReadTime(&f)
+			l.End = Time(f.NonNegative())
 		case 6:
 			l.Acquired = int64(f.Uint())
 		case 7:
@@ -312,7 +312,7 @@ func (v Format) decodeLockFields(b []byte, l *Lock) error {
 		case 8:
 			l.Waiters = f.Int32()
 		case 9:
-			l.Metadata = ReadPair(&f, l.Metadata)
+			l.Metadata.ReadPair(&f)
 		case 10:
 			l.Floor = int64(v.since(Shares, &f).Uint())
 		default:
@@ -330,30 +330,8 @@ func (v Format) since(brought Format, f *codec.Reader) *codec.Reader {
 	return f
 }
 
-// PutPairs appends each pair of m as a field.
-func PutPairs(dst []byte, num protowire.Number, m Metadata) []byte {
-	for i := range m {
-		var at int
-		dst, at = codec.OpenMessage(dst, num)
-		dst = codec.PutText(dst, 1, m[i].Key)
-		dst = codec.PutText(dst, 2, m[i].Value)
-		dst = codec.CloseMessage(dst, at)
-	}
-	return dst
-}
-
-// ReadTime reads an instant of cluster time.
-func ReadTime(f *codec.Reader) Time {
-	v := f.Uint()
-	if v > uint64(Never) {
-		f.Malformed("out of range")
-		return 0
-	}
-	return Time(v)
-}
-
 func readArrival(f *codec.Reader, stamp Time) Time {
-	age := ReadTime(f)
+	age := Time(f.NonNegative())
 	if age > stamp {
 		f.Malformed("out of range")
 	}
@@ -368,50 +346,4 @@ func readCommandKind(f *codec.Reader) Kind {
 		return 0
 	}
 	return Kind(v)
-}
-
-// ReadPair reads one pair, and appends it to m.
-func ReadPair(f *codec.Reader, m Metadata) Metadata {
-	if m == nil {
-		m = make(Metadata, 0, f.CountRepeated())
-	}
-	in := codec.NewReader(f.Message(), "pair", 0)
-	var p Pair
-	for in.Next() {
-		switch in.Num {
-		case 1:
-			p.Key = string(in.Text())
-		case 2:
-			p.Value = string(in.Text())
-		default:
-			in.Unknown()
-		}
-	}
-	f.Fail(in.Err)
-	return append(m, p)
-}
-
-// RecentNames saves copies: the commands of an entry come from a few processes,
-// and often name one lock.
-type RecentNames struct {
-	lastLock string
-	clients  [16]string
-}
-
-func (r *RecentNames) Lock(b []byte) string {
-	if string(b) != r.lastLock {
-		r.lastLock = string(b)
-	}
-	return r.lastLock
-}
-
-func (r *RecentNames) Client(b []byte) string {
-	if len(b) == 0 {
-		return ""
-	}
-	slot := &r.clients[(int(b[len(b)-1])+len(b))%len(r.clients)]
-	if string(b) != *slot {
-		*slot = string(b)
-	}
-	return *slot
 }

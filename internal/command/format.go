@@ -20,7 +20,6 @@ const (
 	BytesLimit     Format = 2 // what the table keeps is bounded in bytes
 	KnowsWhoIsTold Format = 2 // a grant that nobody heard of ends early
 
-	Pauses Format = 3 // leaders obey fsm.PauseLock
 	Quotas Format = 3 // a command can carry the limits of its identity
 	Shares Format = 3 // commands have a weight and a limit, results a floor
 )

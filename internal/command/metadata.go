@@ -3,6 +3,10 @@ package command
 import (
 	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/raftlock/raftlock/internal/codec"
 )
 
 // Metadata is a grant's key-value data, sorted by key, keys unique. It is
@@ -47,4 +51,37 @@ func (m Metadata) Has(want Metadata) bool {
 		}
 	}
 	return true
+}
+
+// AppendTo appends each pair of m as a field.
+func (m Metadata) AppendTo(dst []byte, num protowire.Number) []byte {
+	for i := range m {
+		var at int
+		dst, at = codec.OpenMessage(dst, num)
+		dst = codec.PutText(dst, 1, m[i].Key)
+		dst = codec.PutText(dst, 2, m[i].Value)
+		dst = codec.CloseMessage(dst, at)
+	}
+	return dst
+}
+
+// ReadPair reads one of the fields that AppendTo wrote, and appends its pair to m.
+func (m *Metadata) ReadPair(f *codec.Reader) {
+	if *m == nil {
+		*m = make(Metadata, 0, f.CountRepeated())
+	}
+	in := codec.NewReader(f.Message(), "pair", 0)
+	var p Pair
+	for in.Next() {
+		switch in.Num {
+		case 1:
+			p.Key = string(in.Text())
+		case 2:
+			p.Value = string(in.Text())
+		default:
+			in.Unknown()
+		}
+	}
+	f.Fail(in.Err)
+	*m = append(*m, p)
 }

@@ -11,6 +11,9 @@ import (
 // client can take it. An operator can release it by force.
 const PauseLock = "raftlock:recovery"
 
+// PauseFormat is the first format whose leaders obey PauseLock.
+const PauseFormat command.Format = 3
+
 // Machine is the lock table as the code that replicates it sees it. One goroutine
 // owns it. No method blocks, except restore.
 type Machine interface {

@@ -148,7 +148,7 @@ func vacated(old *membership.Roster, name string, self storage.MemberID, index u
 // pause takes the lock that keeps the cluster from granting. Builds of an older format do
 // not know that lock, so the snapshot gets a format that they refuse.
 func (s *state) pause(d time.Duration, now time.Time) {
-	s.header.Format = max(s.header.Format, command.Pauses)
+	s.header.Format = max(s.header.Format, fsm.PauseFormat)
 	s.table.ApplyEach(&command.Entry{
 		Format: s.header.Format, Stamp: s.table.Now(), Wall: now.UnixMicro(),
 		Bounds: command.Bounds{Locks: math.MaxInt64, Bytes: math.MaxInt64},

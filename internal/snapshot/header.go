@@ -116,7 +116,7 @@ func decodeSnapshotHeader(b []byte) (*Header, error) {
 		case 6:
 			f.Fail(decodeRoster(f.Text(), &h.Members))
 		case 7:
-			h.At = command.ReadTime(&f)
+			h.At = command.Time(f.NonNegative())
 		case 8:
 			h.Token = int64(f.Uint())
 		case 9:

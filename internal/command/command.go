@@ -157,14 +157,6 @@ func (c *Command) Size() int {
 	return size
 }
 
-// Departure is how the caller of a call has left. The values travel between members.
-type Departure uint8
-
-const (
-	Cancelled    Departure = 1 // its context has ended
-	Disconnected Departure = 2 // its connection was lost: its wait keeps its place
-)
-
 // ShowsNoGrant reports whether a refused release shows that its grant is not held, as after
 // an earlier attempt of the same release. The token in the result does not matter: a shared
 // lock shows its first grant, whose token may be smaller.

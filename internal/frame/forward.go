@@ -30,6 +30,14 @@ const (
 	Failed Kind = 7 // no answer of the table
 )
 
+// Departure is how the caller of a call has left. The values travel between members.
+type Departure uint8
+
+const (
+	Cancelled    Departure = 1 // its context has ended
+	Disconnected Departure = 2 // its connection was lost: its wait keeps its place
+)
+
 // Forward is one such message. id is the call's number at the member that asks.
 type Forward struct {
 	Kind Kind
@@ -37,7 +45,7 @@ type Forward struct {
 
 	Cmd       command.Command     // Call
 	Change    *membership.Request // Change
-	How       command.Departure   // Leave
+	How       Departure           // Leave
 	Result    command.Result      // Result
 	Remaining command.Span        // Result: of the grant, by the leader's clock
 	Timed     bool                // Result: remaining is known
@@ -94,7 +102,7 @@ func decodeForward(b []byte, v command.Format) (Forward, error) {
 		case 3:
 			m.Cmd, err = v.DecodeCommand(value)
 		case 4:
-			m.How = command.Departure(min(n, 255))
+			m.How = Departure(min(n, 255))
 		case 5:
 			m.Result, err = v.DecodeResult(value)
 		case 6:
@@ -131,7 +139,7 @@ func (m *Forward) check() error {
 		ofCaller := m.Cmd.Kind >= command.Acquire && m.Cmd.Kind <= command.Withdraw
 		bad = !ofCaller && (m.Cmd.Kind != command.Detach || m.Cmd.Version == 0)
 	case Leave:
-		bad = m.How != command.Cancelled && m.How != command.Disconnected
+		bad = m.How != Cancelled && m.How != Disconnected
 	case Failed:
 		bad = m.Failure == nil
 	case Change:

@@ -9,8 +9,8 @@ import (
 	"weak"
 
 	"github.com/raftlock/raftlock/internal/callctx"
-	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/pb"
@@ -91,9 +91,9 @@ func (l *Loop) giveUp(ctx context.Context, c *replica.Call) *failure.Failure {
 	if !c.Cancel() {
 		return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed)
 	}
-	how := command.Cancelled
+	how := frame.Cancelled
 	if errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
-		how = command.Disconnected
+		how = frame.Disconnected
 	}
 	l.Do(func(r *replica.Replica) { r.Leave(c, how) })
 	return failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)

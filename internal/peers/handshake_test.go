@@ -246,7 +246,7 @@ func peerFrames() (frames []frame.Frame) {
 	for _, m := range []frame.Forward{
 		{Kind: frame.Call, ID: 1, Cmd: command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Wait: true, Metadata: command.Metadata{{Key: "k", Value: "v"}}}},
 		{Kind: frame.Read, ID: 2},
-		{Kind: frame.Leave, ID: 1, How: command.Cancelled},
+		{Kind: frame.Leave, ID: 1, How: frame.Cancelled},
 		{Kind: frame.Queued, ID: 3},
 		{Kind: frame.Result, ID: 4, Result: command.Result{Lock: command.Lock{ID: "a", Owner: "me", Version: 7}}, Remaining: 5, Timed: true},
 		{Kind: frame.Index, ID: 5, Index: 9, Now: 10},

@@ -167,7 +167,7 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 	switch {
 	case c.stage != stageProposed: // it was answered meanwhile: its time was up
 		if queued && mine && !r.waiters.claim(res) {
-			r.departed(c.Cmd.Lock, c.Cmd.Caller(), res.Claim, command.Disconnected)
+			r.departed(c.Cmd.Lock, c.Cmd.Caller(), res.Claim, frame.Disconnected)
 		}
 		r.Unheard(res)
 	case queued && mine:
@@ -190,7 +190,7 @@ func (r *Replica) attach(c *Call, res *command.Result) {
 	if c.from != 0 {
 		r.tell(c.from, frame.Forward{Kind: frame.Queued, ID: c.id})
 		if c.session != r.links.calls[c.from].in {
-			c.leaving = command.Disconnected
+			c.leaving = frame.Disconnected
 		}
 	}
 	if c.leaving != 0 {
@@ -199,24 +199,24 @@ func (r *Replica) attach(c *Call, res *command.Result) {
 }
 
 // unattach takes a call from its waiter, because the caller has left.
-func (r *Replica) unattach(c *Call, how command.Departure) {
+func (r *Replica) unattach(c *Call, how frame.Departure) {
 	orphan := r.waiters.unattach(c)
-	if c.from != 0 && how == command.Disconnected {
+	if c.from != 0 && how == frame.Disconnected {
 		r.answer(c, Reply{Failure: failure.WaitInterrupted}) // if its member is there after all, the call comes back
 	}
 	if orphan == nil {
 		return
 	}
 	if c.from != 0 && orphan.id.Request != "" {
-		how = command.Disconnected // its withdrawal may be lost with its member
+		how = frame.Disconnected // its withdrawal may be lost with its member
 	}
 	r.departed(orphan.lock, orphan.id, orphan.claim, how)
 }
 
 // departed tells the table that no call waits for a waiter any more.
-func (r *Replica) departed(lock string, id command.Caller, claim uint64, how command.Departure) {
+func (r *Replica) departed(lock string, id command.Caller, claim uint64, how frame.Departure) {
 	cmd := command.Command{Kind: command.Detach, Lock: lock, Client: id.Client, Request: id.Request, Claim: claim}
-	if how == command.Cancelled {
+	if how == frame.Cancelled {
 		if id.Request != "" {
 			return // its member withdraws it, with a call of its own
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/pb"
@@ -48,9 +49,9 @@ type Call struct {
 
 	lane    lane
 	stage   stage
-	asked   bool              // an Acquire that a round of reads did not refuse
-	waiter  uint64            // at stageAttached: the waiter's number
-	leaving command.Departure // how its caller left while it was proposed; 0 if it has not
+	asked   bool            // an Acquire that a round of reads did not refuse
+	waiter  uint64          // at stageAttached: the waiter's number
+	leaving frame.Departure // how its caller left while it was proposed; 0 if it has not
 }
 
 // The states of a call. A caller that gives up learns by a swap whether its

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/pb"
@@ -92,7 +91,7 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 func (r *Replica) receiveStray(from uint64, m *frame.Forward) {
 	switch m.Kind {
 	case frame.Queued: // the call has ended here meanwhile
-		r.tell(from, frame.Forward{Kind: frame.Leave, ID: m.ID, How: command.Disconnected})
+		r.tell(from, frame.Forward{Kind: frame.Leave, ID: m.ID, How: frame.Disconnected})
 	case frame.Result:
 		r.Unheard(&m.Result)
 	case frame.Failed: // it may be about a round of reads
@@ -125,7 +124,7 @@ func (r *Replica) Unsent(ids ...uint64) {
 func (r *Replica) failForwards(leader uint64) {
 	exits := r.forwards.lose()
 	for _, e := range exits {
-		r.tell(leader, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: command.Disconnected})
+		r.tell(leader, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: frame.Disconnected})
 	}
 	r.dispatch(exits)
 	r.dispatch(r.reads.takeAll())
@@ -134,7 +133,7 @@ func (r *Replica) failForwards(leader uint64) {
 // dropStream lets go of the waiting calls that came over a stream that is lost.
 func (r *Replica) dropStream(member, session uint64) {
 	for _, c := range r.waiters.ofStream(member, session) {
-		r.Leave(c, command.Disconnected)
+		r.Leave(c, frame.Disconnected)
 	}
 }
 

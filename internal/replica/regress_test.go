@@ -32,7 +32,7 @@ func TestReadsDoNotMakeTheLeaderForgetWaits(t *testing.T) {
 		<-read.Done
 	}
 	for _, c := range waits {
-		follower.r.Leave(c, command.Cancelled)
+		follower.r.Leave(c, frame.Cancelled)
 	}
 	l.settle()
 	l.pass(testTick)

@@ -95,7 +95,7 @@ func (r *Replica) retryHeld() {
 }
 
 // Leave takes the news that nobody waits for a call any more.
-func (r *Replica) Leave(c *Call, how command.Departure) {
+func (r *Replica) Leave(c *Call, how frame.Departure) {
 	switch c.stage {
 	case stageAnswered:
 		// Also for a call that is withdrawn: its withdrawal may be late, or get lost.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -22,7 +23,7 @@ func (l *harness) goAway(n *testNode, c *Call) {
 		l.t.Fatal("the call was never sent")
 	}
 	n.r.Begin(l.now)
-	n.r.Leave(c, command.Cancelled)
+	n.r.Leave(c, frame.Cancelled)
 }
 
 // A caller goes away while the entry that grants it the lock is on its way. The

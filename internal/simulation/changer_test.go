@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
-	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/storage"
@@ -167,7 +167,7 @@ func (g *simChanger) ask(w *membership.Request, then func(*failure.Failure)) {
 	s.after(s.delay(), k.arrive)
 	s.after(6*time.Second, func() {
 		if !k.over {
-			k.drop(command.Cancelled)
+			k.drop(frame.Cancelled)
 			then(failure.TimedOut)
 		}
 	})

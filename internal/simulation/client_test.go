@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -281,7 +282,7 @@ func (c *simClient) vanish(r *simRun) {
 	}
 	c.s.tally.Faults["client vanishes"]++
 	r.over = true
-	r.call.drop(command.Disconnected)
+	r.call.drop(frame.Disconnected)
 	c.lives++
 	c.name = fmt.Sprintf("c%d.%d", c.number, c.lives)
 	c.next()
@@ -494,9 +495,9 @@ func (r *simRun) giveUp() {
 	s := r.c.s
 	s.tally.Faults["call given up"]++
 	if r.c.cut {
-		r.call.drop(command.Disconnected)
+		r.call.drop(frame.Disconnected)
 	} else {
-		r.call.drop(command.Cancelled)
+		r.call.drop(frame.Cancelled)
 	}
 	op, c := r.op(), r.c
 	r.then = func() {
@@ -567,7 +568,7 @@ func (k *simCall) send(limit time.Duration) {
 	s.after(s.delay(), k.arrive)
 	s.after(limit, func() {
 		if !k.over {
-			k.drop(command.Disconnected)
+			k.drop(frame.Disconnected)
 			k.run.lost()
 		}
 	})
@@ -656,7 +657,7 @@ func (k *simCall) lost() {
 }
 
 // drop is the end of the call by its caller. The member hears of it.
-func (k *simCall) drop(how command.Departure) {
+func (k *simCall) drop(how frame.Departure) {
 	k.over = true
 	if !k.sent {
 		return

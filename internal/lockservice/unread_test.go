@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -27,8 +28,13 @@ func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetL
 func TestListingsThatNobodyReads(t *testing.T) {
 	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
+	// These calls have no deadline. The server would keep a timer for each. Even a stopped
+	// timer can keep the closed connection and its listings from the collector for a while.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(patience, cancel).Stop()
+	var streams []grpc.ClientStream
 	for range 100 {
-		stream, err := hostile.NewStream(within(t), &grpc.StreamDesc{ServerStreams: true}, pb.RaftLock_GetLocks_FullMethodName)
+		stream, err := hostile.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.RaftLock_GetLocks_FullMethodName)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,12 +44,22 @@ func TestListingsThatNobodyReads(t *testing.T) {
 		if err := stream.CloseSend(); err != nil {
 			t.Fatal(err)
 		}
+		streams = append(streams, stream)
+	}
+	// All are answered before another caller asks. Its listing would count for a moment, the
+	// last of these would be refused, and the rest would stay just below the limit.
+	for _, stream := range streams {
+		if _, err := stream.Header(); err != nil {
+			t.Fatal(err)
+		}
 	}
 	list := func() codes.Code {
 		_, _, err := call(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
 		return status.Code(err)
 	}
-	eventually(t, "listings are refused", func() bool { return list() == codes.ResourceExhausted })
+	if code := list(); code != codes.ResourceExhausted {
+		t.Fatalf("a listing ends with %v, want a refusal", code)
+	}
 	must(t, d.rpc.Ping, &pb.PingRequest{})
 	if err := hostile.Close(); err != nil {
 		t.Fatal(err)

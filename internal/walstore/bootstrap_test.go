@@ -17,7 +17,7 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 	t.Parallel()
 	before, after := loadedBare(), loadedStarted(t)
 	for _, leftovers := range []bool{false, true} {
-		dir, copies := t.TempDir(), t.TempDir()
+		dir, copies := memoryDir(t), memoryDir(t)
 		if leftovers {
 			must(t, os.CopyFS(dir, os.DirFS(unfinished(t))))
 		}

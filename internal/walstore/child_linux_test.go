@@ -142,7 +142,7 @@ func runChild(t *testing.T, dir, fault string, args ...string) (acknowledged int
 // startedDir is a directory after Bootstrap, with a term begun.
 func startedDir(t *testing.T) (dir string) {
 	t.Helper()
-	dir = t.TempDir()
+	dir = memoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	must(t, s.Close())

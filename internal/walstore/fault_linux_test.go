@@ -13,6 +13,10 @@ import (
 	"github.com/raftlock/raftlock/internal/storagetest"
 )
 
+// onlyTraced makes strace stop a process only at the system calls that it traces.
+// Otherwise it stops at every call of the Go runtime too.
+const onlyTraced = "--seccomp-bpf"
+
 // A file may not grow beyond a limit, so that a write ends in the middle.
 func TestAppendWhenTheDiskIsFull(t *testing.T) {
 	for _, limit := range []int{8 << 10, 20 << 10, 44 << 10, 60 << 10} {
@@ -47,7 +51,7 @@ func TestAppendWhenASystemCallFails(t *testing.T) {
 			for nth := 1; nth <= 5; nth++ {
 				dir := startedDir(t)
 				args := []string{
-					strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace=" + fault.call,
+					strace, onlyTraced, "-f", "-qq", "-o", "/dev/null", "-e", "trace=" + fault.call,
 					"-e", fmt.Sprintf("inject=%s:error=%s:when=%d%s", fault.call, fault.errno, nth, fault.again),
 				}
 				if fault.call == "write" { // but not of what the runtime writes

@@ -75,7 +75,7 @@ func TestLifeBrokenAtEverySystemCall(t *testing.T) {
 		t.Skip("short")
 	}
 	strace := findStrace(t)
-	root, err := filepath.EvalSymlinks(t.TempDir())
+	root, err := filepath.EvalSymlinks(memoryDir(t))
 	must(t, err)
 	dir := filepath.Join(root, "d")
 	c := newScenario(t, lifeAppends)
@@ -100,6 +100,9 @@ func TestLifeBrokenAtEverySystemCall(t *testing.T) {
 						strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace=" + call,
 						"-e", fmt.Sprintf("inject=%s:%s:when=%d", call, how, nth),
 					}, onPaths...)
+					if strings.HasPrefix(how, "error=") { // strace sends no signal with this option
+						args = append(args, onlyTraced)
+					}
 					done := life(t, dir, args...)
 					if done < len(c.ops) {
 						broken++
@@ -119,7 +122,7 @@ func TestLifeBrokenAtEverySystemCall(t *testing.T) {
 func recordLife(t *testing.T, strace, dir string) (calls map[string]int, paths []string) {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "strace")
-	if done := life(t, dir, strace, "-f", "-qq", "-y", "-o", out, "-e", "trace=write,fsync,fdatasync,renameat,unlinkat"); done == 0 {
+	if done := life(t, dir, strace, onlyTraced, "-f", "-qq", "-y", "-o", out, "-e", "trace=write,fsync,fdatasync,renameat,unlinkat"); done == 0 {
 		t.Fatal("nothing was acknowledged")
 	}
 	trace, err := os.ReadFile(out)
@@ -149,11 +152,11 @@ func recordLife(t *testing.T, strace, dir string) (calls map[string]int, paths [
 func TestDurableOrderOfSnapshots(t *testing.T) {
 	t.Parallel()
 	strace := findStrace(t)
-	root, err := filepath.EvalSymlinks(t.TempDir())
+	root, err := filepath.EvalSymlinks(memoryDir(t))
 	must(t, err)
 	dir := filepath.Join(root, "d")
 	out := filepath.Join(t.TempDir(), "strace")
-	life(t, dir, strace, "-f", "-qq", "-y", "-s", "4096", "-o", out, "-e", "trace=fsync,fdatasync,unlinkat,/^rename")
+	life(t, dir, strace, onlyTraced, "-f", "-qq", "-y", "-s", "4096", "-o", out, "-e", "trace=fsync,fdatasync,unlinkat,/^rename")
 	trace, err := os.ReadFile(out)
 	must(t, err)
 	call := regexp.MustCompile(`(fsync|fdatasync)\(\d+<([^>]*)>|(rename|unlink)\w*\([^"\n]*"([^"]*)"(?:[^"\n]*"([^"]*)")?`)

@@ -151,7 +151,7 @@ func TestCompactedLogCutAnywhereGoesOn(t *testing.T) {
 	end := endOf(t, segments[len(segments)-1].path)
 	stride := testsize.Pick(9973, 2003)
 	for cut := 200; cut < end; cut += stride {
-		bad := filepath.Join(t.TempDir(), "d")
+		bad := filepath.Join(memoryDir(t), "d")
 		copyDir(t, dir, bad)
 		must(t, os.Truncate(filepath.Join(bad, walName, name), int64(cut)))
 		s := open(t, bad)

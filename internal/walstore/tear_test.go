@@ -140,7 +140,7 @@ func TestLoadAfterAnyTruncation(t *testing.T) {
 		cuts = append(cuts, end-1, end, end+1, end+8)
 	}
 	for _, cut := range cuts {
-		dir := filepath.Join(t.TempDir(), "d")
+		dir := filepath.Join(memoryDir(t), "d")
 		copyDir(t, h.dir, dir)
 		must(t, os.Truncate(filepath.Join(dir, walName, filepath.Base(h.segment)), int64(cut)))
 		t.Run(fmt.Sprint("cut at ", cut), func(t *testing.T) { h.check(t, dir, h.acknowledged(cut)) })

@@ -52,7 +52,9 @@ func lockDir(dir string) (*fileutil.LockedFile, error) {
 	if err := makeDir(dir); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
-	lock, err := lockSoon(filepath.Join(dir, lockName))
+	lock, err := lockSoon(func() (*fileutil.LockedFile, error) {
+		return fileutil.TryLockFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
+	})
 	if errors.Is(err, fileutil.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", raftlock.ErrLocked, dir)
 	}
@@ -132,15 +134,15 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// lockSoon locks a file, and tries for half a second if it is locked. A child process that
-// the host is starting keeps a copy of each open file until it runs its program. So a lock
-// can outlive Close for a moment.
-func lockSoon(path string) (*fileutil.LockedFile, error) {
+// lockSoon calls open, which locks files, and tries for half a second if one is locked.
+// A child process that the host is starting keeps a copy of each open file until it runs
+// its program. So a lock can outlive Close for a moment.
+func lockSoon[T any](open func() (T, error)) (T, error) {
 	const tries, pause = 25, 20 * time.Millisecond
 	for try := 1; ; try++ {
-		lock, err := fileutil.TryLockFile(path, os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
+		opened, err := open()
 		if !errors.Is(err, fileutil.ErrLocked) || try == tries {
-			return lock, err
+			return opened, err
 		}
 		<-time.After(pause)
 	}

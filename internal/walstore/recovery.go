@@ -157,7 +157,7 @@ func (s *Store) removeAllocated() error {
 func (s *Store) readWAL(base mark) (entries []*raftpb.Entry, err error) {
 	err = guard("open wal", func() (err error) {
 		at := &walpb.Snapshot{Index: new(base.index), Term: new(base.term)}
-		s.wal, err = wal.Open(s.zap, s.walDir(), at)
+		s.wal, err = lockSoon(func() (*wal.WAL, error) { return wal.Open(s.zap, s.walDir(), at) })
 		return err
 	})
 	if err != nil {

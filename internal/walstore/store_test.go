@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/goleak"
 
@@ -112,6 +113,22 @@ func TestOpenWaitsForALockThatLingers(t *testing.T) {
 		closed := make(chan error, 1)
 		time.AfterFunc(100*time.Millisecond, func() { closed <- first.Close() })
 		open(t, dir)
+		must(t, <-closed)
+	})
+}
+
+// So can the lock of a segment. Bootstrap closes the new log and opens it again at once.
+func TestLoadWaitsForALockThatLingers(t *testing.T) {
+	dir := t.TempDir()
+	must(t, storagetest.Started(t, diskAt(dir)).Close())
+	synctest.Test(t, func(t *testing.T) {
+		lock, err := fileutil.TryLockFile(filepath.Join(dir, walName, firstSegment), os.O_RDWR, 0)
+		must(t, err)
+		closed := make(chan error, 1)
+		time.AfterFunc(100*time.Millisecond, func() { closed <- lock.Close() })
+		if _, err := tryLoad(t, dir); err != nil {
+			t.Error(err)
+		}
 		must(t, <-closed)
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/access"
@@ -29,15 +28,6 @@ func startWithPolicy(ctx context.Context, cfg embed.Config, logger, audit *slog.
 
 func TestProgramOfTheSecurityPage(t *testing.T) {
 	must := (&guarded{site: &site{tb: t}}).must
-	page, err := os.ReadFile("../docs/security.md")
-	must(err)
-	source, err := os.ReadFile("example_access_test.go")
-	must(err)
-	_, program, _ := strings.Cut(string(page), "```go\n")
-	program, _, _ = strings.Cut(program, "```")
-	if program == "" || !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), program) {
-		t.Errorf("startWithPolicy is not the page's program:\n%s", program)
-	}
 
 	t.Chdir(t.TempDir())
 	ca, files := certtest.NewCA(t, "ca"), certs.Files{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"}

@@ -18,5 +18,6 @@
 //   - At a start, every change in the log but the last counts as committed (bootstrap.raiseCommit).
 //   - The leader writes an entry after each change. It puts the commit index on a majority's disks.
 //   - A voter becomes a learner before it is removed. The second change proves the first.
-//   - A member that refuses a vote says which entry is committed.
+//   - A member that refuses a vote, or asks for a pre-vote, says which entry is committed.
+//   - After a promotion, the leader answers no read until the next entry is applied.
 package membership

@@ -20,14 +20,15 @@ func refusesVote(m *raftpb.Message) bool {
 	return m.GetReject() && (m.GetType() == raftpb.MsgVoteResp || m.GetType() == raftpb.MsgPreVoteResp)
 }
 
-// tellCommit adds to refused votes which entry is known here to be committed.
+// tellCommit adds to refused votes which entry is known here to be committed. It names the
+// last applied one. Beyond that, r.log may still have entries that a new leader has replaced.
 func (r *Replica) tellCommit(answers []*raftpb.Message) {
 	for _, m := range answers {
 		if !refusesVote(m) {
 			continue
 		}
-		if term, err := r.log.Term(r.commit); err == nil { // else it is not on disk yet: the next answer says it
-			m.Commit, m.LogTerm = new(r.commit), new(term)
+		if term, err := r.log.Term(r.applied); err == nil { // else a snapshot is being installed
+			m.Commit, m.LogTerm = new(r.applied), new(term)
 		}
 	}
 }
@@ -35,14 +36,15 @@ func (r *Replica) tellCommit(answers []*raftpb.Message) {
 // tellCommitInPreVote adds the same to a request for a pre-vote. There raft uses LogTerm
 // itself, and never RejectHint.
 func (r *Replica) tellCommitInPreVote(m *raftpb.Message) {
-	if term, err := r.log.Term(r.commit); err == nil { // else the next request says it
-		m.Commit, m.RejectHint = new(r.commit), new(term)
+	if term, err := r.log.Term(r.applied); err == nil { // else the next request says it
+		m.Commit, m.RejectHint = new(r.applied), new(term)
 	}
 }
 
 // learnCommit raises the commit index to what a message about a vote says, if the log has
-// that very entry. Raft learns it from heartbeats only, and so it is given one, and told to
-// forget the leader that it seems to come from.
+// that very entry. Raft learns it from a leader only. So it is given an empty append, and told
+// to forget the leader that it seems to come from. A heartbeat would not do: raft must compare
+// the term itself, because r.log lacks what is still on its way to the disk.
 func (r *Replica) learnCommit(m *raftpb.Message) error {
 	var commitTerm uint64
 	switch {
@@ -61,7 +63,8 @@ func (r *Replica) learnCommit(m *raftpb.Message) error {
 		return nil // this member lacks what is committed, and will not be elected
 	}
 	err := r.raw.Step(&raftpb.Message{
-		Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: new(r.cfg.Self), Term: new(st.GetTerm()), Commit: m.Commit,
+		Type: raftpb.MsgApp.Enum(), From: m.From, To: new(r.cfg.Self), Term: new(st.GetTerm()),
+		Index: m.Commit, LogTerm: &commitTerm, Commit: m.Commit,
 	})
 	if err == nil {
 		err = r.raw.ForgetLeader()

@@ -91,7 +91,7 @@ func simLock(n int) string { return fmt.Sprintf("lock%d", n) }
 func (c *simClient) visit() {
 	s := c.s
 	m := c.unserved()
-	if m == nil {
+	if m == nil || s.resting {
 		s.after(5*simTick, c.next)
 		return
 	}

@@ -33,8 +33,9 @@ type sim struct {
 	trace   simTrace
 	tally   simTally
 
-	calm  bool // no fault strikes any more
-	wrong error
+	calm    bool // no fault strikes any more
+	resting bool // clients ask for nothing more, not even at a member that joins now
+	wrong   error
 }
 
 // simShape is what kind of cluster a seed makes.
@@ -195,6 +196,7 @@ func (s *sim) run() (err error) {
 // rest lets the cluster be, when all clients are content and none asks for anything.
 // Then nothing may wait that none of them waits for, and no lock be granted.
 func (s *sim) rest() {
+	s.resting = true
 	s.advance(simTransit, nil)
 	leader := s.leader()
 	if leader == nil {

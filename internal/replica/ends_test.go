@@ -58,8 +58,12 @@ func (rep *Reply) end() time.Time { return rep.At.Add(time.Duration(rep.Remainin
 // The next leader counts from when it has the entry, which may be long before the commit is
 // known to the one who stamped it.
 func TestEndCountsFromTheStampWhenAcknowledgementsAreLate(t *testing.T) {
-	const ttl, late = time.Second, 15 * testTick // too short to be a jump, long enough for an election
-	for _, first := range []bool{false, true} {
+	const late = 15 * testTick // too short to be a jump, long enough for an election
+	for _, test := range []struct {
+		first bool
+		ttl   time.Duration
+	}{{false, time.Second}, {true, time.Second}, {false, late - 2*testTick}} { // the last is over when it is answered
+		first, ttl := test.first, test.ttl
 		l := newHarness(t, 3)
 		leader, c := l.onItsWay(first, ttl)
 		stamped, acks := l.now, leader.inbox

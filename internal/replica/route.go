@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
@@ -128,6 +130,10 @@ func (r *Replica) answerWith(c *Call, res *command.Result) {
 		rep.Timed = true
 		rep.Now = r.clock.now()
 		rep.Remaining = command.Span(max(0, res.Lock.End-rep.Now))
+		if over := rep.Now - res.Lock.End; over > 0 && c.returnsGrant(res.Code) {
+			// The grant ended before this answer. Say when, or it would seem to last until now.
+			rep.At, rep.Now = rep.At.Add(-time.Duration(over)), res.Lock.End
+		}
 	}
 	r.answer(c, rep)
 }

@@ -27,10 +27,11 @@ const (
 )
 
 // bubble runs a test on a cluster of its own in virtual time. Its members tick as in production.
+// Only in "make race" do they skip idle time: there each heartbeat costs ten times as much.
 func bubble(t *testing.T, size int, test func(t *testing.T, c *testcluster.Cluster), opts ...testcluster.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, size, append(slices.Clip(opts), testcluster.WithoutRest())...)
+		c := testcluster.New(t, size, testsize.Raced(opts, append(slices.Clip(opts), testcluster.WithoutRest()))...)
 		for i := range size {
 			<-c.Node(i).Ready()
 		}

@@ -89,6 +89,9 @@ var change = regexp.MustCompile(`(?m)^(\w+)\(.*\) += (-?)\d`)
 // Then it runs the command once for each of them, and kills it there. prepare fills n1's
 // directory before each run, and check looks at it afterwards.
 func eachCrash(t *testing.T, backup string, prepare, check func(s *site)) {
+	if testing.Short() {
+		t.Skip("starts many processes")
+	}
 	strace, err := exec.LookPath("strace")
 	if err != nil || exec.Command(strace, "-o", "/dev/null", "true").Run() != nil {
 		t.Skip("needs strace")

@@ -102,6 +102,10 @@ func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error
 	return e, nil
 }
 
+// window is how many bytes of one gRPC stream may be on their way to the client. It is
+// fixed, because gRPC would send a ping after each answer to estimate it.
+const window = 1 << 20
+
 func dialOptions(cfg *Config, tap *wiretap) []grpc.DialOption {
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay = 100 * time.Millisecond
@@ -117,6 +121,8 @@ func dialOptions(cfg *Config, tap *wiretap) []grpc.DialOption {
 			grpc.MaxCallRecvMsgSize(cfg.MaxMessageSize),
 			grpc.MaxCallSendMsgSize(cfg.MaxMessageSize),
 		),
+		grpc.WithStaticStreamWindowSize(window),
+		grpc.WithStaticConnWindowSize(4 * window),
 		grpc.WithStatsHandler(tap),
 		grpc.WithDisableServiceConfig(), // repeats are this package's business
 		grpc.WithDisableRetry(),

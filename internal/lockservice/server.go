@@ -25,6 +25,9 @@ const (
 	// that uses one connection for all waits on one: its releases must find a
 	// place beside them, so that this is more than the longest queue.
 	maxStreams = 16_384
+	// window is how many bytes of one gRPC stream may be on their way. It is fixed, because
+	// gRPC would send a ping after each call of a lone caller to estimate it.
+	window = 256 << 10
 
 	// Callers in the field ping every 30 s, calls or not; more often than every
 	// minPing is abuse.
@@ -44,6 +47,8 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 		grpc.MaxRecvMsgSize(maxReceived),
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.ConnectionTimeout(opening),
+		grpc.StaticStreamWindowSize(window),
+		grpc.StaticConnWindowSize(4 * window),
 		grpc.ForceServerCodecV2(s.unread),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing, PermitWithoutStream: true}),

@@ -215,3 +215,26 @@ func TestTransferAtAnyMoment(t *testing.T) {
 		}
 	})
 }
+
+// The member that is to lead crashes while the hand-over's entry is on its way to the disks.
+func TestRefusedTransferLeavesTheLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		time.Sleep(time.Second)
+		from := c.Leader()
+		to := (from + 1) % 3
+		for i := range 3 {
+			c.DelayDisk(i, 3*tick, 0)
+		}
+		done := make(chan error, 1)
+		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
+		synctest.Wait()
+		c.Crash(to)
+		if err := <-done; !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the transfer: %v", err)
+		}
+		time.Sleep(time.Second)
+		if got := c.Leader(); got != from {
+			t.Errorf("a refused transfer has moved the leadership from member %d to %d", from, got)
+		}
+	})
+}

@@ -132,7 +132,7 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 func (r *Replica) applyBatch(b *batch) {
 	if b.term == r.term && r.leads() {
 		r.leader.applied(b)
-		if b.handsOver {
+		if b.handsOver && r.leader.handingOver { // it may have been given up meanwhile
 			r.transfer()
 		}
 	}

@@ -99,7 +99,7 @@ func (r *Replica) transfer() {
 		r.leader.transferring = true
 		return
 	}
-	r.leader.handingOver = false
+	r.leader.endHandOver()
 }
 
 // watchHandOver ends a hand-over that has no successor any more, or that raft gave up.

@@ -238,3 +238,22 @@ func TestRefusedTransferLeavesTheLeader(t *testing.T) {
 		}
 	})
 }
+
+// Two members each ask that the other one leads. They must not pass the leadership back and
+// forth until the calls time out: no lock is granted meanwhile.
+func TestOpposedTransfersEnd(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		time.Sleep(time.Second)
+		a, b := (c.Leader()+1)%3, (c.Leader()+2)%3
+		for i := range 3 {
+			c.Delay(i, (i+1)%3, 8*time.Millisecond, 0)
+			c.Delay(i, (i+2)%3, 8*time.Millisecond, 0)
+		}
+		done := make(chan error, 2)
+		go func() { done <- c.Node(a).TransferLeadership(limit(t, 3*time.Second), name(b)) }()
+		go func() { done <- c.Node(b).TransferLeadership(limit(t, 3*time.Second), name(a)) }()
+		if err := errors.Join(<-done, <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}

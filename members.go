@@ -121,7 +121,7 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	if n.cfg.Transport == nil {
 		return fmt.Errorf("%w: %w: this member was opened without a Transport and reaches nobody", ErrChangeRefused, client.ErrUnavailable)
 	}
-	return n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: membership.Add, Name: name, Address: peerAddress}})
+	return n.askCurrent(ctx, op, &membership.Request{Change: membership.Change{Kind: membership.Add, Name: name, Address: peerAddress}})
 }
 
 // RemoveMember takes a member out of the cluster for good: the one that is there
@@ -152,7 +152,7 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	if why := membership.BadName(name); why != "" {
 		return changeFault(op, "name", name, why)
 	}
-	return n.ask(ctx, op, &membership.Request{Transfer: name})
+	return n.askCurrent(ctx, op, &membership.Request{Transfer: name})
 }
 
 // maxAddressBytes bounds a peer address.
@@ -186,6 +186,15 @@ func (n *Node) ask(ctx context.Context, op string, req *membership.Request) erro
 		return changeError(op, f, err)
 	}
 	return nil
+}
+
+// askCurrent is ask after a majority has confirmed the leader. A leader answers a request that
+// needs no entry from what it knows, and it may have been replaced.
+func (n *Node) askCurrent(ctx context.Context, op string, req *membership.Request) error {
+	if err := n.local.CatchUp(ctx, op); err != nil {
+		return err
+	}
+	return n.ask(ctx, op, req)
 }
 
 // vacate removes or replaces the member that has a name now.

@@ -257,3 +257,27 @@ func TestOpposedTransfersEnd(t *testing.T) {
 		}
 	})
 }
+
+// A leader that is cut off does not know for a while that it is replaced. It must not answer
+// from the members that it knows.
+func TestReplacedLeaderConfirmsNoChange(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		old := c.Leader()
+		n := c.Node(old)
+		if err := n.AddMember(limit(t, time.Minute), "x", "mem://x"); err != nil {
+			t.Fatal(err)
+		}
+		c.SkewRate(old, -990_000) // so that it is the last to notice
+		c.Isolate(old)
+		if err := c.Node((old+1)%3).RemoveMember(limit(t, time.Minute), "x"); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.AddMember(limit(t, tick), "x", "mem://x"); err == nil {
+			t.Error("AddMember has succeeded, and the cluster has no such member")
+		}
+		if err := n.TransferLeadership(limit(t, tick), name(old)); err == nil {
+			t.Error("TransferLeadership has succeeded, and another member leads")
+		}
+		c.SkewRate(old, 0)
+	})
+}

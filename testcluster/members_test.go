@@ -281,3 +281,24 @@ func TestReplacedLeaderConfirmsNoChange(t *testing.T) {
 		c.SkewRate(old, 0)
 	})
 }
+
+// A member whose disk hangs answers heartbeats, and commits nothing. Without the healthy
+// follower the cluster would stop, and could not take the removal back.
+func TestRemoveRefusedWhileADiskHangs(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		lead := c.Leader()
+		hung, healthy := (lead+1)%3, (lead+2)%3
+		c.HangDisk(hung)
+		held := hold(t, c.ClientOn(lead), "lock", "owner")
+		time.Sleep(time.Second) // until that is noticed
+		if err := c.Node(lead).RemoveMember(limit(t, time.Second), name(healthy)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the removal: %v", err)
+		}
+		give(t, c.ClientOn(lead), held)
+		c.MendDisk(hung)
+		time.Sleep(time.Second)
+		if err := c.Node(lead).RemoveMember(limit(t, time.Minute), name(healthy)); err != nil {
+			t.Errorf("when the disk works again: %v", err)
+		}
+	})
+}

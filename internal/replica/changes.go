@@ -14,6 +14,17 @@ type changes struct {
 	flight  *proposedChange
 	handing *Call // the request for which the leadership is being transferred
 	dirty   bool  // something has happened that may matter to those that wait
+
+	// Two earlier commit indexes. A member that lacks the older one does not keep up.
+	older, newer uint64
+}
+
+// noteCommit remembers the commit index once in two election timeouts. That is how long a
+// write may take before the disk counts as hanging.
+func (ch *changes) noteCommit(commit uint64, tick, electionTicks int) {
+	if tick%(2*electionTicks) == 0 {
+		ch.older, ch.newer = ch.newer, commit
+	}
 }
 
 // proposedChange is a change that is not applied yet.

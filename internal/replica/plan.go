@@ -12,6 +12,8 @@ type planner struct {
 	self   uint64
 	links  *links
 	tick   int
+	// behind: these members may answer, but cannot help to commit. Their disks may hang.
+	behind map[uint64]bool
 	// isNew: this leader may not have heard from all members that are up.
 	isNew bool
 	// demotes: all members know Demote.
@@ -146,7 +148,7 @@ func (p *planner) losesQuorum(gone *membership.Member) *failure.Failure {
 			continue
 		}
 		left++
-		if m.Node == p.self || p.links.reaches(m.Node, p.tick) {
+		if m.Node == p.self || p.links.reaches(m.Node, p.tick) && !p.behind[m.Node] {
 			here++
 		}
 	}
@@ -154,7 +156,7 @@ func (p *planner) losesQuorum(gone *membership.Member) *failure.Failure {
 		return notNow("member %q is the only one that votes: add another one first", gone.Name)
 	}
 	if here <= left/2 {
-		return notNow("without member %q, %d of %d voting members can be reached, which is no majority: bring the others back first", gone.Name, here, left)
+		return notNow("without member %q, %d of %d voting members can be reached and keep up, which is no majority: bring the others back first", gone.Name, here, left)
 	}
 	return nil
 }

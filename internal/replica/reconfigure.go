@@ -63,7 +63,7 @@ func (r *Replica) mayChange() bool {
 // process takes the next step for one request. False means that the request waits on.
 func (r *Replica) process(c *Call) bool {
 	plan := planner{
-		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks,
+		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(),
 		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
 	}
 	switch next := plan.next(c.Change); {
@@ -84,6 +84,15 @@ func (r *Replica) process(c *Call) bool {
 		return false
 	}
 	return true
+}
+
+// behind returns the members that lack entries which were committed long ago.
+func (r *Replica) behind() map[uint64]bool {
+	nodes := map[uint64]bool{}
+	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) {
+		nodes[node] = pr.Match < r.changes.older
+	})
+	return nodes
 }
 
 // proposeChange puts a change into the log. asker is nil if nobody asked for it.

@@ -195,6 +195,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.dispatch(r.forwards.expire(r.moment))
 	r.expireReads()
 	r.dispatch(r.changes.expire(r.moment))
+	r.changes.noteCommit(r.commit, r.ticks, r.cfg.ElectionTicks)
 	r.dropSilent()
 	r.retryHeld()
 	r.watchHandOver()

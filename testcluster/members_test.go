@@ -215,3 +215,90 @@ func TestTransferAtAnyMoment(t *testing.T) {
 		}
 	})
 }
+
+// The member that is to lead crashes while the hand-over's entry is on its way to the disks.
+func TestRefusedTransferLeavesTheLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		time.Sleep(time.Second)
+		from := c.Leader()
+		to := (from + 1) % 3
+		for i := range 3 {
+			c.DelayDisk(i, 3*tick, 0)
+		}
+		done := make(chan error, 1)
+		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
+		synctest.Wait()
+		c.Crash(to)
+		if err := <-done; !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the transfer: %v", err)
+		}
+		time.Sleep(time.Second)
+		if got := c.Leader(); got != from {
+			t.Errorf("a refused transfer has moved the leadership from member %d to %d", from, got)
+		}
+	})
+}
+
+// Two members each ask that the other one leads. They must not pass the leadership back and
+// forth until the calls time out: no lock is granted meanwhile.
+func TestOpposedTransfersEnd(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		time.Sleep(time.Second)
+		a, b := (c.Leader()+1)%3, (c.Leader()+2)%3
+		for i := range 3 {
+			c.Delay(i, (i+1)%3, 8*time.Millisecond, 0)
+			c.Delay(i, (i+2)%3, 8*time.Millisecond, 0)
+		}
+		done := make(chan error, 2)
+		go func() { done <- c.Node(a).TransferLeadership(limit(t, 3*time.Second), name(b)) }()
+		go func() { done <- c.Node(b).TransferLeadership(limit(t, 3*time.Second), name(a)) }()
+		if err := errors.Join(<-done, <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A leader that is cut off does not know for a while that it is replaced. It must not answer
+// from the members that it knows.
+func TestReplacedLeaderConfirmsNoChange(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		old := c.Leader()
+		n := c.Node(old)
+		if err := n.AddMember(limit(t, time.Minute), "x", "mem://x"); err != nil {
+			t.Fatal(err)
+		}
+		c.SkewRate(old, -990_000) // so that it is the last to notice
+		c.Isolate(old)
+		if err := c.Node((old+1)%3).RemoveMember(limit(t, time.Minute), "x"); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.AddMember(limit(t, tick), "x", "mem://x"); err == nil {
+			t.Error("AddMember has succeeded, and the cluster has no such member")
+		}
+		if err := n.TransferLeadership(limit(t, tick), name(old)); err == nil {
+			t.Error("TransferLeadership has succeeded, and another member leads")
+		}
+		c.SkewRate(old, 0)
+	})
+}
+
+// A member whose disk hangs answers heartbeats, and commits nothing. Without the healthy
+// follower the cluster would stop, and could not take the removal back.
+func TestRemoveRefusedWhileADiskHangs(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		lead := c.Leader()
+		hung, healthy := (lead+1)%3, (lead+2)%3
+		c.HangDisk(hung)
+		held := hold(t, c.ClientOn(lead), "lock", "owner")
+		time.Sleep(time.Second) // until that is noticed
+		if err := c.Node(lead).RemoveMember(limit(t, time.Second), name(healthy)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the removal: %v", err)
+		}
+		give(t, c.ClientOn(lead), held)
+		c.MendDisk(hung)
+		time.Sleep(time.Second)
+		if err := c.Node(lead).RemoveMember(limit(t, time.Minute), name(healthy)); err != nil {
+			t.Errorf("when the disk works again: %v", err)
+		}
+	})
+}

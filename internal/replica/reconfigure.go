@@ -28,7 +28,7 @@ func (r *Replica) processChanges() {
 		ch.handing = nil
 		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
 	}
-	for _, c := range ch.takeWaiting() {
+	for _, c := range handOversLast(ch.takeWaiting(), r.roster.NameOf(r.cfg.Self)) {
 		switch {
 		case r.givenUp(c):
 			r.abandon(c)
@@ -41,6 +41,20 @@ func (r *Replica) processChanges() {
 	}
 }
 
+// handOversLast moves the requests that need another leader to the end. Otherwise two leaders
+// could hand over to each other for ever, each before it looks at the request that it can fulfil.
+func handOversLast(calls []*Call, leader string) []*Call {
+	var first, last []*Call
+	for _, c := range calls {
+		if c.Change.Unseats(leader) {
+			last = append(last, c)
+		} else {
+			first = append(first, c)
+		}
+	}
+	return append(first, last...)
+}
+
 // mayChange reports whether a change may be proposed now.
 func (r *Replica) mayChange() bool {
 	return r.leader.serving() && !r.leader.handingOver && !r.proposals.refused && r.changes.flight == nil
@@ -49,7 +63,7 @@ func (r *Replica) mayChange() bool {
 // process takes the next step for one request. False means that the request waits on.
 func (r *Replica) process(c *Call) bool {
 	plan := planner{
-		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks,
+		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(),
 		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
 	}
 	switch next := plan.next(c.Change); {
@@ -70,6 +84,15 @@ func (r *Replica) process(c *Call) bool {
 		return false
 	}
 	return true
+}
+
+// behind returns the members that lack entries which were committed long ago.
+func (r *Replica) behind() map[uint64]bool {
+	nodes := map[uint64]bool{}
+	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) {
+		nodes[node] = pr.Match < r.changes.older
+	})
+	return nodes
 }
 
 // proposeChange puts a change into the log. asker is nil if nobody asked for it.

@@ -2,6 +2,7 @@ package embed_test
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -34,12 +35,16 @@ func BenchmarkBesideABadClient(b *testing.B) {
 		{"nobody", func(ctx context.Context, _ *grpc.ClientConn) { <-ctx.Done() }, 0},
 		{"garbage", sendGarbage, 0},
 		{"never reads", neverRead, 0},
-		{"flood with a limit", flood, 300},
-		{"flood", flood, 0},
+		{"refused tries", flood(tryHeldLock), 0},
+		{"pairs with a limit", flood(takeAndRelease), 300},
+		{"pairs", flood(takeAndRelease), 0},
 	} {
 		b.Run(bad.name, func(b *testing.B) {
 			leader := startBenchCluster(b, func(cfg *embed.Config) { cfg.Authorize = limitEve(bad.rate) })
 			c := dialBench(b, leader, client.StreamOn)
+			if _, err := c.Acquire(b.Context(), &client.AcquireRequest{LockID: "held", ClientID: "me", TTL: 5 * time.Minute}); err != nil {
+				b.Fatal(err)
+			}
 			conn, err := grpc.NewClient(leader.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent("eve"))
 			if err != nil {
 				b.Fatal(err)
@@ -130,21 +135,40 @@ func neverRead(ctx context.Context, conn *grpc.ClientConn) {
 	sendUntilItEnds(ctx, conn, items)
 }
 
-// flood keeps a stream's window full of valid acquires.
-func flood(ctx context.Context, conn *grpc.ClientConn) {
-	stream := callstream.Open(ctx, conn, func(_, _ string) error { return nil })
-	defer func() { <-stream.Done() }()
-	var callers sync.WaitGroup
-	for i := range 1024 {
-		callers.Go(func() {
-			for name := fmt.Sprint("eve-", i); ctx.Err() == nil; {
-				if call := stream.Start(&callstream.Request{Kind: callstream.Acquire, LockID: name, ClientID: "eve"}); call != nil {
-					call.Wait(ctx)
-				} else {
-					<-time.After(10 * time.Millisecond) // it is not open yet
-				}
+// flood keeps a stream's window full of valid calls.
+func flood(step func(call caller, name string)) func(context.Context, *grpc.ClientConn) {
+	return func(ctx context.Context, conn *grpc.ClientConn) {
+		stream := callstream.Open(ctx, conn, func(_, _ string) error { return nil })
+		defer func() { <-stream.Done() }()
+		call := func(req *callstream.Request) callstream.Reply {
+			c := stream.Start(req)
+			if c == nil {
+				<-time.After(10 * time.Millisecond) // it is not open yet
+			} else if c.Wait(ctx) {
+				return c.Reply
 			}
-		})
+			return callstream.Reply{}
+		}
+		var callers sync.WaitGroup
+		for range 1024 {
+			callers.Go(func() {
+				for name := rand.Text(); ctx.Err() == nil; {
+					step(call, name)
+				}
+			})
+		}
+		callers.Wait()
 	}
-	callers.Wait()
+}
+
+type caller func(*callstream.Request) callstream.Reply
+
+func tryHeldLock(call caller, name string) {
+	call(&callstream.Request{Kind: callstream.Acquire, LockID: "held", ClientID: name})
+}
+
+func takeAndRelease(call caller, name string) {
+	if got := call(&callstream.Request{Kind: callstream.Acquire, LockID: name, ClientID: name}); got.Kind == callstream.Granted {
+		call(&callstream.Request{Kind: callstream.Release, LockID: name, ClientID: name, Version: got.Version})
+	}
 }

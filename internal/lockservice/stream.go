@@ -3,7 +3,6 @@ package lockservice
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,6 +44,8 @@ type streams struct {
 	service *Service
 	server  callstream.Server
 	methods [callstream.Renew + 1]streamMethod // by kind
+
+	successes atomic.Int64
 }
 
 // Open serves one stream. The cluster is checked once: a member's id never changes.
@@ -63,7 +64,8 @@ func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	}
 	leaving, leave := context.WithCancel(s.leaving)
 	defer leave()
-	return f.server.Serve(wire, &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave}, leaving.Done())
+	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &f.successes}}
+	return f.server.Serve(wire, calls, leaving.Done())
 }
 
 // streamCalls makes the calls of one stream. Each takes the steps of a unary call.
@@ -72,12 +74,7 @@ type streamCalls struct {
 	caller   guard.Call  // without a method and a lock
 	leave    func()      // ends the stream
 	stranger atomic.Bool // the gate no longer accepts the caller
-
-	refusals struct {
-		sync.Mutex
-		since time.Time
-		count int
-	}
+	brake    brake
 }
 
 // Headers implements callstream.Handler.
@@ -102,7 +99,18 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	case callstream.Declined:
 		code = codes.Unavailable
 	}
-	method.counter.finish(code, clock.Now().Sub(begun))
+	now := clock.Now()
+	method.counter.finish(code, now.Sub(begun))
+	switch {
+	case reply.Kind == callstream.Granted || reply.Kind == callstream.Released:
+		c.brake.succeeded()
+	case reply.Kind == callstream.Refused && req.Kind == callstream.Acquire && !req.Wait:
+		delay := c.brake.refused(now)
+		if req.Within > 0 { // the refusal must not become a timeout
+			delay = min(delay, req.Within/2-now.Sub(begun))
+		}
+		c.service.delay(ctx, delay)
+	}
 	return reply
 }
 
@@ -138,12 +146,7 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 	return reply
 }
 
-// promptRefusals is how many refusals of the gate a stream gets at once in a second.
-const promptRefusals = 100
-
-// notAdmitted is the reply to a call that the gate has refused. After many of them, it waits
-// until the second is over. The call keeps its tag meanwhile, so a client that ignores its
-// limits cannot keep the member busy with refusals.
+// notAdmitted is the reply to a call that the gate has refused.
 func (c *streamCalls) notAdmitted(ctx context.Context, err error) callstream.Reply {
 	s := c.service
 	if errors.Is(err, guard.ErrUnknownCaller) {
@@ -152,29 +155,22 @@ func (c *streamCalls) notAdmitted(ctx context.Context, err error) callstream.Rep
 		c.leave()
 		return callstream.Reply{Kind: callstream.Declined}
 	}
-	if delay := c.countRefusal(s.clock.Now()); delay > 0 {
-		timer := s.clock.NewTimer(delay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-		case <-s.leaving.Done():
-		}
-	}
+	s.delay(ctx, c.brake.denied(s.clock.Now()))
 	return callstream.Reply{Kind: callstream.Failed, Error: s.detailOf(err)}
 }
 
-func (c *streamCalls) countRefusal(now time.Time) (delay time.Duration) {
-	r := &c.refusals
-	r.Lock()
-	defer r.Unlock()
-	if now.Sub(r.since) >= time.Second {
-		r.since, r.count = now, 0
+// delay holds a reply back, unless the call or the service ends.
+func (s *Service) delay(ctx context.Context, d time.Duration) {
+	if d <= 0 {
+		return
 	}
-	if r.count++; r.count <= promptRefusals {
-		return 0
+	timer := s.clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	case <-s.leaving.Done():
 	}
-	return time.Second - now.Sub(r.since)
 }
 
 // detailIn returns the detail of an error of statusOf.

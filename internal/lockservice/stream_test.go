@@ -389,6 +389,40 @@ func TestRefusalsOnAStreamAreSlowedDown(t *testing.T) {
 	})
 }
 
+func TestTriesThatFailAgainAndAgainAreSlowedDown(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		spinner, other := p.dial(client.StreamOn), p.dial(client.StreamOn)
+		try := &client.AcquireRequest{LockID: "held", ClientID: "spinner"}
+		if _, err := other.Acquire(t.Context(), &client.AcquireRequest{LockID: "held", ClientID: "other", TTL: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		refuse := func(ctx context.Context, tries int, want time.Duration, when string) {
+			t.Helper()
+			begun := time.Now()
+			for range tries {
+				if _, err := spinner.Acquire(ctx, try); !errors.Is(err, client.ErrLockHeld) {
+					t.Fatalf("%s: the error is %v", when, err)
+				}
+			}
+			if took := time.Since(begun); took != want {
+				t.Fatalf("%s: %d tries took %v, want %v", when, tries, took, want)
+			}
+		}
+		ctx := t.Context()
+		refuse(ctx, 1010, 0, "alone")
+		p.cycle(ctx, spinner)
+		refuse(ctx, 21, 0, "alone, with successes of its own")
+		p.cycle(ctx, other)
+		p.cycle(ctx, spinner)
+		refuse(ctx, 29, 0, "as far as six successes allow")
+		limited, cancel := context.WithTimeout(ctx, 400*time.Millisecond)
+		defer cancel()
+		refuse(limited, 1, 200*time.Millisecond, "with a deadline")
+		refuse(ctx, 1, 800*time.Millisecond, "without a deadline")
+		refuse(ctx, 1, 0, "in the next second")
+	})
+}
+
 // A panic, or a caller that is no longer known, costs what it costs a unary call.
 func TestGateDecidesEachCallOnAStream(t *testing.T) {
 	withPort(t, func(t *testing.T, p *port) {

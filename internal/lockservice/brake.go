@@ -1,0 +1,69 @@
+package lockservice
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// How many refusals a stream gets at once in a second.
+const (
+	promptDenials  = 100  // by the gate
+	promptRefusals = 1000 // by the lock table
+	// Each call that succeeds earns this many more refusals by the lock table.
+	refusalsPerSuccess = 10
+)
+
+// brake slows down a stream whose calls are refused again and again. It delays the replies
+// until the second is over. A call keeps its tag meanwhile, so the stream runs out of tags.
+type brake struct {
+	all *atomic.Int64 // the successes of all streams
+
+	mu struct {
+		sync.Mutex
+		since time.Time // the start of the second
+		// What this stream has had in that second.
+		successes, denials, refusals int64
+		allBefore                    int64 // the value of all at its start
+	}
+}
+
+func (b *brake) succeeded() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.all.Add(1)
+	b.mu.successes++
+}
+
+// denied counts a call that the gate has refused, and returns the delay of its reply.
+func (b *brake) denied(now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	left := b.leftOfSecond(now)
+	if b.mu.denials++; b.mu.denials <= promptDenials {
+		return 0
+	}
+	return left
+}
+
+// refused counts a try that the lock table has refused, and returns the delay of its reply.
+// There is none while no other stream needs the member.
+func (b *brake) refused(now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	left := b.leftOfSecond(now)
+	alone := b.all.Load()-b.mu.allBefore == b.mu.successes
+	if b.mu.refusals++; alone || b.mu.refusals <= promptRefusals+refusalsPerSuccess*b.mu.successes {
+		return 0
+	}
+	return left
+}
+
+// leftOfSecond begins a new second if the last one is over. b.mu is held.
+func (b *brake) leftOfSecond(now time.Time) time.Duration {
+	if now.Sub(b.mu.since) >= time.Second {
+		b.mu.since, b.mu.allBefore = now, b.all.Load()
+		b.mu.successes, b.mu.denials, b.mu.refusals = 0, 0, 0
+	}
+	return time.Second - now.Sub(b.mu.since)
+}

@@ -104,6 +104,7 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 	case f.Closed:
 		return false
 	case f.Interrupted:
+		r.tries = 0 // it had reached the queue, so its earlier failures are over
 		r.patience = time.Duration(cmd.Timeout) + r.member.cfg.RequestTimeout
 		return true
 	case !cmd.Wait && waited >= r.member.cfg.RequestTimeout:

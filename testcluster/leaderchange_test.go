@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -25,5 +26,22 @@ func TestWaitOutlivesManyLeaders(t *testing.T) {
 		}
 		give(t, c.Client(), first)
 		granted(t, wait, 0)
+	})
+}
+
+// A wait that has lost its leader waits for the next one once, not once for each retry.
+func TestWaitWithoutALeaderEndsInTime(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const waitTimeout, requestTimeout = 10 * time.Second, 30 * time.Second
+		hold(t, c.Client(), "a", "first")
+		begun := time.Now()
+		wait := waiting(t.Context(), c.ClientOn(follower(c)), client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: waitTimeout})
+		apart(c)
+		got := <-wait
+		if !errors.Is(got.err, client.ErrOutcomeUnknown) {
+			t.Error(got.err)
+		}
+		within(t, "the call", got.at.Sub(begun), waitTimeout, waitTimeout+requestTimeout+time.Second)
+		c.Heal()
 	})
 }

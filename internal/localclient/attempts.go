@@ -66,6 +66,7 @@ type repeats struct {
 	begun    time.Time // of the first attempt
 	tries    int
 	unsure   bool // an attempt may have been applied
+	queued   bool // an attempt has stood in the lock's queue
 }
 
 // note takes a failure in, and returns what it means after those before it.
@@ -92,22 +93,25 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 // again reports whether the call may be made again. One whose wait was
 // interrupted always may: it keeps its place, and what is left of its wait.
 func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
-	waited := r.member.life.Clock.Now().Sub(r.begun)
+	waited, limit := r.member.life.Clock.Now().Sub(r.begun), r.member.cfg.RequestTimeout
 	if cmd.Wait {
 		wanted := r.timeout
 		if wanted == 0 {
 			wanted = command.Span(r.member.cfg.Limits.DefaultWait)
 		}
 		cmd.Timeout = max(wanted-command.Span(waited), minWait)
+		waited -= time.Duration(wanted) // RequestTimeout does not count the wait
+	}
+	if r.queued = r.queued || f.Interrupted; r.queued {
+		r.patience = time.Duration(cmd.Timeout) + limit
 	}
 	switch {
 	case f.Closed:
 		return false
 	case f.Interrupted:
 		r.tries = 0 // it had reached the queue, so its earlier failures are over
-		r.patience = time.Duration(cmd.Timeout) + r.member.cfg.RequestTimeout
 		return true
-	case !cmd.Wait && waited >= r.member.cfg.RequestTimeout:
+	case waited >= limit:
 		return false
 	}
 	return r.tries < r.policy.MaxRetries && slices.Contains(r.policy.RetryableErrors, f.Code)

@@ -2,9 +2,12 @@ package testcluster_test
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -44,4 +47,24 @@ func TestWaitWithoutALeaderEndsInTime(t *testing.T) {
 		within(t, "the call", got.at.Sub(begun), waitTimeout, waitTimeout+requestTimeout+time.Second)
 		c.Heal()
 	})
+}
+
+// After a leader change, all waits return at once. They may be more than Limits.Pending.
+func TestWaitersAreNoLoadOverALeaderChange(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "a", "first")
+		var waits []<-chan outcome
+		for i := range 30 {
+			waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
+		}
+		before := queueOf(t, cl, "a")
+		c.TransferLeadership((c.Leader() + 2) % 3)
+		time.Sleep(11 * time.Second) // places that nobody has claimed are gone
+		for _, wait := range waits {
+			stillWaits(t, wait)
+		}
+		if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
+			t.Errorf("the queue was %v, and is %v", before, after)
+		}
+	}, testcluster.WithLimits(raftlock.Limits{Pending: 4}))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -67,4 +68,28 @@ func TestWaitersAreNoLoadOverALeaderChange(t *testing.T) {
 			t.Errorf("the queue was %v, and is %v", before, after)
 		}
 	}, testcluster.WithLimits(raftlock.Limits{Pending: 4}))
+}
+
+// The first attempt is lost, and the waiter gets the lock before the second.
+func TestCancelWaitThatComesTooLate(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		near, there := c.ClientOn(c.Leader()), follower(c)
+		first := hold(t, near, "a", "first")
+		if _, err := near.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "me"}); err != nil {
+			t.Fatal(err)
+		}
+		c.Isolate(there)
+		done := make(chan error, 1)
+		go func() {
+			_, err := c.ClientOn(there).CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "a", ClientID: "me"})
+			done <- err
+		}()
+		synctest.Wait()
+		give(t, near, first)
+		time.Sleep(time.Second)
+		c.Heal()
+		if err, owner := <-done, look(t, near, "a").OwnerID; !errors.Is(err, client.ErrNotWaiting) || owner != "me" {
+			t.Errorf("CancelWait returns %v, and %q holds the lock", err, owner)
+		}
+	})
 }

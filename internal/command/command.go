@@ -168,6 +168,12 @@ func (r *Result) ShowsNoGrant() bool {
 	return false
 }
 
+// ShowsCancelled reports whether a repeated Cancel was refused because an earlier attempt
+// has ended the wait. If the waiter holds the lock, its turn came first.
+func (r *Result) ShowsCancelled(c *Command) bool {
+	return r.Code == pb.ErrorCode_NOT_WAITING && (r.Lock.Owner != c.Client || r.Lock.Request != "")
+}
+
 // ShowsGrantTo reports whether a repeated Enqueue was refused because an earlier attempt
 // got the lock.
 func (r *Result) ShowsGrantTo(c *Command) bool {

@@ -93,3 +93,20 @@ func TestCancelWaitThatComesTooLate(t *testing.T) {
 		}
 	})
 }
+
+// The leader hears nobody while a grant is on its way. The next leader gives the lock away.
+func TestGrantOfADeposedLeaderEndsBeforeTheNext(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, other := c.Leader(), follower(c)
+		c.Cut(testcluster.Everyone, leader)
+		slow := waiting(t.Context(), c.ClientOn(leader), client.AcquireRequest{LockID: "a", ClientID: "slow", TTL: time.Second})
+		time.Sleep(3 * time.Second)
+		hold(t, c.ClientOn(other), "a", "next")
+		taken := time.Now()
+		time.Sleep(time.Second)
+		c.Heal()
+		if over := granted(t, slow, 10*time.Second).ExpiresAt.Sub(taken); over > 0 {
+			t.Errorf("the grant is said to end %v after another got the lock", over)
+		}
+	})
+}

@@ -122,12 +122,12 @@ func (r *Replica) Leave(c *Call, how frame.Departure) {
 // answerWith answers a call with a result of the table. Only a leader that serves
 // can say how long a grant still lasts.
 func (r *Replica) answerWith(c *Call, res *command.Result) {
-	rep := Reply{Result: *res, At: r.now}
+	rep := Reply{Result: *res, At: c.arrived} // a grant may have ended since, but not before
 	if res.Code == pb.ErrorCode_LOCK_HELD {
 		rep.Usual = r.table.UsualHold(res.Lock.ID)
 	}
 	if r.leader.serving() {
-		rep.Timed = true
+		rep.Timed, rep.At = true, r.now
 		rep.Now = r.clock.now()
 		rep.Remaining = command.Span(max(0, res.Lock.End-rep.Now))
 		if over := rep.Now - res.Lock.End; over > 0 && c.returnsGrant(res.Code) {

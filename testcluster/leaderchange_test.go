@@ -1,0 +1,112 @@
+package testcluster_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// Each time, the old leader still sends the wait back, and does not hear its return.
+// That costs a retry. A wait that has its place again must have all retries again.
+func TestWaitOutlivesManyLeaders(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		first := hold(t, c.Client(), "a", "first")
+		wait := waiting(t.Context(), c.ClientOn(0), client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
+		for range client.DefaultRetryPolicy().MaxRetries + 2 {
+			c.TransferLeadership(1)
+			time.Sleep(time.Second)
+			c.Cut(testcluster.Everyone, 1)
+			time.Sleep(time.Second)
+			c.Heal()
+			time.Sleep(2 * time.Second)
+			stillWaits(t, wait)
+		}
+		give(t, c.Client(), first)
+		granted(t, wait, 0)
+	})
+}
+
+// A wait that has lost its leader waits for the next one once, not once for each retry.
+func TestWaitWithoutALeaderEndsInTime(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const waitTimeout, requestTimeout = 10 * time.Second, 30 * time.Second
+		hold(t, c.Client(), "a", "first")
+		begun := time.Now()
+		wait := waiting(t.Context(), c.ClientOn(follower(c)), client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: waitTimeout})
+		apart(c)
+		got := <-wait
+		if !errors.Is(got.err, client.ErrOutcomeUnknown) {
+			t.Error(got.err)
+		}
+		within(t, "the call", got.at.Sub(begun), waitTimeout, waitTimeout+requestTimeout+time.Second)
+		c.Heal()
+	})
+}
+
+// After a leader change, all waits return at once. They may be more than Limits.Pending.
+func TestWaitersAreNoLoadOverALeaderChange(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "a", "first")
+		var waits []<-chan outcome
+		for i := range 30 {
+			waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
+		}
+		before := queueOf(t, cl, "a")
+		c.TransferLeadership((c.Leader() + 2) % 3)
+		time.Sleep(11 * time.Second) // places that nobody has claimed are gone
+		for _, wait := range waits {
+			stillWaits(t, wait)
+		}
+		if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
+			t.Errorf("the queue was %v, and is %v", before, after)
+		}
+	}, testcluster.WithLimits(raftlock.Limits{Pending: 4}))
+}
+
+// The first attempt is lost, and the waiter gets the lock before the second.
+func TestCancelWaitThatComesTooLate(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		near, there := c.ClientOn(c.Leader()), follower(c)
+		first := hold(t, near, "a", "first")
+		if _, err := near.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "me"}); err != nil {
+			t.Fatal(err)
+		}
+		c.Isolate(there)
+		done := make(chan error, 1)
+		go func() {
+			_, err := c.ClientOn(there).CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "a", ClientID: "me"})
+			done <- err
+		}()
+		synctest.Wait()
+		give(t, near, first)
+		time.Sleep(time.Second)
+		c.Heal()
+		if err, owner := <-done, look(t, near, "a").OwnerID; !errors.Is(err, client.ErrNotWaiting) || owner != "me" {
+			t.Errorf("CancelWait returns %v, and %q holds the lock", err, owner)
+		}
+	})
+}
+
+// The leader hears nobody while a grant is on its way. The next leader gives the lock away.
+func TestGrantOfADeposedLeaderEndsBeforeTheNext(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, other := c.Leader(), follower(c)
+		c.Cut(testcluster.Everyone, leader)
+		slow := waiting(t.Context(), c.ClientOn(leader), client.AcquireRequest{LockID: "a", ClientID: "slow", TTL: time.Second})
+		time.Sleep(3 * time.Second)
+		hold(t, c.ClientOn(other), "a", "next")
+		taken := time.Now()
+		time.Sleep(time.Second)
+		c.Heal()
+		if over := granted(t, slow, 10*time.Second).ExpiresAt.Sub(taken); over > 0 {
+			t.Errorf("the grant is said to end %v after another got the lock", over)
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -150,6 +151,20 @@ func (s *supervisor) abandon() {
 
 func (s *supervisor) run() (Result, error) {
 	defer s.alarm.close()
+	s.attend()
+	// The watchdog goes first: until the command is reaped, the number of its group
+	// belongs to nobody else.
+	if s.dismissWatchdog() && s.reason == ByItself {
+		// The command has not ended by itself after all, so its daemons must end too.
+		s.stop(OutOfTime)
+		s.look()
+		s.attend()
+	}
+	return s.finish()
+}
+
+// attend handles events until nobody of the family runs any more.
+func (s *supervisor) attend() {
 	for !s.over {
 		if err := s.alarm.set(s.next()); err != nil {
 			s.begin(Unwatched)
@@ -179,7 +194,6 @@ func (s *supervisor) run() (Result, error) {
 		}
 		s.look()
 	}
-	return s.finish()
 }
 
 // next is when there will be something to do.
@@ -271,18 +285,19 @@ func (s *supervisor) gone(daemons bool) bool {
 	return false
 }
 
-// finish lets go of the watchdog first: until the command is reaped, the number
-// of its group belongs to nobody else.
-func (s *supervisor) finish() (Result, error) {
-	if s.said != nil {
-		for _, word := range s.dog.dismiss() {
-			if word == saidEnding && s.reason == ByItself {
-				s.reason = OutOfTime
-			}
-		}
-	} else {
+// dismissWatchdog ends the watchdog. It reports whether the watchdog had begun to end
+// the command, and the supervisor had not heard that yet.
+func (s *supervisor) dismissWatchdog() (ending bool) {
+	if s.said == nil {
 		_ = s.dog.orders.Close() // nobody reads it
+		return false
 	}
+	s.said = nil
+	return slices.Contains(s.dog.dismiss(), saidEnding)
+}
+
+// finish reaps the command, and takes the terminal back.
+func (s *supervisor) finish() (Result, error) {
 	state, err := s.child.reap()
 	killed := err == nil && !state.Exited()
 	s.leaveTerminal(killed || s.reason != ByItself)

@@ -2,6 +2,7 @@ package supervise
 
 import (
 	"os"
+	"slices"
 	"testing"
 	"time"
 )
@@ -41,5 +42,47 @@ func TestDaemonIsEndedIfTheWatchdogIsHeardLate(t *testing.T) {
 	if p := r.child(daemon.pid); p.started == daemon.started && !p.ended() {
 		t.Error("the daemon runs without the lock")
 		s.family.kill(true)
+	}
+}
+
+// Each process of a job starts the next and ends at once. So the job's group has no
+// leader, and the process table rarely shows one of them alive.
+func TestChainInAnotherGroupIsEnded(t *testing.T) {
+	t.Parallel()
+	// After a failure, the removal of the directory ends the chain.
+	const script = "echo 'trap \"\" TERM; sh chain &' >chain\nbash -c 'set -m; sh chain & wait'\n"
+	for name, j := range map[string]job{
+		"left behind": {Script: script + "say ready"},
+		"lost":        {Script: script + forever, LostLater: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			j.TTL, j.Grace = long, 20*time.Millisecond
+			r := start(t, j)
+			r.hears("ready")
+			r.result()
+			r.died()
+		})
+	}
+}
+
+// A member that has ended stands for its group, in which it may have left a child.
+func TestTargetsOfASignal(t *testing.T) {
+	const command = 1 << 30 // above every real pid
+	f := family{group: command, known: map[int]int{}}
+	table := map[int]process{}
+	for _, p := range []process{
+		{pid: command, group: command},
+		{pid: command + 2, parent: command, group: command + 1, state: 'Z'}, // the leader is gone
+		{pid: command + 3, group: command + 3},                              // a stranger
+		{pid: command + 4, parent: command, group: command + 3},
+		{pid: command + 5, parent: command, group: command + 3, state: 'Z'},
+		{pid: command + 6, parent: command, group: -1, state: 'X'},
+		{pid: command + 7, parent: command, group: 0}, // of another PID namespace
+	} {
+		table[p.pid] = p
+	}
+	want := []int{-(command + 1), -command, command + 4, command + 7}
+	if got := f.targets(table, true); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
 	}
 }

@@ -142,23 +142,49 @@ func (f family) freeze() {
 }
 
 // signal looks first and sends then: a signal may end the parent through which a
-// member is found. It sends to a whole group if a member has made that group,
-// because no fork escapes such a signal.
+// member is found.
 func (f family) signal(daemons bool, signals ...unix.Signal) {
 	targets := []int{-f.group}
-	for _, p := range f.left(daemons) {
-		target := p.pid
-		if _, ours := f.known[p.group]; ours || p.group == f.group {
-			target = -p.group
-		}
-		targets = append(targets, target)
+	if table, err := processes(); err == nil {
+		targets = f.targets(table, daemons)
 	}
-	slices.Sort(targets)
-	for _, target := range slices.Compact(targets) {
+	for _, target := range targets {
 		for _, sig := range signals {
 			_ = unix.Kill(target, sig) // ESRCH: it has ended; EPERM: it has changed its user
 		}
 	}
+}
+
+// targets lists whom to signal, groups as negative numbers. It takes a whole group if a
+// member has made it or only members are in it, because no fork escapes such a signal.
+// Members that have ended count too: their children may be missing in the table.
+func (f family) targets(table map[int]process, daemons bool) []int {
+	f.living(table)
+	foreign := map[int]bool{}
+	for _, p := range table {
+		if !f.knows(p) {
+			foreign[p.group] = true
+		}
+	}
+	targets := []int{-f.group}
+	for pid := range f.known {
+		p := table[pid]
+		_, made := f.known[p.group]
+		switch {
+		case !daemons && f.isDaemon(p, table):
+		case p.group > 1 && (made || p.group == f.group || !foreign[p.group]): // kill(-1) means everybody
+			targets = append(targets, -p.group)
+		case !p.ended():
+			targets = append(targets, pid)
+		}
+	}
+	slices.Sort(targets)
+	return slices.Compact(targets)
+}
+
+// isDaemon reports whether a member is outside the group and this process's session.
+func (f family) isDaemon(p process, table map[int]process) bool {
+	return p.group != f.group && p.session != table[os.Getpid()].session
 }
 
 // left lists who still runs. When the table cannot be read, the group alone
@@ -171,7 +197,5 @@ func (f family) left(daemons bool) []process {
 		}
 		return []process{{pid: f.group, group: f.group}}
 	}
-	return slices.DeleteFunc(f.living(table), func(p process) bool {
-		return !daemons && p.group != f.group && p.session != table[os.Getpid()].session
-	})
+	return slices.DeleteFunc(f.living(table), func(p process) bool { return !daemons && f.isDaemon(p, table) })
 }

@@ -275,7 +275,11 @@ func (s *supervisor) look() {
 // table was read may be missing in it. But then a parent has ended since, and
 // waits for its end to be noted, here, as there is nobody else to do it.
 func (s *supervisor) gone(daemons bool) bool {
-	for len(s.family.left(daemons)) == 0 {
+	// Two looks at most: a family that keeps forking must not put off its signals.
+	for range 2 {
+		if len(s.family.left(daemons)) > 0 {
+			return false
+		}
 		if s.reapOrphans() == 0 {
 			// Of a group that /proc hides (hidepid), nobody can say who is left.
 			_ = unix.Kill(-s.family.group, unix.SIGKILL)

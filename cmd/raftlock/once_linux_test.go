@@ -173,3 +173,23 @@ func TestWitnessTakesTheLockThatEndsFirst(t *testing.T) {
 		}
 	}
 }
+
+// unknowing is a client whose cluster knows no lock.
+type unknowing struct{ client.Client }
+
+func (unknowing) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return nil, client.ErrLockNotFound
+}
+
+// Once checks its period with a renewal of NAME:done that always fails.
+func TestWitnessBlamesOnlyItsOwnLocks(t *testing.T) {
+	w := newWitness(unknowing{}, time.Minute, "job")
+	for _, lock := range []string{"job:done", "job"} {
+		if _, err := w.Renew(t.Context(), &client.RenewRequest{LockID: lock}); !errors.Is(err, client.ErrLockNotFound) {
+			t.Fatal(err)
+		}
+		if why := w.whyNotRenewed(); (why != "") != (lock == "job") {
+			t.Errorf("after a renewal of %s, the reason is %q", lock, why)
+		}
+	}
+}

@@ -81,7 +81,7 @@ func (w *witness) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 func (w *witness) whyNotRenewed() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, lock := range slices.Sorted(maps.Keys(w.failed)) {
+	for _, lock := range slices.Sorted(maps.Keys(w.locks)) {
 		if err := w.failed[lock]; err != nil {
 			return " (" + reason(err) + ")"
 		}

@@ -18,7 +18,8 @@ type holdOptions struct {
 }
 
 // WithTTL sets how long the lock outlives a holder that has died, and how long a
-// holder may be cut off without losing it. It is renewed every third of that.
+// holder may be cut off without losing it. It is renewed every third of that,
+// and more often below 150 ms.
 // The default is 30 s; the cluster takes 100 ms to 31 days unless it is told
 // otherwise (ErrInvalidTTL).
 func WithTTL(ttl time.Duration) HoldOption {

@@ -25,6 +25,8 @@ const (
 	longestWait = 24 * time.Hour
 	// releaseLimit bounds a release that no caller's context bounds.
 	releaseLimit = 5 * time.Second
+	// answerTime is the least time between a renewal at its interval and the local end.
+	answerTime = 50 * time.Millisecond
 )
 
 var (
@@ -399,9 +401,9 @@ func (l *lease) keep(ttl time.Duration) {
 // renewalDue is when to renew a grant: after the interval, or after a third of what
 // is left, if that is less than was asked for by more than a margin and a swift
 // answer explain. Its answer may have been a long time on its way, or it was
-// granted for less.
+// granted for less. The same goes for an interval that leaves no time for the answer.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
-	if left+margin(ttl) < ttl-ttl/10 {
+	if left+margin(ttl) < ttl-ttl/10 || left-interval < answerTime {
 		return max(0, min(interval, left/3))
 	}
 	return interval

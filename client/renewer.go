@@ -57,7 +57,8 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // NewAutoRenewer returns a renewer of a handle's lock, which does nothing before
 // Start. Every interval it renews, to last for another ttl each time; interval
 // must be shorter than ttl, a third of it is a good choice. A grant that has less
-// left than ttl is renewed sooner: when a third of that has passed.
+// left than ttl is renewed sooner: when a third of that has passed. So is a grant
+// that its holder would give up before the interval is over, or within 50 ms after.
 //
 // Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
 func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {

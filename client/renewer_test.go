@@ -335,3 +335,21 @@ func TestGrantsWithLittleLeftAreRenewedInTime(t *testing.T) {
 		})
 	})
 }
+
+// A holder stops before its grant ends. Its renewal must be answered before that, also if
+// the interval is nearly as long.
+func TestRenewalComesBeforeTheLocalEnd(t *testing.T) {
+	const ms = time.Millisecond
+	work := func(ctx context.Context) error {
+		time.Sleep(3 * time.Second)
+		return context.Cause(ctx)
+	}
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		ctx, locks := t.Context(), c.Client()
+		equal(t, "every 50 ms for 100 ms", client.RunWithLock(ctx, locks, "a", "me", 100*ms, 50*ms, work), nil)
+		equal(t, "every 960 ms for 1 s", client.RunWithLock(ctx, locks, "b", "me", time.Second, 960*ms, work), nil)
+		c.DelayDisk(0, 10*ms, 0)
+		err := client.Do(ctx, locks, "c", func(ctx context.Context, _ int64) error { return work(ctx) }, client.WithTTL(100*ms))
+		equal(t, "Do for 100 ms, with a disk that takes 10 ms", err, nil)
+	})
+}

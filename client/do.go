@@ -66,7 +66,7 @@ func DoWithLock(
 		timer := own.AfterFunc(left, func() { cancel(errExpired) })
 		defer timer.Stop()
 	}
-	err = fn(heldContext(work, cancel, handle))
+	err = fn(heldContext(ctx, work, cancel, handle))
 	return withLoss(err, lossOf(handle, nil))
 }
 
@@ -105,7 +105,7 @@ func RunWithLock(
 	renewer.Start(context.WithoutCancel(ctx)) // the lock is kept until fn has returned
 	defer func() { _ = afterWork(ctx, own, renewer.Stop) }()
 	go watch(work, cancel, handle, renewer)
-	err = fn(heldContext(work, cancel, handle))
+	err = fn(heldContext(ctx, work, cancel, handle))
 	loss := context.Cause(work) // what the work was told, so that it is told once
 	if !errors.Is(loss, ErrLockLost) {
 		loss = lossOf(handle, renewer.Err())
@@ -153,8 +153,8 @@ func afterWork(ctx context.Context, c clock.Clock, end func(context.Context) err
 }
 
 // heldContext is the context of work under a handle's lock.
-func heldContext(work context.Context, cancel context.CancelCauseFunc, handle LockHandle) context.Context {
-	return workContext{work, func() {
+func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, handle LockHandle) context.Context {
+	return workContext{work, parent, func() {
 		if !handle.IsHeld() {
 			cancel(errExpired)
 		}

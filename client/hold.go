@@ -148,7 +148,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 	}
 	work, cancel := context.WithCancelCause(parent)
 	set.onEnd(cancel)
-	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, set.look}}, nil
+	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, parent, set.look}}, nil
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context
@@ -204,7 +204,13 @@ func (h *Held) Release(ctx context.Context) error {
 // clock: a timer alone tells a process that was stopped too late.
 type workContext struct {
 	context.Context
-	look func()
+	parent  context.Context // may be the context of work under another lock
+	lookOwn func()
+}
+
+func (c workContext) look() {
+	_ = c.parent.Err() // it looks at its own lock, and its end is the end of this context
+	c.lookOwn()
 }
 
 func (c workContext) Done() <-chan struct{} {

@@ -465,3 +465,28 @@ func TestLossTellsWhyRenewalsFailed(t *testing.T) {
 			client.ErrLockLost, client.ErrPermissionDenied))
 	})
 }
+
+// Work under two locks checks only the inner context.
+func TestNestedWorkSeesTheLossOfTheOuterLock(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		work := func(ctx context.Context) error {
+			m.warp.Pause()
+			time.Sleep(5 * time.Second)
+			m.warp.Wake()
+			is(t, "the first check after the sleep", ctx.Err(), context.Canceled)
+			is(t, "its cause", context.Cause(ctx), client.ErrLockLost)
+			return nil
+		}
+		for _, inner := range []func(context.Context, int64) error{
+			func(ctx context.Context, _ int64) error {
+				return client.Do(ctx, m, "b", func(ctx context.Context, _ int64) error { return work(ctx) })
+			},
+			func(ctx context.Context, _ int64) error {
+				return client.DoWithLock(ctx, m, "b", "me", time.Minute, work)
+			},
+		} {
+			is(t, "the outer Do", client.Do(t.Context(), m, "a", inner, client.WithTTL(3*time.Second)), client.ErrLockLost)
+		}
+	})
+}

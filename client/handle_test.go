@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -380,5 +381,36 @@ func TestHandleIsUsedByMany(t *testing.T) {
 			}
 		}
 		isFree(t, c.Client(), "a")
+	})
+}
+
+// reader is a machine that also reads ends by its own clock.
+type reader struct{ *machine }
+
+func (r reader) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	info, err := r.machine.GetLockInfo(ctx, req)
+	if err == nil {
+		info.ExpiresAt = r.Clock().Now().Add(time.Until(info.ExpiresAt))
+	}
+	return info, err
+}
+
+// A TTL of zero is the cluster's default, also if the machine sleeps during the call.
+func TestDefaultTTLAfterASleep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: 5 * time.Second, MaxTTL: 10 * time.Second}))
+		m, sleep := newMachine(c.Client()), time.Second
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			res, err := m.RaftLockClient.Acquire(ctx, req)
+			m.here(res.Lock)
+			m.warp.Pause()
+			time.Sleep(sleep)
+			m.warp.Wake()
+			return res, err
+		})
+		h := acquired(t, reader{m}, "a", 0)
+		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 4*time.Second)
+		sleep = 6 * time.Second
+		is(t, "a grant that was slept through", newHandle(t, reader{m}, "b").Acquire(t.Context(), 0, false), client.ErrLockLost)
 	})
 }

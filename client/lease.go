@@ -147,10 +147,11 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 // the call, perhaps in the queue and perhaps under the grant, and nobody here can
 // tell what is left of it.
 func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lock, clock.Mark, error) {
-	if ttl <= 0 {
-		ttl = defaultTTL
-	}
 	from := l.clock.Mark()
+	if ttl <= 0 { // only the cluster knows its default, and a renewal must name a TTL
+		read, err := l.readEnd(ctx, *lock)
+		return read, from, err
+	}
 	renewed, err := l.askToRenew(ctx, ttl)
 	if isRefusal(err) {
 		err = fmt.Errorf("%w: %w", ErrLockLost, err)
@@ -161,6 +162,19 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 		renewed = &own
 	}
 	return renewed, from, err
+}
+
+// readEnd returns the grant with the end that the cluster tells now.
+func (l *lease) readEnd(ctx context.Context, lock Lock) (*Lock, error) {
+	info, err := l.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: l.lockID, Version: l.version})
+	if err != nil && !isRefusal(err) {
+		return nil, err
+	}
+	if info == nil || info.OwnerID == "" || info.Version != l.version {
+		return nil, errExpired
+	}
+	lock.ExpiresAt = info.ExpiresAt
+	return &lock, nil
 }
 
 // askToRenew makes the call. An answer that neither renews nor says why breaks

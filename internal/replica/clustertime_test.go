@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/snapshot"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -515,6 +516,29 @@ func TestRule10RenewalsLeftBehindAreNotExpired(t *testing.T) {
 		if rep := waitFor(c); rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
 			t.Fatalf("renewal %d: %+v", i, rep)
 		}
+	}
+}
+
+// The loop is late for its turn. It takes a forwarded call for the same lock first, and then
+// a local renewal that has lain in the inbox since before the end.
+func TestRule10RenewalIsNotOvertakenByALaterCall(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	l.elect(n)
+	token := l.acquire(n, "a", "me", time.Second).Result.Lock.Version
+	l.pass(940 * time.Millisecond)
+	renewal := &Call{
+		Cmd:  command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: token, TTL: command.Span(time.Second)},
+		Done: make(chan struct{}, 1), Patience: HoldLimit,
+	}
+	renewal.Arrive(l.now)
+	l.jump(80 * time.Millisecond)
+	n.r.Begin(l.now)
+	n.r.Receive(2, 1, frame.Forward{Kind: frame.Call, ID: 1, Cmd: command.Command{Kind: command.Release, Lock: "a", Client: "former", Version: 1}})
+	n.r.Submit(renewal)
+	l.settle()
+	if rep := waitFor(renewal); rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("renewal: %v, %v", rep.Failure, rep.Result.Code)
 	}
 }
 

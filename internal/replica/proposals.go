@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"sort"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -23,7 +24,7 @@ const (
 
 // proposals holds a leader's commands from their arrival until their entry is applied.
 type proposals struct {
-	first  []*Call // renewals and releases
+	first  []*Call // renewals and releases, by arrival
 	queue  []*Call // the others
 	flight []*batch
 
@@ -48,10 +49,21 @@ type batch struct {
 func (p *proposals) add(c *Call) {
 	c.stage = stageQueued
 	if c.goesFirst() {
-		p.first = append(p.first, c)
+		p.first = slices.Insert(p.first, p.placeOf(c), c)
 	} else {
 		p.queue = append(p.queue, c)
 	}
+}
+
+// placeOf is where a renewal or release belongs by its arrival. A turn hands in forwarded
+// calls before older local ones. In that order, a late call would expire a lock whose
+// renewal came in time.
+func (p *proposals) placeOf(c *Call) int {
+	n := len(p.first)
+	if n == 0 || !p.first[n-1].arrived.After(c.arrived) {
+		return n
+	}
+	return sort.Search(n, func(i int) bool { return p.first[i].arrived.After(c.arrived) })
 }
 
 func (p *proposals) waiting() int { return len(p.first) + len(p.queue) }

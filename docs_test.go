@@ -131,7 +131,7 @@ func documents(t *testing.T) []string {
 var (
 	linkPattern    = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ (.*)$`)
-	notInAnchor    = regexp.MustCompile(`[^\pL\pN _-]`)
+	notInAnchor    = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`) // a link counts with its text only
 )
 
 // prose returns a document without its code blocks.
@@ -181,7 +181,7 @@ func TestMentions(t *testing.T) {
 			tests.WriteString(readText(t, name))
 		}
 	}
-	for _, name := range []string{"README.md", "CONTRIBUTING.md", "docs/design.md", "docs/formats.md", "docs/locktable.md", "docs/locktable-commands.md", "docs/locktable-shares.md"} {
+	for _, name := range documents(t) {
 		for _, m := range mentionPattern.FindAllStringSubmatch(readText(t, name), -1) {
 			function := "\nfunc " + m[1]
 			if m[2] == "" {
@@ -296,10 +296,19 @@ func TestContractNamesTests(t *testing.T) {
 
 // TestPagesAreShort counts words as wc -w does.
 func TestPagesAreShort(t *testing.T) {
-	const most = 1500
+	const mostInPage, mostInAll = 1500, 12000
+	all := 0
 	for _, name := range documents(t) {
-		if words := len(strings.Fields(readText(t, name))); words > most && strings.HasPrefix(name, "docs/") {
-			t.Errorf("%s has %d words, and may have %d: shorten or split it", name, words, most)
+		if !strings.HasPrefix(name, "docs/") {
+			continue
 		}
+		words := len(strings.Fields(readText(t, name)))
+		if words > mostInPage {
+			t.Errorf("%s has %d words, and may have %d: shorten or split it", name, words, mostInPage)
+		}
+		all += words
+	}
+	if all > mostInAll {
+		t.Errorf("docs has %d words, and may have %d: cut what is said twice", all, mostInAll)
 	}
 }

@@ -58,7 +58,7 @@ func (s *scrapes) scrape(t *testing.T, source string, collectors ...prometheus.C
 	}
 }
 
-var documentedMetric = regexp.MustCompile("(?m)^\\| `((?:raftlock|grpc)_[a-z_]+)(?:\\{([a-z_,]+)\\})?` \\|")
+var documentedMetric = regexp.MustCompile("`((?:raftlock|grpc)_[a-z_]+)(?:\\{([a-z_,]+)\\})?`")
 
 func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}

@@ -1,6 +1,8 @@
 package raftlock_test
 
 import (
+	"os"
+	"os/exec"
 	"path"
 	"regexp"
 	"slices"
@@ -37,8 +39,8 @@ var claims = []claim{
 	{page: "docs/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},
 }
 
-// The blocks of these pages are formats, measurements and targets of the Makefile.
-var withoutClaims = regexp.MustCompile(`^(CHANGELOG|CONTRIBUTING|docs/(benchmarks|contract.*|design|formats|guarantees|locktable.*))\.md$`)
+// TestMakeCommands checks these blocks, on any page.
+var onlyMake = regexp.MustCompile(`^(make .*\n)+$`)
 
 var indentation = regexp.MustCompile(`(?m)^\t+`)
 
@@ -55,10 +57,10 @@ func (c claim) covers(t *testing.T, language, code string) bool {
 func TestEveryCodeBlockIsRun(t *testing.T) {
 	used := map[claim]bool{}
 	for _, page := range documents(t) {
-		if withoutClaims.MatchString(page) {
-			continue
-		}
 		for _, block := range fenced.FindAllStringSubmatch(readText(t, page), -1) {
+			if onlyMake.MatchString(block[2]) {
+				continue
+			}
 			i := slices.IndexFunc(claims, func(c claim) bool { return c.page == page && c.covers(t, block[1], block[2]) })
 			if i < 0 {
 				t.Errorf("no test runs this block of %s. Write one, and add it to claims:\n%s", page, block[2])
@@ -87,5 +89,52 @@ func TestClaimsNameTestsThatExist(t *testing.T) {
 		if c.source == "" && !strings.Contains(text, path.Base(c.page)+`")`) {
 			t.Errorf("%s does not read %s", file, c.page)
 		}
+	}
+}
+
+var (
+	// A command stands in a line of its own, or between backquotes.
+	makeCommand  = regexp.MustCompile("(?m)(?:^|`)((?:[A-Z_]+=\\S* )*make(?: [^`\n]+)?)(?:$|`)")
+	makeTarget   = regexp.MustCompile(`\bmake ([^ =]+)( |$)`)
+	makeVariable = regexp.MustCompile(`\b([A-Z_]+)=`)
+)
+
+// TestMakeCommands gives each make command of the documents to make -n. CI has no time to
+// run them all. make accepts any variable, and any directory as a target, so it checks these, too.
+func TestMakeCommands(t *testing.T) {
+	if _, err := exec.LookPath("make"); err != nil {
+		t.Skip("needs make")
+	}
+	makefile, pages := readText(t, "Makefile"), map[string]string{}
+	for _, page := range documents(t) {
+		for _, m := range makeCommand.FindAllStringSubmatch(readText(t, page), -1) {
+			pages[m[1]] = page
+		}
+	}
+	if pages["make test"] == "" {
+		t.Fatal("no document names make test")
+	}
+	for command, page := range pages {
+		if m := makeTarget.FindStringSubmatch(command); m != nil && !strings.Contains(makefile, "\n.PHONY: "+m[1]+"\n") {
+			t.Errorf("%s: %s: the Makefile has no such target", page, command)
+		}
+		for _, m := range makeVariable.FindAllStringSubmatch(command, -1) {
+			if !strings.Contains(makefile, "$("+m[1]+")") {
+				t.Errorf("%s: %s: the Makefile does not read %s", page, command, m[1])
+			}
+		}
+		dry := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(command, "make", "make -n", 1))
+		dry.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
+		if out, err := dry.CombinedOutput(); err != nil {
+			t.Errorf("%s: %s: %v\n%s", page, command, err, out)
+		}
+	}
+}
+
+func TestMutantOfContributingIsListed(t *testing.T) {
+	block := regexp.MustCompile(`(?m)^    == .*\n(    .*\n)+`).FindString(readText(t, "CONTRIBUTING.md"))
+	mutant := regexp.MustCompile(`(?m)^    `).ReplaceAllString(block, "")
+	if mutant == "" || !strings.Contains(readText(t, "internal/tools/mutants/mutants.txt"), mutant) {
+		t.Errorf("mutants.txt does not have the mutant of CONTRIBUTING.md:\n%s", mutant)
 	}
 }

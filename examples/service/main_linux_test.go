@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/testport"
 )
 
@@ -26,7 +28,8 @@ func TestMain(m *testing.M) {
 }
 
 // startThree runs three.sh on free ports, with this program as the service.
-func startThree(ctx context.Context, t *testing.T) (shell *exec.Cmd, logs *bufio.Scanner, addresses map[string]string) {
+// Each instance also gets flags.
+func startThree(ctx context.Context, t *testing.T, flags string) (shell *exec.Cmd, logs *bufio.Scanner, addresses map[string]string) {
 	text, err := os.ReadFile("three.sh")
 	self, err2 := os.Executable()
 	if err := errors.Join(err, err2); err != nil {
@@ -38,6 +41,7 @@ func startThree(ctx context.Context, t *testing.T) (shell *exec.Cmd, logs *bufio
 		return addresses[address]
 	})
 	script = regexp.MustCompile(`go build .* -o`).ReplaceAllLiteralString(script, `ln -s "$SERVICE"`)
+	script = strings.Replace(script, "-members ", flags+" -members ", 1)
 	shell = exec.CommandContext(ctx, "sh", "-c", script)
 	shell.Env, shell.SysProcAttr = append(os.Environ(), "SERVICE="+self), &syscall.SysProcAttr{Setpgid: true}
 	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
@@ -74,7 +78,7 @@ func post(ctx context.Context, address, customer string) error {
 func TestThreeInstances(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	shell, logs, addresses := startThree(ctx, t)
+	shell, logs, addresses := startThree(ctx, t, "")
 	posted := make(chan error, 1)
 	go func() {
 		each := make(chan error, 3)
@@ -99,5 +103,42 @@ func TestThreeInstances(t *testing.T) {
 	}
 	if steps != strings.Repeat("begins ends ", 4) {
 		t.Errorf("the bills were not written in turn: %s", steps)
+	}
+}
+
+// With -cert, -key and -ca, the instances form a cluster, and both their ports speak TLS.
+func TestThreeInstancesWithTLS(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	ca := certtest.NewCA(t, "test CA")
+	files := ca.Files(t, certtest.Leaf{Name: "service"})
+	shell, logs, addresses := startThree(ctx, t, fmt.Sprintf("-cert %q -key %q -ca %q", files.Cert, files.Key, files.CA))
+	dialer := tls.Dialer{Config: ca.Mutual(t, "worker")}
+	dialer.Config.NextProtos = []string{"h2"}
+	checked := make(chan error, 1)
+	go func() {
+		var err error
+		// An instance handles SIGTERM only once it has started, so ask all three.
+		for _, address := range []string{"127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"} {
+			err = errors.Join(err, post(ctx, addresses[address], "ada"))
+		}
+		for _, address := range []string{"127.0.0.1:7001", "127.0.0.1:7101"} {
+			conn, failed := dialer.DialContext(ctx, "tcp", addresses[address])
+			if failed != nil {
+				err = errors.Join(err, fmt.Errorf("TLS at %s: %w", address, failed))
+				continue
+			}
+			_ = conn.Close() // only the handshake matters
+		}
+		checked <- errors.Join(err, shell.Process.Signal(syscall.SIGTERM))
+	}()
+
+	for logs.Scan() {
+		t.Log(logs.Text())
+	}
+	ended := shell.Wait()
+	cancel() // if the instances did not start, post need not wait for them
+	if err := errors.Join(ended, <-checked); err != nil {
+		t.Error(err)
 	}
 }

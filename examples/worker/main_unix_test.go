@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/certtest"
 )
 
 func TestMain(m *testing.M) {
@@ -30,8 +31,8 @@ type worker struct {
 	logs *bufio.Scanner
 }
 
-func startWorker(ctx context.Context, t *testing.T, endpoint string) worker {
-	cmd := exec.CommandContext(ctx, os.Args[0], "-endpoints", endpoint)
+func startWorker(ctx context.Context, t *testing.T, endpoint string, flags ...string) worker {
+	cmd := exec.CommandContext(ctx, os.Args[0], append(flags, "-endpoints", endpoint)...)
 	cmd.Env = append(os.Environ(), "WORKER=1")
 	stderr, err := cmd.StderrPipe()
 	must(t, err)
@@ -85,4 +86,20 @@ func TestSecondWorkerWaitsAndTakesOver(t *testing.T) {
 		t.Errorf("token %d after %d", after, before)
 	}
 	second.stop(t)
+}
+
+func TestWorkerWithTLS(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	ca := certtest.NewCA(t, "test CA")
+	member, err := embed.Start(ctx, embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0", ClientTLS: ca.Mutual(t, "n1"),
+	})
+	must(t, err)
+	defer member.Close()
+
+	files := ca.Files(t, certtest.Leaf{Name: "worker", ClientOnly: true})
+	w := startWorker(ctx, t, member.ClientAddr(), "-cert", files.Cert, "-key", files.Key, "-ca", files.CA)
+	w.token(t)
+	w.stop(t)
 }

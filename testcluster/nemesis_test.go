@@ -32,6 +32,10 @@ type nemesis struct {
 	lost    int     // the one whose disk is lost, or −1
 	cut     []*desk // machines that are never heard of again
 
+	// contested: the lost one was replaced while it was new. With its disk still empty, it may
+	// have taken the emptied place itself. Then its successor needs another replacement.
+	contested bool
+
 	change struct {
 		sync.Mutex
 		busy bool     // one is under way
@@ -205,6 +209,9 @@ func (n *nemesis) restart(i int) bool {
 	if i == n.leaving || r != nil && !isOver(r) {
 		return false
 	}
+	if r != nil && i == n.lost && n.contested && errors.Is(r.Err(), raftlock.ErrDiskLost) && n.idle() {
+		return n.vacate(i)
+	}
 	if r != nil && (errors.Is(r.Err(), raftlock.ErrRemoved) || n.joined[i] && errors.Is(r.Err(), raftlock.ErrDiskLost)) && !slices.Contains(n.gone, i) {
 		n.lab.t.Errorf("member %s has ended by itself, at %v: %v", memberName(i), time.Since(n.lab.begun), r.Err())
 	}
@@ -301,7 +308,7 @@ func (n *nemesis) relent() (limit time.Time) {
 			n.restart(i)
 		}
 		if n.idle() && n.votes() {
-			n.lost = -1
+			n.lost, n.contested = -1, false
 			for _, i := range n.members {
 				n.joined[i] = true
 			}

@@ -3,6 +3,8 @@ package testcluster_test
 import (
 	"context"
 	"errors"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -74,11 +76,18 @@ func (n *nemesis) replaceFrom(asked, lost int) {
 
 // replace has a member replaced that may still run, in the middle of other faults. Its
 // successor starts at once at the same address, where the old streams still arrive.
-func (n *nemesis) replace() bool {
-	i := n.member()
+func (n *nemesis) replace() bool { return n.replaceMember(n.member()) }
+
+func (n *nemesis) replaceMember(i int) bool {
 	if i == 0 || n.lost != -1 || !n.idle() {
 		return false
 	}
+	n.contested = !n.joined[i]
+	return n.vacate(i)
+}
+
+// vacate calls ReplaceMember, and then starts member i on an empty disk.
+func (n *nemesis) vacate(i int) bool {
 	n.leaving = i
 	return n.begin("replace", true, func(ctx context.Context, r *raftlock.Node) error { return r.ReplaceMember(ctx, memberName(i)) }, func(bool) {
 		n.c.LoseDisk(i)
@@ -105,4 +114,28 @@ func (n *nemesis) silence() {
 		}
 	}
 	time.Sleep(time.Duration(n.dice.Int64N(int64(2 * time.Second)))) // waits at the silent member lose their place
+}
+
+// A new member that is not admitted yet has an empty disk. So it takes the place that
+// ReplaceMember has emptied, and its successor is refused. The simulation must get over that.
+func TestSimulationReplacesAMemberThatIsNotAdmittedYet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t, 1)
+		defer l.work.Wait()
+		defer l.cancel()
+		n := l.nemesis
+		n.relent()
+		n.add()
+		l.work.Wait()
+		newcomer := n.ever - 1
+		l.c.Isolate(newcomer)
+		n.follow() // starts it
+		if !n.replaceMember(newcomer) {
+			t.Fatal("the new member is not replaced")
+		}
+		l.work.Wait()
+		l.c.Heal()
+		<-l.c.Node(newcomer).Ready()
+		n.relent() // takes its disk, and starts the successor
+	})
 }

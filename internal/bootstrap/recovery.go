@@ -137,7 +137,7 @@ func recall(cfg *Config, found storage.Recovered) (Recovered, error) {
 // Log returns the log in memory with which a member starts. If the member got its
 // cluster after the storage was read, r becomes what the storage holds now.
 func (r *Recovered) Log(id storage.Identity) (*raft.MemoryStorage, error) {
-	if r.Identity == nil || !r.Identity.Started && (r.Snapshot == nil || r.Identity.ClusterID != id.ClusterID) {
+	if r.Identity == nil || !r.Identity.Started && (r.Snapshot == nil || id.Joined || r.Identity.ClusterID != id.ClusterID) {
 		*r = begin(id)
 	}
 	if r.Snapshot == nil {

@@ -47,3 +47,35 @@ func TestStartsWithTheNamesBeforeAndAfterTheLastChange(t *testing.T) {
 		}
 	}
 }
+
+// A member restarts in the first start and forgets its cluster. Others have started in it
+// after all, and have changed the members, so it joins. Its log in memory must begin where
+// that on its disk does: the disk refuses the entries that follow the first snapshot.
+func TestLogOfAMemberThatJoinsTheClusterThatItForgot(t *testing.T) {
+	members := map[string]storage.MemberID{"a": {NodeID: 1, Incarnation: 1}, "b": {NodeID: 2, Incarnation: 2}}
+	formed := storage.Identity{Name: "a", ClusterName: "c", Incarnation: 1, ClusterID: 7, Members: members}
+	disk := storage.NewMemoryStorage()
+	if _, err := disk.Load(); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(disk.SaveIdentity(storage.Identity{Name: "a", ClusterName: "c", Incarnation: 1}), disk.Bootstrap(formed)); err != nil {
+		t.Fatal(err)
+	}
+	a, found, err := Open(&Config{Name: "a", ClusterName: "c", InitialCluster: map[string]string{"a": "x", "b": "y"}, Storage: disk.Reopen()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := a.forget(a.Identity()); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.Join(a.Identity(), &Hello{Identity: storage.Identity{ClusterID: 7, Members: members}, MembersAt: 9}); err != nil {
+		t.Fatal(err)
+	}
+	log, err := found.Log(a.Identity())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if last, err := log.LastIndex(); err != nil || last != 0 || found.Members.Index != 9 {
+		t.Errorf("the log ends at %d (%v), with the members of index %d; want 0 and 9", last, err, found.Members.Index)
+	}
+}

@@ -72,13 +72,20 @@ func (c *Cluster) FailDiskWith(i int, err error) {
 
 // RestartAlone is Restart of a member that LoseDisk has taken the disk of, and whose
 // configuration names nobody else.
-func (c *Cluster) RestartAlone(i int) {
-	if !c.isAlive("RestartAlone") {
+func (c *Cluster) RestartAlone(i int) { c.RestartNaming(i) }
+
+// RestartNaming is RestartAlone with a configuration that also names others.
+func (c *Cluster) RestartNaming(i int, others ...int) {
+	if !c.isAlive("RestartNaming") {
 		return
 	}
-	m := c.roll.list()[i]
+	all := c.roll.list()
+	m := all[i]
 	m.mu.Lock()
 	m.mu.initial = map[string]string{m.name: m.addr}
+	for _, other := range others {
+		m.mu.initial[all[other].name] = all[other].addr
+	}
 	m.mu.Unlock()
 	c.start(i)
 }

@@ -86,3 +86,25 @@ func TestEmptiedMemberIsToldByAMajority(t *testing.T) {
 		}
 	})
 }
+
+// A replaced member still has the configuration of the first start, and a member that was
+// added later leads. The replaced one restarts after its admission, before it has a
+// snapshot. Its disk has no addresses yet, and it must answer the leader.
+func TestNewcomerThatRestartsFindsALeaderThatItsConfigurationLacks(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		added := c.Add()
+		votes(t, c, 4)
+		c.TransferLeadership(added)
+		c.LoseDisk(0)
+		if err := c.Node(added).ReplaceMember(limit(t, time.Minute), name(0)); err != nil {
+			t.Fatal(err)
+		}
+		c.Cut(added, 0)
+		c.RestartNaming(0, 1, 2)
+		time.Sleep(time.Second) // a follower has admitted it
+		c.Crash(0)
+		c.Heal()
+		c.Restart(0)
+		votes(t, c, 4)
+	})
+}

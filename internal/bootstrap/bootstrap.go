@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -37,7 +38,7 @@ type Bootstrap struct {
 		sync.Mutex
 		identity storage.Identity
 		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
-		told     map[string]string  // peer addresses, as the member heard that admitted this one
+		told     map[string]string  // peer addresses, as other members have told them
 		empty    map[string]bool    // initial members that had no cluster when last heard
 	}
 }
@@ -95,11 +96,7 @@ func (a *Bootstrap) SetMembers(now *membership.Roster) {
 func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	id := &a.mu.identity
-	switch m, known := theirs.Members[theirs.Name]; {
-	case a.mu.roster == nil || theirs.MembersAt <= a.mu.roster.Index,
-		theirs.ClusterName != id.ClusterName || theirs.ClusterID != id.ClusterID,
-		!known || m.Incarnation != theirs.Incarnation || theirs.Members[id.Name] != id.Members[id.Name]:
+	if a.mu.roster == nil || theirs.MembersAt <= a.mu.roster.Index || !isOfPeer(&a.mu.identity, theirs) {
 		return nil
 	}
 	told := rosterOf(&storage.Identity{Members: theirs.Members, Joined: true, JoinedAt: theirs.MembersAt})
@@ -111,6 +108,28 @@ func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 		}
 	}
 	return told
+}
+
+// isOfPeer reports whether a hello is of a member of this member's cluster that knows this member.
+func isOfPeer(id *storage.Identity, theirs *Hello) bool {
+	m, known := theirs.Members[theirs.Name]
+	return theirs.ClusterName == id.ClusterName && theirs.ClusterID == id.ClusterID &&
+		known && m.Incarnation == theirs.Incarnation && theirs.Members[id.Name] == id.Members[id.Name]
+}
+
+// NoteAddresses keeps the addresses that a peer tells, unless the peer is behind. Those that
+// this member was told at its admission are not on disk, and its configuration may lack the leader.
+func (a *Bootstrap) NoteAddresses(theirs *Hello) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.mu.roster == nil || theirs.MembersAt < a.mu.roster.Index || !isOfPeer(&a.mu.identity, theirs) {
+		return
+	}
+	told := map[string]string{}
+	for name := range theirs.Members {
+		told[name] = cmp.Or(theirs.Addresses[name], a.mu.told[name])
+	}
+	a.mu.told = told
 }
 
 // Loading reports whether this member has a cluster, but has not read its members yet.

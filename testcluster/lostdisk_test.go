@@ -108,3 +108,32 @@ func TestNewcomerThatRestartsFindsALeaderThatItsConfigurationLacks(t *testing.T)
 		votes(t, c, 4)
 	})
 }
+
+// A paused follower has the hello of a newcomer in its queue. The newcomer is admitted by
+// another member, loses its disk, and is replaced. The old hello must not take the place.
+func TestOldHelloTakesNoPlace(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const paused, lead, lost = 0, 1, 4 // a newcomer asks in the order of the names
+		replace := func() {
+			if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.TransferLeadership(lead)
+		c.LoseDisk(lost)
+		c.Pause(paused)
+		replace()
+		time.Sleep(time.Second)
+		c.Restart(lost)
+		<-c.Node(lost).Ready()
+		time.Sleep(time.Second)
+		c.LoseDisk(lost)
+		replace()
+		c.Resume(paused)
+		time.Sleep(5 * time.Second)
+		c.Restart(lost)
+		time.Sleep(5 * time.Second)
+		lives(t, c, lost)
+		votes(t, c, 5)
+	})
+}

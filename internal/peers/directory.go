@@ -2,6 +2,7 @@ package peers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -131,9 +132,28 @@ func (p *Peers) admit(theirs *bootstrap.Hello) error {
 	if m := p.directory.Load().roster.Find(theirs.Name); m != nil && m.Since > snapshot.FirstIndex {
 		since = m.Since // a roster that a peer has told has no tenancies
 	}
+	if err := p.stillWaits(ctx, theirs); err != nil {
+		return fmt.Errorf("admit %s: %w", theirs.Name, err)
+	}
 	bind := membership.Change{Kind: membership.Bind, Name: theirs.Name, Since: since, Node: theirs.Incarnation}
 	if f, _ := p.loop.ChangeMembers(ctx, &membership.Request{Change: bind}); f != nil { // f says why ctx has ended
 		return fmt.Errorf("admit %s: %s", theirs.Name, f.Message)
 	}
 	return nil
+}
+
+// stillWaits asks the sender of a hello whether it still waits for a place. A member that was
+// paused reads old hellos. Their sender may have been admitted and replaced since.
+func (p *Peers) stillWaits(ctx context.Context, theirs *bootstrap.Hello) error {
+	stream, answer, err := p.greet(ctx, theirs.Name, bootstrap.Asks)
+	if err == nil {
+		_ = stream.Close() // it has answered
+	}
+	switch {
+	case answer.Incarnation == theirs.Incarnation && answer.Members == nil:
+		return nil
+	case err != nil && answer.Name == "":
+		return fmt.Errorf("check its peer address: %w", err)
+	}
+	return errors.New("another member answers at its peer address, or it was admitted before")
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"maps"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,14 +45,22 @@ type besieged struct {
 
 func newBesieged(tb testing.TB) *besieged {
 	tb.Helper()
-	b := &besieged{}
-	n := startMember(tb, storage.NewMemoryStorage(), nil)
-	n.addN2(tb)
-	b.node, b.n2 = n, bootstrap.Hello{
+	b := &besieged{n2: bootstrap.Hello{
 		Protocol: bootstrap.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
-		Identity: storage.Identity{Name: "n2", Incarnation: 7, ClusterName: n.bootstrap.Identity().ClusterName},
-	}
-	n.peers.Accept(&recited{frames: b.says(bootstrap.Asks)}) // it comes to its place
+		Identity: storage.Identity{Name: "n2", Incarnation: 7, ClusterName: "c"},
+	}}
+	hello := b.says(bootstrap.Asks)
+	var admitted atomic.Bool
+	n := startMember(tb, storage.NewMemoryStorage(), func(context.Context, string) (Stream, error) {
+		if admitted.Load() {
+			return nil, io.ErrClosedPipe
+		}
+		return &recited{frames: hello}, nil // n2 answers that it waits
+	})
+	b.node = n
+	n.addN2(tb)
+	n.peers.Accept(&recited{frames: hello}) // it comes to its place
+	admitted.Store(true)
 	way := n.peers.directory.Load().byName["n2"]
 	if way == nil {
 		tb.Fatalf("n2 was not admitted: %q", b.node.log.lines)

@@ -86,3 +86,54 @@ func TestEmptiedMemberIsToldByAMajority(t *testing.T) {
 		}
 	})
 }
+
+// A replaced member still has the configuration of the first start, and a member that was
+// added later leads. The replaced one restarts after its admission, before it has a
+// snapshot. Its disk has no addresses yet, and it must answer the leader.
+func TestNewcomerThatRestartsFindsALeaderThatItsConfigurationLacks(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		added := c.Add()
+		votes(t, c, 4)
+		c.TransferLeadership(added)
+		c.LoseDisk(0)
+		if err := c.Node(added).ReplaceMember(limit(t, time.Minute), name(0)); err != nil {
+			t.Fatal(err)
+		}
+		c.Cut(added, 0)
+		c.RestartNaming(0, 1, 2)
+		time.Sleep(time.Second) // a follower has admitted it
+		c.Crash(0)
+		c.Heal()
+		c.Restart(0)
+		votes(t, c, 4)
+	})
+}
+
+// A paused follower has the hello of a newcomer in its queue. The newcomer is admitted by
+// another member, loses its disk, and is replaced. The old hello must not take the place.
+func TestOldHelloTakesNoPlace(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const paused, lead, lost = 0, 1, 4 // a newcomer asks in the order of the names
+		replace := func() {
+			if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.TransferLeadership(lead)
+		c.LoseDisk(lost)
+		c.Pause(paused)
+		replace()
+		time.Sleep(time.Second)
+		c.Restart(lost)
+		<-c.Node(lost).Ready()
+		time.Sleep(time.Second)
+		c.LoseDisk(lost)
+		replace()
+		c.Resume(paused)
+		time.Sleep(5 * time.Second)
+		c.Restart(lost)
+		time.Sleep(5 * time.Second)
+		lives(t, c, lost)
+		votes(t, c, 5)
+	})
+}

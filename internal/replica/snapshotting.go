@@ -20,7 +20,8 @@ const snapshotPause = 20
 var ErrCorruptSnapshot = errors.New("the own snapshot does not read back")
 
 // startSnapshot puts the state into the output when a snapshot is due, or when a peer
-// needs one.
+// needs one. It may replace a corrupt one of the same index: without that peer, there may
+// be no majority for another entry.
 func (r *Replica) startSnapshot() {
 	s, p := &r.snapshots, &r.snapshots.policy
 	if s.taking || r.applied <= snapshot.FirstIndex || r.applied < p.replay || r.ticks < p.notBefore || r.disk.hangs {
@@ -30,10 +31,6 @@ func (r *Replica) startSnapshot() {
 		return
 	}
 	r.log.wanted = false
-	if r.log.snapshot().GetIndex() >= r.applied { // raft cannot use that one; a newer one needs an entry
-		r.leader.wantStamp()
-		return
-	}
 	taken, err := r.freeze()
 	if err != nil {
 		r.cfg.Logger.Error("no snapshot can be taken", "error", err)
@@ -60,6 +57,9 @@ func (r *Replica) freeze() (*TakenSnapshot, error) {
 func (r *Replica) SnapshotTaken(s *TakenSnapshot) {
 	r.snapshots.taking = false
 	r.log.wanted = false // raft asks again if this one does not do
+	if s.Header.Index == r.log.corrupt {
+		r.log.corrupt = 0 // its file is replaced
+	}
 	if s.Header.Index < r.log.snapshot().GetIndex() {
 		return // the leader has sent a newer one meanwhile
 	}
@@ -79,7 +79,7 @@ func (r *Replica) SnapshotFailed() {
 }
 
 // SnapshotSent takes the end of a transfer to a peer. A snapshot that is corrupt is never
-// sent again: raft gets a newer one.
+// sent again: raft gets a new one.
 func (r *Replica) SnapshotSent(to uint64, err error) {
 	isMember := r.roster.ByNode(to) != nil // nothing is kept about others
 	index := r.snapshots.sent(to, err != nil && isMember)

@@ -184,6 +184,37 @@ func TestSnapshotThatIsWantedIsTakenOnce(t *testing.T) {
 	}
 }
 
+// The peer that needs the snapshot may be needed for the majority. Then no further entry
+// is applied before it has one.
+func TestUnreadableSnapshotIsReplacedWithoutAMajority(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	l.acquire(n, "kept", "me", time.Hour)
+	n.cut = true
+	if _, err := n.log.CreateSnapshot(n.r.applied, n.r.conf, nil); err != nil {
+		t.Fatal(err)
+	}
+	peer := n.id%3 + 1
+	for range 2 {
+		snap, err := n.r.log.Snapshot()
+		if err != nil {
+			t.Fatalf("raft is given no snapshot: %v", err)
+		}
+		n.r.snapshots.send(&raftpb.Message{To: &peer, Snapshot: snap})
+		n.r.SnapshotSent(peer, ErrCorruptSnapshot)
+		if _, err := n.r.log.Snapshot(); err == nil {
+			t.Fatal("raft is given a snapshot that does not read back")
+		}
+		n.r.startSnapshot()
+		again := n.r.out.Snapshot
+		if again == nil {
+			t.Fatal("it is not replaced")
+		}
+		n.r.out.Snapshot = nil
+		n.r.SnapshotTaken(again)
+	}
+}
+
 // What a peer that is being sent a snapshot needs behind it stays in the log, and
 // what a snapshot of the leader's stands for is the time from which one goes on.
 func TestSnapshotsAndWhatGoesOnBehindThem(t *testing.T) {

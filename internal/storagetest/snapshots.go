@@ -243,8 +243,9 @@ func createRefuses(t *testing.T, disk Disk) {
 func saveStands(t *testing.T, disk Disk) {
 	s, entries := grown(t, disk, 9)
 	meta := Meta(5, 2)
-	Commit(t, s, meta, "own")
+	Commit(t, s, meta, "first")
 	must(t, "SaveSnapshot", s.SaveSnapshot(meta))
+	Commit(t, s, meta, "own") // so a leader replaces a file that it cannot read
 	must(t, "SaveSnapshot again", s.SaveSnapshot(meta))
 	holds(t, s, meta, "own")
 	s = reload(t, s, disk, standing(meta, Hard(2, 7, 8), entries[4:]...))

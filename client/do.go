@@ -91,6 +91,9 @@ func RunWithLock(
 	if err != nil {
 		return err
 	}
+	if h, ok := handle.(*lockHandle); ok {
+		h.underWork = true
+	}
 	own := clock.Of(client)
 	defer func() { _ = afterWork(ctx, own, handle.Close) }()
 	renewer, err := NewAutoRenewerFunc(handle, interval, ttl) // before the lock is taken: it refuses bad arguments

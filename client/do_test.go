@@ -189,6 +189,24 @@ func TestNothingIsReleasedUnderTheWork(t *testing.T) {
 	})
 }
 
+// The same if a renewal is still unanswered at the loss. The work needs what is left of the
+// grant to stop.
+func TestNothingIsReleasedWhileARenewalHangs(t *testing.T) {
+	eachWay(t, func(t *testing.T, m *machine, with func(context.Context, func(context.Context) error) error) {
+		m.onRenew(brokenRenewal)
+		begun := time.Now()
+		_ = with(t.Context(), func(ctx context.Context) error {
+			time.Sleep(28500 * time.Millisecond)
+			m.onRenew(lostRenewal)
+			<-ctx.Done()
+			if took := take(t, m, "a").Sub(begun); took < 30*time.Second {
+				t.Errorf("another got the lock after %v of 30s, and the work has not returned", took)
+			}
+			return nil
+		})
+	})
+}
+
 // A release that fails is no error of the work.
 func TestFailedReleaseIsNoError(t *testing.T) {
 	eachWay(t, func(t *testing.T, m *machine, with func(context.Context, func(context.Context) error) error) {

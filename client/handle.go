@@ -101,6 +101,7 @@ var errShut = fmt.Errorf("%w: the handle was closed: %w", ErrClientClosed, errRe
 type lockHandle struct {
 	client           RaftLockClient
 	lockID, clientID string
+	underWork        bool // RunWithLock releases the lock itself, when its work has returned
 
 	turn chan struct{}   // one slot: who puts a token in may acquire
 	open context.Context // ends with Close
@@ -180,7 +181,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	}
 	l, err := acquireOnce(ctx, h.client, AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})
 	if err == nil {
-		l.eager = true
+		l.eager = !h.underWork
 	}
 	return l, err
 }

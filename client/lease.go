@@ -123,10 +123,16 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 // withdrawn if nobody knows how it ended.
 func acquireOnce(ctx context.Context, c RaftLockClient, want AcquireRequest) (*lease, error) {
 	l, err := acquire(ctx, c, &want)
-	if errors.Is(err, ErrOutcomeUnknown) && ctx.Err() == nil {
+	if errors.Is(err, ErrOutcomeUnknown) && !wasEndedBy(ctx, err) {
 		withdraw(ctx, c, &want)
 	}
 	return l, err
+}
+
+// wasEndedBy reports whether ctx ended the call that failed with err. The client withdraws
+// such a call itself. ctx alone cannot tell: it may have ended just after the call.
+func wasEndedBy(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && errors.Is(err, ctx.Err())
 }
 
 // withdraw withdraws what calls of unknown outcome may have won: a repeat whose context

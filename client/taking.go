@@ -32,6 +32,12 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 		}
 		return l, o.explain(err, own.Now().Sub(begun))
 	}
+	return o.takeWithin(ctx, c, begun)
+}
+
+// takeWithin is take with WithWait. All its calls have one RequestID.
+func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
+	own := clock.Of(c)
 	within, req := o.req.WaitTimeout, o.req
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
@@ -39,22 +45,23 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	for {
 		req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
 		l, err := acquire(ctx, c, &req)
-		if err == nil || !mayPass(err) {
-			return l, o.explain(err, within)
+		if err == nil {
+			return l, nil
 		}
 		if errors.Is(err, ErrOutcomeUnknown) {
 			req.Attempt = 2 // or more: what matters is that there was another
 		}
-		if ctx.Err() == nil {
-			pause(ctx, own, holdPause)
-			if ctx.Err() == nil {
+		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
+		if mayPass(err) {
+			if pause(ctx, own, holdPause); ctx.Err() == nil {
 				continue
 			}
-			if req.Attempt > 1 {
-				withdraw(ctx, c, &req)
-			}
+			err = endedAfter(ctx, err)
 		}
-		return nil, o.explain(endedAfter(ctx, err), within)
+		if unsure {
+			withdraw(ctx, c, &req)
+		}
+		return nil, o.explain(err, within)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -159,6 +161,63 @@ func TestWhoGivesUpWithdrawsHisCalls(t *testing.T) {
 			if len(got) != 1 || got[0].(*pb.CancelWaitRequest).RequestId != m.acquires()[0].RequestId {
 				t.Errorf("%s: withdrew %v", name, got)
 			}
+		})
+	}
+}
+
+// afterAcquire is a client that lets a test change what Acquire returns.
+type afterAcquire struct {
+	Client
+	then func(error) error
+}
+
+func (c afterAcquire) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
+	res, err := c.Client.Acquire(ctx, req)
+	return res, c.then(err)
+}
+
+// A client withdraws only a call that its context ends. Hold must withdraw all others.
+func TestHoldWithdrawsWhatItsClientDoesNot(t *testing.T) {
+	unchanged := func(err error, _ context.CancelFunc) error { return err }
+	cancelled := func(err error, cancel context.CancelFunc) error { cancel(); return err }
+	var calls int
+	overloaded := func(err error, _ context.CancelFunc) error {
+		if calls++; calls > 1 { // as in process, where a repeat does not tell of earlier calls
+			return failed(pb.ErrorCode_RATE_LIMITED, outcomeNotProposed, "").err("Acquire")
+		}
+		return err
+	}
+	broken := func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		if method == "Acquire" {
+			return nil, status.Error(codes.Unavailable, "the proxy lost the answer")
+		}
+		return yes(ctx, method, req)
+	}
+	for name, c := range map[string]struct {
+		member script
+		then   func(error, context.CancelFunc) error
+		option HoldOption
+	}{
+		"RequestTimeout ends the call":       {silent, unchanged, WithWait(3 * time.Second)},
+		"the repeat is not proposed":         {broken, overloaded, WithWait(3 * time.Second)},
+		"cancelled right after the call":     {broken, cancelled, NoWait()},
+		"WithWait, cancelled after the call": {broken, cancelled, WithWait(3 * time.Second)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				calls = 0
+				f := newFleet(t)
+				m := f.member(n1, c.member)
+				remote := f.client(func(cfg *Config) { cfg.RequestTimeout, cfg.RetryPolicy.MaxRetries = 100*time.Millisecond, 0 }, n1)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				_, err := Hold(ctx, afterAcquire{remote, func(err error) error { return c.then(err, cancel) }}, "l", c.option)
+				synctest.Wait()
+				got := m.heardOf("CancelWait")
+				if len(got) != 1 || got[0].(*pb.CancelWaitRequest).RequestId != m.acquires()[0].RequestId {
+					t.Errorf("withdrew %v after %v", got, err)
+				}
+			})
 		})
 	}
 }

@@ -358,6 +358,7 @@ func (p *endpoints) close() {
 		p.closing.Go(e.close)
 	}
 	p.mu.Unlock()
+	p.hosts.close()
 	p.closing.Wait()
 }
 

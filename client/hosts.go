@@ -24,10 +24,11 @@ type hosts struct {
 
 	mu struct {
 		sync.Mutex
-		done    bool          // there was a look-up
-		running bool          // there is one
-		waited  chan struct{} // closed by the first one when it is over; nil without it
-		asked   time.Time     // when the last one began
+		done    bool // there was a look-up
+		closed  bool
+		running chan struct{}      // closed when the look-up that runs is over; nil without one
+		cancel  context.CancelFunc // ends that look-up
+		asked   time.Time          // when the last one began
 	}
 }
 
@@ -49,68 +50,78 @@ func newHosts(configured []string, lookup lookupFunc) *hosts {
 func (h *hosts) configured(name string) bool { return slices.Contains(h.all, name) }
 
 // lookUp looks up the names that need it, all at once, and hands on what to dial
-// for those that were found: the name itself, or several addresses. The first
-// caller does it, and others wait for that; later it is done again only if asked
-// for, and not too often. It takes no longer than ctx and limit.
+// for those that were found: the name itself, or several addresses. All callers wait
+// for the first look-up. Later ones are made only if asked for, and not too often.
+//
+// A look-up runs in the background, for limit at most. A caller waits half of its time at
+// most: members may answer although a name server does not.
 func (h *hosts) lookUp(ctx context.Context, clk clock.Clock, limit time.Duration, again bool, found func(name string, addrs []string)) {
-	if len(h.names) == 0 || !h.begin(ctx, clk, again) {
+	if len(h.names) == 0 {
 		return
 	}
-	defer func() { h.end(ctx.Err() == nil) }()
-	limited, cancel := clk.WithTimeout(ctx, limit)
-	defer cancel()
-	answers := make([][]string, len(h.names))
-	var all sync.WaitGroup
-	for i, name := range h.names {
-		all.Go(func() { answers[i] = h.addresses(limited, name) })
+	over := h.begin(clk, limit, again, found)
+	if over == nil {
+		return
 	}
-	all.Wait()
-	for i, name := range h.names {
-		if answers[i] != nil {
-			found(name, answers[i])
-		}
+	if deadline, ok := ctx.Deadline(); ok {
+		half, cancel := clk.WithTimeout(ctx, deadline.Sub(clk.Now())/2)
+		defer cancel()
+		ctx = half
+	}
+	select {
+	case <-over:
+	case <-ctx.Done():
 	}
 }
 
-// begin reports whether the caller is to look the names up; it must then, and
-// call end. While the first look-up runs, others wait for it.
-func (h *hosts) begin(ctx context.Context, clk clock.Clock, again bool) bool {
-	for ctx.Err() == nil {
-		h.mu.Lock()
-		due := !h.mu.done || again && clk.Now().Sub(h.mu.asked) >= lookupInterval
-		running, waited := h.mu.running, h.mu.waited
-		if due && !running {
-			h.mu.running, h.mu.asked = true, clk.Now()
-			if !h.mu.done {
-				h.mu.waited = make(chan struct{})
-			}
-		}
-		h.mu.Unlock()
-		switch {
-		case due && !running:
-			return true
-		case waited == nil:
-			return false
-		}
-		select {
-		case <-waited:
-		case <-ctx.Done():
-		}
-	}
-	return false
-}
-
-// end ends what begin began. A look-up that was not whole, because its caller
-// went away, is left to the next call.
-func (h *hosts) end(whole bool) {
+// begin starts a look-up if one is due. It returns what the caller should wait for, nil if
+// there is nothing.
+func (h *hosts) begin(clk clock.Clock, limit time.Duration, again bool, found func(name string, addrs []string)) <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.mu.running = false
-	if h.mu.waited != nil {
-		close(h.mu.waited)
-		h.mu.waited = nil
+	switch {
+	case h.mu.running != nil && !h.mu.done:
+		return h.mu.running
+	case h.mu.running != nil, h.mu.closed, h.mu.done && (!again || clk.Now().Sub(h.mu.asked) < lookupInterval):
+		return nil
 	}
-	h.mu.done = h.mu.done || whole
+	ctx, cancel := clk.WithTimeout(context.Background(), limit)
+	over := make(chan struct{})
+	h.mu.running, h.mu.cancel, h.mu.asked = over, cancel, clk.Now()
+	go func() {
+		defer close(over)
+		defer cancel()
+		h.ask(ctx, found)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.mu.running, h.mu.done = nil, true
+	}()
+	return over
+}
+
+// ask makes one look-up of all names.
+func (h *hosts) ask(ctx context.Context, found func(name string, addrs []string)) {
+	var all sync.WaitGroup
+	for _, name := range h.names {
+		all.Go(func() {
+			if addrs := h.addresses(ctx, name); addrs != nil {
+				found(name, addrs)
+			}
+		})
+	}
+	all.Wait()
+}
+
+// close ends the look-up that runs, and allows no other.
+func (h *hosts) close() {
+	h.mu.Lock()
+	h.mu.closed = true
+	running, cancel := h.mu.running, h.mu.cancel
+	h.mu.Unlock()
+	if running != nil {
+		cancel()
+		<-running
+	}
 }
 
 // addresses returns what to dial for a name, nil if that cannot be told now.

@@ -13,8 +13,8 @@ import (
 )
 
 // remote is the Client that Dial returns: it talks to a cluster over the
-// network. It has no goroutine of its own but gRPC's, and those for withdrawals that are
-// under way, for members at which calls wait, and for connections that are closed.
+// network. It has no goroutine of its own but gRPC's, and those for withdrawals and
+// look-ups under way, for members at which calls wait, and for connections that are closed.
 type remote struct {
 	cfg       Config
 	clock     clock.Clock

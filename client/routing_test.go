@@ -399,3 +399,29 @@ func TestUrgentCallsHaveTheirOwnConnection(t *testing.T) {
 		}
 	})
 }
+
+// A name server that does not answer keeps no call from the members that can be reached.
+func TestALookUpThatHangsLeavesTimeForTheCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n2, nil)
+		cfg := DefaultClientConfig()
+		cfg.Endpoints = []string{"far.example:7001", n2}
+		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
+		c, err := newRemote(cfg, func(ctx context.Context, _ string) ([]string, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		for i := range 3 {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			if _, err := c.Acquire(ctx, acquireReq()); err != nil {
+				t.Errorf("call %d: %v", i, err)
+			}
+			cancel()
+		}
+	})
+}

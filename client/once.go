@@ -92,7 +92,7 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 		return false, err
 	}
 	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
-	if due, err := j.isDue(h, before); !due {
+	if due, err := j.isDue(h, before, begun); !due {
 		return false, err
 	}
 	start := j.clock.Mark()
@@ -148,8 +148,14 @@ func (j *job) isDone(record *LockInfo) bool {
 
 // isDue looks again, now that no other instance can run the job. It releases a record
 // whose period is over.
-func (j *job) isDue(h *Held, before *LockInfo) (bool, error) {
-	record, err := j.look(h.ctx)
+func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
+	ctx := h.Context()
+	if within := j.options.req.WaitTimeout; within != 0 {
+		limited, cancel := j.clock.WithTimeout(ctx, within-j.clock.Now().Sub(begun))
+		defer cancel()
+		ctx = limited
+	}
+	record, err := j.look(ctx)
 	if err == nil && (j.isDone(record) || record.Version > before.Version) {
 		return false, nil
 	}

@@ -313,3 +313,31 @@ func TestOnceRefuses(t *testing.T) {
 		refuses("metadata without room for the date", "job", period, never(t), client.WithMetadata(full))
 	})
 }
+
+// secondLookHangs is a client that answers only its first GetLockInfo.
+type secondLookHangs struct {
+	client.RaftLockClient
+	looks int
+}
+
+func (c *secondLookHangs) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	if c.looks++; c.looks == 1 {
+		return c.RaftLockClient.GetLockInfo(ctx, req)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the default RequestTimeout
+	defer cancel()
+	<-ctx.Done()
+	return nil, client.ErrTimeout
+}
+
+func TestOnceBoundsItsSecondLook(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := &secondLookHangs{RaftLockClient: c.Client()}
+		begun := time.Now()
+		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil }, client.WithWait(2*time.Second))
+		equal(t, "ran", ran, false)
+		is(t, "the error", err, client.ErrTimeout)
+		equal(t, "the time it took", time.Since(begun), 2*time.Second)
+		isFree(t, c.Client(), "job")
+	})
+}

@@ -106,6 +106,9 @@ func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
 func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overview.Source) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
+	if r.Method == http.MethodHead {
+		return // no write would ever fail, so the stream could outlive its viewer
+	}
 	for view := range overview.Follow(r.Context(), from, r.URL.Query().Get("search")) {
 		if write(w, "data: ", view, "\n\n") != nil {
 			return

@@ -114,3 +114,16 @@ func TestViewersAreBoundedAndEndWithTheMember(t *testing.T) {
 		viewers.Wait()
 	})
 }
+
+// A server drops the body of an answer to HEAD. So no write would fail when the viewer is
+// gone, and its place could stay taken for ever.
+func TestHeadOfTheStreamEnds(t *testing.T) {
+	withLock(t, Config{}, func(t *testing.T, page http.Handler, _ int64) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		answer := ask(ctx, page, "HEAD", "?format=events", "")
+		if ctx.Err() != nil || answer.Code != http.StatusOK || answer.Header().Get("Content-Type") != "text/event-stream" {
+			t.Errorf("status %d, headers %v, the request ends with: %v", answer.Code, answer.Header(), ctx.Err())
+		}
+	})
+}

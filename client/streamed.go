@@ -46,6 +46,9 @@ func (c *remote) tryStream(ctx context.Context, l lane, req *callstream.Request)
 	if deadline, ok := ctx.Deadline(); ok {
 		req.Within = max(deadline.Sub(t.sent), 1)
 	}
+	if short := shortLimit(req, limit); short > 0 {
+		req.Within = min(cmp.Or(req.Within, short), short)
+	}
 	req.WaitTimeout = c.left(ctx, &x, &s)
 	if t.call = t.at.stream.Load().Start(req); t.call == nil {
 		c.endpoints.done(t.at)
@@ -54,6 +57,20 @@ func (c *remote) tryStream(ctx context.Context, l lane, req *callstream.Request)
 	}
 	t.over = limit >= callstream.Briefly && t.call.WaitBriefly(ctx)
 	return t
+}
+
+// shortLimit is the time that an attempt has, if its member must know it, and otherwise 0.
+// A member may hold a refusal back for a second, but for half of that time at most. A longer
+// limit would only cost it a timer.
+func shortLimit(req *callstream.Request, limit time.Duration) time.Duration {
+	const long = 2 * time.Second
+	if req.Wait && limit < long {
+		limit += min(cmp.Or(max(req.WaitTimeout, 0), long), long)
+	}
+	if limit >= long {
+		return 0
+	}
+	return limit
 }
 
 // is reports whether the attempt has a reply of that kind.

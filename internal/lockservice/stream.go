@@ -91,7 +91,7 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	method, clock := &c.methods[req.Kind], c.service.clock
 	method.counter.start()
 	begun := clock.Now()
-	reply := c.call(ctx, method, req)
+	reply := c.call(ctx, method, req, begun)
 	code := codes.OK
 	switch reply.Kind {
 	case callstream.Failed:
@@ -105,16 +105,12 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	case reply.Kind == callstream.Granted || reply.Kind == callstream.Released:
 		c.brake.succeeded()
 	case reply.Kind == callstream.Refused && req.Kind == callstream.Acquire && !req.Wait:
-		delay := c.brake.refused(now)
-		if req.Within > 0 { // the refusal must not become a timeout
-			delay = min(delay, req.Within/2-now.Sub(begun))
-		}
-		c.service.delay(ctx, delay)
+		c.service.delay(ctx, req, begun, c.brake.refused(now))
 	}
 	return reply
 }
 
-func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *callstream.Request) (reply callstream.Reply) {
+func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *callstream.Request, begun time.Time) (reply callstream.Reply) {
 	s := c.service
 	defer func() {
 		if p := recover(); p != nil {
@@ -126,7 +122,7 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 	admitted, err := s.gate.Admit(ctx, call)
 	if err != nil {
 		req.Metadata = nil // nobody has checked its size, and the worker keeps req for seconds
-		return c.notAdmitted(ctx, err)
+		return c.notAdmitted(ctx, req, begun, err)
 	}
 	if s.begin() != nil {
 		return callstream.Reply{Kind: callstream.Declined}
@@ -147,7 +143,7 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 }
 
 // notAdmitted is the reply to a call that the gate has refused.
-func (c *streamCalls) notAdmitted(ctx context.Context, err error) callstream.Reply {
+func (c *streamCalls) notAdmitted(ctx context.Context, req *callstream.Request, begun time.Time, err error) callstream.Reply {
 	s := c.service
 	if errors.Is(err, guard.ErrUnknownCaller) {
 		// The credentials of the stream may be out of date. A unary call brings new ones.
@@ -155,12 +151,15 @@ func (c *streamCalls) notAdmitted(ctx context.Context, err error) callstream.Rep
 		c.leave()
 		return callstream.Reply{Kind: callstream.Declined}
 	}
-	s.delay(ctx, c.brake.denied(s.clock.Now()))
+	s.delay(ctx, req, begun, c.brake.denied(s.clock.Now()))
 	return callstream.Reply{Kind: callstream.Failed, Error: s.detailOf(err)}
 }
 
 // delay holds a reply back, unless the call or the service ends.
-func (s *Service) delay(ctx context.Context, d time.Duration) {
+func (s *Service) delay(ctx context.Context, req *callstream.Request, begun time.Time, d time.Duration) {
+	if d > 0 && req.Within > 0 { // the refusal must not become a timeout
+		d = min(d, req.Within/2-s.clock.Now().Sub(begun))
+	}
 	if d <= 0 {
 		return
 	}

@@ -1,0 +1,71 @@
+package lockservice_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
+)
+
+// A refusal that is held back must reach its caller before the attempt times out.
+func TestSlowedRefusalDoesNotBecomeATimeout(t *testing.T) {
+	const short = 400 * time.Millisecond
+	one, two := []string{"192.0.2.1:1"}, []string{"192.0.2.1:1", "192.0.2.2:1"}
+	for name, tc := range map[string]struct {
+		lock      string
+		prompt    int
+		want      error
+		endpoints []string
+		timeout   time.Duration // of the client
+		deadline  time.Duration // of the call
+	}{
+		"policy, deadline":       {"forbidden", 100, client.ErrPermissionDenied, one, 0, short},
+		"policy, RequestTimeout": {"forbidden", 100, client.ErrPermissionDenied, one, short, 0},
+		"policy, short wait":     {"awaited", 100, client.ErrPermissionDenied, one, short, 0},
+		"table, RequestTimeout":  {"held", 1000, client.ErrLockHeld, one, short, 0},
+		"table, both":            {"held", 1000, client.ErrLockHeld, one, short, time.Minute},
+		"table, two members":     {"held", 1000, client.ErrLockHeld, two, 0, short},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+					return access.Rights{Identity: "ada", Lock: []string{"cycle", "held"}}, nil
+				}, nil)
+				p.serve(true)
+				c, err := client.Dial(client.Config{Endpoints: tc.endpoints, DialOptions: p.options(), Stream: client.StreamOn, RequestTimeout: tc.timeout})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				ctx, other := t.Context(), p.dial(client.StreamOn)
+				p.cycle(ctx, c)
+				if _, err := other.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: "other"}); err != nil {
+					t.Fatal(err)
+				}
+				try := &client.AcquireRequest{LockID: tc.lock, ClientID: "me", Wait: tc.lock == "awaited", WaitTimeout: short}
+				for range tc.prompt {
+					if _, err := c.Acquire(ctx, try); !errors.Is(err, tc.want) {
+						t.Fatalf("the error is %v", err)
+					}
+				}
+				p.cycle(ctx, other)
+				if tc.deadline > 0 {
+					var cancel context.CancelFunc
+					ctx, cancel = context.WithTimeout(ctx, tc.deadline)
+					defer cancel()
+				}
+				p.delay.Store(int64(time.Millisecond))
+				begun, unary := time.Now(), p.unary.Load()
+				_, err = c.Acquire(ctx, try)
+				p.delay.Store(0)
+				if took := time.Since(begun); !errors.Is(err, tc.want) || took < short/4 || p.unary.Load() != unary {
+					t.Errorf("after %v and %d repeats, the error is %v", took, p.unary.Load()-unary, err)
+				}
+			})
+		})
+	}
+}

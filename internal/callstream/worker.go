@@ -86,6 +86,7 @@ func (x *session) finish(w *worker, reply *Reply) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	reply.tag = w.req.tag
+	w.req = Request{} // it may be large, and an idle worker stays for seconds
 	delete(x.mu.busy, reply.tag)
 	if x.mu.closed {
 		return false

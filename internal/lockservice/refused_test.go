@@ -100,3 +100,29 @@ func TestRefusedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 		}
 	})
 }
+
+// A caller with a permission gets further, and its worker stays as well.
+func TestInvalidCallsOnAStreamKeepNoMetadata(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		conn, err := grpc.NewClient("passthrough:///n1", p.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		const streams = 60
+		before := liveBytes()
+		for range streams {
+			wire, err := pb.NewCallsClient(conn).Open(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := wire.Send(&pb.Requests{Items: acquireItem(0, 3700)}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if kept := liveBytes() - before; kept > 6<<20 {
+			t.Errorf("%d calls that are over keep %d KiB", streams, kept>>10)
+		}
+	})
+}

@@ -121,7 +121,7 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 	call.Lock, call.Method = req.LockID, method.name
 	admitted, err := s.gate.Admit(ctx, call)
 	if err != nil {
-		req.Metadata = nil // nobody has checked its size, and the worker keeps req for seconds
+		req.Metadata = nil // nobody has checked its size, and the reply may be held back
 		return c.notAdmitted(ctx, req, begun, err)
 	}
 	if s.begin() != nil {

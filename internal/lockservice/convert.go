@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -54,8 +55,23 @@ func filterOf(f *pb.LockFilter) (*client.LockFilter, error) {
 	return &client.LockFilter{
 		LockIDPattern: f.GetLockIdPattern(), OwnerIDPattern: f.GetOwnerIdPattern(),
 		OnlyHeld: f.GetOnlyHeld(), OnlyContested: f.GetOnlyContested(),
-		ExpiresBefore: before, ExpiresAfter: after, MetadataFilter: f.GetMetadataFilter(),
+		ExpiresBefore: before, ExpiresAfter: after, MetadataFilter: boundedFilter(f.GetMetadataFilter()),
 	}, nil
+}
+
+// boundedFilter cuts a filter that has more entries than a grant can have. It still matches
+// nothing, and takes little memory while its listing waits.
+func boundedFilter(filter map[string]string) map[string]string {
+	if len(filter) <= input.MaxEntries {
+		return filter
+	}
+	part := map[string]string{}
+	for key, value := range filter {
+		if part[key] = value; len(part) > input.MaxEntries {
+			break
+		}
+	}
+	return part
 }
 
 // ends are an instant of the client's clock, as the wire has it.

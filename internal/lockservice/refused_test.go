@@ -126,3 +126,26 @@ func TestInvalidCallsOnAStreamKeepNoMetadata(t *testing.T) {
 		}
 	})
 }
+
+// Authorize may ask another service, and fail because the call has ended meanwhile.
+func TestCallThatEndsInAuthorizeLeavesTheStreamOpen(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		p.cfg.Gate = guard.NewGate(func(ctx context.Context, call access.Call) (access.Rights, error) {
+			if call.Lock == "slow" {
+				<-ctx.Done()
+			}
+			return access.Rights{Identity: "ada", Lock: []string{"*"}}, ctx.Err()
+		}, nil)
+		p.serve(true)
+		c := p.dial(client.StreamOn)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
+		if _, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "slow", ClientID: "me"}); !errors.Is(err, context.Canceled) {
+			t.Errorf("the error is %v", err)
+		}
+		synctest.Wait()
+		if got := p.cycle(t.Context(), c); got != 0 {
+			t.Errorf("the stream has ended: %d unary calls", got)
+		}
+	})
+}

@@ -147,8 +147,10 @@ func (c *streamCalls) notAdmitted(ctx context.Context, req *callstream.Request, 
 	s := c.service
 	if errors.Is(err, guard.ErrUnknownCaller) {
 		// The credentials of the stream may be out of date. A unary call brings new ones.
-		c.stranger.Store(true)
-		c.leave()
+		if ctx.Err() == nil { // otherwise Authorize may have failed only because this call has ended
+			c.stranger.Store(true)
+			c.leave()
+		}
 		return callstream.Reply{Kind: callstream.Declined}
 	}
 	s.delay(ctx, req, begun, c.brake.denied(s.clock.Now()))

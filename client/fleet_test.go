@@ -49,6 +49,8 @@ type fakeMember struct {
 	conns []net.Conn // the clients' ends
 	dials int
 	pings int
+
+	refusesPings bool
 }
 
 // heard is a call that a member was sent.
@@ -144,6 +146,10 @@ func (m *fakeMember) answer(ctx context.Context, req any, info *grpc.UnaryServer
 	if method == "Ping" { // the client's own
 		defer m.mu.Unlock()
 		m.pings++
+		if m.refusesPings {
+			_ = grpc.SetHeader(ctx, metadata.Pairs(leaderHeader, m.leader)) // it fails when the caller is gone
+			return nil, status.Error(codes.ResourceExhausted, "the identity has reached its limit")
+		}
 		return nil, status.Error(codes.Unimplemented, "a member of an earlier build")
 	}
 	m.calls = append(m.calls, heard{method, proto.Clone(message), conn})

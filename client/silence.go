@@ -166,6 +166,10 @@ func (c *remote) ping(ctx context.Context, e *endpoint) (answered, leader bool) 
 	case codes.Unavailable, codes.Canceled, codes.DeadlineExceeded:
 		return false, false
 	}
-	alien := c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer)) != ""
+	address := told(leaderHeader, header, trailer)
+	alien := c.endpoints.heard(e, told(clusterHeader, header, trailer), address) != ""
+	if status.Code(err) == codes.ResourceExhausted { // a limit of this identity: only the headers tell
+		return !alien, address != ""
+	}
 	return !alien, err != nil || answer.GetHasLeader()
 }

@@ -91,3 +91,35 @@ func TestWaitsStayWhereOthersAreNoBetter(t *testing.T) {
 		}
 	})
 }
+
+// A member refuses the pings of an identity that is over its limit. The headers of the
+// refusal still say whether the member has a leader.
+func TestWaitsLeaveACutOffMemberThatRefusesPings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first, other := f.member(n1, waits), f.member(n2, waits)
+		refuse := func(m *fakeMember, leader string) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.refusesPings, m.leader = true, leader
+		}
+		refuse(first, n1)
+		refuse(other, n1)
+		c := f.client(func(*Config) {}, n1, n2)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		c.endpoints.choose(ctx, laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
+		time.Sleep(5*time.Second + time.Millisecond)
+		if len(other.acquires()) != 0 {
+			t.Fatal("the wait has left a member that has a leader")
+		}
+		refuse(first, "")
+		refuse(other, n2)
+		time.Sleep(2 * time.Second)
+		if len(other.acquires()) != 1 {
+			t.Error("the wait stays at a member without a leader")
+		}
+	})
+}

@@ -100,3 +100,52 @@ func TestRefusedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 		}
 	})
 }
+
+// A caller with a permission gets further, and its worker stays as well.
+func TestInvalidCallsOnAStreamKeepNoMetadata(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		conn, err := grpc.NewClient("passthrough:///n1", p.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		const streams = 60
+		before := liveBytes()
+		for range streams {
+			wire, err := pb.NewCallsClient(conn).Open(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := wire.Send(&pb.Requests{Items: acquireItem(0, 3700)}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if kept := liveBytes() - before; kept > 6<<20 {
+			t.Errorf("%d calls that are over keep %d KiB", streams, kept>>10)
+		}
+	})
+}
+
+// Authorize may ask another service, and fail because the call has ended meanwhile.
+func TestCallThatEndsInAuthorizeLeavesTheStreamOpen(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		p.cfg.Gate = guard.NewGate(func(ctx context.Context, call access.Call) (access.Rights, error) {
+			if call.Lock == "slow" {
+				<-ctx.Done()
+			}
+			return access.Rights{Identity: "ada", Lock: []string{"*"}}, ctx.Err()
+		}, nil)
+		p.serve(true)
+		c := p.dial(client.StreamOn)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
+		if _, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "slow", ClientID: "me"}); !errors.Is(err, context.Canceled) {
+			t.Errorf("the error is %v", err)
+		}
+		synctest.Wait()
+		if got := p.cycle(t.Context(), c); got != 0 {
+			t.Errorf("the stream has ended: %d unary calls", got)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package frame
 
 import (
 	"fmt"
+	"math"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -79,6 +80,9 @@ func Decode(b []byte, v command.Format) (Frame, error) {
 	return f, err
 }
 
+// maxNumber is above all real terms and indexes. With greater ones, raft overflows and panics.
+const maxNumber = math.MaxInt64
+
 // CheckMessage refuses a raft message that did not come from the member at the
 // other end, or that no member sends: raft would panic on some, and take others
 // for its own.
@@ -88,6 +92,9 @@ func CheckMessage(m *raftpb.Message, from, self uint64) error {
 	}
 	if m.GetTerm() == 0 {
 		return fmt.Errorf("%w: raft message without a term", codec.ErrMalformed) // raft takes it for its own
+	}
+	if max(m.GetTerm(), m.GetIndex(), m.GetCommit()) > maxNumber {
+		return fmt.Errorf("%w: raft message of term %d with index %d and commit %d", codec.ErrMalformed, m.GetTerm(), m.GetIndex(), m.GetCommit())
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp:

@@ -51,7 +51,8 @@ func (o *Offer) Check(from, self uint64) error {
 	switch {
 	case m.GetType() != raftpb.MsgSnap || m.GetFrom() != from || m.GetTo() != self || m.GetTerm() == 0 || len(m.GetEntries()) > 0 || len(m.GetResponses()) > 0:
 		return fmt.Errorf("%w: offer of %v from %d to %d on the stream from %d to %d", codec.ErrMalformed, m.GetType(), m.GetFrom(), m.GetTo(), from, self)
-	case meta.GetIndex() <= snapshot.FirstIndex || meta.GetTerm() == 0 || meta.GetTerm() > m.GetTerm() || o.Size == 0:
+	case meta.GetIndex() <= snapshot.FirstIndex || meta.GetTerm() == 0 || meta.GetTerm() > m.GetTerm() || o.Size == 0,
+		max(m.GetTerm(), meta.GetIndex()) > maxNumber:
 		return fmt.Errorf("%w: offer of %d bytes up to entry %d of term %d, in term %d", codec.ErrMalformed, o.Size, meta.GetIndex(), meta.GetTerm(), m.GetTerm())
 	}
 	return nil

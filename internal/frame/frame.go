@@ -57,6 +57,9 @@ func (f *Frame) Encode(v command.Format) ([]byte, error) {
 
 // Decode reads a frame, of any format up to v. The strings and entries in it do not point into b.
 func Decode(b []byte, v command.Format) (Frame, error) {
+	if err := checkParts(b, 1); err != nil {
+		return Frame{}, err
+	}
 	var f Frame
 	err := codec.EachField(b, func(num protowire.Number, typ protowire.Type, _ uint64, value []byte) error {
 		switch {

@@ -26,6 +26,9 @@ func (o *Offer) Encode() ([]byte, error) {
 }
 
 func DecodeOffer(b []byte) (Offer, error) {
+	if err := checkParts(b, 2); err != nil {
+		return Offer{}, err
+	}
 	o := Offer{Message: new(raftpb.Message)}
 	err := codec.EachField(b, func(num protowire.Number, typ protowire.Type, n uint64, value []byte) error {
 		switch {

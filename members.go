@@ -115,8 +115,8 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	if why := membership.BadName(name); why != "" {
 		return changeFault(op, "name", name, why)
 	}
-	if peerAddress == "" || len(peerAddress) > maxAddressBytes {
-		return changeFault(op, "peer_address", peerAddress, fmt.Sprintf("is required, of at most %d bytes", maxAddressBytes))
+	if peerAddress == "" || len(peerAddress) > membership.MaxAddressBytes {
+		return changeFault(op, "peer_address", peerAddress, fmt.Sprintf("is required, of at most %d bytes", membership.MaxAddressBytes))
 	}
 	if n.cfg.Transport == nil {
 		return fmt.Errorf("%w: %w: this member was opened without a Transport and reaches nobody", ErrChangeRefused, client.ErrUnavailable)
@@ -154,9 +154,6 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	}
 	return n.askCurrent(ctx, op, &membership.Request{Transfer: name})
 }
-
-// maxAddressBytes bounds a peer address.
-const maxAddressBytes = 512
 
 func changeFault(op, field, value, why string) error {
 	f := failure.New(pb.ErrorCode_INVALID_ARGUMENT, failure.OutcomeNotProposed, "%s %s", field, why)

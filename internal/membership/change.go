@@ -110,7 +110,7 @@ func DecodeChange(b []byte) (Change, error) {
 func (c *Change) Wanted() bool {
 	switch c.Kind {
 	case Add:
-		return c.Since == 0 && c.Node == 0
+		return c.Since == 0 && c.Node == 0 && BadName(c.Name) == "" && c.Address != "" && len(c.Address) <= MaxAddressBytes
 	case Remove, Replace:
 		return c.Since != 0 && c.Node == 0
 	case Bind:

@@ -31,6 +31,9 @@ func NameList(names []string) string {
 
 const maxNameBytes = 64
 
+// MaxAddressBytes bounds a peer address.
+const MaxAddressBytes = 512
+
 // Names lists names in order.
 func Names[V any](members map[string]V) []string {
 	return slices.Sorted(maps.Keys(members))

@@ -251,6 +251,9 @@ func (r *Replica) Unheard(res *command.Result) {
 		Cmd:      command.Command{Kind: command.Detach, Lock: l.ID, Client: l.Owner, Request: l.Request, Version: l.Version},
 		Patience: r.requestTimeout,
 	}
+	if CheckInput(&c.Cmd) != nil {
+		return // a peer has sent the result, and no grant has such names
+	}
 	c.Arrive(r.now)
 	r.Submit(c)
 }

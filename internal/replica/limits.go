@@ -32,12 +32,12 @@ type Limits struct {
 func CheckInput(c *command.Command) *failure.Failure {
 	fault := cmp.Or(input.ID("lock_id", c.Lock), input.ID("client_id", c.Client), input.Request(c.Request))
 	if c.Kind == command.Acquire || c.Kind == command.Enqueue {
-		fault = cmp.Or(fault, input.Priority(c.Priority), input.Entries(len(c.Metadata)))
+		fault = cmp.Or(fault, input.Priority(c.Priority))
 		if fault == nil && c.Lock == fsm.PauseLock {
 			fault = &input.Fault{Field: "lock_id", Value: c.Lock, Why: "is reserved for raftlock recover"}
 		}
 	}
-	fault = cmp.Or(fault, input.Share(c.Share.Weight, c.Share.Limit, c.Request))
+	fault = cmp.Or(fault, input.Entries(len(c.Metadata)), input.Share(c.Share.Weight, c.Share.Limit, c.Request))
 	for i := 0; i < len(c.Metadata) && fault == nil; i++ {
 		fault = input.Entry(c.Metadata[i].Key, c.Metadata[i].Value)
 	}

@@ -310,6 +310,9 @@ func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
 	for name, theirs := range met {
 		formed.Members[name] = storage.MemberID{NodeID: theirs.Incarnation, Incarnation: theirs.Incarnation}
 	}
+	if !possibleIDs(formed.Members) {
+		return errNotYet // a peer says what no member says
+	}
 	for _, name := range membership.Names(met) {
 		theirs := met[name]
 		if theirs.Members == nil {
@@ -375,6 +378,18 @@ func (a *Bootstrap) save(id storage.Identity, save func(storage.Identity) error)
 	defer a.mu.Unlock()
 	a.mu.identity = id
 	return nil
+}
+
+// possibleIDs reports whether each member has an id of its own that raft can use.
+func possibleIDs(members map[string]storage.MemberID) bool {
+	seen := map[uint64]bool{}
+	for _, m := range members {
+		if !membership.ValidNode(m.NodeID) || seen[m.NodeID] {
+			return false
+		}
+		seen[m.NodeID] = true
+	}
+	return true
 }
 
 func sameMembers(a, b map[string]storage.MemberID) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/raftlock/raftlock/internal/codec"
@@ -33,6 +34,10 @@ type Roster struct {
 	Index   uint64   // of the last entry that changed the members
 	Members []Member // by name
 }
+
+// ValidNode reports whether a member may have this id in raft. 0 means nobody there, and raft
+// keeps the two highest numbers for its own threads.
+func ValidNode(id uint64) bool { return id != 0 && id < math.MaxUint64-1 }
 
 // errNoFit is in the error of a change that does not fit the members.
 var errNoFit = errors.New("raftlock: the change does not fit the members")

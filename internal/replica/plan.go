@@ -54,7 +54,7 @@ func (p *planner) next(req *membership.Request) step {
 	case membership.Add:
 		return p.add(c, m)
 	case membership.Bind:
-		return planBind(c, m)
+		return p.bind(c, m)
 	}
 	return p.remove(c, m)
 }
@@ -76,7 +76,7 @@ func (p *planner) add(c membership.Change, m *membership.Member) step {
 	return refuse(failure.RefusedChange(failure.ChangeExists, pb.ErrorCode_INVALID_ARGUMENT, "there is a member %q already, added with address %q", c.Name, m.Address))
 }
 
-func planBind(c membership.Change, m *membership.Member) step {
+func (p *planner) bind(c membership.Change, m *membership.Member) step {
 	switch {
 	case m == nil:
 		return refuse(failure.NoSuchMember(c.Name))
@@ -86,6 +86,8 @@ func planBind(c membership.Change, m *membership.Member) step {
 		return refuse(failure.RefusedChange(failure.ChangeTaken, pb.ErrorCode_INVALID_ARGUMENT, "member %q has come with another data directory", c.Name))
 	case c.Since != 0 && m.Since != c.Since: // it may be the one that was replaced since
 		return refuse(notNow("the place of member %q was emptied again meanwhile", c.Name))
+	case !membership.ValidNode(c.Node) || p.roster.ByNode(c.Node) != nil:
+		return refuse(notNow("member %q cannot have the id %x: start it with an empty data directory", c.Name, c.Node))
 	}
 	c.Since = m.Since
 	return step{action: doPropose, change: c}

@@ -68,6 +68,9 @@ func Receive(ctx context.Context, disk storage.Storage, meta *raftpb.SnapshotMet
 	if got.GetIndex() != meta.GetIndex() || got.GetTerm() != meta.GetTerm() || got.GetConfState().Equivalent(meta.GetConfState()) != nil {
 		return nil, fmt.Errorf("%w: the snapshot is {%v}, and was offered as {%v}", codec.ErrMalformed, got, meta)
 	}
+	if !header.Conf.Possible() {
+		return nil, fmt.Errorf("%w: no cluster has the members of the snapshot {%v}", codec.ErrMalformed, got)
+	}
 	if err := fits(state); err != nil {
 		return nil, err
 	}

@@ -77,6 +77,18 @@ type Conf struct {
 	AutoLeave                        bool
 }
 
+// Possible reports whether a cluster can have this configuration. Members change one at a
+// time, so it is never a joint one.
+func (c *Conf) Possible() bool {
+	for _, id := range c.Learners {
+		if _, votes := slices.BinarySearch(c.Voters, id); votes || !membership.ValidNode(id) {
+			return false
+		}
+	}
+	invalid := func(id uint64) bool { return !membership.ValidNode(id) }
+	return len(c.Outgoing)+len(c.Next) == 0 && !c.AutoLeave && !slices.ContainsFunc(c.Voters, invalid)
+}
+
 func (h *Header) appendTo(dst []byte) []byte {
 	dst = codec.PutUint(dst, 1, uint64(h.Format))
 	dst = codec.PutUint(dst, 2, h.Cluster)

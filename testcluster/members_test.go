@@ -302,3 +302,23 @@ func TestRemoveRefusedWhileADiskHangs(t *testing.T) {
 		}
 	})
 }
+
+// A leader that has just been started has not seen for how long that disk hangs.
+func TestRestartedLeaderSeesAHangingDisk(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		first := c.Leader()
+		hung, next := (first+1)%3, (first+2)%3
+		c.HangDisk(hung)
+		held := hold(t, c.ClientOn(first), "lock", "owner")
+		time.Sleep(time.Second)
+		c.Crash(next)
+		c.Restart(next)
+		<-c.Node(next).Ready()
+		c.TransferLeadership(next)
+		if err := c.Node(next).RemoveMember(limit(t, time.Second), name(first)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the removal: %v", err)
+		}
+		give(t, c.ClientOn(next), held)
+		c.MendDisk(hung)
+	})
+}

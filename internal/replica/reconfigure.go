@@ -86,11 +86,12 @@ func (r *Replica) process(c *Call) bool {
 	return true
 }
 
-// behind returns the members that lack entries which were committed long ago.
+// behind returns the members that lack entries which were committed long ago. A leader that
+// has just been started knows no such entries, and goes by who has confirmed any.
 func (r *Replica) behind() map[uint64]bool {
 	nodes := map[uint64]bool{}
 	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) {
-		nodes[node] = pr.Match < r.changes.older
+		nodes[node] = pr.Match == 0 || pr.Match < r.changes.older
 	})
 	return nodes
 }

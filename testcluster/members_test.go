@@ -322,3 +322,27 @@ func TestRestartedLeaderSeesAHangingDisk(t *testing.T) {
 		c.MendDisk(hung)
 	})
 }
+
+// delayAll slows down all links between size members.
+func delayAll(c *testcluster.Cluster, size int, delay time.Duration) {
+	for from := range size {
+		for step := 1; step < size; step++ {
+			c.Delay(from, (from+step)%size, delay, 0)
+		}
+	}
+}
+
+// The deadline passes at any step of a transfer, also while no leader is known.
+func TestTransferThatTimesOutSaysWhatItKnows(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		delayAll(c, 3, 2*time.Millisecond)
+		for deadline := time.Millisecond; deadline < 3*tick; deadline += 2 * time.Millisecond {
+			from := c.Leader()
+			err := c.Node(from).TransferLeadership(limit(t, deadline), name((from+1)%3))
+			time.Sleep(3 * election)
+			if err != nil && !errors.Is(err, client.ErrOutcomeUnknown) && c.Leader() != from {
+				t.Errorf("the leadership has moved, and after %v the call said: %v", deadline, err)
+			}
+		}
+	})
+}

@@ -346,3 +346,26 @@ func TestTransferThatTimesOutSaysWhatItKnows(t *testing.T) {
 		}
 	})
 }
+
+// The member that is to lead crashes while the leader waits for its disk, and is back at once.
+func TestRefusedTransferIsNotMadeLater(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		time.Sleep(time.Second)
+		from := c.Leader()
+		to := (from + 1) % 3
+		c.HangDisk(to)
+		done := make(chan error, 1)
+		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
+		time.Sleep(tick)
+		c.Crash(to)
+		if err := <-done; !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the transfer: %v", err)
+		}
+		c.MendDisk(to)
+		c.Restart(to)
+		time.Sleep(time.Second)
+		if got := c.Leader(); got != from {
+			t.Errorf("a refused transfer has moved the leadership from member %d to %d", from, got)
+		}
+	})
+}

@@ -99,13 +99,22 @@ func (r *Replica) transfer() {
 		r.leader.transferring = true
 		return
 	}
+	r.giveUpHandOver()
+}
+
+// giveUpHandOver keeps the leadership. raft must give up too: it would take no entries for
+// an election timeout, and hand over to a successor that comes back in that time.
+func (r *Replica) giveUpHandOver() {
+	if r.leader.transferring {
+		r.raw.TransferLeader(r.cfg.Self) // ends the transfer that is under way
+	}
 	r.leader.endHandOver()
 }
 
 // watchHandOver ends a hand-over that has no successor any more, or that raft gave up.
 func (r *Replica) watchHandOver() {
 	if r.leader.handingOver && (r.successor() == 0 || r.leader.transferring && r.raw.BasicStatus().LeadTransferee == 0) {
-		r.leader.endHandOver()
+		r.giveUpHandOver()
 	}
 }
 

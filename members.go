@@ -145,8 +145,9 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 
 // TransferLeadership hands the leadership to a member that votes and can be
 // reached, and returns when it leads. Calls wait meanwhile, for some milliseconds
-// if it has caught up, otherwise for up to an election time-out. Errors:
-// ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
+// if it has caught up, otherwise for up to an election time-out. A member that was
+// just handed the leadership serves for an election time-out before it hands it on.
+// Errors: ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	const op = "TransferLeadership"
 	if why := membership.BadName(name); why != "" {

@@ -369,3 +369,25 @@ func TestRefusedTransferIsNotMadeLater(t *testing.T) {
 		}
 	})
 }
+
+// Each of two callers is far from the member that it wants to lead, and near the other one. So
+// a new leader first gets the request that sends the leadership away.
+func TestOpposedTransfersOverSlowLinksEnd(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		lead := c.Leader()
+		wants := map[int]int{(lead + 3) % 5: (lead + 1) % 5, (lead + 4) % 5: (lead + 2) % 5}
+		delayAll(c, 5, time.Millisecond/2)
+		for at, to := range wants {
+			c.Delay(at, to, 8*time.Millisecond, 0)
+			c.Delay(to, at, 8*time.Millisecond, 0)
+		}
+		time.Sleep(time.Second)
+		done := make(chan error, 2)
+		for at, to := range wants {
+			go func() { done <- c.Node(at).TransferLeadership(limit(t, 3*time.Second), name(to)) }()
+		}
+		if err := errors.Join(<-done, <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}

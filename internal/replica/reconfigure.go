@@ -69,6 +69,10 @@ func (r *Replica) process(c *Call) bool {
 	switch next := plan.next(c.Change); {
 	case next.action == doWait:
 		return false
+	case next.action == doTransfer && plan.isNew && r.term == r.handedTerm:
+		// The request that has made this member the leader may still be on its way here. If
+		// it came too late, two requests could pass the leadership back and forth for ever.
+		return false
 	case next.action == doNothing, next.action == doRefuse:
 		r.answer(c, Reply{Failure: next.refusal})
 	case !c.take():

@@ -64,6 +64,8 @@ type Replica struct {
 	raftState     // as raft told it last
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
 
+	handedTerm uint64 // the last term for which a leader has handed over to this member
+
 	applied       uint64         // the index of the last applied entry
 	stampTerm     uint64         // the term of the last applied entry with a stamp
 	newestApplied command.Format // the newest format of the applied entries
@@ -203,8 +205,13 @@ func (r *Replica) Tick(given, done uint64) {
 
 // Step takes a message of a peer, or the disk's answer. An error ends the member.
 func (r *Replica) Step(m *raftpb.Message) error {
-	if m.GetType() == raftpb.MsgTimeoutNow && r.disk.hangs {
-		return nil // it would lead without a disk
+	if m.GetType() == raftpb.MsgTimeoutNow {
+		if r.disk.hangs {
+			return nil // it would lead without a disk
+		}
+		if m.GetFrom() == r.lead {
+			r.handedTerm = m.GetTerm() + 1
+		}
 	}
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {
 		if err := r.install(m.GetSnapshot()); err != nil {

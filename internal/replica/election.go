@@ -45,6 +45,9 @@ func (r *Replica) becomeLeader(term uint64) {
 		return
 	}
 	r.leader.since = r.ticks
+	if term == r.handedTerm {
+		r.clock.handedOver()
+	}
 	r.proposals.last = r.clock.rebase()
 	r.leader.begin(true)
 }

@@ -146,8 +146,12 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 
 // TransferLeadership hands the leadership to a member that votes and can be
 // reached, and returns when it leads. Calls wait meanwhile, for some milliseconds
-// if it has caught up, otherwise for up to an election time-out. Errors:
-// ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
+// if it has caught up, otherwise for up to an election time-out. A member that was
+// just handed the leadership serves for an election time-out before it hands it on.
+// Errors: ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
+//
+// If that member is paused or fails just as it takes over, there is an election, now or
+// when it goes on. So the leader may change although the call returns ErrChangeRefused.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	const op = "TransferLeadership"
 	if why := membership.BadName(name); why != "" {

@@ -302,3 +302,110 @@ func TestRemoveRefusedWhileADiskHangs(t *testing.T) {
 		}
 	})
 }
+
+// A leader that has just been started has not seen for how long that disk hangs.
+func TestRestartedLeaderSeesAHangingDisk(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		first := c.Leader()
+		hung, next := (first+1)%3, (first+2)%3
+		c.HangDisk(hung)
+		held := hold(t, c.ClientOn(first), "lock", "owner")
+		time.Sleep(time.Second)
+		c.Crash(next)
+		c.Restart(next)
+		<-c.Node(next).Ready()
+		c.TransferLeadership(next)
+		if err := c.Node(next).RemoveMember(limit(t, time.Second), name(first)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the removal: %v", err)
+		}
+		give(t, c.ClientOn(next), held)
+		c.MendDisk(hung)
+	})
+}
+
+// delayAll slows down all links between size members.
+func delayAll(c *testcluster.Cluster, size int, delay time.Duration) {
+	for from := range size {
+		for step := 1; step < size; step++ {
+			c.Delay(from, (from+step)%size, delay, 0)
+		}
+	}
+}
+
+// The deadline passes at any step of a transfer, also while no leader is known.
+func TestTransferThatTimesOutSaysWhatItKnows(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		delayAll(c, 3, 2*time.Millisecond)
+		for deadline := time.Millisecond; deadline < 3*tick; deadline += 2 * time.Millisecond {
+			from := c.Leader()
+			err := c.Node(from).TransferLeadership(limit(t, deadline), name((from+1)%3))
+			time.Sleep(3 * election)
+			if err != nil && !errors.Is(err, client.ErrOutcomeUnknown) && c.Leader() != from {
+				t.Errorf("the leadership has moved, and after %v the call said: %v", deadline, err)
+			}
+		}
+	})
+}
+
+// The member that is to lead crashes while the leader waits for its disk, and is back at once.
+func TestRefusedTransferIsNotMadeLater(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		time.Sleep(time.Second)
+		from := c.Leader()
+		to := (from + 1) % 3
+		c.HangDisk(to)
+		done := make(chan error, 1)
+		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
+		time.Sleep(tick)
+		c.Crash(to)
+		if err := <-done; !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the transfer: %v", err)
+		}
+		c.MendDisk(to)
+		c.Restart(to)
+		time.Sleep(time.Second)
+		if got := c.Leader(); got != from {
+			t.Errorf("a refused transfer has moved the leadership from member %d to %d", from, got)
+		}
+	})
+}
+
+// Each of two callers is far from the member that it wants to lead, and near the other one. So
+// a new leader first gets the request that sends the leadership away.
+func TestOpposedTransfersOverSlowLinksEnd(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		lead := c.Leader()
+		wants := map[int]int{(lead + 3) % 5: (lead + 1) % 5, (lead + 4) % 5: (lead + 2) % 5}
+		delayAll(c, 5, time.Millisecond/2)
+		for at, to := range wants {
+			c.Delay(at, to, 8*time.Millisecond, 0)
+			c.Delay(to, at, 8*time.Millisecond, 0)
+		}
+		time.Sleep(time.Second)
+		done := make(chan error, 2)
+		for at, to := range wants {
+			go func() { done <- c.Node(at).TransferLeadership(limit(t, 3*time.Second), name(to)) }()
+		}
+		if err := errors.Join(<-done, <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The followers count on while the leader waits for its disk, and holds the renewal back.
+func TestRenewalInTimeSurvivesASlowHandOver(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		from := c.Leader()
+		cl := c.ClientOn(from)
+		held := take(t, cl, &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
+		time.Sleep(time.Second - 2*tick)
+		c.DelayDisk(from, 7*tick, 0)
+		done := make(chan error, 1)
+		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name((from+1)%3)) }()
+		time.Sleep(tick)
+		_, err := cl.Renew(limit(t, time.Minute), &client.RenewRequest{LockID: "lock", ClientID: "owner", Version: held.Version, NewTTL: longTTL})
+		if err := errors.Join(err, <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -69,6 +69,10 @@ func (r *Replica) process(c *Call) bool {
 	switch next := plan.next(c.Change); {
 	case next.action == doWait:
 		return false
+	case next.action == doTransfer && plan.isNew && r.term == r.handedTerm:
+		// The request that has made this member the leader may still be on its way here. If
+		// it came too late, two requests could pass the leadership back and forth for ever.
+		return false
 	case next.action == doNothing, next.action == doRefuse:
 		r.answer(c, Reply{Failure: next.refusal})
 	case !c.take():
@@ -86,11 +90,12 @@ func (r *Replica) process(c *Call) bool {
 	return true
 }
 
-// behind returns the members that lack entries which were committed long ago.
+// behind returns the members that lack entries which were committed long ago. A leader that
+// has just been started knows no such entries, and goes by who has confirmed any.
 func (r *Replica) behind() map[uint64]bool {
 	nodes := map[uint64]bool{}
 	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) {
-		nodes[node] = pr.Match < r.changes.older
+		nodes[node] = pr.Match == 0 || pr.Match < r.changes.older
 	})
 	return nodes
 }

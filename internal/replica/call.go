@@ -14,6 +14,7 @@ import (
 )
 
 // HoldLimit is how long a call may wait to be proposed, at each member that it reaches.
+// A renewal waits longer at the leader.
 const HoldLimit = 5 * time.Second
 
 // Call is one request on its way through a member. It comes from a caller in this
@@ -199,6 +200,12 @@ type moment struct {
 // tooLate reports whether a call has waited too long to be proposed.
 func (m moment) tooLate(c *Call) bool { return c.lane != laneNone && m.now.Sub(c.since) > c.Patience }
 
+// tooLateAtLeader is tooLate for a call that waits for its batch. A renewal waits there as long
+// as for its answer: it may have come in time, and a repeat may not.
+func (m moment) tooLateAtLeader(c *Call) bool {
+	return m.tooLate(c) && (c.Cmd.Kind != command.Renew || m.overdue(c))
+}
+
 // givenUp reports whether a call that waits to be proposed never will be.
 func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.state.Load() == callLeft }
 
@@ -219,8 +226,12 @@ func (m moment) failOverdue(exits []exit, calls []*Call, f *failure.Failure) []e
 
 // dropLate takes the calls that are given up out of a queue, and adds them to late.
 func (m moment) dropLate(queue *[]*Call, late []*Call) []*Call {
+	return dropIf(queue, late, m.givenUp)
+}
+
+func dropIf(queue *[]*Call, late []*Call, givenUp func(*Call) bool) []*Call {
 	*queue = slices.DeleteFunc(*queue, func(c *Call) bool {
-		drop := m.givenUp(c)
+		drop := givenUp(c)
 		if drop {
 			late = append(late, c)
 		}

@@ -519,6 +519,27 @@ func TestRule10RenewalsLeftBehindAreNotExpired(t *testing.T) {
 	}
 }
 
+// The disk stalls for longer than other calls wait to be proposed. A repeat of the renewal
+// could come after the end, so the leader keeps it.
+func TestRule10RenewalOutwaitsTheHoldLimit(t *testing.T) {
+	l := newHarness(t, 1)
+	n := l.leader()
+	token := l.acquire(n, "a", "me", time.Second).Result.Lock.Version
+	n.diskHung = true
+	for i := range maxInflight * maxBatchCommands {
+		l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "other", Attempt: 1})
+	}
+	l.settle()
+	renewal := l.submit(n, command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: token, TTL: command.Span(time.Second)})
+	l.pass(HoldLimit + time.Second)
+	n.diskHung = false
+	l.flush(n)
+	l.settle()
+	if rep := waitFor(renewal); rep.Failure != nil || n.owner("a") != "me" {
+		t.Errorf("renewal: %v; the lock is held by %q", rep.Failure, n.owner("a"))
+	}
+}
+
 // The loop is late for its turn. It takes a forwarded call for the same lock first, and then
 // a local renewal that has lain in the inbox since before the end.
 func TestRule10RenewalIsNotOvertakenByALaterCall(t *testing.T) {

@@ -93,7 +93,7 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 		taken := 0
 		for ; taken < len(*queue) && len(b.calls) < maxBatchCommands && size < maxBatchBytes-maxCommandBytes; taken++ {
 			c := (*queue)[taken]
-			if m.tooLate(c) || !c.take() {
+			if m.tooLateAtLeader(c) || !c.take() {
 				late = append(late, c)
 				continue
 			}
@@ -234,7 +234,8 @@ func (p *proposals) failFlight(f *failure.Failure) (exits []exit) {
 }
 
 func (p *proposals) dropLate(m moment) (late []*Call) {
-	return m.dropLate(&p.queue, m.dropLate(&p.first, nil))
+	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.state.Load() == callLeft })
+	return m.dropLate(&p.queue, late)
 }
 
 // stepDown returns the calls that were not proposed, for the next leader. Batches in

@@ -264,7 +264,25 @@ func expiredAfter(failure error) error {
 	return fmt.Errorf("%w; the last renewal failed: %v", errExpired, failure)
 }
 
-func (l *lease) leftLocked() time.Duration { return l.mu.left - l.clock.Since(l.mu.from) }
+func (l *lease) leftLocked() time.Duration {
+	l.countSleepLocked()
+	return l.mu.left - l.clock.Now().Sub(l.mu.from.Time())
+}
+
+// countSleepLocked corrects the timers and the grant's end after the machine has slept. They
+// go by the monotonic clock, which stood still.
+func (l *lease) countSleepLocked() {
+	from, slept := l.clock.CountSleep(l.mu.from)
+	if slept == 0 {
+		return
+	}
+	l.mu.from = from
+	l.mu.lock.ExpiresAt = l.mu.lock.ExpiresAt.Add(-slept)
+	l.mu.alarm.Hasten(slept)
+	if l.mu.renewal != nil {
+		l.mu.renewal.Hasten(slept)
+	}
+}
 
 // left is how long the lease lasts unless it is renewed.
 func (l *lease) left() time.Duration {
@@ -286,6 +304,7 @@ func (l *lease) loss() error {
 func (l *lease) grant() *Lock {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.countSleepLocked()
 	own := *l.mu.lock
 	own.Metadata = maps.Clone(own.Metadata)
 	return &own

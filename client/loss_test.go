@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -488,5 +489,59 @@ func TestNestedWorkSeesTheLossOfTheOuterLock(t *testing.T) {
 		} {
 			is(t, "the outer Do", client.Do(t.Context(), m, "a", inner, client.WithTTL(3*time.Second)), client.ErrLockLost)
 		}
+	})
+}
+
+// sleep suspends the machine for d.
+func (m *machine) sleep(d time.Duration) {
+	synctest.Wait()
+	m.warp.Pause()
+	time.Sleep(d)
+	m.warp.Wake()
+}
+
+// The lock is still held at the first check after the sleep. The work then runs and waits on
+// its context, so it must be told before the grant ends.
+func TestWorkIsToldInTimeAfterAShortSleep(t *testing.T) {
+	const ttl = 30 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		ctx, m := t.Context(), newMachine(c.Client())
+		m.onRenew(lostRenewal)
+		work := func(ctx context.Context) error {
+			end := time.Now().Add(ttl)
+			m.sleep(ttl - time.Second)
+			<-ctx.Done()
+			if late := time.Since(end); late >= 0 {
+				return fmt.Errorf("told %v after the end of the grant", late)
+			}
+			return nil
+		}
+		for name, err := range map[string]error{
+			"Do":          client.Do(ctx, m, "a", func(ctx context.Context, _ int64) error { return work(ctx) }),
+			"DoWithLock":  client.DoWithLock(ctx, m, "b", "me", ttl, work),
+			"RunWithLock": client.RunWithLock(ctx, m, "c", "me", ttl, ttl/3, work),
+		} {
+			is(t, name, err, client.ErrLockLost)
+			if strings.Contains(fmt.Sprint(err), "told") {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+func TestHoldCountsAShortSleep(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		h := mustHold(t, m, "a") // for 30 s, and renewed after 10
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			time.Sleep(time.Second)
+			m.onRenew(nil)
+			return m.Renew(ctx, req)
+		})
+		m.sleep(25 * time.Second)
+		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 5*time.Second)
+		time.Sleep(time.Minute)
+		equal(t, "Err a minute later", h.Err(), nil)
+		equal(t, "Release", h.Release(t.Context()), nil)
 	})
 }

@@ -85,6 +85,18 @@ func (e *Entry) Set(d time.Duration) {
 	a.arm()
 }
 
+// Hasten has an entry that is set run sooner by d.
+func (e *Entry) Hasten(d time.Duration) {
+	a := e.agenda
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if e.index >= 0 {
+		e.at = e.at.Add(-d)
+		heap.Fix(e.queue, e.index)
+		a.arm()
+	}
+}
+
 // Stop keeps the entry from running, unless it has been started.
 func (e *Entry) Stop() {
 	a := e.agenda

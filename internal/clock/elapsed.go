@@ -30,6 +30,13 @@ func (c Clock) SleptSince(m Mark) time.Duration {
 	return 0
 }
 
+// CountSleep moves a mark back by the time that the machine has slept since, and returns that
+// time, too. Since says the same of both marks, but for the new one Now alone is right.
+func (c Clock) CountSleep(m Mark) (Mark, time.Duration) {
+	slept := c.SleptSince(m)
+	return Mark{at: m.at.Add(-slept), slept: m.slept + slept}, slept
+}
+
 // sleepNoise is what two readings of slept differ by at most without a sleep.
 // In a synctest bubble, whose time has nothing to do with the machine's, a
 // sleep therefore counts as nothing.

@@ -148,7 +148,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 	}
 	work, cancel := context.WithCancelCause(parent)
 	set.onEnd(cancel)
-	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, parent, set.look}}, nil
+	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, outerWork(parent), set.look}}, nil
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context
@@ -204,12 +204,33 @@ func (h *Held) Release(ctx context.Context) error {
 // clock: a timer alone tells a process that was stopped too late.
 type workContext struct {
 	context.Context
-	parent  context.Context // may be the context of work under another lock
+	outer   *workContext // of work under another lock, whose end ends this one; may be nil
 	lookOwn func()
 }
 
+// workKey finds the nearest workContext, also through contexts that were derived from it.
+type workKey struct{}
+
+// outerWork returns the work under a lock that parent belongs to, or nil.
+func outerWork(parent context.Context) *workContext {
+	outer, ok := parent.Value(workKey{}).(workContext)
+	if !ok || parent.Done() == nil {
+		return nil
+	}
+	return &outer
+}
+
+func (c workContext) Value(key any) any {
+	if key == (workKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
 func (c workContext) look() {
-	_ = c.parent.Err() // it looks at its own lock, and its end is the end of this context
+	if c.outer != nil {
+		c.outer.look()
+	}
 	c.lookOwn()
 }
 

@@ -486,6 +486,11 @@ func TestNestedWorkSeesTheLossOfTheOuterLock(t *testing.T) {
 			func(ctx context.Context, _ int64) error {
 				return client.DoWithLock(ctx, m, "b", "me", time.Minute, work)
 			},
+			func(ctx context.Context, _ int64) error {
+				ctx, cancel := context.WithTimeout(ctx, time.Hour)
+				defer cancel()
+				return client.Do(ctx, m, "b", func(ctx context.Context, _ int64) error { return work(ctx) })
+			},
 		} {
 			is(t, "the outer Do", client.Do(t.Context(), m, "a", inner, client.WithTTL(3*time.Second)), client.ErrLockLost)
 		}

@@ -17,9 +17,9 @@ type holdOptions struct {
 	bad error    // the first option that makes no sense
 }
 
-// WithTTL sets how long the lock outlives a holder that has died, and how long a
-// holder may be cut off without losing it. It is renewed every third of that,
-// and more often below 150 ms.
+// WithTTL sets how long the lock outlives a holder that has died. It is renewed every
+// third of that, and more often below 150 ms. So a holder that is cut off for about
+// two thirds of the TTL can lose the lock.
 // The default is 30 s; the cluster takes 100 ms to 31 days unless it is told
 // otherwise (ErrInvalidTTL).
 func WithTTL(ttl time.Duration) HoldOption {

@@ -45,6 +45,7 @@ type received struct {
 	frame         frame.Frame
 	do            func(*replica.Replica)
 	from, session uint64
+	arrived       time.Time // of a frame with calls
 }
 
 // Stream is a peer's stream as the loop sees it. Each stream has room of its own in the
@@ -158,6 +159,9 @@ func (in *inbox) receive(f received, flow *Stream, size int) bool {
 		flow.bytes, flow.turn = 0, in.mu.turn
 	}
 	flow.bytes += size
+	if len(f.frame.Forwards) > 0 {
+		f.arrived = in.clock.Now() // under the lock, as in call
+	}
 	in.mu.next.frames = append(in.mu.next.frames, f)
 	in.mu.Unlock()
 	in.signal()
@@ -260,7 +264,7 @@ func (f *received) handIn(r *replica.Replica) error {
 		}
 	}
 	for _, m := range f.frame.Forwards {
-		r.Receive(f.from, f.session, m)
+		r.ReceiveAt(f.arrived, f.from, f.session, m)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
@@ -24,18 +25,23 @@ func (r *Replica) forwardCalls() {
 
 // Receive takes a message about a call. It came from a member, over the stream session.
 func (r *Replica) Receive(from, session uint64, m frame.Forward) {
+	r.ReceiveAt(r.now, from, session, m)
+}
+
+// ReceiveAt is Receive for a message that has waited for this turn since arrived.
+func (r *Replica) ReceiveAt(arrived time.Time, from, session uint64, m frame.Forward) {
 	switch m.Kind {
 	case frame.Call:
 		c := &Call{Cmd: m.Cmd, from: from, session: session, id: m.ID, Patience: HoldLimit}
 		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
-		if r.admitForwarded(c) && c.waits() {
+		if r.admitForwarded(c, arrived) && c.waits() {
 			r.waiters.remember(c)
 			r.links.heard[from] = r.ticks // or dropSilent would send it back at every tick
 		}
 	case frame.Read:
-		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit})
+		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit}, arrived)
 	case frame.Change:
-		r.admitForwarded(&Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout})
+		r.admitForwarded(&Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}, arrived)
 	case frame.Leave:
 		if c := r.waiters.forwarded[forwardedID{from, m.ID}]; c != nil {
 			r.Leave(c, m.How)
@@ -51,8 +57,11 @@ func (r *Replica) Receive(from, session uint64, m frame.Forward) {
 
 // admitForwarded submits a call of another member, and reports whether it is still open.
 // A call is never forwarded twice: its own member knows the leader better, or soon will.
-func (r *Replica) admitForwarded(c *Call) bool {
+func (r *Replica) admitForwarded(c *Call, arrived time.Time) bool {
 	c.Arrive(r.now)
+	if c.goesFirst() {
+		c.arrived = arrived // a late turn must not expire its lock
+	}
 	if r.leads() {
 		r.Submit(c)
 	} else {

@@ -26,17 +26,23 @@ const (
 	longTTL = time.Hour
 )
 
-// bubble runs a test on a cluster of its own in virtual time. Its members tick as in production.
-// Only in "make race" do they skip idle time: there each heartbeat costs ten times as much.
+// bubble runs a test on a cluster of its own in virtual time. Its members skip idle time,
+// except in a long run, or with everyBeat: idle heartbeats are what a test spends most on.
 func bubble(t *testing.T, size int, test func(t *testing.T, c *testcluster.Cluster), opts ...testcluster.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, size, testsize.Raced(opts, append(slices.Clip(opts), testcluster.WithoutRest()))...)
+		c := testcluster.New(t, size, testsize.Pick(opts, append(slices.Clip(opts), testcluster.WithoutRest()))...)
 		for i := range size {
 			<-c.Node(i).Ready()
 		}
 		test(t, c)
 	})
+}
+
+// everyBeat has the members of a bubble tick as in production. Use it where idle time is the
+// subject. "make race" ignores it: there each heartbeat costs ten times as much.
+func everyBeat() testcluster.Option {
+	return testsize.Raced(func(*testcluster.Cluster) {}, testcluster.WithoutRest())
 }
 
 // place is where a client stands.
@@ -58,12 +64,14 @@ func places(t *testing.T) []place {
 }
 
 // allPlaces are all the places that a client can have: every behaviour is the same
-// there.
+// there. At the follower the members send every heartbeat, so each test does that once.
 func allPlaces(t *testing.T) []place {
 	server, trust := mutualTLS(t)
 	return []place{
 		{"leader", nil, 1, func(_ *testing.T, c *testcluster.Cluster, leader, _ int) client.Client { return c.ClientOn(leader) }},
-		{"follower", nil, 1, func(_ *testing.T, c *testcluster.Cluster, _, follower int) client.Client { return c.ClientOn(follower) }},
+		{"follower", []testcluster.Option{everyBeat()}, 1, func(_ *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
+			return c.ClientOn(follower)
+		}},
 		{"remote, all members, unary", grpcOnly(), 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
 			return remoteBy(t, c, client.StreamOff, nil, 0, 1, 2)
 		}},

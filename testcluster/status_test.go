@@ -180,6 +180,6 @@ func TestIdleClusterWritesNothing(t *testing.T) {
 		if info := look(t, c.Client(), "a"); info.Version != lock.Version {
 			t.Errorf("the lock is %+v", info)
 		}
-	})
+	}, everyBeat())
 	t.Logf("%v without work took %v", idle, time.Since(begun))
 }

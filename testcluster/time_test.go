@@ -68,7 +68,7 @@ func TestTTLOverTwoFailovers(t *testing.T) {
 					mend()
 					granted(t, next, time.Minute)
 					within(t, "the grant's life", time.Since(begun), ttl, ttl+gap1+gap2+late)
-				})
+				}, everyBeat())
 			})
 		}
 	}
@@ -92,7 +92,7 @@ func TestQuietTimeCountsOverAFailover(t *testing.T) {
 				granted(t, next, time.Minute)
 				within(t, "the grant's life", time.Since(begun), ttl, ttl+gap+late)
 				mend()
-			})
+			}, everyBeat())
 		})
 	}
 }
@@ -116,7 +116,7 @@ func TestGrantEndsOnTime(t *testing.T) {
 				}
 			}
 		}
-	})
+	}, everyBeat())
 }
 
 // A holder that renews keeps its lock over every change of the leader.

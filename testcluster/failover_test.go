@@ -49,7 +49,7 @@ func everyCall(ctx context.Context, cl client.Client) map[string]error {
 // members asks all of them.
 func TestNoLeader(t *testing.T) {
 	const hold = 5 * time.Second
-	for _, retries := range []int{0, 3} {
+	for _, retries := range []int{0, testsize.Pick(1, 3)} {
 		t.Run(fmt.Sprint("retries ", retries), func(t *testing.T) {
 			for _, p := range places(t) {
 				if retries > 0 && p.members > 1 {
@@ -68,10 +68,8 @@ func TestNoLeader(t *testing.T) {
 						}
 					}
 					each := time.Since(begun) / 8
-					low := time.Duration((retries+1)*p.members) * hold
-					if retries > 0 {
-						low += 700 * time.Millisecond // the pauses
-					}
+					pauses := (1<<retries - 1) * 100 * time.Millisecond
+					low := time.Duration((retries+1)*p.members)*hold + pauses
 					within(t, "the time that a call is kept", each, low, low+time.Duration((retries+1)*p.members)*2*tick)
 					c.Heal()
 					serving(t, cl)

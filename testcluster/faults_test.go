@@ -308,8 +308,8 @@ func comesBehind(t *testing.T, c *testcluster.Cluster) bool {
 
 // A lock lasts by its leader's clock.
 func TestSkewedMembers(t *testing.T) {
-	const ttl = 100 * time.Second
-	for _, ppm := range []float64{-500, 100_000} {
+	// Each TTL is so long that its skew shows.
+	for ppm, ttl := range map[float64]time.Duration{-500: 100 * time.Second, 100_000: 10 * time.Second} {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			for range testsize.Pick(1, 2) {
 				leader := c.Leader()

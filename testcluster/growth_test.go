@@ -315,7 +315,7 @@ func TestLearnerBehind(t *testing.T) {
 		replaceHung(t, c, dead)
 		for range testsize.Pick(1, 3) {
 			tr.flows(t, 100)
-			time.Sleep(10 * time.Second)
+			time.Sleep(testsize.Pick(2*time.Second, 10*time.Second))
 			if m := memberOf(t, c, dead); m.Voter || m.NodeID == 0 {
 				t.Fatalf("what has no log yet is %+v", m)
 			}

@@ -10,7 +10,7 @@ import (
 // A unit test links what a member and a client are, and of gRPC no more beside that
 // than WithGRPC serves with: no log on disk, no sockets, no loggers or metrics.
 func TestLinksNoMoreThanItNeeds(t *testing.T) {
-	needed := slices.Concat(depsOf(t, "../client"), depsOf(t, ".."), []string{
+	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
 		"github.com/raftlock/raftlock/access",
 		"github.com/raftlock/raftlock/internal/connlimit",
 		"github.com/raftlock/raftlock/internal/guard",
@@ -30,10 +30,9 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 	}
 }
 
-func depsOf(t *testing.T, dir string) []string {
+func depsOf(t *testing.T, dirs ...string) []string {
 	t.Helper()
-	list := exec.CommandContext(t.Context(), "go", "list", "-deps", ".")
-	list.Dir = dir
+	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps"}, dirs...)...)
 	out, err := list.Output()
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -204,9 +205,19 @@ func TestGetLocksPages(t *testing.T) {
 func TestGetLocksGathersAll(t *testing.T) {
 	locks := testsize.Pick(1200, 2500)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		var calls sync.WaitGroup // calls that come together share an entry, which is cheaper
 		for i := range locks {
-			hold(t, c.Client(), fmt.Sprintf("lock%04d", i), "me")
+			calls.Go(func() {
+				req := &client.AcquireRequest{LockID: fmt.Sprintf("lock%04d", i), ClientID: "me", TTL: longTTL}
+				if _, err := c.Client().Acquire(t.Context(), req); err != nil {
+					t.Error(err)
+				}
+			})
+			if i%50 == 0 {
+				calls.Wait()
+			}
 		}
+		calls.Wait()
 		for _, filter := range []*client.LockFilter{nil, {OnlyHeld: true}} {
 			res := list(t, cl, &client.GetLocksRequest{Filter: filter})
 			if len(res.Locks) != locks || int(res.TotalMatching) != locks || res.HasMore {

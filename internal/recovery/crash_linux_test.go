@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/recovery"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/internal/walstore"
 )
 
@@ -30,7 +31,7 @@ const (
 // The command runs in init, which stays on one thread: strace counts calls by thread.
 func init() {
 	if dir := os.Getenv(dirEnv); dir != "" {
-		walstore.UseSegmentSize(64 << 10)
+		walstore.UseSegmentSize(segmentSize)
 		if err := command(context.Background(), dir, os.Getenv(backupEnv)); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -82,6 +83,13 @@ func (w *wreck) wantRecovered(s *site) {
 	s.stop("n1")
 }
 
+// crashSite is an empty site for one crash.
+func crashSite(t *testing.T) *site {
+	s := emptySite(t, "n1", "n2", "n3")
+	s.root = testsize.MemoryDir(t)
+	return s
+}
+
 // change matches a line of strace: the call's name, and "-" if it has failed.
 var change = regexp.MustCompile(`(?m)^(\w+)\(.*\) += (-?)\d`)
 
@@ -97,7 +105,7 @@ func eachCrash(t *testing.T, backup string, prepare, check func(s *site)) {
 		t.Skip("needs strace")
 	}
 	run := func(t *testing.T, option string) (trace string) {
-		s := emptySite(t, "n1", "n2", "n3")
+		s := crashSite(t)
 		prepare(s)
 		child := exec.Command(strace, "-qq", "-e", option, os.Args[0])
 		child.Env = append(os.Environ(), dirEnv+"="+s.dir("n1"), backupEnv+"="+backup)
@@ -139,7 +147,7 @@ func TestRecoverCrashesAtEachStep(t *testing.T) {
 	before := look(w.survivor)
 	var untouched atomic.Int32
 	eachCrash(t, "", func(s *site) { s.must(os.CopyFS(s.dir("n1"), os.DirFS(w.survivor))) }, func(s *site) {
-		other := emptySite(s.t, "n1", "n2", "n3")
+		other := crashSite(s.t)
 		s.must(os.CopyFS(other.dir("n1"), os.DirFS(s.dir("n1"))))
 		if now := look(other.dir("n1")); now.Index == before.Index && now.Term == before.Term && now.Held == before.Held {
 			untouched.Add(1)

@@ -18,11 +18,16 @@ import (
 	"github.com/raftlock/raftlock/internal/recovery"
 	"github.com/raftlock/raftlock/internal/testport"
 	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/walstore"
 )
 
 const patience = time.Minute
 
+// segmentSize is small, because each start of a member preallocates two segments.
+const segmentSize = 64 << 10
+
 func TestMain(m *testing.M) {
+	walstore.UseSegmentSize(segmentSize)
 	testsize.Parallel(4)
 	goleak.VerifyTestMain(m)
 }

@@ -65,6 +65,27 @@ func CollectLess() {
 	}
 }
 
+// MemoryDir is a temporary directory in memory, for tests that write many small data
+// directories. They end a process, never the machine, so waiting for a real fsync shows
+// nothing more. Use small log segments there: memory is slow to preallocate, and may be
+// scarce. A long run uses the real disk, and so does a system without /dev/shm.
+func MemoryDir(tb testing.TB) string {
+	tb.Helper()
+	if Long() {
+		return tb.TempDir()
+	}
+	dir, err := os.MkdirTemp("/dev/shm", "raftlock-test-")
+	if err != nil {
+		return tb.TempDir()
+	}
+	tb.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			tb.Error(err)
+		}
+	})
+	return dir
+}
+
 // FirstSeed is where a simulation begins to count its seeds: RAFTLOCK_SIM_FIRST if that is
 // a number, and a random one otherwise.
 func FirstSeed() uint64 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // A copy of the directory at every step of Bootstrap loads as before the call or
@@ -17,7 +18,7 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 	t.Parallel()
 	before, after := loadedBare(), loadedStarted(t)
 	for _, leftovers := range []bool{false, true} {
-		dir, copies := memoryDir(t), memoryDir(t)
+		dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)
 		if leftovers {
 			must(t, os.CopyFS(dir, os.DirFS(unfinished(t))))
 		}
@@ -110,7 +111,7 @@ func loadedBare() string {
 
 func loadedStarted(t *testing.T) string {
 	t.Helper()
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	must(t, storagetest.Started(t, diskAt(dir)).Close())
 	found, err := tryLoad(t, dir)
 	must(t, err)
@@ -119,7 +120,7 @@ func loadedStarted(t *testing.T) string {
 
 // So does a crash while Bootstrap is taken back.
 func TestBootstrapIsTakenBackOverACrash(t *testing.T) {
-	dir, copies := t.TempDir(), t.TempDir()
+	dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)
 	must(t, storagetest.Started(t, diskAt(dir)).Close())
 	s := open(t, dir)
 	_, err := s.Load()
@@ -142,7 +143,7 @@ func TestBootstrapIsTakenBackOverACrash(t *testing.T) {
 
 // A crash within SaveIdentity leaves the earlier identity or the later one.
 func TestSaveIdentityCrashesAnywhere(t *testing.T) {
-	dir, copies := t.TempDir(), t.TempDir()
+	dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)
 	s := open(t, dir)
 	_, err := s.Load()
 	must(t, err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // A disk that fails must be the kernel's doing to be believed, and what makes it
@@ -142,7 +143,7 @@ func runChild(t *testing.T, dir, fault string, args ...string) (acknowledged int
 // startedDir is a directory after Bootstrap, with a term begun.
 func startedDir(t *testing.T) (dir string) {
 	t.Helper()
-	dir = memoryDir(t)
+	dir = testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	must(t, s.Close())

@@ -75,7 +75,7 @@ func TestLifeBrokenAtEverySystemCall(t *testing.T) {
 		t.Skip("short")
 	}
 	strace := findStrace(t)
-	root, err := filepath.EvalSymlinks(memoryDir(t))
+	root, err := filepath.EvalSymlinks(testsize.MemoryDir(t))
 	must(t, err)
 	dir := filepath.Join(root, "d")
 	c := newScenario(t, lifeAppends)
@@ -152,7 +152,7 @@ func recordLife(t *testing.T, strace, dir string) (calls map[string]int, paths [
 func TestDurableOrderOfSnapshots(t *testing.T) {
 	t.Parallel()
 	strace := findStrace(t)
-	root, err := filepath.EvalSymlinks(memoryDir(t))
+	root, err := filepath.EvalSymlinks(testsize.MemoryDir(t))
 	must(t, err)
 	dir := filepath.Join(root, "d")
 	out := filepath.Join(t.TempDir(), "strace")

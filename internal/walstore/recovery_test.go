@@ -25,7 +25,7 @@ import (
 // at 20 and 30 and entries to 45, all but the last of which are committed.
 func twoSnapshots(t *testing.T) (dir string) {
 	t.Helper()
-	dir = t.TempDir()
+	dir = testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	for i := uint64(2); i <= 45; i++ {
@@ -74,7 +74,7 @@ func TestLoadUsesTheOlderSnapshotLoudly(t *testing.T) {
 	dir := twoSnapshots(t)
 	for _, name := range slices.Sorted(maps.Keys(damages)) {
 		t.Run(name, func(t *testing.T) {
-			bad := filepath.Join(t.TempDir(), "d")
+			bad := filepath.Join(testsize.MemoryDir(t), "d")
 			copyDir(t, dir, bad)
 			damages[name](t, snapshotAt(bad, 30))
 			var out bytes.Buffer
@@ -136,7 +136,7 @@ func TestDamagedSnapshotGoesWithTheNextOne(t *testing.T) {
 func TestLoadRefusesWithoutASnapshot(t *testing.T) {
 	dir := twoSnapshots(t)
 	for _, name := range slices.Sorted(maps.Keys(damages)) {
-		bad := filepath.Join(t.TempDir(), "d")
+		bad := filepath.Join(testsize.MemoryDir(t), "d")
 		copyDir(t, dir, bad)
 		damages[name](t, snapshotAt(bad, 30))
 		damages["cut"](t, snapshotAt(bad, 20))
@@ -144,7 +144,7 @@ func TestLoadRefusesWithoutASnapshot(t *testing.T) {
 		refusesUnchanged(t, bad, remedy)
 	}
 	for _, name := range []string{"missing", "cut"} { // the log jumped over all that it had
-		bad := t.TempDir()
+		bad := testsize.MemoryDir(t)
 		s := storagetest.Started(t, diskAt(bad))
 		must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a")))
 		storagetest.Commit(t, s, storagetest.Meta(30, 2), "installed")
@@ -157,7 +157,7 @@ func TestLoadRefusesWithoutASnapshot(t *testing.T) {
 
 // As long as the log begins with the first state, every snapshot may be damaged.
 func TestLoadGoesBackToTheFirstState(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a", "b", "c")))
 	for i := uint64(2); i < 5; i++ {
@@ -196,7 +196,7 @@ func TestLoadRefusesTooFewSegments(t *testing.T) {
 	segments, err := listSegments(filepath.Join(dir, walName))
 	must(t, err)
 	for from := 1; from < len(segments); from++ {
-		bad := filepath.Join(t.TempDir(), "d")
+		bad := filepath.Join(testsize.MemoryDir(t), "d")
 		copyDir(t, dir, bad)
 		for _, seg := range segments[:from] {
 			must(t, os.Remove(filepath.Join(bad, walName, filepath.Base(seg.path))))
@@ -217,7 +217,7 @@ func TestLoadRefusesTooFewSegments(t *testing.T) {
 
 // A record is not enough: the entries behind the snapshot must be there, too.
 func TestLoadRefusesASnapshotWithoutTheEntriesBehindIt(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	for i := uint64(2); i <= 45; i++ {
@@ -234,7 +234,7 @@ func TestLoadRefusesASnapshotWithoutTheEntriesBehindIt(t *testing.T) {
 			refusesUnchanged(t, dir, "does not go on from any snapshot")
 			continue
 		}
-		copied := filepath.Join(t.TempDir(), "d")
+		copied := filepath.Join(testsize.MemoryDir(t), "d")
 		copyDir(t, dir, copied)
 		found, err := tryLoad(t, copied)
 		if err != nil || found.Snapshot.GetIndex() != 20 || len(found.Entries) != 25 {
@@ -260,7 +260,7 @@ func TestLoadRemovesWhatWasNotNamed(t *testing.T) {
 
 // What does not read back as what it should be is no snapshot.
 func TestCommitRefusesWhatItCannotReadBack(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a", "b")))
 	good := storagetest.SnapshotBytes(storagetest.Meta(3, 2), "state")
@@ -283,7 +283,7 @@ func TestCommitRefusesWhatItCannotReadBack(t *testing.T) {
 
 // A directory does not grow with its age.
 func TestDirectoryStaysBounded(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	i := uint64(2)
@@ -316,7 +316,7 @@ func TestDirectoryStaysBounded(t *testing.T) {
 // other, though etcd's code names them after entries that it has read.
 func TestSegmentsAfterAnInstalledSnapshot(t *testing.T) {
 	for _, lost := range []int{0, 5} { // entries beyond the snapshot, of a leader that lost
-		dir := t.TempDir()
+		dir := testsize.MemoryDir(t)
 		s := storagetest.Started(t, diskAt(dir))
 		data := slices.Repeat([]string{"entry"}, 99+lost)
 		must(t, s.Append(storagetest.Hard(2, 7, 90), storagetest.Entries(2, 2, data...)))
@@ -345,7 +345,7 @@ func TestSegmentsAfterAnInstalledSnapshot(t *testing.T) {
 
 // Nor is the first state let go of by a member that waits for entries.
 func TestSegmentsAfterTheFirstState(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	s = manyStates(t, dir, s, &raftpb.SnapshotMetadata{Index: new(uint64(1))})
 	must(t, s.Append(nil, storagetest.Entries(3, 2, "first")))
@@ -420,7 +420,7 @@ func openFiles(t *testing.T, s *Store) (n int) {
 // and slow its disk, the next read is the last. Nothing is left of it, and the
 // next one is as good as any.
 func TestCommitEndsWithItsContext(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir)).(*Store)
 	must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a", "b")))
 	for reads := range 3 {

@@ -16,11 +16,12 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // The test's own writer and etcd's agree, or the tests below show nothing.
 func TestLogWriterWritesWhatTheStoreWrites(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "", "b")))
 	must(t, s.Close())
@@ -186,7 +187,7 @@ func TestLoadNamesANewerFormat(t *testing.T) {
 }
 
 func TestLoadRefusesMissingAndReorderedSegments(t *testing.T) {
-	dir := t.TempDir()
+	dir := testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	for i := range uint64(14) {
@@ -233,7 +234,7 @@ func TestLoadRefusesMissingAndReorderedSegments(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bad := filepath.Join(t.TempDir(), "d")
+			bad := filepath.Join(testsize.MemoryDir(t), "d")
 			copyDir(t, dir, bad)
 			spoil(filepath.Join(bad, walName))
 			before := readDir(t, bad)

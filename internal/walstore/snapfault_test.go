@@ -17,7 +17,7 @@ import (
 func TestSnapshotsCrashAnywhere(t *testing.T) {
 	t.Parallel()
 	c := newScenario(t, 60)
-	dir, copies := memoryDir(t), memoryDir(t)
+	dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)
 	s := open(t, dir)
 	_, err := s.Load()
 	must(t, err)
@@ -56,7 +56,7 @@ func TestSnapshotsWhenAStepFails(t *testing.T) {
 	aside, final := 0, 0
 	stride := testsize.Pick(4, 1)
 	for nth := 1; ; nth += stride {
-		dir := memoryDir(t)
+		dir := testsize.MemoryDir(t)
 		s := open(t, dir)
 		_, err := s.Load()
 		must(t, err)

@@ -22,7 +22,7 @@ func compacted(t *testing.T) (dir string, segments []segment) {
 	UseSegmentSize(testSegmentSize + 16<<10)
 	t.Cleanup(func() { UseSegmentSize(testSegmentSize) })
 	rng := rand.New(rand.NewPCG(5, 6))
-	dir = t.TempDir()
+	dir = testsize.MemoryDir(t)
 	s := storagetest.Started(t, diskAt(dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	index := uint64(2)
@@ -151,7 +151,7 @@ func TestCompactedLogCutAnywhereGoesOn(t *testing.T) {
 	end := endOf(t, segments[len(segments)-1].path)
 	stride := testsize.Pick(9973, 2003)
 	for cut := 200; cut < end; cut += stride {
-		bad := filepath.Join(memoryDir(t), "d")
+		bad := filepath.Join(testsize.MemoryDir(t), "d")
 		copyDir(t, dir, bad)
 		must(t, os.Truncate(filepath.Join(bad, walName, name), int64(cut)))
 		s := open(t, bad)

@@ -35,22 +35,6 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// memoryDir is a temporary directory for tests that repeat a scenario for each fault.
-// They end a process, never the machine, so waiting for a real fsync shows nothing more.
-// A long run uses the real disk, and so does a system without /dev/shm.
-func memoryDir(t *testing.T) string {
-	t.Helper()
-	if testsize.Long() {
-		return t.TempDir()
-	}
-	dir, err := os.MkdirTemp("/dev/shm", "raftlock-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	return dir
-}
-
 func diskAt(dir string) storagetest.Disk {
 	return func(tb testing.TB) raftlock.Storage {
 		tb.Helper()
@@ -90,7 +74,7 @@ func must(tb testing.TB, err error) {
 func TestStoreKeepsTheContract(t *testing.T) {
 	t.Parallel()
 	storagetest.Run(t, func(tb testing.TB) storagetest.Disk {
-		return diskAt(filepath.Join(tb.TempDir(), "a", "b"))
+		return diskAt(filepath.Join(testsize.MemoryDir(tb), "a", "b"))
 	})
 }
 

@@ -28,7 +28,7 @@ type history struct {
 func makeHistory(t *testing.T) history {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(1, 2))
-	h := history{dir: t.TempDir()}
+	h := history{dir: testsize.MemoryDir(t)}
 	s := storagetest.Started(t, diskAt(h.dir))
 	must(t, s.Append(storagetest.Hard(2, 7, 1), nil))
 	for full := 0; full < testSegmentSize-4096 || len(h.segments(t)) < 2; {
@@ -140,7 +140,7 @@ func TestLoadAfterAnyTruncation(t *testing.T) {
 		cuts = append(cuts, end-1, end, end+1, end+8)
 	}
 	for _, cut := range cuts {
-		dir := filepath.Join(memoryDir(t), "d")
+		dir := filepath.Join(testsize.MemoryDir(t), "d")
 		copyDir(t, h.dir, dir)
 		must(t, os.Truncate(filepath.Join(dir, walName, filepath.Base(h.segment)), int64(cut)))
 		t.Run(fmt.Sprint("cut at ", cut), func(t *testing.T) { h.check(t, dir, h.acknowledged(cut)) })

@@ -107,12 +107,16 @@ func factory(cfg Config) transporttest.Factory {
 	}
 }
 
-func TestContract(t *testing.T) { transporttest.Run(t, factory(Config{})) }
+func TestContract(t *testing.T) {
+	t.Parallel() // it mostly waits
+	transporttest.Run(t, factory(Config{}))
+}
 
 func TestContractMutualTLS(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the plain one runs")
 	}
+	t.Parallel() // it mostly waits
 	transporttest.Run(t, factory(Config{TLS: sourceOf(t, certtest.NewCA(t, "test CA").Mutual(t, "member"))}))
 }
 

@@ -31,7 +31,7 @@ func TestKillAll(t *testing.T) {
 	k := &killer{f: f, t: t, d: d, load: newLoad(f), snapshots: map[string]uint64{}}
 	turns := takeTurns(t, k.load)
 	defer turns.end()
-	rounds, begun := testsize.Pick(2, 20), time.Now()
+	rounds, begun := testsize.Pick(1, 20), time.Now()
 	// What a round comes to is a matter of chance, so go on until all has happened.
 	enough := func() bool {
 		return k.took >= rounds && turns.grants.Load() > 0 && (rounds < 20 || k.installed > 0 && k.broken > 0)

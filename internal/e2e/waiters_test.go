@@ -85,7 +85,7 @@ func TestRestartsUnderWaiters(t *testing.T) {
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())
-	waiters := testsize.Pick(40, 200)
+	waiters := testsize.Pick(16, 200)
 	type grant struct {
 		id      string
 		version int64

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // script makes a log of bytes: few locks, clients and times, so that everything
@@ -229,11 +230,7 @@ func randomScript(seed uint64, n int) []byte {
 
 func TestSameLogSameState(t *testing.T) {
 	t.Parallel()
-	seeds := uint64(60)
-	if testing.Short() {
-		seeds = 15
-	}
-	for seed := range seeds {
+	for seed := range testsize.Pick[uint64](15, 60) {
 		replay(t, randomScript(seed, 6000))
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)

@@ -35,7 +35,9 @@ func TestTableConversations(t *testing.T) {
 	datadriven.Walk(t, "testdata/table", func(t *testing.T, path string) {
 		c := &conversation{t: t, table: newTable()}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			defer func() { requireSound(t, c.table, d.Pos) }()
+			if d.Cmd != "fill" { // a filled table is slow to check, and the next directive checks it
+				defer func() { requireSound(t, c.table, d.Pos) }()
+			}
 			switch d.Cmd {
 			case "entry":
 				return c.entry(d)

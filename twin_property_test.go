@@ -537,18 +537,18 @@ func itemDiff[T any](i int, want, got []T) string {
 func stateDiff(m *twin, table *table, e *command.Entry, all bool) string {
 	for _, c := range []struct {
 		what      string
-		twin, got any
+		twin, got int64
 	}{
-		{"now", m.time, table.Now()},
-		{"freeings", m.freed, table.freeings},
-		{"bytes", m.bytes(), table.bytes()},
-		{"locks", len(m.locks), table.locks.len()},
-		{"remembered requests", len(m.requests), table.memory.len()},
-		{"held locks", m.heldCount(), table.HeldCount()},
-		{"waiters", len(m.waits), table.WaiterCount()},
-		{"contested locks", m.contestedCount(), table.ContestedCount()},
+		{"now", int64(m.time), int64(table.Now())},
+		{"freeings", int64(m.freed), int64(table.freeings)},
+		{"bytes", int64(m.bytes()), int64(table.bytes())},
+		{"locks", int64(len(m.locks)), int64(table.locks.len())},
+		{"remembered requests", int64(len(m.requests)), int64(table.memory.len())},
+		{"held locks", int64(m.heldCount()), int64(table.HeldCount())},
+		{"waiters", int64(len(m.waits)), int64(table.WaiterCount())},
+		{"contested locks", int64(m.contestedCount()), int64(table.ContestedCount())},
 	} {
-		if fmt.Sprint(c.twin) != fmt.Sprint(c.got) {
+		if c.twin != c.got {
 			return fmt.Sprintf("%s:\n twin  %v\n table %v", c.what, c.twin, c.got)
 		}
 	}

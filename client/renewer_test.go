@@ -341,7 +341,10 @@ func TestGrantsWithLittleLeftAreRenewedInTime(t *testing.T) {
 func TestRenewalComesBeforeTheLocalEnd(t *testing.T) {
 	const ms = time.Millisecond
 	work := func(ctx context.Context) error {
-		time.Sleep(3 * time.Second)
+		select {
+		case <-time.After(3 * time.Second):
+		case <-ctx.Done():
+		}
 		return context.Cause(ctx)
 	}
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {

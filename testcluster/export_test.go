@@ -70,11 +70,8 @@ func (c *Cluster) FailDiskWith(i int, err error) {
 	c.roll.list()[i].faults.fail(err)
 }
 
-// RestartAlone is Restart of a member that LoseDisk has taken the disk of, and whose
-// configuration names nobody else.
-func (c *Cluster) RestartAlone(i int) { c.RestartNaming(i) }
-
-// RestartNaming is RestartAlone with a configuration that also names others.
+// RestartNaming is Restart of a member that LoseDisk has taken the disk of. Its
+// configuration names only itself and others.
 func (c *Cluster) RestartNaming(i int, others ...int) {
 	if !c.isAlive("RestartNaming") {
 		return

@@ -52,7 +52,7 @@ func TestWipedFounderOfAGrownCluster(t *testing.T) {
 		grow(t, c)
 		held := hold(t, c.ClientOn(1), "lock", "owner")
 		c.LoseDisk(0)
-		c.RestartAlone(0)
+		c.RestartNaming(0)
 		if err := over(t, c.Node(0)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Fatalf("the founder has ended with %v", err)
 		}
@@ -89,7 +89,7 @@ func TestWipedFounderWhoseReplacementWasFirst(t *testing.T) {
 		if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(0)); err != nil {
 			t.Fatal(err)
 		}
-		c.RestartAlone(0)
+		c.RestartNaming(0)
 		if err := over(t, c.Node(0)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Fatalf("the founder has ended with %v", err)
 		}
@@ -109,7 +109,7 @@ func TestFounderThatIsNotDoubtedAnyMore(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		grow(t, c)
 		c.LoseDisk(0)
-		c.RestartAlone(0)
+		c.RestartNaming(0)
 		if err := over(t, c.Node(0)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Fatalf("the founder has ended with %v", err)
 		}

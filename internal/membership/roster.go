@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/raftlock/raftlock/internal/codec"
@@ -37,7 +36,7 @@ type Roster struct {
 
 // ValidNode reports whether a member may have this id in raft. 0 means nobody there, and raft
 // keeps the two highest numbers for its own threads.
-func ValidNode(id uint64) bool { return id != 0 && id < math.MaxUint64-1 }
+func ValidNode(id uint64) bool { return id != 0 && id < 1<<64-2 }
 
 // errNoFit is in the error of a change that does not fit the members.
 var errNoFit = errors.New("raftlock: the change does not fit the members")

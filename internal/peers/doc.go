@@ -11,8 +11,8 @@
 //	vacant.go           dial members that have not come yet
 //	missing.go          tell whom the first start waits for
 //
-// Sending never blocks the loop. Calls never delay raft's messages. What a peer sends ends
-// its stream at most.
+// Sending never blocks the loop. Calls never delay raft's messages. A malformed message ends
+// only its stream. But raft trusts its members: one that lies about the log can end others.
 //
 // A member talks to the newest roster that it has heard of, in its log or from a peer. Otherwise
 // it could refuse a leader that was added while it was away. Such a peer must know the cluster id

@@ -110,3 +110,37 @@ func TestGrantOfADeposedLeaderEndsBeforeTheNext(t *testing.T) {
 		}
 	})
 }
+
+// The waiter loses its place while its member is cut off. It joins again only for what is left.
+func TestWaitThatWasHeldEndsInTime(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const waitTimeout = 8 * time.Second
+		there := follower(c)
+		hold(t, c.Client(), "a", "first")
+		begun := time.Now()
+		wait := waiting(t.Context(), c.ClientOn(there), client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: waitTimeout})
+		c.Isolate(there)
+		time.Sleep(5 * time.Second)
+		c.Heal()
+		within(t, "the call", (<-wait).at.Sub(begun), waitTimeout, waitTimeout+time.Second)
+	})
+}
+
+// After an outage of more than RequestTimeout, a wait still has time to commit its claim.
+func TestWaitOutlivesALongOutage(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		there := follower(c)
+		hold(t, c.Client(), "a", "first")
+		cl := c.ClientOn(there)
+		cl.SetRetryPolicy(noRetries())
+		wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
+		c.Isolate(there)
+		for i := range 3 {
+			c.DelayDisk(i, 3*tick, 0)
+		}
+		time.Sleep(35 * time.Second)
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		stillWaits(t, wait)
+	})
+}

@@ -15,9 +15,6 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// minWait is what a wait that is taken up again asks for at least.
-const minWait = command.Span(time.Millisecond)
-
 // claimWithin is how long a call that may be detached pauses at most: half of
 // detachWindow.
 const claimWithin = time.Second
@@ -36,7 +33,7 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, patience: m.loop.Patience()}
 	for {
 		a = m.loop.NewCall(r.patience)
-		a.Cmd = *cmd
+		a.Cmd, a.Resumes = *cmd, r.queued
 		a.Refusal = m.cfg.Limits.Check(cmd)
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil {
@@ -99,7 +96,7 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 		if wanted == 0 {
 			wanted = command.Span(r.member.cfg.Limits.DefaultWait)
 		}
-		cmd.Timeout = max(wanted-command.Span(waited), minWait)
+		cmd.Timeout = max(wanted-command.Span(waited), replica.MinWait)
 		waited -= time.Duration(wanted) // RequestTimeout does not count the wait
 	}
 	if r.queued = r.queued || f.Interrupted; r.queued {

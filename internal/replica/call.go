@@ -16,10 +16,13 @@ import (
 // HoldLimit is how long a call may wait to be proposed, at each member that it reaches.
 const HoldLimit = 5 * time.Second
 
+// MinWait is the shortest timeout of a wait that returns to its queue. 0 would mean the default.
+const MinWait = command.Span(time.Millisecond)
+
 // Call is one request on its way through a member. It comes from a caller in this
 // process, from a member that forwards it, or from the replica itself.
 //
-// The caller fills in the exported fields up to patience. From submit on, the replica
+// The caller fills in the exported fields up to Resumes. From submit on, the replica
 // owns the call: the caller may only wait for done, or cancel.
 type Call struct {
 	Cmd         command.Command     // as the caller made it; kind 0 if the call is no command
@@ -31,6 +34,9 @@ type Call struct {
 	Refusal *failure.Failure
 	// Patience is how long the call may wait to be proposed.
 	Patience time.Duration
+	// Resumes marks a wait that returns to its queue. The time that it is held without a
+	// leader counts against its wait, not against the request timeout.
+	Resumes bool
 
 	// Done needs room for one token. It gets the token when reply is set and the
 	// replica is through with the call. It is nil if nobody waits.
@@ -40,7 +46,7 @@ type Call struct {
 	state   atomic.Int32 // callWaits, callTaken, callLeft: shared with the caller
 	awaited atomic.Bool  // the call has arrived, and somebody waits for done
 
-	since   time.Time // when the call first reached this member; never changes
+	since   time.Time // when the call first reached this member; only chargeHold changes it
 	arrived time.Time // the same, but renewed when the call comes back from a lost term
 
 	from    uint64 // the member that forwards it; 0 for this one
@@ -83,6 +89,7 @@ func (c *Call) Arrive(now time.Time) {
 }
 
 // FirstArrival is when the call reached this member; zero if it never did.
+// Do not ask a call that Resumes.
 func (c *Call) FirstArrival() time.Time { return c.since }
 
 // Cancel is for a caller that gives up; any goroutine may call it. It reports whether
@@ -112,6 +119,14 @@ func (c *Call) finish(rep *Reply) {
 	if c.Done != nil {
 		c.Done <- struct{}{}
 	}
+}
+
+// chargeHold takes the time that a resumed wait was held off its timeout. If its place is
+// gone, it must not join the queue for that time again.
+func (c *Call) chargeHold(now time.Time) {
+	held := now.Sub(c.since)
+	c.since, c.Patience = now, c.Patience-held
+	c.Cmd.Timeout = max(c.Cmd.Timeout-command.Span(held), MinWait)
 }
 
 // take marks the call as proposed or sent. False means that its caller has left.

@@ -144,3 +144,24 @@ func TestWaitOutlivesALongOutage(t *testing.T) {
 		stillWaits(t, wait)
 	})
 }
+
+// When a member crashes, its remote waits return at another. They may be more than Limits.Pending.
+func TestRemoteWaitersAreNoLoadOverACrash(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := remote(t, c, nil, 0, 1, 2)
+		hold(t, cl, "a", "first")
+		var waits []<-chan outcome
+		for i := range 30 {
+			waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
+		}
+		before := queueOf(t, cl, "a")
+		c.CrashLeader()
+		time.Sleep(11 * time.Second) // places that nobody has claimed are gone
+		for _, wait := range waits {
+			stillWaits(t, wait)
+		}
+		if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
+			t.Errorf("the queue was %v, and is %v", before, after)
+		}
+	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{Pending: 4}))
+}

@@ -110,7 +110,7 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 		return true
 	case waited >= limit:
 		return false
-	case r.crowdedOut(f):
+	case crowdedOut(f, cmd):
 		return true
 	}
 	return r.tries < r.policy.MaxRetries && slices.Contains(r.policy.RetryableErrors, f.Code)
@@ -118,15 +118,16 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 
 // crowdedOut reports whether a wait found no room when it returned to claim its place.
 // After a leader change all waits return at once, and they may be more than Limits.Pending.
-func (r *repeats) crowdedOut(f *failure.Failure) bool {
-	return r.queued && f.Code == pb.ErrorCode_RATE_LIMITED
+// A remote client's wait may have had its place through another member.
+func crowdedOut(f *failure.Failure, cmd *command.Command) bool {
+	return cmd.Wait && cmd.Attempt > 1 && f.Code == pb.ErrorCode_RATE_LIMITED
 }
 
 // pause is how long to wait before the repeat after a failure; it counts the
 // repeat. A call that may stand in a queue, unknown to its member, comes back
 // while its place is kept, whatever the policy says.
 func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration {
-	if r.crowdedOut(f) {
+	if crowdedOut(f, cmd) {
 		return rand.N(claimWithin / 2) // at random, or all would return at once again
 	}
 	d := backoff(r.policy, r.tries)

@@ -165,3 +165,20 @@ func TestRemoteWaitersAreNoLoadOverACrash(t *testing.T) {
 		}
 	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{Pending: 4}))
 }
+
+// A plain wait returns, and finds the waiter of another call with a shorter timeout.
+func TestWaitOutlivesAShorterOneOfItsClient(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		near, there := c.ClientOn(c.Leader()), follower(c)
+		first := hold(t, near, "a", "first")
+		long := waiting(t.Context(), c.ClientOn(there), client.AcquireRequest{LockID: "a", ClientID: "me"})
+		c.Isolate(there)
+		time.Sleep(4 * time.Second)
+		waiting(t.Context(), near, client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: 5 * time.Second})
+		c.Heal()
+		time.Sleep(7 * time.Second)
+		stillWaits(t, long)
+		give(t, near, first)
+		granted(t, long, 0)
+	})
+}

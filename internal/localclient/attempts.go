@@ -1,6 +1,7 @@
 package localclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -30,12 +31,16 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		return nil, f.Outcome(), ErrorOf(op, f, nil)
 	}
 	m := c.member
-	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, patience: m.loop.Patience()}
+	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, first: cmd.Attempt, patience: m.loop.Patience()}
 	for {
 		a = m.loop.NewCall(r.patience)
 		a.Cmd, a.Resumes = *cmd, r.queued
 		a.Refusal = m.cfg.Limits.Check(cmd)
 		f, ctxErr := m.loop.Await(ctx, a)
+		if f == nil && r.cutShort(&a.Reply.Result, cmd) {
+			m.loop.Recycle(a)
+			continue
+		}
 		if f == nil {
 			a.Reply.Unsure = r.unsure
 			return a, "", nil
@@ -59,6 +64,7 @@ type repeats struct {
 	member   *Member
 	policy   *client.RetryPolicy
 	timeout  command.Span // the wait that the caller asked for
+	first    int32        // the caller's number of the first attempt
 	patience time.Duration
 	begun    time.Time // of the first attempt
 	tries    int
@@ -92,10 +98,7 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 	waited, limit := r.member.life.Clock.Now().Sub(r.begun), r.member.cfg.RequestTimeout
 	if cmd.Wait {
-		wanted := r.timeout
-		if wanted == 0 {
-			wanted = command.Span(r.member.cfg.Limits.DefaultWait)
-		}
+		wanted := r.wanted()
 		cmd.Timeout = max(wanted-command.Span(waited), replica.MinWait)
 		waited -= time.Duration(wanted) // RequestTimeout does not count the wait
 	}
@@ -114,6 +117,21 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 		return true
 	}
 	return r.tries < r.policy.MaxRetries && slices.Contains(r.policy.RetryableErrors, f.Code)
+}
+
+// wanted is how long the caller wants to wait.
+func (r *repeats) wanted() command.Span {
+	return cmp.Or(r.timeout, command.Span(r.member.cfg.Limits.DefaultWait))
+}
+
+// cutShort reports whether a plain wait has timed out before its time, and gives cmd the
+// rest. A repeat does not extend the waiter that it finds, which may be another call's.
+func (r *repeats) cutShort(res *command.Result, cmd *command.Command) bool {
+	if res.Code != pb.ErrorCode_TIMEOUT || cmd.Request != "" || !r.unsure || r.first > 1 {
+		return false
+	}
+	cmd.Timeout = r.wanted() - command.Span(r.member.life.Clock.Now().Sub(r.begun))
+	return cmd.Timeout > replica.MinWait
 }
 
 // crowdedOut reports whether a wait found no room when it returned to claim its place.

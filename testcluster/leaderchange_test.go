@@ -182,3 +182,17 @@ func TestWaitOutlivesAShorterOneOfItsClient(t *testing.T) {
 		granted(t, long, 0)
 	})
 }
+
+// The first attempt is lost. The repeat must not make the timeout valid.
+func TestNegativeWaitIsRefusedOverALostLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		there := follower(c)
+		c.Isolate(there)
+		wait := waiting(t.Context(), c.ClientOn(there), client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: -1})
+		time.Sleep(time.Second)
+		c.Heal()
+		if got := <-wait; !errors.Is(got.err, client.ErrInvalidArgument) {
+			t.Errorf("the error is %v", got.err)
+		}
+	})
+}

@@ -97,7 +97,7 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 // interrupted always may: it keeps its place, and what is left of its wait.
 func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 	waited, limit := r.member.life.Clock.Now().Sub(r.begun), r.member.cfg.RequestTimeout
-	if cmd.Wait {
+	if cmd.Wait && r.timeout >= 0 { // a negative one stays, and the leader refuses it
 		wanted := r.wanted()
 		cmd.Timeout = max(wanted-command.Span(waited), replica.MinWait)
 		waited -= time.Duration(wanted) // RequestTimeout does not count the wait

@@ -110,3 +110,89 @@ func TestGrantOfADeposedLeaderEndsBeforeTheNext(t *testing.T) {
 		}
 	})
 }
+
+// The waiter loses its place while its member is cut off. It joins again only for what is left.
+func TestWaitThatWasHeldEndsInTime(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const waitTimeout = 8 * time.Second
+		there := follower(c)
+		hold(t, c.Client(), "a", "first")
+		begun := time.Now()
+		wait := waiting(t.Context(), c.ClientOn(there), client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: waitTimeout})
+		c.Isolate(there)
+		time.Sleep(5 * time.Second)
+		c.Heal()
+		within(t, "the call", (<-wait).at.Sub(begun), waitTimeout, waitTimeout+time.Second)
+	})
+}
+
+// After an outage of more than RequestTimeout, a wait still has time to commit its claim.
+func TestWaitOutlivesALongOutage(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		there := follower(c)
+		hold(t, c.Client(), "a", "first")
+		cl := c.ClientOn(there)
+		cl.SetRetryPolicy(noRetries())
+		wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
+		c.Isolate(there)
+		for i := range 3 {
+			c.DelayDisk(i, 3*tick, 0)
+		}
+		time.Sleep(35 * time.Second)
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		stillWaits(t, wait)
+	})
+}
+
+// When a member crashes, its remote waits return at another. They may be more than Limits.Pending.
+func TestRemoteWaitersAreNoLoadOverACrash(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := remote(t, c, nil, 0, 1, 2)
+		hold(t, cl, "a", "first")
+		var waits []<-chan outcome
+		for i := range 30 {
+			waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
+		}
+		before := queueOf(t, cl, "a")
+		c.CrashLeader()
+		time.Sleep(11 * time.Second) // places that nobody has claimed are gone
+		for _, wait := range waits {
+			stillWaits(t, wait)
+		}
+		if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
+			t.Errorf("the queue was %v, and is %v", before, after)
+		}
+	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{Pending: 4}))
+}
+
+// A plain wait returns, and finds the waiter of another call with a shorter timeout.
+func TestWaitOutlivesAShorterOneOfItsClient(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		near, there := c.ClientOn(c.Leader()), follower(c)
+		first := hold(t, near, "a", "first")
+		long := waiting(t.Context(), c.ClientOn(there), client.AcquireRequest{LockID: "a", ClientID: "me"})
+		c.Isolate(there)
+		time.Sleep(4 * time.Second)
+		waiting(t.Context(), near, client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: 5 * time.Second})
+		c.Heal()
+		time.Sleep(7 * time.Second)
+		stillWaits(t, long)
+		give(t, near, first)
+		granted(t, long, 0)
+	})
+}
+
+// The first attempt is lost. The repeat must not make the timeout valid.
+func TestNegativeWaitIsRefusedOverALostLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		there := follower(c)
+		c.Isolate(there)
+		wait := waiting(t.Context(), c.ClientOn(there), client.AcquireRequest{LockID: "a", ClientID: "me", WaitTimeout: -1})
+		time.Sleep(time.Second)
+		c.Heal()
+		if got := <-wait; !errors.Is(got.err, client.ErrInvalidArgument) {
+			t.Errorf("the error is %v", got.err)
+		}
+	})
+}

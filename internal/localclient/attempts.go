@@ -1,6 +1,7 @@
 package localclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -14,9 +15,6 @@ import (
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/pb"
 )
-
-// minWait is what a wait that is taken up again asks for at least.
-const minWait = command.Span(time.Millisecond)
 
 // claimWithin is how long a call that may be detached pauses at most: half of
 // detachWindow.
@@ -33,12 +31,16 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		return nil, f.Outcome(), ErrorOf(op, f, nil)
 	}
 	m := c.member
-	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, patience: m.loop.Patience()}
+	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, first: cmd.Attempt, patience: m.loop.Patience()}
 	for {
 		a = m.loop.NewCall(r.patience)
-		a.Cmd = *cmd
+		a.Cmd, a.Resumes = *cmd, r.queued
 		a.Refusal = m.cfg.Limits.Check(cmd)
 		f, ctxErr := m.loop.Await(ctx, a)
+		if f == nil && r.cutShort(&a.Reply.Result, cmd) {
+			m.loop.Recycle(a)
+			continue
+		}
 		if f == nil {
 			a.Reply.Unsure = r.unsure
 			return a, "", nil
@@ -62,6 +64,7 @@ type repeats struct {
 	member   *Member
 	policy   *client.RetryPolicy
 	timeout  command.Span // the wait that the caller asked for
+	first    int32        // the caller's number of the first attempt
 	patience time.Duration
 	begun    time.Time // of the first attempt
 	tries    int
@@ -94,12 +97,9 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 // interrupted always may: it keeps its place, and what is left of its wait.
 func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 	waited, limit := r.member.life.Clock.Now().Sub(r.begun), r.member.cfg.RequestTimeout
-	if cmd.Wait {
-		wanted := r.timeout
-		if wanted == 0 {
-			wanted = command.Span(r.member.cfg.Limits.DefaultWait)
-		}
-		cmd.Timeout = max(wanted-command.Span(waited), minWait)
+	if cmd.Wait && r.timeout >= 0 { // a negative one stays, and the leader refuses it
+		wanted := r.wanted()
+		cmd.Timeout = max(wanted-command.Span(waited), replica.MinWait)
 		waited -= time.Duration(wanted) // RequestTimeout does not count the wait
 	}
 	if r.queued = r.queued || f.Interrupted; r.queued {
@@ -113,23 +113,39 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 		return true
 	case waited >= limit:
 		return false
-	case r.crowdedOut(f):
+	case crowdedOut(f, cmd):
 		return true
 	}
 	return r.tries < r.policy.MaxRetries && slices.Contains(r.policy.RetryableErrors, f.Code)
 }
 
+// wanted is how long the caller wants to wait.
+func (r *repeats) wanted() command.Span {
+	return cmp.Or(r.timeout, command.Span(r.member.cfg.Limits.DefaultWait))
+}
+
+// cutShort reports whether a plain wait has timed out before its time, and gives cmd the
+// rest. A repeat does not extend the waiter that it finds, which may be another call's.
+func (r *repeats) cutShort(res *command.Result, cmd *command.Command) bool {
+	if res.Code != pb.ErrorCode_TIMEOUT || cmd.Request != "" || !r.unsure || r.first > 1 {
+		return false
+	}
+	cmd.Timeout = r.wanted() - command.Span(r.member.life.Clock.Now().Sub(r.begun))
+	return cmd.Timeout > replica.MinWait
+}
+
 // crowdedOut reports whether a wait found no room when it returned to claim its place.
 // After a leader change all waits return at once, and they may be more than Limits.Pending.
-func (r *repeats) crowdedOut(f *failure.Failure) bool {
-	return r.queued && f.Code == pb.ErrorCode_RATE_LIMITED
+// A remote client's wait may have had its place through another member.
+func crowdedOut(f *failure.Failure, cmd *command.Command) bool {
+	return cmd.Wait && cmd.Attempt > 1 && f.Code == pb.ErrorCode_RATE_LIMITED
 }
 
 // pause is how long to wait before the repeat after a failure; it counts the
 // repeat. A call that may stand in a queue, unknown to its member, comes back
 // while its place is kept, whatever the policy says.
 func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration {
-	if r.crowdedOut(f) {
+	if crowdedOut(f, cmd) {
 		return rand.N(claimWithin / 2) // at random, or all would return at once again
 	}
 	d := backoff(r.policy, r.tries)

@@ -18,6 +18,16 @@ import (
 // leader that is otherwise idle.
 func TestDamagedSnapshotIsReplaced(t *testing.T) {
 	t.Parallel()
+	for name, damage := range map[string]func(file []byte) []byte{
+		"a flipped bit": func(file []byte) []byte { file[len(file)/2] ^= 1; return file },
+		"an empty file": func([]byte) []byte { return nil },
+	} {
+		t.Run(name, func(t *testing.T) { damagedSnapshotIsReplaced(t, damage) })
+	}
+}
+
+func damagedSnapshotIsReplaced(t *testing.T, damage func(file []byte) []byte) {
+	t.Parallel()
 	s := newSite(t, "n1", "n2", "n3")
 	s.adjust = func(cfg *embed.Config) {
 		cfg.Snapshots = raftlock.Snapshots{MinLogBytes: 64 << 10, KeepLogBytes: 1 << 10}
@@ -48,8 +58,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b[len(b)/2] ^= 1
-			if err := os.WriteFile(file, b, 0o600); err != nil {
+			if err := os.WriteFile(file, damage(b), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			damaged++

@@ -87,6 +87,10 @@ func (p *Peers) transfer(ctx context.Context, name string, m *raftpb.Message) er
 		return fmt.Errorf("%w: open snapshot: %w", replica.ErrCorruptSnapshot, err)
 	}
 	defer func() { _ = file.Close() }() // it was only read
+	if file.Size() == 0 {
+		// The receiver would drop this offer without a refusal.
+		return fmt.Errorf("%w: snapshot %d is empty", replica.ErrCorruptSnapshot, index)
+	}
 	err = p.transferFile(ctx, name, &frame.Offer{Size: uint64(file.Size()), Message: m}, file)
 	if errors.Is(err, bootstrap.ErrRefused) { // is it the receiver, or the snapshot?
 		if _, damage := storage.CheckSnapshot(io.NewSectionReader(file, 0, file.Size())); damage != nil {

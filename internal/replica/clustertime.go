@@ -26,7 +26,7 @@ import (
 //  6. A deposed leader's entry may commit late, with its old stamp. Its grants then last
 //     longer, never shorter. Its callers hear "unknown" unless it is seen applied or overwritten.
 //  7. A member that was down or cut off lacks the quiet time. So the leader commits an entry
-//     when it hears that member again, and before a hand-over.
+//     when it hears that member again, when it has sent it a snapshot, and before a hand-over.
 //  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go).
 //  9. Go's monotonic clock stops while a machine is suspended. That is safe on a member. A
 //     holder must add that time (package clock).

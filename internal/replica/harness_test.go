@@ -209,6 +209,8 @@ type testStorage struct{ storage.Storage }
 
 func (testStorage) Append(*raftpb.HardState, []*raftpb.Entry) error { return nil }
 
+func (testStorage) InstallSnapshot(*raftpb.SnapshotMetadata, *raftpb.HardState) error { return nil }
+
 func (l *harness) send(from *testNode, m *raftpb.Message) {
 	to := l.node(m.GetTo())
 	if to == nil {

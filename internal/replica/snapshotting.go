@@ -86,6 +86,9 @@ func (r *Replica) SnapshotSent(to uint64, err error) {
 	if errors.Is(err, ErrCorruptSnapshot) {
 		r.log.corrupt = max(r.log.corrupt, index)
 	}
+	if err == nil {
+		r.leader.wantStamp() // the peer's cluster time lacks the time of the transfer
+	}
 }
 
 // ReportSnapshot tells raft how a transfer ended. raft sends that peer nothing until then.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -266,6 +267,47 @@ func TestSlowTransferHoldsSomeOfTheLog(t *testing.T) {
 	if got := cut(60); got <= index {
 		t.Errorf("the log is kept from %d to %d", got, n.r.applied)
 	}
+}
+
+// A member counts from the entries behind a snapshot when it applies them. They may be as
+// old as the transfer, so it is told the time afterwards.
+func TestRule7MemberThatGotASnapshotCatchesUpWithTime(t *testing.T) {
+	l := newHarness(t, 3)
+	n, far := l.nodes[0], l.nodes[1]
+	l.elect(n)
+	far.cut = true
+	l.acquire(n, "a", "me", 30*time.Second)
+	taken, err := n.r.freeze()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file bytes.Buffer
+	_, err = n.log.CreateSnapshot(n.r.applied, n.r.conf, nil)
+	if err := errors.Join(err, n.log.Compact(n.r.applied), taken.view.WriteSnapshot(&file, taken.Header)); err != nil {
+		t.Fatal(err)
+	}
+	far.cut = false
+	l.pass(20 * time.Second)
+	if _, sends := n.r.snapshots.sending[far.id]; !sends {
+		t.Fatal("no snapshot is on its way")
+	}
+
+	state := &fsm.Loaded{Table: NewTable()}
+	if state.Header, err = state.Table.Restore(&file); err != nil {
+		t.Fatal(err)
+	}
+	far.r.OfferSnapshot(&raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: &n.id, To: &far.id, Term: new(n.r.term),
+		Snapshot: &raftpb.Snapshot{Metadata: state.Header.Meta()},
+	}, state)
+	n.r.SnapshotSent(far.id, nil)
+	n.r.ReportSnapshot(far.id, nil)
+	l.pass(time.Second)
+
+	n.cut = true
+	l.elect(far)
+	lived := 21*time.Second + l.freedAfter("a", time.Minute)
+	requireBetween(t, "lived", lived, 30*time.Second-slack, 30*time.Second+slack+testElection)
 }
 
 // entriesOf makes entries of one term from index first to last.

@@ -62,11 +62,11 @@ func parseStat(pid int, stat []byte) (p process, ok bool) {
 	}
 	p = process{pid: pid, state: fields[0][0]}
 	for i, to := range map[int]*int{1: &p.parent, 2: &p.group, 3: &p.session, threads: &p.threads, started: &p.started} {
-		n, err := strconv.Atoi(string(fields[i]))
+		n, err := strconv.ParseInt(string(fields[i]), 10, 64)
 		if err != nil {
 			return process{}, false
 		}
-		*to = n
+		*to = int(n) // a start time may wrap around in 32 bits: it is only compared
 	}
 	return p, true
 }

@@ -590,6 +590,10 @@ func TestParseStat(t *testing.T) {
 			t.Errorf("%s: %+v %t", stat, p, ok)
 		}
 	}
+	// After 248 days, a start time does not fit the int of a 32-bit machine.
+	if _, ok := parseStat(7, []byte("7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 2147483648")); !ok {
+		t.Error("a process that started late is overlooked")
+	}
 	for _, stat := range []string{"", "7 (sh)", "7 (sh) S 1 2 3 0 -1", "7 (sh) S x 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55"} {
 		if p, ok := parseStat(7, []byte(stat)); ok {
 			t.Errorf("%q: %+v", stat, p)

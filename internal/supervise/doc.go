@@ -37,8 +37,9 @@
 // A machine that is suspended over the end wakes up with the command in it: it is
 // ended at once, but not before. A process that has changed its user cannot be
 // signalled, and one in an uninterruptible wait dies when that is over; Run waits
-// for it. When the supervisor was killed, a descendant is not found if it is outside
-// the group, has lost its parent, and was started after the last new end.
+// for it. When the supervisor was killed, a descendant that was started after the last
+// new end and has lost its parent is found only by its group. That fails if the group is
+// a daemon's, or was made after the last new end.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

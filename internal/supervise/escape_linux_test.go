@@ -2,9 +2,12 @@ package supervise
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // The command dies of the watchdog's SIGTERM, and the supervisor sees that before it
@@ -84,5 +87,44 @@ func TestTargetsOfASignal(t *testing.T) {
 	want := []int{-(command + 1), -command, command + 4, command + 7}
 	if got := f.targets(table, true); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
+	}
+}
+
+// A job has had its own group since before the last renewal. Later it starts a worker
+// and ends. With the supervisor dead, only that group leads to the worker.
+func TestOrphanInTheGroupOfAJob(t *testing.T) {
+	t.Parallel()
+	const worker = "cat >worker <<'END'\n" + stubborn + "END\n"
+	const inner = "echo 'echo $$ >job.tmp; mv job.tmp job; until test -e go; do sleep 0.1; done; sh worker &' >start\n"
+	r := start(t, job{Script: worker + inner + "echo $$ >command\nbash -c 'set -m; sh start & wait'\nsay ended\nsleep 45", TTL: long})
+	r.hears("job")
+	// This test is the only watchdog, and knows of no adopter.
+	dog := &watcher{out: &lockedBuffer{}}
+	dog.take(order{Group: r.pidIn("command"), End: Now().Add(long)})
+	dog.take(order{End: Now().Add(long)})
+	if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r.hears("ended")
+	orphan := r.command()
+	if !slices.ContainsFunc(dog.family().left(true), func(p process) bool { return p.pid == orphan.pid }) {
+		t.Error("the watchdog does not see the worker")
+	}
+	r.kill(unix.SIGSTOP) // or the supervisor would end the worker
+	dog.family().kill(true)
+	r.died()
+}
+
+// The system may give the number of a job's group to strangers.
+func TestReusedGroupIsNoJob(t *testing.T) {
+	const group = 1 << 30 // above every real pid
+	for name, table := range map[string]map[int]process{
+		"another session": {group + 1: {pid: group + 1, group: group, session: 8}},
+		"another leader":  {group: {pid: group, group: group, session: 7}},
+	} {
+		f := family{group: group - 1, known: map[int]int{}, jobs: map[int]int{group: 7}}
+		if got := f.targets(table, true); !slices.Equal(got, []int{-f.group}) {
+			t.Errorf("%s: targets %v", name, got)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -82,6 +83,10 @@ type family struct {
 	// known has the start time of each member at the last look, by pid. A member
 	// stays one when its parent dies and no adopter is left. Never nil.
 	known map[int]int
+	// jobs has the session of each group that had only members at the last look. Who is
+	// born into such a group is a member, with or without a parent. It is nil in the
+	// supervisor, which adopts all orphans.
+	jobs map[int]int
 }
 
 // living lists who of the family runs, in no order, and notes all members in
@@ -95,7 +100,7 @@ func (f family) living(table map[int]process) (list []process) {
 	for _, p := range table {
 		children[p.parent] = append(children[p.parent], p.pid)
 		adopted := adopts && p.parent == f.adopter && !slices.Contains(f.others, p.pid)
-		if p.group == f.group || p.pid == f.group || adopted || f.knows(p) {
+		if p.group == f.group || p.pid == f.group || adopted || f.knows(p) || f.inJob(p, table) {
 			next = append(next, p.pid)
 		}
 	}
@@ -114,7 +119,43 @@ func (f family) living(table map[int]process) (list []process) {
 		}
 		next = append(next, children[pid]...)
 	}
+	f.noteJobs(table)
 	return list
+}
+
+// inJob reports whether a process is in one of the jobs. A group with another session,
+// or with an unknown leader, has only got the number of one that has ended.
+func (f family) inJob(p process, table map[int]process) bool {
+	session, ok := f.jobs[p.group]
+	leader, led := table[p.group]
+	return ok && session == p.session && (!led || f.knows(leader))
+}
+
+// noteJobs brings jobs up to date with known. It leaves out a daemon's group: a
+// stranger's daemon with the same number would look the same.
+func (f family) noteJobs(table map[int]process) {
+	if f.jobs == nil {
+		return
+	}
+	for pid := range f.known {
+		if p := table[pid]; p.group > 1 && p.group != p.session {
+			f.jobs[p.group] = p.session
+		}
+	}
+	foreign := f.foreign(table)
+	// The kernel says whether a group is empty: the table may lack a newborn.
+	maps.DeleteFunc(f.jobs, func(group, _ int) bool { return foreign[group] || unix.Kill(-group, 0) != nil })
+}
+
+// foreign has the groups with a process that is no member.
+func (f family) foreign(table map[int]process) map[int]bool {
+	groups := map[int]bool{}
+	for _, p := range table {
+		if !f.knows(p) {
+			groups[p.group] = true
+		}
+	}
+	return groups
 }
 
 // knows reports whether a process was a member at the last look.
@@ -160,13 +201,11 @@ func (f family) signal(daemons bool, signals ...unix.Signal) {
 // Members that have ended count too: their children may be missing in the table.
 func (f family) targets(table map[int]process, daemons bool) []int {
 	f.living(table)
-	foreign := map[int]bool{}
-	for _, p := range table {
-		if !f.knows(p) {
-			foreign[p.group] = true
-		}
-	}
+	foreign := f.foreign(table)
 	targets := []int{-f.group}
+	for group := range f.jobs {
+		targets = append(targets, -group)
+	}
 	for pid := range f.known {
 		p := table[pid]
 		_, made := f.known[p.group]

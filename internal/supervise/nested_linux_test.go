@@ -39,13 +39,18 @@ func innerLock(t *testing.T, script string) string {
 func (r *rig) command() process {
 	r.t.Helper()
 	r.hears("ready")
-	var pid int
-	if text, err := os.ReadFile(filepath.Join(r.dir, "ready")); err != nil {
+	return r.child(r.pidIn("ready"))
+}
+
+// pidIn reads a number that the script has written to a file.
+func (r *rig) pidIn(file string) (pid int) {
+	r.t.Helper()
+	if text, err := os.ReadFile(filepath.Join(r.dir, file)); err != nil {
 		r.t.Fatal(err)
 	} else if _, err := fmt.Sscan(string(text), &pid); err != nil {
 		r.t.Fatal(err)
 	}
-	return r.child(pid)
+	return pid
 }
 
 // The outer supervisor is killed. Its watchdog ends the inner command too, though

@@ -168,6 +168,7 @@ type watcher struct {
 
 	order
 	known  map[int]int // see family
+	jobs   map[int]int // likewise
 	armed  bool
 	ending bool
 	killAt Instant
@@ -216,7 +217,7 @@ func (w *watcher) next() Instant {
 
 func (w *watcher) termAt() Instant { return w.End.Add(-w.Guard - w.Grace) }
 
-func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, w.known} }
+func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, w.known, w.jobs} }
 
 // take follows an order. An end that comes when the command is being ended
 // changes nothing.
@@ -226,7 +227,8 @@ func (w *watcher) take(o order) {
 		w.family().left(true) // notes the members while the supervisor still adopts orphans
 		return
 	}
-	w.order, w.armed, w.known = o, o.Group != 0, map[int]int{}
+	w.order, w.armed = o, o.Group != 0
+	w.known, w.jobs = map[int]int{}, map[int]int{}
 	w.say(saidArmed)
 }
 

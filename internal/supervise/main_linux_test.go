@@ -42,7 +42,26 @@ func init() { // which runs on the first thread
 	_, _, _ = unix.Syscall(unix.SYS_EXIT, 0, 0, 0) // the thread, not the process
 }
 
+// mover is the argument that makes a program which joins its parent's group.
+const mover = "mover"
+
+func move() error {
+	group, err := unix.Getpgid(os.Getppid())
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(unix.Setpgid(0, group), os.WriteFile("ready", nil, 0o600)); err != nil {
+		return err
+	}
+	<-time.After(time.Minute)
+	return nil
+}
+
 func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == mover {
+		fmt.Fprintln(os.Stderr, "the mover ends:", move())
+		os.Exit(1)
+	}
 	if mode, ok := Hidden(os.Args); ok {
 		for _, sig := range mode.Ignore {
 			signal.Ignore(sig)
@@ -68,6 +87,7 @@ type job struct {
 	Renew        bool // for ever, every tenth of TTL
 	LostBefore   bool // the lock is lost before the script starts
 	LostLater    bool // the lock is lost when the script has said "ready"
+	NoTerminal   bool // also if the tests have one
 	Grace, Guard time.Duration
 }
 

@@ -330,8 +330,19 @@ func (s *supervisor) signal(sig os.Signal) {
 	case !ok:
 	case number == unix.SIGCONT:
 		s.resume()
+	case number == unix.SIGTERM || number == unix.SIGHUP:
+		s.pass(number)
+		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:
-		_ = unix.Kill(-s.family.group, number) // ESRCH: it has ended
+		s.pass(number)
+	}
+}
+
+// pass sends a signal to the command's group, and to the command if it has left that.
+func (s *supervisor) pass(sig unix.Signal) {
+	_ = unix.Kill(-s.family.group, sig) // ESRCH: it is empty
+	if group, err := unix.Getpgid(s.child.pid); err == nil && group != s.family.group {
+		_ = unix.Kill(s.child.pid, sig)
 	}
 }
 
@@ -373,7 +384,7 @@ func (s *supervisor) resume() {
 	if s.handed && s.tty.foreground() == s.tty.own {
 		_ = s.tty.give(s.child.pid) // without it, it will be stopped again
 	}
-	_ = unix.Kill(-s.family.group, unix.SIGCONT)
+	s.pass(unix.SIGCONT)
 }
 
 // reapOrphans takes note of the end of those who have fallen to us, and returns

@@ -95,6 +95,7 @@ func startLogging(t *testing.T, j job, log *os.File) *rig {
 	r.cmd = exec.Command(self)
 	r.cmd.Env = append(os.Environ(), jobEnv+"="+string(text))
 	r.cmd.Dir, r.cmd.Stderr = r.dir, &r.log
+	r.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: j.NoTerminal}
 	if log != nil {
 		r.cmd.Stderr = log
 	}
@@ -557,6 +558,34 @@ func TestSignals(t *testing.T) {
 				t.Errorf("%+v", o)
 			}
 		})
+	}
+}
+
+// A stopped command takes no signal until it is continued, and would keep its lock for ever.
+func TestSignalEndsAStoppedCommand(t *testing.T) {
+	t.Parallel()
+	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGHUP} {
+		r := start(t, job{Script: "trap 'exit 42' TERM HUP\necho $$ >command\nsay ready\nkill -STOP $$", TTL: long, NoTerminal: true})
+		r.hears("ready")
+		eventually(t, "the command is stopped", func() bool { return r.child(r.pidIn("command")).state == 'T' })
+		r.kill(sig)
+		if o := r.result(); o.Code != 42 || o.Reason != ByItself {
+			t.Errorf("%v: %+v", sig, o)
+		}
+	}
+}
+
+func TestSignalReachesACommandThatLeftItsGroup(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := start(t, job{Script: "exec " + self + " " + mover, TTL: long, NoTerminal: true})
+	r.hears("ready")
+	r.kill(unix.SIGTERM)
+	if o := r.result(); o.Code != -int(unix.SIGTERM) {
+		t.Errorf("%+v", o)
 	}
 }
 

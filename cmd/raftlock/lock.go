@@ -27,6 +27,8 @@ const (
 	usualGrace = 5 * time.Second
 	// waitingAfter is when somebody at a terminal is told what is waited for.
 	waitingAfter = time.Second
+	// silentAfter is how long a cluster may take to show that it is there, when --wait is over.
+	silentAfter = 3 * time.Second
 )
 
 func lockCommand() *cobra.Command {
@@ -267,7 +269,7 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		select {
 		case err := <-done:
 			if err != nil {
-				return l.notAcquired(err)
+				return l.notAcquired(s.cmd.Context(), s.witness, err)
 			}
 			return nil
 		case sig = <-s.signals:
@@ -331,7 +333,7 @@ func (l *locking) say(format string, args ...any) {
 }
 
 // notAcquired is why there is no lock.
-func (l *locking) notAcquired(err error) error {
+func (l *locking) notAcquired(ctx context.Context, locks client.Client, err error) error {
 	e, _ := errors.AsType[*client.ClientError](err)
 	switch {
 	case e != nil && (e.Details["upgrade"] != "" || e.Details["recovery"] != ""):
@@ -342,8 +344,8 @@ func (l *locking) notAcquired(err error) error {
 			holder = e.Details["owner_id"]
 		}
 		return &exit{exitNotAcquired, fmt.Errorf("the lock %s is held by %s, and --try does not wait", l.what(), holder)}
-	case errors.Is(err, client.ErrTimeout) && l.wait > 0 && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrLeaderUnavailable):
-		return &exit{exitNotAcquired, fmt.Errorf("the lock %s was not free within %v", l.what(), l.wait)}
+	case errors.Is(err, client.ErrTimeout) && !isOutage(err):
+		return l.timedOut(ctx, locks, err)
 	case errors.Is(err, client.ErrWaitQueueFull):
 		return &exit{exitNotAcquired, fmt.Errorf("too many wait for the lock %s already", l.what())}
 	case errors.Is(err, client.ErrNotWaiting):
@@ -354,6 +356,27 @@ func (l *locking) notAcquired(err error) error {
 		return misuse("the cluster refuses this: %s", reason(err))
 	}
 	return explain(err)
+}
+
+// timedOut tells a lock that was held from a cluster that is silent. The answer to a wait
+// may be just a little late, so it asks the cluster once more.
+func (l *locking) timedOut(ctx context.Context, locks client.Client, err error) error {
+	if l.wait > 0 && (errors.Is(err, client.ErrLockHeld) || l.answers(ctx, locks)) {
+		return &exit{exitNotAcquired, fmt.Errorf("the lock %s was not free within %v", l.what(), l.wait)}
+	}
+	return &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the cluster does not answer; `raftlock status` shows which members do", l.what())}
+}
+
+// answers reports whether the cluster answers a call. A refusal is an answer, too.
+func (l *locking) answers(ctx context.Context, locks client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, silentAfter)
+	defer cancel()
+	_, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: l.name})
+	return !errors.Is(err, client.ErrTimeout) && !isOutage(err)
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable)
 }
 
 func (l *locking) spec(path string, held holding, w *witness, signals, children <-chan os.Signal) supervise.Spec {

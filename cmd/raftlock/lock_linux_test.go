@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -127,6 +129,55 @@ func TestLockExitCodes(t *testing.T) {
 	if err != nil || info.OwnerID != "" {
 		t.Errorf("not released: %+v %v", info, err)
 	}
+}
+
+// A member takes connections and never answers. That is no lock held by another.
+func TestWaitAtASilentCluster(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	var programs []*program
+	for _, line := range []string{"lock a --wait 200ms -- true", "once a --every 1h --wait 200ms -- true"} {
+		programs = append(programs, newProgram(t, silent.Addr().String(), strings.Fields(line)).start())
+	}
+	for _, p := range programs {
+		if code := p.end(); code != exitNoCluster {
+			t.Errorf("%v: exit code %d: %s", p.Args[1:], code, &p.err)
+		}
+	}
+}
+
+// A call has timed out, and the cluster has not said that the lock is held.
+func TestExitCodeOfATimeout(t *testing.T) {
+	for _, c := range []struct {
+		wait time.Duration
+		look error
+		want int
+	}{
+		{0, client.ErrTimeout, exitNoCluster},
+		{time.Second, client.ErrTimeout, exitNoCluster},
+		{time.Second, client.ErrLeaderUnavailable, exitNoCluster},
+		{time.Second, nil, exitNotAcquired}, // the answer was only late
+	} {
+		l := &locking{name: "a", wait: c.wait}
+		err := l.notAcquired(t.Context(), answering{err: c.look}, client.ErrTimeout)
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != c.want {
+			t.Errorf("%+v: exit code %d: %v", c, code, err)
+		}
+	}
+}
+
+// answering is a client whose look at a lock ends with err.
+type answering struct {
+	client.Client
+	err error
+}
+
+func (a answering) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return &client.LockInfo{}, a.err
 }
 
 // The command's environment names the grant, and the lock shows whose it is.

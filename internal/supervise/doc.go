@@ -25,7 +25,7 @@
 // be gone or stopped. A supervisor that dies ends its command at once, in the
 // same two steps; and so does the death of the watchdog. Only who ends both at
 // the same moment leaves a command behind, which then gets SIGTERM from the
-// kernel and nothing more.
+// kernel and nothing more. Nobody ends the command while both are stopped.
 //
 // Run returns when nothing of the command's family runs any more: its group, and
 // its descendants in other groups, such as the jobs of an interactive shell.

@@ -25,7 +25,7 @@
 // be gone or stopped. A supervisor that dies ends its command at once, in the
 // same two steps; and so does the death of the watchdog. Only who ends both at
 // the same moment leaves a command behind, which then gets SIGTERM from the
-// kernel and nothing more.
+// kernel and nothing more. Nobody ends the command while both are stopped.
 //
 // Run returns when nothing of the command's family runs any more: its group, and
 // its descendants in other groups, such as the jobs of an interactive shell.
@@ -37,8 +37,9 @@
 // A machine that is suspended over the end wakes up with the command in it: it is
 // ended at once, but not before. A process that has changed its user cannot be
 // signalled, and one in an uninterruptible wait dies when that is over; Run waits
-// for it. When the supervisor was killed, a descendant is not found if it is outside
-// the group, has lost its parent, and was started after the last new end.
+// for it. When the supervisor was killed, a descendant that was started after the last
+// new end and has lost its parent is found only by its group. That fails if the group is
+// a daemon's, or was made after the last new end.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

@@ -95,6 +95,7 @@ func startLogging(t *testing.T, j job, log *os.File) *rig {
 	r.cmd = exec.Command(self)
 	r.cmd.Env = append(os.Environ(), jobEnv+"="+string(text))
 	r.cmd.Dir, r.cmd.Stderr = r.dir, &r.log
+	r.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: j.NoTerminal}
 	if log != nil {
 		r.cmd.Stderr = log
 	}
@@ -560,6 +561,34 @@ func TestSignals(t *testing.T) {
 	}
 }
 
+// A stopped command takes no signal until it is continued, and would keep its lock for ever.
+func TestSignalEndsAStoppedCommand(t *testing.T) {
+	t.Parallel()
+	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGHUP} {
+		r := start(t, job{Script: "trap 'exit 42' TERM HUP\necho $$ >command\nsay ready\nkill -STOP $$", TTL: long, NoTerminal: true})
+		r.hears("ready")
+		eventually(t, "the command is stopped", func() bool { return r.child(r.pidIn("command")).state == 'T' })
+		r.kill(sig)
+		if o := r.result(); o.Code != 42 || o.Reason != ByItself {
+			t.Errorf("%v: %+v", sig, o)
+		}
+	}
+}
+
+func TestSignalReachesACommandThatLeftItsGroup(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := start(t, job{Script: "exec " + self + " " + mover, TTL: long, NoTerminal: true})
+	r.hears("ready")
+	r.kill(unix.SIGTERM)
+	if o := r.result(); o.Code != -int(unix.SIGTERM) {
+		t.Errorf("%+v", o)
+	}
+}
+
 // Orphans are reaped while the command runs.
 func TestOrphansAreReaped(t *testing.T) {
 	t.Parallel()
@@ -589,6 +618,10 @@ func TestParseStat(t *testing.T) {
 		if p, ok := parseStat(7, []byte(stat)); !ok || p != want {
 			t.Errorf("%s: %+v %t", stat, p, ok)
 		}
+	}
+	// After 248 days, a start time does not fit the int of a 32-bit machine.
+	if _, ok := parseStat(7, []byte("7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 2147483648")); !ok {
+		t.Error("a process that started late is overlooked")
 	}
 	for _, stat := range []string{"", "7 (sh)", "7 (sh) S 1 2 3 0 -1", "7 (sh) S x 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55"} {
 		if p, ok := parseStat(7, []byte(stat)); ok {

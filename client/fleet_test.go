@@ -51,6 +51,7 @@ type fakeMember struct {
 	pings int
 
 	refusesPings bool
+	onPing       func(context.Context) (any, error) // nil for a member of an earlier build
 }
 
 // heard is a call that a member was sent.
@@ -146,6 +147,9 @@ func (m *fakeMember) answer(ctx context.Context, req any, info *grpc.UnaryServer
 	if method == "Ping" { // the client's own
 		defer m.mu.Unlock()
 		m.pings++
+		if m.onPing != nil {
+			return m.onPing(ctx)
+		}
 		if m.refusesPings {
 			_ = grpc.SetHeader(ctx, metadata.Pairs(leaderHeader, m.leader)) // it fails when the caller is gone
 			return nil, status.Error(codes.ResourceExhausted, "the identity has reached its limit")

@@ -53,7 +53,8 @@ type lease struct {
 	// work has to be waited for.
 	eager bool
 
-	life context.Context // ends with the lease; the cause says why
+	caller context.Context // has the values of the Acquire, which may be credentials; never ends
+	life   context.Context // ends with the lease; the cause says why
 
 	// releasing has one slot: who puts a token in may release, and owns unsure
 	// and outcome.
@@ -89,7 +90,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	}
 	l := &lease{
 		client: c, clock: clock.Of(c).Shared(), lockID: want.LockID, clientID: want.ClientID,
-		releasing: make(chan struct{}, 1),
+		caller: context.WithoutCancel(ctx), releasing: make(chan struct{}, 1),
 	}
 	l.mu.over = errReleased // until it begins
 	from := l.clock.Mark()
@@ -110,7 +111,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
 	}
-	if err == nil && !l.begin(ctx, lock, from, want.TTL) {
+	if err == nil && !l.begin(lock, from, want.TTL) {
 		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
 	}
 	if err != nil {
@@ -200,10 +201,10 @@ func (l *lease) askToRenew(ctx context.Context, ttl time.Duration) (*Lock, error
 
 // begin starts the life of a lease that was granted, and reports whether it has
 // any.
-func (l *lease) begin(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) bool {
+func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	life, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	life, cancel := context.WithCancelCause(l.caller)
 	l.life, l.mu.cancels, l.mu.over = life, []context.CancelCauseFunc{cancel}, nil
 	lock = completed(lock, from, ttl)
 	left := lock.ExpiresAt.Sub(from.Time())
@@ -488,7 +489,7 @@ func (l *lease) askToRelease(ctx context.Context) error {
 // releaseBehind releases behind the caller's back, for a while.
 func (l *lease) releaseBehind() {
 	go func() {
-		ctx, cancel := l.clock.WithTimeout(context.Background(), releaseLimit)
+		ctx, cancel := l.clock.WithTimeout(l.caller, releaseLimit)
 		defer cancel()
 		_ = l.release(ctx) // nobody is there to be told; the grant lapses
 	}()

@@ -20,7 +20,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		detail, err := c.count(op, nilRequest()).refuse(op)
 		return &AcquireResult{Error: detail}, err
 	}
-	call, ok := c.track(req)
+	call, ok := c.track(ctx, req)
 	if !ok {
 		detail, err := c.count(op, &failure{code: pb.ErrorCode_NOT_WAITING, final: true}).refuse(op)
 		return &AcquireResult{Error: detail}, err

@@ -36,10 +36,11 @@ func (silence) Error() string {
 // pinger is for the attempts that wait at one endpoint. Its context ends when the
 // last of them has gone, or with a silence.
 type pinger struct {
-	waits int
-	first clock.Timer // most waits are over before it fires
-	ctx   context.Context
-	end   context.CancelCauseFunc
+	waits  int
+	first  clock.Timer     // most waits are over before it fires
+	latest context.Context // of the latest wait; its gRPC headers may be the credentials for a ping
+	ctx    context.Context
+	end    context.CancelCauseFunc
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
@@ -55,6 +56,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) 
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
 	p.waits++
+	p.latest = ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(context.Cause(p.ctx)) })
 	return ctx, func() {
@@ -77,6 +79,14 @@ func (e *endpoint) endPings(p *pinger, cause error) {
 	}
 }
 
+// pingContext returns the context of a pinger, with the gRPC headers of its latest wait.
+func (e *endpoint) pingContext(p *pinger) context.Context {
+	e.pingMu.Lock()
+	defer e.pingMu.Unlock()
+	headers, _ := metadata.FromOutgoingContext(p.latest)
+	return metadata.NewOutgoingContext(p.ctx, headers)
+}
+
 // keepPinging pings a member until nobody waits there.
 func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	if c.begin() != nil {
@@ -84,7 +94,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	}
 	defer c.end()
 	for alone := 0; p.ctx.Err() == nil; {
-		if better := c.betterThan(p.ctx, e, &alone); better != nil {
+		if better := c.betterThan(e.pingContext(p), e, &alone); better != nil {
 			c.endpoints.suspect(e)
 			e.pingMu.Lock()
 			e.endPings(p, silence{better})

@@ -22,11 +22,12 @@ type trackedCall struct {
 	client  *remote // nil if there is nothing to track
 	key     withdrawal.Key
 	outcome withdrawal.Outcome
+	caller  context.Context // its values may be the credentials for the withdrawal
 }
 
 // track begins a call. It returns false while an earlier call with the same RequestID
 // is being withdrawn: a grant made meanwhile would be withdrawn with it.
-func (c *remote) track(req *AcquireRequest) (call *trackedCall, ok bool) {
+func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedCall, ok bool) {
 	if req.RequestID == "" || c.begin() != nil { // a closed client sends nothing
 		return &trackedCall{}, true
 	}
@@ -35,7 +36,7 @@ func (c *remote) track(req *AcquireRequest) (call *trackedCall, ok bool) {
 		c.end()
 		return nil, false
 	}
-	return &trackedCall{client: c, key: key}, true
+	return &trackedCall{client: c, key: key, caller: ctx}, true
 }
 
 // note takes how the call has ended; nil is a grant. A call that only ran out of attempts
@@ -68,13 +69,13 @@ func (t *trackedCall) end() {
 	go func() {
 		defer c.end()
 		defer c.withdrawals.Done(t.key)
-		c.withdraw(&pb.CancelWaitRequest{LockId: t.key.Lock, ClientId: t.key.Client, RequestId: t.key.Request})
+		c.withdraw(t.caller, &pb.CancelWaitRequest{LockId: t.key.Lock, ClientId: t.key.Client, RequestId: t.key.Request})
 	}()
 }
 
 // withdraw sends one CancelWait, and repeats it only if it was not answered.
-func (c *remote) withdraw(message *pb.CancelWaitRequest) {
-	ctx, cancel := c.clock.WithTimeout(c.afterlife, withdrawLimit)
+func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
+	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
 	_ = c.conduct(ctx, c.afterlife, &exchange{ // nobody is left to be told
 		op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent, quiet: true,

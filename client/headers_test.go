@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// A caller may send its credentials as gRPC headers of its context. The calls that the
+// client makes for that caller need them, too.
+
+func withToken(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, "token", "secret")
+}
+
+func hasToken(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, "token")) > 0
+}
+
+// guarded refuses calls without the token, and counts the others by method.
+func guarded(admitted map[string]int, next script) script {
+	return func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		if !hasToken(ctx) {
+			return nil, status.Error(codes.Unauthenticated, "no token")
+		}
+		admitted[method]++
+		return next(ctx, method, req)
+	}
+}
+
+func TestAWithdrawalHasTheHeadersOfItsCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, admitted := newFleet(t), map[string]int{}
+		f.member(n1, guarded(admitted, waits))
+		ctx, cancel := cancelAfter(time.Second/2, nil)(withToken(t.Context()))
+		defer cancel()
+		_, err := Hold(ctx, f.client(nil, n1), "l")
+		synctest.Wait()
+		if admitted["CancelWait"] != 1 {
+			t.Errorf("after %v, the member has admitted %v", err, admitted)
+		}
+	})
+}
+
+func TestALateGrantIsReleasedWithTheHeadersOfItsCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, admitted := newFleet(t), map[string]int{}
+		f.member(n1, guarded(admitted, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if _, ok := req.(*pb.AcquireRequest); ok {
+				time.Sleep(grantedTTL)
+			}
+			return yes(ctx, method, req)
+		}))
+		c := f.client(func(cfg *Config) { cfg.RequestTimeout = time.Hour }, n1)
+		_, err := Hold(withToken(t.Context()), c, "l", NoWait())
+		synctest.Wait()
+		if !is(err, ErrLockLost) || admitted["Release"] != 1 {
+			t.Errorf("after %v, the member has admitted %v", err, admitted)
+		}
+	})
+}
+
+func TestPingsHaveTheHeadersOfAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		cutOff, other := f.member(n1, waits), f.member(n2, waits)
+		for _, m := range []*fakeMember{cutOff, other} {
+			m.onPing = func(ctx context.Context) (any, error) {
+				if !hasToken(ctx) {
+					return nil, status.Error(codes.Unauthenticated, "no token")
+				}
+				return &pb.PingResponse{HasLeader: m == other}, nil
+			}
+		}
+		c := f.client(nil, n1, n2)
+		ctx, cancel := context.WithCancel(withToken(t.Context()))
+		defer cancel()
+		c.endpoints.choose(ctx, laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
+		time.Sleep(3 * time.Second)
+		if len(other.acquires()) != 1 {
+			t.Error("the wait stays at a member without a leader")
+		}
+	})
+}

@@ -78,3 +78,48 @@ func TestPagesOfChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestWatcherOfAnOldMemberThatFallsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, begun := newFleet(t), time.Now()
+		f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+			if time.Since(begun) > 0 {
+				<-ctx.Done()
+			}
+			return &pb.GetLocksResponse{}, ctx.Err()
+		})
+		for _, err := range Watch(t.Context(), f.client(nil, n1), "a") {
+			if err != nil {
+				break
+			}
+		}
+		if took := time.Since(begun); took > 15*time.Second {
+			t.Errorf("the error comes after %v", took)
+		}
+	})
+}
+
+// A member that does not remember the changes lists all locks. The time of the last change
+// may be the same as before: clocks are coarse, or virtual.
+func TestWatchSeesAHolderLeaveInAFullList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, holders := newFleet(t), int32(5)
+		f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
+			holders = max(holders-1, 2)
+			lock := &pb.LockInfo{LockId: "a", OwnerId: "one", Version: 1, HolderCount: holders}
+			return &pb.GetLocksResponse{Locks: []*pb.LockInfo{lock}, Revision: int64(10 - holders)}, nil
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 110*time.Millisecond)
+		defer cancel()
+		var got []int32
+		for lock, err := range Watch(ctx, f.client(nil, n1), "a") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, lock.HolderCount)
+		}
+		if want := []int32{4, 3, 2}; !slices.Equal(got, want) {
+			t.Errorf("the watcher is told of %v holders, want %v", got, want)
+		}
+	})
+}

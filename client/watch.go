@@ -70,12 +70,13 @@ type watcher struct {
 type lockState struct {
 	version int64
 	held    bool
+	holders int32
 	// modified is set if the lock has several holders. They can change while the first stays.
 	modified int64
 }
 
 func stateOf(lock *LockInfo) lockState {
-	state := lockState{version: lock.Version, held: lock.OwnerID != ""}
+	state := lockState{version: lock.Version, held: lock.OwnerID != "", holders: lock.HolderCount}
 	if lock.HolderCount > 1 {
 		state.modified = lock.LastModifiedAt.UnixMicro()
 	}
@@ -105,13 +106,17 @@ func (w *watcher) run(ctx context.Context, yield func(*LockInfo, error) bool) {
 	}
 }
 
+// interval is the least time between two calls.
+func (w *watcher) interval() time.Duration {
+	if w.revision == 0 {
+		return pollInterval
+	}
+	return watchInterval
+}
+
 // rest keeps the calls apart.
 func (w *watcher) rest(ctx context.Context, asked time.Time) {
-	interval := watchInterval
-	if w.revision == 0 {
-		interval = pollInterval
-	}
-	if left := interval - w.clock.Now().Sub(asked); left > 0 {
+	if left := w.interval() - w.clock.Now().Sub(asked); left > 0 {
 		pause(ctx, w.clock, left)
 	}
 }
@@ -121,7 +126,9 @@ func (w *watcher) next(ctx context.Context) ([]*LockInfo, error) {
 	req := &GetLocksRequest{Filter: &LockFilter{LockIDPattern: w.pattern}}
 	if w.revision != 0 {
 		req.After, req.Wait = w.revision, watchWait
-		limited, cancel := w.clock.WithTimeout(ctx, watchWait+watchPatience)
+	}
+	if !w.stale { // otherwise the loop relies on nothing, and a list of all locks may take its time
+		limited, cancel := w.clock.WithTimeout(ctx, watchWait+watchPatience-w.interval())
 		defer cancel()
 		ctx = limited
 	}

@@ -160,7 +160,7 @@ func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
 		return false, nil
 	}
 	if err == nil && record.OwnerID != "" {
-		err = j.erase(h.ctx, record)
+		err = j.erase(ctx, record)
 	}
 	if err = withLoss(err, h.ctx.ended()); err != nil {
 		return false, fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)

@@ -341,3 +341,26 @@ func TestOnceBoundsItsSecondLook(t *testing.T) {
 		isFree(t, c.Client(), "job")
 	})
 }
+
+// eraseHangs is a client that does not answer the release of a job's record.
+type eraseHangs struct{ client.RaftLockClient }
+
+func (c eraseHangs) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req.LockID != "job:done" {
+		return c.RaftLockClient.Release(ctx, req)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the default RequestTimeout
+	defer cancel()
+	return lostRelease(ctx, req)
+}
+
+func TestOnceBoundsTheReleaseOfAnOldRecord(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		old := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", Metadata: map[string]string{"once_until": "1999-01-01T00:00:00Z"}}
+		must[*client.AcquireResult](t)(c.Client().Acquire(t.Context(), old))
+		begun := time.Now()
+		_, err := client.Once(t.Context(), eraseHangs{c.Client()}, "job", period, never(t), client.WithWait(2*time.Second))
+		is(t, "the error", err, context.DeadlineExceeded)
+		equal(t, "the time it took", time.Since(begun), 2*time.Second)
+	})
+}

@@ -94,7 +94,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	}
 	l.mu.over = errReleased // until it begins
 	from := l.clock.Mark()
-	res, err := c.Acquire(ctx, want)
+	res, err := acquireInTime(ctx, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest
 		res, err = c.Acquire(ctx, want)

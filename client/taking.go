@@ -191,7 +191,7 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	default:
 		text += ": " + reasonOf(err)
 	}
-	return &notTakenError{text: text, err: err, held: waitIsOver(err)}
+	return &notTakenError{text: text, err: err, held: waitIsOver(err) || late && details["owner_id"] != ""}
 }
 
 // reasonOf is an error without the name of the call and its codes.

@@ -1,0 +1,53 @@
+package client_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// The cluster does not count time without a leader. So it ends a wait later than its caller
+// expects.
+
+// withoutALeader splits a cluster of three for a while, one second from now.
+func withoutALeader(c *testcluster.Cluster, d time.Duration) {
+	time.AfterFunc(time.Second, func() { c.Partition([]int{0}, []int{1}, []int{2}) })
+	time.AfterFunc(time.Second+d, c.Heal)
+}
+
+func holdForAnHour(t *testing.T, c *testcluster.Cluster) {
+	must[*client.AcquireResult](t)(c.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "web-2", TTL: time.Hour}))
+}
+
+func TestTimeoutNamesTheHolderAfterAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithGRPC())
+		holdForAnHour(t, c)
+		for _, cl := range []client.RaftLockClient{c.ClientOn(0), c.Dial(c.ClientConfig())} {
+			for _, test := range []struct {
+				deadline time.Duration
+				opt      client.HoldOption
+			}{
+				{time.Hour, client.WithWait(8 * time.Second)},
+				{8 * time.Second, client.WithPriority(0)},
+				{8 * time.Second, client.WithWait(time.Minute)},
+			} {
+				withoutALeader(c, time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
+				_, err := client.Hold(ctx, cl, "a", test.opt)
+				cancel()
+				is(t, "the error", err, client.ErrTimeout, client.ErrLockHeld)
+				if err == nil || !strings.HasSuffix(err.Error(), "held by web-2") {
+					t.Errorf("the text is %q", err)
+				}
+				time.Sleep(time.Second)
+				equal(t, "the waiters that are left", info(t, cl, "a").WaiterCount, int32(0))
+			}
+		}
+	})
+}

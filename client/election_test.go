@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -49,5 +50,19 @@ func TestTimeoutNamesTheHolderAfterAnElection(t *testing.T) {
 				equal(t, "the waiters that are left", info(t, cl, "a").WaiterCount, int32(0))
 			}
 		}
+	})
+}
+
+func TestHoldWaitsOnAfterLongElections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultWait: time.Second, MaxWait: 10 * time.Second}))
+		holdForAnHour(t, c)
+		cfg := c.ClientConfig()
+		cfg.RequestTimeout = time.Second
+		withoutALeader(c, 3*time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(15*time.Second, cancel).Stop()
+		_, err := client.Hold(ctx, c.Dial(cfg), "a")
+		is(t, "the error", err, context.Canceled)
 	})
 }

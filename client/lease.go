@@ -124,10 +124,10 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 
 // acquireOnce is acquire for who does not repeat the call: what it may have won is
 // withdrawn if nobody knows how it ended.
-func acquireOnce(ctx context.Context, c RaftLockClient, want AcquireRequest) (*lease, error) {
-	l, err := acquire(ctx, c, &want)
+func acquireOnce(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
+	l, err := acquire(ctx, c, want)
 	if errors.Is(err, ErrOutcomeUnknown) && !wasEndedBy(ctx, err) {
-		withdraw(ctx, c, &want)
+		withdraw(ctx, c, want)
 	}
 	return l, err
 }

@@ -71,18 +71,33 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 	deadline, ok := ctx.Deadline()
 	left := deadline.Sub(now)
 	if !req.Wait || !ok || left <= 0 || left >= longestWait {
-		return acquireOnce(ctx, c, req)
+		return o.takeUnhurried(ctx, c)
 	}
 	req.WaitTimeout = shortOf(left)
-	l, err := acquireOnce(context.WithValue(ctx, inTimeKey{}, true), c, req)
+	l, err := acquireOnce(context.WithValue(ctx, inTimeKey{}, true), c, &req)
 	if _, tooLong := longestAllowed(err); tooLong {
-		return acquireOnce(ctx, c, o.req)
+		return o.takeUnhurried(ctx, c)
 	}
 	if e, ok := errors.AsType[*ClientError](err); ok && waitIsOver(err) {
 		<-ctx.Done() // in a moment
 		err = NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
 	}
 	return l, err
+}
+
+// takeUnhurried takes the lock with the longest wait that the cluster allows. The cluster
+// does not count time without a leader, so the client may give that wait up first. Then
+// takeUnhurried begins another.
+func (o *holdOptions) takeUnhurried(ctx context.Context, c RaftLockClient) (*lease, error) {
+	own := clock.Of(c)
+	for {
+		req, asked := o.req, own.Now()
+		l, err := acquireOnce(ctx, c, &req)
+		gaveUp := req.Wait && errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
+		if !gaveUp || ctx.Err() != nil || own.Now().Sub(asked) < req.WaitTimeout {
+			return l, err
+		}
+	}
 }
 
 // waitIsOver reports whether the cluster has answered that a wait has timed out.

@@ -17,9 +17,9 @@ type holdOptions struct {
 	bad error    // the first option that makes no sense
 }
 
-// WithTTL sets how long the lock outlives a holder that has died, and how long a
-// holder may be cut off without losing it. It is renewed every third of that,
-// and more often below 150 ms.
+// WithTTL sets how long the lock outlives a holder that has died. A holder that is
+// cut off for less than half of that keeps the lock. It is renewed every third of the
+// TTL, and more often below 150 ms.
 // The default is 30 s; the cluster takes 100 ms to 31 days unless it is told
 // otherwise (ErrInvalidTTL).
 func WithTTL(ttl time.Duration) HoldOption {

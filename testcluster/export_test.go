@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"crypto/tls"
+	"errors"
 	"sync/atomic"
 	"testing"
 
@@ -132,4 +133,28 @@ func (c *Cluster) Enter() (i int, name, addr string) {
 	i = c.roll.enter(c.seed)
 	m := c.roll.list()[i]
 	return i, m.name, m.addr
+}
+
+// Unstart gives member i, which is down, the disk of one that crashed in the last step of
+// the first start: it has the cluster, and has not heard that all others have it.
+func (c *Cluster) Unstart(i int) {
+	c.tb.Helper()
+	if !c.isAlive("Unstart") {
+		return
+	}
+	m := c.roll.list()[i]
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	found, err := m.mu.disk.Reopen().Load()
+	if err != nil {
+		c.tb.Fatal(err)
+	}
+	id, disk := *found.Identity, raftlock.NewMemoryStorage()
+	id.Started = false
+	born := raftlock.Identity{Name: id.Name, ClusterName: id.ClusterName, Incarnation: id.Incarnation}
+	_, err = disk.Load()
+	if err := errors.Join(err, disk.SaveIdentity(born), disk.Bootstrap(id)); err != nil {
+		c.tb.Fatal(err)
+	}
+	m.mu.disk = disk
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -31,4 +32,40 @@ func TestDiskLostDuringTheFirstStart(t *testing.T) {
 			})
 		})
 	}
+}
+
+// becomesReady fails the test unless a member can serve soon.
+func becomesReady(t *testing.T, n *raftlock.Node) {
+	t.Helper()
+	select {
+	case <-n.Ready():
+	case <-n.Done():
+		t.Fatalf("the member has ended: %v", n.Err())
+	case <-time.After(30 * time.Second):
+		t.Fatal("the member is not ready")
+	}
+}
+
+// A member crashes in the last step of the first start. When it comes back, all members that
+// it knows were removed. It can ask nobody, but the new members dial it.
+func TestLateFounderWhoseOthersWereAllRemoved(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		for i := range 3 {
+			c.Crash(i)
+		}
+		c.Unstart(2)
+		c.Restart(0)
+		c.Restart(1)
+		added := c.Add()
+		c.Add()
+		votes(t, c, 5)
+		for i := range 2 {
+			if err := c.Node(added).RemoveMember(limit(t, time.Minute), name(i)); err != nil {
+				t.Fatal(err)
+			}
+			_ = over(t, c.Node(i))
+		}
+		c.Restart(2)
+		becomesReady(t, c.Node(2))
+	})
 }

@@ -40,6 +40,7 @@ type Bootstrap struct {
 		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
 		told     map[string]string  // peer addresses, as other members have told them
 		empty    map[string]bool    // initial members that had no cluster when last heard
+		servedIn uint64             // the cluster id with which a started peer has dialed, see NoteStarted
 	}
 }
 
@@ -130,6 +131,23 @@ func (a *Bootstrap) NoteAddresses(theirs *Hello) {
 		told[name] = cmp.Or(theirs.Addresses[name], a.mu.told[name])
 	}
 	a.mu.told = told
+}
+
+// NoteStarted notes a peer that has started in this member's cluster. A member that missed
+// the end of the first start cannot ask for that if all members that it knows were removed.
+func (a *Bootstrap) NoteStarted(theirs *Hello) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if isServedBy(&a.mu.identity, theirs) {
+		a.mu.servedIn = theirs.ClusterID
+	}
+}
+
+// isServed reports whether NoteStarted has seen a peer of this member's present cluster.
+func (a *Bootstrap) isServed() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.servedIn == a.mu.identity.ClusterID
 }
 
 // Loading reports whether this member has a cluster, but has not read its members yet.
@@ -382,7 +400,7 @@ func (a *Bootstrap) conclude(mine storage.Identity, met map[string]Hello, missin
 		}
 		all = all && theirs.Members != nil
 	}
-	if !all {
+	if !all && !a.isServed() {
 		return errNotYet
 	}
 	mine.Started = true

@@ -77,6 +77,7 @@ func (n *harness) ask(from string) func(context.Context, string) (Hello, error) 
 		if errors.Is(judged, membership.ErrDiskLost) {
 			n.lost[name] = true
 		}
+		answer = answer.For(&mine)
 		return answer, mine.CheckAnswer(&answer, name)
 	}
 }
@@ -365,6 +366,7 @@ func TestFounderWhoseOthersWereAllReplaced(t *testing.T) {
 	err := founder.round(t.Context(), func(_ context.Context, name string) (Hello, error) {
 		mine := founder.Hello(name, Asks)
 		answer, _ := other.Answer(&mine)
+		answer = answer.For(&mine)
 		return answer, mine.CheckAnswer(&answer, name)
 	})
 	if err != nil || !founder.Identity().Started {

@@ -272,6 +272,18 @@ func (h Hello) Answer(theirs *Hello) (Hello, error) {
 	return h, err
 }
 
+// For returns as much of an answer as the dialer may hear. The numbers of members are for
+// members: a stranger only hears the refusal. A dialer with an incarnation that this member
+// knows is no stranger. It needs the numbers to end its first start: see isServedBy and isVoid.
+// For the same reason, a member that is not Started hides nothing.
+func (h Hello) For(theirs *Hello) Hello {
+	known := theirs.Incarnation != 0 && h.Members[theirs.Name].Incarnation == theirs.Incarnation
+	if h.Refusal != nil && h.Started && !known {
+		return Hello{Refusal: h.Refusal}
+	}
+	return h
+}
+
 // CheckAnswer turns an answer into the error that it means for the dialer.
 func (h *Hello) CheckAnswer(answer *Hello, target string) error {
 	switch r := answer.Refusal; {

@@ -27,6 +27,7 @@ type directory struct {
 // learn adds the members that a peer knows and this member's log does not name yet. The
 // leader may be one of them, and the log only grows through the leader.
 func (p *Peers) learn(theirs *bootstrap.Hello) {
+	p.bootstrap.NoteStarted(theirs)
 	p.bootstrap.NoteAddresses(theirs)
 	told := p.bootstrap.NewerMembers(theirs)
 	if told == nil || !p.loop.IsRunning() {

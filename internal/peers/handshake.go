@@ -150,9 +150,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if refused == nil {
 		p.bootstrap.NoteHello(&theirs) // before the answer, on which the peer may end
 	}
-	if refused != nil && answer.Started {
-		answer = bootstrap.Hello{Refusal: answer.Refusal} // the numbers of members are for members
-	} // before that, who is refused must know what has become of the first start: see isVoid
+	answer = answer.For(&theirs)
 	if b, err = answer.Encode(); err != nil {
 		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}

@@ -137,3 +137,60 @@ func TestOldHelloTakesNoPlace(t *testing.T) {
 		votes(t, c, 5)
 	})
 }
+
+// A power cut takes from all members that a replacement is committed. Until they have a
+// leader, none can say that the newcomer's disk is lost. They are a majority, so it waits.
+func TestNewcomerWaitsForAMajorityThatHasNoLeaderYet(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.LoseDisk(2)
+		c.DelayDisk(0, 5*time.Millisecond, 0)
+		c.DelayDisk(1, 5*time.Millisecond, 0)
+		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(2)); err != nil {
+			t.Fatal(err)
+		}
+		c.Crash(0)
+		c.Crash(1)
+		c.Cut(0, 1)
+		for i := range 3 {
+			c.Restart(i)
+		}
+		time.Sleep(5 * time.Second)
+		lives(t, c, 2)
+		c.Heal()
+		votes(t, c, 3)
+	})
+}
+
+// A member is replaced twice, and a follower is far behind. While it tries to admit the
+// second newcomer, it applies the admission of the first. That does not make a disk lost.
+func TestFollowerThatIsBehindEndsNoSecondNewcomer(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const behind, lead, lost = 0, 1, 4
+		replace := func() {
+			c.LoseDisk(lost)
+			if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.TransferLeadership(lead)
+		replace()
+		time.Sleep(time.Second)
+		c.Delay(lead, behind, 4*time.Second, 0)
+		for _, other := range []int{lost, 2, 3} {
+			c.Cut(other, behind) // or they would tell it
+		}
+		c.RestartNaming(lost, lead)
+		time.Sleep(3 * time.Second)
+		replace()
+		for _, other := range []int{lead, 2, 3} {
+			c.Cut(lost, other)
+		}
+		c.Mend(lost, behind)
+		c.Restart(lost)
+		time.Sleep(30 * time.Second) // it has asked everybody
+		lives(t, c, lost)
+		c.Heal()
+		votes(t, c, 5)
+	})
+}

@@ -248,7 +248,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 	mine := a.Identity()
 	met, answers := map[string]Hello{}, map[string]Hello{}
 	var missing []string
-	vacant := false
+	vacant, doubters := false, 0
 	var lost, unsure error
 	names := a.hello.Initial
 	if mine.Members != nil {
@@ -265,6 +265,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 			lost = err // unless another one knows better
 		case errors.Is(err, errUnsure):
 			unsure = fmt.Errorf("%w: %w", membership.ErrDiskLost, err)
+			doubters++
 		case errors.Is(err, ErrVacant):
 			vacant = true
 		case err != nil && !isServedBy(&mine, &theirs):
@@ -280,6 +281,8 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return errNotYet // who does not know of the place is behind
 	case lost != nil:
 		return lost
+	case doubters > len(names)/2:
+		return errNotYet // they are a majority, and will know when they have a leader
 	case unsure != nil && a.allEmpty(missing):
 		return unsure // there is nobody left who could know better
 	}

@@ -225,6 +225,9 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 			refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
 			answer.Refusal.Text = refused.Error()
 		}
+		if r := answer.Refusal; r != nil && r.DiskLost {
+			r.Unsure = true // this member may be behind, and the place may be empty again
+		}
 	}
 	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
 		answer.Addresses = p.addresses()

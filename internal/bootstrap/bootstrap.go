@@ -33,6 +33,9 @@ type Bootstrap struct {
 	storage storage.Storage
 	hello   Hello    // without Identity
 	strays  []string // as the last round has met them, see isVoid
+	// doubted is the members of a member that was found to be a second cluster, see MarkSplit.
+	// It is nil in all others.
+	doubted *membership.Roster
 
 	mu struct {
 		sync.Mutex
@@ -202,7 +205,10 @@ func RandomID() uint64 {
 // Run asks every member until all agree and this one is Started. It
 // returns early when ctx ends, or this member finds that it lost its disk.
 func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx context.Context, name string) (Hello, error)) error {
-	wait := a.clock.NewTimer(a.listenFirst())
+	if a.doubted != nil {
+		return a.listen(ctx)
+	}
+	wait := a.clock.NewTimer(0)
 	defer wait.Stop()
 	for {
 		select {
@@ -226,13 +232,20 @@ func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx c
 // pause, it would grant locks each time that its supervisor restarts it.
 const splitPause = 2 * HandshakeTimeout
 
-// listenFirst is how long this member waits before it asks anybody. A cluster of one is
-// Started at once. If it is not, MarkSplit has taken that back.
-func (a *Bootstrap) listenFirst() time.Duration {
-	if id := a.Identity(); len(id.Members) == 1 && !id.Started {
-		return splitPause
+// listen starts a doubted member again, unless it is ended within splitPause. It asks nobody:
+// its first start is over, and the members of that time may be gone.
+func (a *Bootstrap) listen(ctx context.Context) error {
+	wait := a.clock.NewTimer(splitPause)
+	defer wait.Stop()
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-wait.C:
 	}
-	return 0
+	defer a.SetMembers(nil) // it is Loading from now on
+	id := a.Identity()
+	id.Started = true
+	return a.save(id, a.storage.SaveIdentity)
 }
 
 // MarkSplit notes that this member was found to be a second cluster, for its next start.
@@ -358,8 +371,8 @@ func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
 		if theirs.Members == nil {
 			continue
 		}
-		if !sameMembers(theirs.Members, formed.Members) {
-			return errNotYet // somebody lost its disk; it will be told
+		if !sameMembers(theirs.Members, formed.Members) || theirs.MembersAt > snapshot.FirstIndex {
+			return errNotYet // somebody lost its disk, and will be told; or the peer is doubted
 		}
 		formed.ClusterID = theirs.ClusterID
 	}

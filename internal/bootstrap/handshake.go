@@ -180,13 +180,18 @@ func (h *Hello) verifyForeign(theirs *Hello) error {
 // when a cluster of one has grown, and its first member starts alone on an empty disk.
 // Then h has no other member, and other knows h's name with another disk.
 func (h *Hello) isSplitFrom(other *Hello) bool {
+	was, known := other.Members[h.Name]
+	return h.isLoneFounder() && other.MembersAt > snapshot.FirstIndex && known && was.Incarnation != h.Incarnation
+}
+
+// isLoneFounder reports whether h has made its cluster, and is its only member that has come.
+func (h *Hello) isLoneFounder() bool {
 	for name, m := range h.Members {
 		if name != h.Name && m.Incarnation != 0 {
 			return false
 		}
 	}
-	was, known := other.Members[h.Name]
-	return !h.Joined && other.MembersAt > snapshot.FirstIndex && known && was.Incarnation != h.Incarnation
+	return h.Members != nil && !h.Joined
 }
 
 // verifyUs looks at what a peer knows of this member.
@@ -292,6 +297,8 @@ func (h *Hello) CheckAnswer(answer *Hello, target string) error {
 		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrRemoved, target, r.Text, membership.RemovedRemedy)
 	case r.DiskLost && r.Unsure:
 		return fmt.Errorf("%w: by %s: %s, but cannot reach a majority to be sure; %s", errUnsure, target, r.Text, diskLostRemedy(h.Name))
+	case r.DiskLost && h.isLoneFounder():
+		return fmt.Errorf("%w: by %s: %s; %s", ErrSplit, target, r.Text, diskLostRemedy(h.Name))
 	case r.DiskLost:
 		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrDiskLost, target, r.Text, diskLostRemedy(h.Name))
 	case r.Vacant:

@@ -50,7 +50,19 @@ func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return New(cfg, id), &known, nil
+	a := New(cfg, id)
+	if known.wasSplit() {
+		a.doubted = known.now
+		a.SetMembers(known.now) // its hello must show that it is alone
+	}
+	return a, &known, nil
+}
+
+// wasSplit reports whether MarkSplit has taken Started back. A cluster of one is Started at
+// once, and no other member leaves its first term before it is Started.
+func (r *Recovered) wasSplit() bool {
+	id := r.Identity
+	return id != nil && !id.Started && (len(id.Members) == 1 || r.Hard.GetTerm() > 1)
 }
 
 // Recovered is what a storage holds, with what it says of the members.

@@ -33,6 +33,9 @@ type Bootstrap struct {
 	storage storage.Storage
 	hello   Hello    // without Identity
 	strays  []string // as the last round has met them, see isVoid
+	// doubted is the members of a member that was found to be a second cluster, see MarkSplit.
+	// It is nil in all others.
+	doubted *membership.Roster
 
 	mu struct {
 		sync.Mutex
@@ -40,6 +43,7 @@ type Bootstrap struct {
 		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
 		told     map[string]string  // peer addresses, as other members have told them
 		empty    map[string]bool    // initial members that had no cluster when last heard
+		servedIn uint64             // the cluster id with which a started peer has dialed, see NoteStarted
 	}
 }
 
@@ -132,6 +136,23 @@ func (a *Bootstrap) NoteAddresses(theirs *Hello) {
 	a.mu.told = told
 }
 
+// NoteStarted notes a peer that has started in this member's cluster. A member that missed
+// the end of the first start cannot ask for that if all members that it knows were removed.
+func (a *Bootstrap) NoteStarted(theirs *Hello) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if isServedBy(&a.mu.identity, theirs) {
+		a.mu.servedIn = theirs.ClusterID
+	}
+}
+
+// isServed reports whether NoteStarted has seen a peer of this member's present cluster.
+func (a *Bootstrap) isServed() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.servedIn == a.mu.identity.ClusterID
+}
+
 // Loading reports whether this member has a cluster, but has not read its members yet.
 func (a *Bootstrap) Loading() bool {
 	a.mu.Lock()
@@ -184,7 +205,10 @@ func RandomID() uint64 {
 // Run asks every member until all agree and this one is Started. It
 // returns early when ctx ends, or this member finds that it lost its disk.
 func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx context.Context, name string) (Hello, error)) error {
-	wait := a.clock.NewTimer(a.listenFirst())
+	if a.doubted != nil {
+		return a.listen(ctx)
+	}
+	wait := a.clock.NewTimer(0)
 	defer wait.Stop()
 	for {
 		select {
@@ -208,13 +232,20 @@ func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx c
 // pause, it would grant locks each time that its supervisor restarts it.
 const splitPause = 2 * HandshakeTimeout
 
-// listenFirst is how long this member waits before it asks anybody. A cluster of one is
-// Started at once. If it is not, MarkSplit has taken that back.
-func (a *Bootstrap) listenFirst() time.Duration {
-	if id := a.Identity(); len(id.Members) == 1 && !id.Started {
-		return splitPause
+// listen starts a doubted member again, unless it is ended within splitPause. It asks nobody:
+// its first start is over, and the members of that time may be gone.
+func (a *Bootstrap) listen(ctx context.Context) error {
+	wait := a.clock.NewTimer(splitPause)
+	defer wait.Stop()
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-wait.C:
 	}
-	return 0
+	defer a.SetMembers(nil) // it is Loading from now on
+	id := a.Identity()
+	id.Started = true
+	return a.save(id, a.storage.SaveIdentity)
 }
 
 // MarkSplit notes that this member was found to be a second cluster, for its next start.
@@ -230,7 +261,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 	mine := a.Identity()
 	met, answers := map[string]Hello{}, map[string]Hello{}
 	var missing []string
-	vacant := false
+	vacant, doubters := false, 0
 	var lost, unsure error
 	names := a.hello.Initial
 	if mine.Members != nil {
@@ -247,6 +278,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 			lost = err // unless another one knows better
 		case errors.Is(err, errUnsure):
 			unsure = fmt.Errorf("%w: %w", membership.ErrDiskLost, err)
+			doubters++
 		case errors.Is(err, ErrVacant):
 			vacant = true
 		case err != nil && !isServedBy(&mine, &theirs):
@@ -262,6 +294,8 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return errNotYet // who does not know of the place is behind
 	case lost != nil:
 		return lost
+	case doubters > len(names)/2:
+		return errNotYet // they are a majority, and will know when they have a leader
 	case unsure != nil && a.allEmpty(missing):
 		return unsure // there is nobody left who could know better
 	}
@@ -337,8 +371,8 @@ func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
 		if theirs.Members == nil {
 			continue
 		}
-		if !sameMembers(theirs.Members, formed.Members) {
-			return errNotYet // somebody lost its disk; it will be told
+		if !sameMembers(theirs.Members, formed.Members) || theirs.MembersAt > snapshot.FirstIndex {
+			return errNotYet // somebody lost its disk, and will be told; or the peer is doubted
 		}
 		formed.ClusterID = theirs.ClusterID
 	}
@@ -382,7 +416,7 @@ func (a *Bootstrap) conclude(mine storage.Identity, met map[string]Hello, missin
 		}
 		all = all && theirs.Members != nil
 	}
-	if !all {
+	if !all && !a.isServed() {
 		return errNotYet
 	}
 	mine.Started = true

@@ -150,9 +150,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if refused == nil {
 		p.bootstrap.NoteHello(&theirs) // before the answer, on which the peer may end
 	}
-	if refused != nil && answer.Started {
-		answer = bootstrap.Hello{Refusal: answer.Refusal} // the numbers of members are for members
-	} // before that, who is refused must know what has become of the first start: see isVoid
+	answer = answer.For(&theirs)
 	if b, err = answer.Encode(); err != nil {
 		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}
@@ -226,6 +224,9 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		if answer, refused = mine.Answer(theirs); refused != nil && admitted != nil {
 			refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
 			answer.Refusal.Text = refused.Error()
+		}
+		if r := answer.Refusal; r != nil && r.DiskLost {
+			r.Unsure = true // this member may be behind, and the place may be empty again
 		}
 	}
 	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {

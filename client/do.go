@@ -160,7 +160,7 @@ func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, h
 	if own, ok := handle.(*lockHandle); ok {
 		own.last().onEnd(cancel) // only the lease corrects its timer after a sleep
 	}
-	return workContext{work, outerWork(parent), func() {
+	return &workContext{work, outerWork(parent), func() {
 		if !handle.IsHeld() {
 			cancel(errExpired)
 		}

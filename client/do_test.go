@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"reflect"
 	"runtime"
 	"sync"
 	"testing"
@@ -418,5 +419,15 @@ func TestRenewalThatOverstays(t *testing.T) {
 		})
 		is(t, "RunWithLock", err, client.ErrLockLost)
 		time.Sleep(time.Minute) // the renewal ends
+	})
+}
+
+// Libraries compare contexts, and use them as keys. Neither may panic.
+func TestContextOfWorkIsComparable(t *testing.T) {
+	eachWay(t, func(t *testing.T, _ *machine, with func(context.Context, func(context.Context) error) error) {
+		equal(t, "the error", with(t.Context(), func(ctx context.Context) error {
+			equal(t, "the context is comparable", reflect.ValueOf(ctx).Comparable(), true)
+			return nil
+		}), nil)
 	})
 }

@@ -78,7 +78,7 @@ func (o *holdOptions) refuse(field string, value any, message string) {
 type Held struct {
 	lease *lease   // of the lock that Hold was called with
 	set   leaseSet // that one, and those of And
-	ctx   workContext
+	ctx   *workContext
 }
 
 // Hold takes a lock and keeps it until Release, renewing it in the background. It
@@ -148,7 +148,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 	}
 	work, cancel := context.WithCancelCause(parent)
 	set.onEnd(cancel)
-	return &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{work, outerWork(parent), set.look}}, nil
+	return &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}, nil
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context
@@ -202,6 +202,7 @@ func (h *Held) Release(ctx context.Context) error {
 
 // workContext is the context of work under a lock. Whoever asks it looks at the
 // clock: a timer alone tells a process that was stopped too late.
+// It is used by pointer: comparing two values would panic.
 type workContext struct {
 	context.Context
 	outer   *workContext // of work under another lock, whose end ends this one; may be nil
@@ -213,33 +214,33 @@ type workKey struct{}
 
 // outerWork returns the work under a lock that parent belongs to, or nil.
 func outerWork(parent context.Context) *workContext {
-	outer, ok := parent.Value(workKey{}).(workContext)
+	outer, ok := parent.Value(workKey{}).(*workContext)
 	if !ok || parent.Done() == nil {
 		return nil
 	}
-	return &outer
+	return outer
 }
 
-func (c workContext) Value(key any) any {
+func (c *workContext) Value(key any) any {
 	if key == (workKey{}) {
 		return c
 	}
 	return c.Context.Value(key)
 }
 
-func (c workContext) look() {
+func (c *workContext) look() {
 	if c.outer != nil {
 		c.outer.look()
 	}
 	c.lookOwn()
 }
 
-func (c workContext) Done() <-chan struct{} {
+func (c *workContext) Done() <-chan struct{} {
 	c.look()
 	return c.Context.Done()
 }
 
-func (c workContext) Err() error {
+func (c *workContext) Err() error {
 	c.look()
 	return c.Context.Err()
 }

@@ -107,7 +107,7 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 
 // ended says why the context has ended, nil if it has not. The error is both its cause
 // and, unless the lock was lost, its Err.
-func (c workContext) ended() error {
+func (c *workContext) ended() error {
 	err := c.Err()
 	cause := context.Cause(c)
 	if err == nil || errors.Is(cause, ErrLockLost) || errors.Is(cause, err) {

@@ -91,6 +91,10 @@ func (p *endpoints) choose(ctx context.Context, l lane, itself, again bool) []*e
 	return list
 }
 
+// lookUpBehind starts a look-up for later calls, if one is due. Calls that are never
+// repeated would otherwise stay with the old addresses for good.
+func (p *endpoints) lookUpBehind() { p.hosts.begin(p.clock, p.cfg.DialTimeout, true, p.spread) }
+
 // beginningWith is choose for a call whose first attempt is under way at e.
 func (p *endpoints) beginningWith(e *endpoint, l lane) []*endpoint {
 	others := slices.DeleteFunc(p.snapshot(), func(other *endpoint) bool { return other == e })

@@ -122,6 +122,9 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 				continue
 			}
 		}
+		if s.started {
+			c.endpoints.lookUpBehind()
+		}
 		if f = c.verdict(ctx, life, s, f, cut); s.unsure && !x.reads {
 			f = f.as(outcomeUnknown)
 		}

@@ -56,9 +56,6 @@ func (h *hosts) configured(name string) bool { return slices.Contains(h.all, nam
 // A look-up runs in the background, for limit at most. A caller waits half of its time at
 // most: members may answer although a name server does not.
 func (h *hosts) lookUp(ctx context.Context, clk clock.Clock, limit time.Duration, again bool, found func(name string, addrs []string)) {
-	if len(h.names) == 0 {
-		return
-	}
 	over := h.begin(clk, limit, again, found)
 	if over == nil {
 		return
@@ -77,6 +74,9 @@ func (h *hosts) lookUp(ctx context.Context, clk clock.Clock, limit time.Duration
 // begin starts a look-up if one is due. It returns what the caller should wait for, nil if
 // there is nothing.
 func (h *hosts) begin(clk clock.Clock, limit time.Duration, again bool, found func(name string, addrs []string)) <-chan struct{} {
+	if len(h.names) == 0 {
+		return nil
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {

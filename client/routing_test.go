@@ -425,3 +425,44 @@ func TestALookUpThatHangsLeavesTimeForTheCall(t *testing.T) {
 		}
 	})
 }
+
+// All members have moved to new addresses. A client finds them also if none of its calls
+// gets as far as a repeat.
+func TestNamesAreLookedUpAgainWithoutRepeats(t *testing.T) {
+	for name, retries := range map[string]int{"no retries": 0, "no time for them": 3} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t)
+				old := f.member(n2, nil)
+				addresses := []string{"10.0.0.1", "10.0.0.2"}
+				cfg := DefaultClientConfig()
+				cfg.Endpoints, cfg.RetryPolicy.MaxRetries = []string{"locks.example:7001"}, retries
+				cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
+				c, err := newRemote(cfg, func(context.Context, string) ([]string, error) { return addresses, nil })
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				acquire := func() error {
+					ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+					defer cancel()
+					_, err := c.Acquire(ctx, &AcquireRequest{LockID: "l", ClientID: "me"})
+					return err
+				}
+				if err := acquire(); err != nil {
+					t.Fatal(err)
+				}
+				old.stop()
+				f.member(n3, nil)
+				addresses = []string{"10.0.0.3", "10.0.0.4"}
+				for range 2 {
+					time.Sleep(lookupInterval)
+					err = acquire()
+				}
+				if err != nil {
+					t.Errorf("the new addresses were not found: %v", err)
+				}
+			})
+		})
+	}
+}

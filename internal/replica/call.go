@@ -58,6 +58,7 @@ type Call struct {
 	stage   stage
 	asked   bool            // an Acquire that a round of reads did not refuse
 	waiter  uint64          // at stageAttached: the waiter's number
+	slot    int             // at stageAttached: its index among the calls of that waiter
 	leaving frame.Departure // how its caller left while it was proposed; 0 if it has not
 }
 

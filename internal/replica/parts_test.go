@@ -176,3 +176,28 @@ func TestPlanOfARemoval(t *testing.T) {
 		}
 	}
 }
+
+// Any number of calls may share a waiter, and they may all leave in one turn. If each moved
+// all the others, that turn would take longer than an election timeout.
+func TestCallLeavesItsWaiterWithoutMovingTheOthers(t *testing.T) {
+	w, res := newWaiters(), &command.Result{Waiter: 1}
+	calls := make([]*Call, 10)
+	for i := range calls {
+		calls[i] = &Call{}
+		w.attach(calls[i], res)
+	}
+	a := w.attached[res.Waiter]
+	for _, c := range calls {
+		before := slices.Clone(a.calls)
+		w.unattach(c)
+		moved := 0
+		for i, other := range a.calls {
+			if other != before[i] {
+				moved++
+			}
+		}
+		if moved > 1 || len(a.calls) != len(before)-1 || slices.Contains(a.calls, c) {
+			t.Fatalf("of %d calls, %d are left, and %d have moved", len(before), len(a.calls), moved)
+		}
+	}
+}

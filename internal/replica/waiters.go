@@ -41,8 +41,8 @@ func (w *waiters) attach(c *Call, res *command.Result) {
 	}
 	w.claim(res)
 	a := w.attached[res.Waiter]
+	c.stage, c.waiter, c.slot = stageAttached, res.Waiter, len(a.calls)
 	a.calls = append(a.calls, c)
-	c.stage, c.waiter = stageAttached, res.Waiter
 }
 
 // claim notes a newer claim on a waiter. False means that no call waits for it.
@@ -59,7 +59,9 @@ func (w *waiters) unattach(c *Call) (orphan *attachment) {
 	a := w.attached[c.waiter]
 	w.forget(c)
 	c.stage = stageNone
-	a.calls = slices.DeleteFunc(a.calls, func(other *Call) bool { return other == c })
+	last := len(a.calls) - 1 // it takes the slot: many thousands may leave in one turn
+	a.calls[c.slot], a.calls[last].slot = a.calls[last], c.slot
+	a.calls = slices.Delete(a.calls, last, last+1)
 	if len(a.calls) > 0 {
 		return nil
 	}

@@ -21,8 +21,8 @@ type Config struct {
 	// members give the same. Default "raftlock".
 	ClusterName string
 	// InitialCluster names every member of the first start and its peer
-	// address, this member included; at a restart the names must be the same,
-	// the addresses may change. Empty means a cluster of one. An even number of
+	// address, this member included; at a restart the names must be the same, or those of
+	// the present members. The addresses may change. Empty means a cluster of one. An even number of
 	// members survives no more failures than one fewer. Where a cluster of one
 	// has grown, its first member must name the others before it is ever started
 	// on an empty disk: it would make a second cluster.

@@ -66,7 +66,8 @@ const (
 // Open starts a member on its storage and transport, which the Node owns from
 // the call on, also when it returns an error. It reads the log back, which may
 // take a while, and returns without waiting for the other members; see Ready.
-// The same call serves the first start and every restart.
+// The same call serves the first start and every restart. If InitialCluster does not fit
+// the log, Open asks the others for up to 5 s whether the members have changed meanwhile.
 //
 // The first start needs all initial members up at some time together; a restart
 // needs a majority. Errors: a fault in cfg, or one around ErrCorrupt, ErrLocked
@@ -117,6 +118,10 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
 	})
+	if err := found.CheckNames(boot); err != nil && !n.peers.AnyAnswer(found.IsBehind) {
+		n.life.End(err)
+		return nil, nil, err
+	}
 	if cfg.Transport != nil {
 		if err := cfg.Transport.Serve(func(s PeerStream) { n.peers.Accept(s) }); err != nil {
 			n.life.End(err)

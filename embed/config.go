@@ -35,7 +35,7 @@ type Config struct {
 
 	// InitialCluster names every member of the first start and the address
 	// where its peers reach it, host:port. At a restart the names must be the
-	// same; the addresses may change.
+	// same, or those of the present members. The addresses may change.
 	//
 	// An instance whose Name is not among them runs as a client of the members.
 	// That needs ListenClient (or ClientListener, or AdvertiseClient) in the

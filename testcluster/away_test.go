@@ -123,3 +123,26 @@ func TestOnlyTheNewcomerIsUp(t *testing.T) {
 		votes(t, c, 3)
 	})
 }
+
+// The operator updates InitialCluster on all members, also on one that is down. Its own log
+// cannot tell that from a mistake, but the others can.
+func TestAwayStartsWithTheUpdatedList(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Crash(1)
+		added := c.Add()
+		votes(t, c, 6)
+		if err := c.Node(0).RemoveMember(limit(t, time.Minute), name(4)); err != nil {
+			t.Fatal(err)
+		}
+		c.Pause(2) // one that does not answer must not hold up the start
+		c.Configure(1, 0, 2, 3, added)
+		begun := time.Now()
+		c.Restart(1)
+		if took := time.Since(begun); took > time.Second {
+			t.Errorf("the start took %v", took)
+		}
+		c.Resume(2)
+		caughtUp(t, c, 1)
+	})
+}

@@ -77,14 +77,7 @@ func (c *Cluster) RestartNaming(i int, others ...int) {
 	if !c.isAlive("RestartNaming") {
 		return
 	}
-	all := c.roll.list()
-	m := all[i]
-	m.mu.Lock()
-	m.mu.initial = map[string]string{m.name: m.addr}
-	for _, other := range others {
-		m.mu.initial[all[other].name] = all[other].addr
-	}
-	m.mu.Unlock()
+	c.Configure(i, others...)
 	c.start(i)
 }
 
@@ -157,4 +150,19 @@ func (c *Cluster) Unstart(i int) {
 		c.tb.Fatal(err)
 	}
 	m.mu.disk = disk
+}
+
+// Configure gives member i another InitialCluster for its next start: itself and others.
+func (c *Cluster) Configure(i int, others ...int) {
+	if !c.isAlive("Configure") {
+		return
+	}
+	all := c.roll.list()
+	m := all[i]
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.initial = map[string]string{m.name: m.addr}
+	for _, other := range others {
+		m.mu.initial[all[other].name] = all[other].addr
+	}
 }

@@ -423,7 +423,7 @@ func crashAndWipe(t *testing.T, rng *rand.Rand, wipes bool) {
 func startsWith(cfg *Config, found *storage.Identity, now *membership.Roster) error {
 	_, err := identityFor(cfg, found, now)
 	if err == nil {
-		err = (&Recovered{Recovered: storage.Recovered{Identity: found}, now: now, next: now}).checkNames(cfg)
+		err = (&Recovered{Recovered: storage.Recovered{Identity: found}, now: now, next: now}).CheckNames(cfg)
 	}
 	return err
 }

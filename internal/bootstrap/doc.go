@@ -1,6 +1,7 @@
 // Package bootstrap starts a member: who it is, who may talk to it, and the first start.
 //
 //	b, found, err := bootstrap.Open(&cfg)    // recovery.go: read the disk
+//	err = found.CheckNames(&cfg)             // does InitialCluster fit it?
 //	err = b.Run(ctx, pause, ask)             // bootstrap.go: agree on a cluster, if there is none
 //	log, err := found.Log(b.Identity())
 //

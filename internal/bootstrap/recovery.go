@@ -33,7 +33,7 @@ type Config struct {
 }
 
 // Open reads the storage, and gives an empty one an identity. It refuses a storage
-// that does not fit the configuration.
+// of another member or cluster. CheckNames looks at InitialCluster.
 func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 	found, err := cfg.Storage.Load()
 	if err != nil {
@@ -44,9 +44,6 @@ func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 		return nil, nil, fmt.Errorf("load storage: %w", err)
 	}
 	id, err := identityFor(cfg, found.Identity, known.now)
-	if err == nil {
-		err = known.checkNames(cfg)
-	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -207,11 +204,17 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 	}
 }
 
-// checkNames refuses a configuration that names neither the members of the first start
+// IsBehind reports whether a peer knows a change of the members that this storage lacks.
+// The member was down then, and CheckNames cannot judge its configuration.
+func (r *Recovered) IsBehind(theirs *Hello) bool {
+	return r.now != nil && theirs.MembersAt > r.now.Index && isOfPeer(r.Identity, theirs)
+}
+
+// CheckNames refuses a configuration that names neither the members of the first start
 // nor the present ones: one that was away during a change has the old list. The last
 // change counts as made and as not made: the operator may know that it is committed
 // when this member, after a power cut, does not.
-func (r *Recovered) checkNames(cfg *Config) error {
+func (r *Recovered) CheckNames(cfg *Config) error {
 	if r.now == nil {
 		return nil
 	}
@@ -220,7 +223,8 @@ func (r *Recovered) checkNames(cfg *Config) error {
 	if slices.Equal(names, first) || slices.Equal(names, now) || slices.Equal(names, next) {
 		return nil
 	}
-	return fmt.Errorf("%w: InitialCluster names %s, the member was first started with %s, and the cluster has %s by now, as far as this member knows%s",
+	return fmt.Errorf("%w: InitialCluster names %s, the member was first started with %s, and the cluster has %s by now, as far as this member knows. "+
+		"If the members changed while it was down, start the others first, or start it once with the old list%s",
 		membership.ErrWrongCluster, membership.NameList(names), membership.NameList(first), membership.NameList(next), howToGrow(cfg.InitialCluster, next))
 }
 

@@ -42,7 +42,7 @@ func TestStartsWithTheNamesBeforeAndAfterTheLastChange(t *testing.T) {
 		for _, name := range strings.Fields(names) {
 			cfg.InitialCluster[name] = "x"
 		}
-		if err := known.checkNames(&cfg); (err == nil) != fits || !fits && !errors.Is(err, membership.ErrWrongCluster) {
+		if err := known.CheckNames(&cfg); (err == nil) != fits || !fits && !errors.Is(err, membership.ErrWrongCluster) {
 			t.Errorf("with %s: %v", names, err)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/codec"
@@ -89,6 +91,35 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	p.bootstrap.NoteHello(&answer)
 	p.met(name, answer.ClientAddress)
 	return answer, stream.Close()
+}
+
+// AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.
+// It blocks at most HandshakeTimeout.
+func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) bool {
+	ctx, cancel := context.WithCancel(p.life.Ctx)
+	defer cancel()
+	var asking sync.WaitGroup
+	var found atomic.Bool
+	for name := range p.cfg.Boot.InitialCluster {
+		if name == p.cfg.Boot.Name {
+			continue
+		}
+		asking.Go(func() {
+			_ = p.life.Guard(func() error { // it logs a panic, and that is no answer
+				stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+				if err == nil {
+					_ = stream.Close() // it has answered
+				}
+				if fits(&answer) { // also with an error: this member may not know the peer yet
+					found.Store(true)
+					cancel()
+				}
+				return nil
+			})
+		})
+	}
+	asking.Wait()
+	return found.Load()
 }
 
 // Accept serves one stream of a peer: its hello, then its frames, until it ends.

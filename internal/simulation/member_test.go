@@ -166,6 +166,9 @@ func (m *simMember) boot() {
 	m.life++
 	m.cfg.Storage = m.disk.hold
 	start, found, err := bootstrap.Open(&m.cfg)
+	if err == nil {
+		err = found.CheckNames(&m.cfg)
+	}
 	if errors.Is(err, membership.ErrRemoved) {
 		m.leave(err)
 		return

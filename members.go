@@ -21,7 +21,8 @@ type Member struct {
 	// back with another one. 0: nobody has come to the place yet.
 	NodeID uint64
 	// PeerAddress is where the member that was asked reaches this one: where its
-	// configuration says, otherwise where AddMember said.
+	// configuration says, otherwise where AddMember said. An AddMember after its start
+	// counts more than its configuration.
 	PeerAddress string
 	// ClientAddress is where it serves programs that do not embed, as far as the
 	// member that was asked has been told; empty when it serves nobody.

@@ -166,3 +166,13 @@ func (c *Cluster) Configure(i int, others ...int) {
 		m.mu.initial[all[other].name] = all[other].addr
 	}
 }
+
+// Move gives member i, which is down, another peer address, and returns it.
+func (c *Cluster) Move(i int) string {
+	if !c.isAlive("Move") {
+		return ""
+	}
+	m := c.roll.list()[i]
+	m.addr += "-moved"
+	return m.addr
+}

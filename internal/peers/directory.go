@@ -22,6 +22,17 @@ type directory struct {
 	byNode map[uint64]*outbox // the same, and removed ones until RemovePeers
 	// vacant are the members that have not come yet, each with what stops dialing it.
 	vacant map[string]context.CancelFunc
+	// atStart are the members at the moment when this one became ready, without those that
+	// were removed since. The configuration can be right only about them.
+	atStart membership.Roster
+}
+
+// addedSinceStart reports whether a member was added after the configuration was read. A
+// member that was only replaced keeps its address in the log, although it may have moved.
+func (d *directory) addedSinceStart(m *membership.Member) bool {
+	was := d.atStart.Find(m.Name)
+	// A roster from a peer has addresses for all members, also for those that were never added.
+	return was == nil || was.Address != m.Address && (was.Node != m.Node || m.Node == 0)
 }
 
 // learn adds the members that a peer knows and this member's log does not name yet. The
@@ -43,6 +54,10 @@ func (p *Peers) AddPeers(now *membership.Roster) {
 	old, self := p.directory.Load(), p.bootstrap.Identity().NodeID()
 	next := &directory{roster: now, byName: map[string]*outbox{}, byNode: map[uint64]*outbox{}, vacant: p.dialVacant(old.vacant, now)}
 	maps.Copy(next.byNode, old.byNode)
+	next.atStart = *now
+	if p.loop.IsReady() { // before, this member reads changes that may be older than its configuration
+		next.atStart.Members = slices.DeleteFunc(slices.Clone(old.atStart.Members), func(m membership.Member) bool { return now.Find(m.Name) == nil })
+	}
 	for i := range now.Members {
 		m := &now.Members[i]
 		if m.Node == 0 || m.Node == self {
@@ -85,13 +100,14 @@ func (p *Peers) RemovePeers() {
 }
 
 // Address is where a peer is reached: where the configuration says, or what the
-// log has for a name that the configuration lacks.
+// log has for a name that the configuration lacks, or that was added again since.
 func (p *Peers) Address(name string) (string, error) {
-	if addr := p.cfg.Boot.InitialCluster[name]; addr != "" {
-		return addr, nil
-	}
-	if m := p.directory.Load().roster.Find(name); m != nil && m.Address != "" {
+	d, configured := p.directory.Load(), p.cfg.Boot.InitialCluster[name]
+	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m)) {
 		return m.Address, nil
+	}
+	if configured != "" {
+		return configured, nil
 	}
 	if addr := p.bootstrap.ToldAddress(name); addr != "" {
 		return addr, nil

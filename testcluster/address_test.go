@@ -1,0 +1,88 @@
+package testcluster_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// addElsewhere removes member i, and adds its name again with another address.
+func addElsewhere(t *testing.T, c *testcluster.Cluster, i int) (addr string) {
+	t.Helper()
+	n := c.Node(c.Leader())
+	if err := n.RemoveMember(limit(t, time.Minute), name(i)); err != nil {
+		t.Fatal(err)
+	}
+	c.LoseDisk(i)
+	addr = c.Move(i)
+	if err := n.AddMember(limit(t, time.Minute), name(i), addr); err != nil {
+		t.Fatal(err)
+	}
+	c.Restart(i)
+	return addr
+}
+
+// reaches waits until member i reaches another one, which must be at addr.
+func reaches(t *testing.T, c *testcluster.Cluster, i, other int, addr string) {
+	t.Helper()
+	until(t, name(i)+" reaches "+addr, func() bool {
+		members, err := c.Node(i).Members(limit(t, time.Second))
+		return err == nil && len(members) > other && members[other].Up && members[other].PeerAddress == addr
+	})
+}
+
+// The members that run need no restart, although their configuration has the old address.
+func TestNameComesBackAtAnotherAddress(t *testing.T) {
+	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		addr := addElsewhere(t, c, 2)
+		reaches(t, c, 0, 2, addr)
+		reaches(t, c, 1, 2, addr)
+		votes(t, c, 3)
+	})
+}
+
+// A member that was cut off meanwhile can get the log only from the new address.
+func TestLeaderCameBackAtAnotherAddress(t *testing.T) {
+	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Isolate(1)
+		addr := addElsewhere(t, c, 2)
+		votes(t, c, 5)
+		c.TransferLeadership(2)
+		churn(t, c.ClientOn(2), 50)
+		c.Heal()
+		reaches(t, c, 1, 2, addr)
+	})
+}
+
+// A member was added and has moved since. The log keeps its first address, which must not
+// win: not at a member that reads that entry late, and not after a replacement.
+func TestMovedMemberIsNotSoughtWhereItWasAdded(t *testing.T) {
+	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Crash(1)
+		added := c.Add()
+		votes(t, c, 4)
+		c.Crash(added)
+		addr := c.Move(added)
+		c.Crash(0)
+		c.Crash(2)
+		for _, i := range []int{0, 2, added, 1} {
+			c.Configure(i, 0, 1, 2, added)
+			c.Restart(i)
+			time.Sleep(time.Second)
+		}
+		reaches(t, c, 1, added, addr)
+
+		c.LoseDisk(added)
+		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(added)); err != nil {
+			t.Fatal(err)
+		}
+		c.Restart(added)
+		for i := range 3 {
+			reaches(t, c, i, added, addr)
+		}
+	})
+}

@@ -208,7 +208,7 @@ func failProposed(exits []exit, calls []*Call, f *failure.Failure) []exit {
 // moment is what the parts know about time.
 type moment struct {
 	now            time.Time // the local instant of this turn
-	ticks          int       // since the start
+	ticks          int       // since the start; it wraps on a 32-bit machine
 	requestTimeout time.Duration
 }
 

@@ -32,8 +32,8 @@ type compactionPolicy struct {
 	// marks are where the log may be cut. A mark for each entry would take too much memory.
 	marks []cutMark
 
-	replay    uint64 // committed before the start; no snapshot is taken until it is applied again
-	notBefore int    // no snapshot is taken before this tick
+	replay uint64 // committed before the start; no snapshot is taken until it is applied again
+	pause  int    // ticks until a failed snapshot may be tried again
 }
 
 type cutMark struct{ index, total uint64 }

@@ -12,7 +12,7 @@ import (
 // MayRest reports whether only heartbeats happen until the next call or the next end of a
 // grant.
 func (r *Replica) MayRest() bool {
-	return r.lead != 0 && r.stampTerm == r.term && r.Idle() && r.ticks >= r.snapshots.policy.notBefore
+	return r.lead != 0 && r.stampTerm == r.term && r.Idle() && r.snapshots.policy.pause == 0
 }
 
 // Beats reports whether this member leads, and has sent a heartbeat at this instant.

@@ -24,7 +24,7 @@ var ErrCorruptSnapshot = errors.New("the own snapshot does not read back")
 // be no majority for another entry.
 func (r *Replica) startSnapshot() {
 	s, p := &r.snapshots, &r.snapshots.policy
-	if s.taking || r.applied <= snapshot.FirstIndex || r.applied < p.replay || r.ticks < p.notBefore || r.disk.hangs {
+	if s.taking || r.applied <= snapshot.FirstIndex || r.applied < p.replay || p.pause > 0 || r.disk.hangs {
 		return
 	}
 	if !p.due() && !r.log.wanted || len(s.arriving) > 0 {
@@ -75,7 +75,7 @@ func (r *Replica) SnapshotTaken(s *TakenSnapshot) {
 // SnapshotFailed takes the news that a snapshot could not be written.
 func (r *Replica) SnapshotFailed() {
 	r.snapshots.taking = false
-	r.snapshots.policy.notBefore = r.ticks + snapshotPause*r.cfg.ElectionTicks
+	r.snapshots.policy.pause = snapshotPause * r.cfg.ElectionTicks
 }
 
 // SnapshotSent takes the end of a transfer to a peer. A snapshot that is corrupt is never

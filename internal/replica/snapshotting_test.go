@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"testing"
 	"time"
 
@@ -363,5 +364,31 @@ func TestInstalledSnapshotBringsItsMembers(t *testing.T) {
 	}
 	if got := fmt.Sprintf("%+v %+v", next.Header.Conf, next.Header.Members); got != want {
 		t.Errorf("the next snapshot has the members\n%s, want\n%s", got, want)
+	}
+}
+
+// On a 32-bit machine the tick counter wraps: after 3.4 years, or 25 days with the shortest
+// tick. Snapshots must go on, or the log fills memory and disk.
+func TestSnapshotsGoOnWhenTheTickCounterWraps(t *testing.T) {
+	l := newHarness(t, 1)
+	n := l.leader()
+	l.acquire(n, "a", "me", time.Hour)
+	n.r.ticks = math.MaxInt
+	l.pass(testTick)
+	n.r.log.wanted = true
+	l.pass(testTick)
+	if !n.r.snapshots.taking {
+		t.Fatal("no snapshot is taken")
+	}
+
+	n.r.SnapshotFailed()
+	n.r.log.wanted = true
+	l.pass(snapshotPause*testElection - testTick)
+	if n.r.snapshots.taking {
+		t.Fatal("a failed snapshot is tried again too soon")
+	}
+	l.pass(testTick)
+	if !n.r.snapshots.taking {
+		t.Error("a failed snapshot is not tried again")
 	}
 }

@@ -110,6 +110,8 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	lock := res.Lock
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
+	} else if err == nil && want.Wait {
+		lock, from = l.refresh(ctx, lock, from, want.TTL)
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
 		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
@@ -169,6 +171,20 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 		renewed = &own
 	}
 	return renewed, from, err
+}
+
+// refresh renews a grant that was waited for and seems to be over. Its end counts from the
+// start of the wait if the client could not read it. An overloaded member refuses that read,
+// but takes renewals.
+func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark) {
+	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.After(l.clock.Now()) {
+		return lock, from
+	}
+	renewed, at, err := l.confirm(ctx, lock, ttl)
+	if err != nil {
+		return lock, from
+	}
+	return renewed, at
 }
 
 // readEnd returns the grant with the end that the cluster tells now.

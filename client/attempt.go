@@ -105,7 +105,8 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 	}
 	ctx, sent := withMark(ctx)
 	patience := suspectAfter
-	if deadline, ok := ctx.Deadline(); ok {
+	deadline, limited := ctx.Deadline()
+	if limited {
 		patience = min(patience, (deadline.Sub(c.clock.Now())+age)/2)
 	}
 	alien, err := c.invoke(ctx, x, e, message, sent)
@@ -122,7 +123,8 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 	e.suspectUntil.Store(0)
 	if err != nil {
 		f := failureOfStatus(err, sent)
-		stopped := ctx.Err() != nil && f.code == pb.ErrorCode_TIMEOUT && !x.wait && x.took >= patience
+		over := ctx.Err() != nil || limited && !c.clock.Now().Before(deadline) // gRPC may see it before ctx
+		stopped := over && f.code == pb.ErrorCode_TIMEOUT && !x.wait && x.took >= patience
 		if stopped || f.unfit {
 			c.endpoints.suspect(e)
 		}

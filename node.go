@@ -36,6 +36,7 @@ import (
 //	receiver     1 per stream that a peer opens    the Transport
 //	transfer     1 per snapshot that is sent       internal/peers
 //	dialer       1 per member that has not come    internal/peers
+//	admission    1 per hello of a new member       internal/peers
 //	matcher      1 while patterns are watched      internal/watchlog
 //	withdrawal   1 per call that was given up      internal/localclient
 //	survey       1 per member, for a status        internal/localclient

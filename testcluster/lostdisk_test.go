@@ -194,3 +194,26 @@ func TestFollowerThatIsBehindEndsNoSecondNewcomer(t *testing.T) {
 		votes(t, c, 5)
 	})
 }
+
+// A handshake with the newcomer takes more than half of its limit, as with a slow name
+// server. A member cannot check the address before it must answer, and still admits it.
+func TestNewcomerThatIsSlowToDialIsAdmitted(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.LoseDisk(2)
+		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(2)); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 2 {
+			c.Delay(i, 2, 1100*time.Millisecond, 0)
+			c.Delay(2, i, 1100*time.Millisecond, 0)
+		}
+		c.Restart(2)
+		time.Sleep(20 * time.Second)
+		if memberOf(t, c, 2).NodeID == 0 {
+			t.Error("the newcomer is not admitted")
+		}
+		c.Heal()
+		votes(t, c, 3)
+	})
+}

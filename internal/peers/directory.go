@@ -126,16 +126,32 @@ func (p *Peers) catchUp() bool {
 
 // admit gives the place that waits for it to a member that has come with an
 // empty storage. The place is its own when the log says so, not before.
+//
+// It returns after admitLimit, but the admission goes on: a dial alone may take longer.
 func (p *Peers) admit(theirs *bootstrap.Hello) error {
 	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
 	defer cancel()
+	done := make(chan error, 1)
+	p.life.Go("admit a new member", func() { done <- p.bind(theirs) })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("admit %s: not done in time: check its peer address, and that the cluster has a leader", theirs.Name)
+	}
+}
+
+// bind asks the leader to give a newcomer its place, if the newcomer still waits.
+func (p *Peers) bind(theirs *bootstrap.Hello) error {
 	var since uint64 // the place that it has come to, and not a later one of the name
 	if m := p.directory.Load().roster.Find(theirs.Name); m != nil && m.Since > snapshot.FirstIndex {
 		since = m.Since // a roster that a peer has told has no tenancies
 	}
-	if err := p.stillWaits(ctx, theirs); err != nil {
+	if err := p.stillWaits(p.life.Ctx, theirs); err != nil {
 		return fmt.Errorf("admit %s: %w", theirs.Name, err)
 	}
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
+	defer cancel()
 	bind := membership.Change{Kind: membership.Bind, Name: theirs.Name, Since: since, Node: theirs.Incarnation}
 	if f, _ := p.loop.ChangeMembers(ctx, &membership.Request{Change: bind}); f != nil { // f says why ctx has ended
 		return fmt.Errorf("admit %s: %s", theirs.Name, f.Message)

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -125,6 +126,39 @@ func TestReusedGroupIsNoJob(t *testing.T) {
 		f := family{group: group - 1, known: map[int]int{}, jobs: map[int]int{group: 7}}
 		if got := f.targets(table, true); !slices.Equal(got, []int{-f.group}) {
 			t.Errorf("%s: targets %v", name, got)
+		}
+	}
+}
+
+// Once a group is empty, the system may give its number to strangers at any time.
+func TestWatchdogForgetsEmptyGroups(t *testing.T) {
+	t.Parallel()
+	const script = "echo $$ >command\nbash -c 'set -m; sleep 45 & echo $! >job; echo >ready; wait'"
+	r := start(t, job{Script: script, TTL: long})
+	r.hears("ready")
+	command, job := r.child(r.pidIn("command")), r.pidIn("job")
+	dog := &watcher{out: &lockedBuffer{}}
+	dog.take(order{Group: command.pid, End: Now().Add(long)})
+	dog.take(order{End: Now().Add(long)})
+	if dog.next().Sub(Now()) > time.Minute {
+		t.Error("the watchdog does not look at the job's group before the next renewal")
+	}
+	r.kill(unix.SIGTERM)
+	r.result()
+	eventually(t, "both groups are empty", func() bool { return unix.Kill(-command.pid, 0) != nil && unix.Kill(-job, 0) != nil })
+	dog.look()
+
+	const other = 1 << 29 // above every real pid
+	for name, p := range map[string]process{
+		"the command's pid":   {pid: command.pid, group: other},
+		"the command's group": {pid: other, group: command.pid},
+		"the job's group":     {pid: other, group: job, session: command.session},
+	} {
+		f := dog.family()
+		f.known, f.jobs = maps.Clone(f.known), maps.Clone(f.jobs)
+		p.started = command.started + 1
+		if got := f.living(map[int]process{p.pid: p}); len(got) > 0 {
+			t.Errorf("a stranger with %s counts as a member", name)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -35,6 +36,10 @@ const (
 // writeLimit is how long an order may take to be written. A watchdog that does
 // not read is as good as dead, once the pipe is full.
 const writeLimit = time.Second
+
+// forgetAfter is how long the watchdog may remember a job's group that is empty. The
+// system takes longer than that to come back to the same number.
+const forgetAfter = time.Second
 
 // watchdog is a watchdog as its supervisor sees it.
 type watchdog struct {
@@ -207,6 +212,8 @@ func (w *watcher) next() Instant {
 	switch {
 	case !w.armed || w.over:
 		return math.MaxInt64
+	case !w.ending && len(w.jobs) > 0:
+		return min(w.termAt(), Now().Add(forgetAfter))
 	case !w.ending:
 		return w.termAt()
 	case Now() < w.killAt:
@@ -255,6 +262,7 @@ func (w *watcher) look() {
 	if !w.armed || w.over {
 		return
 	}
+	w.forget()
 	if Now() >= w.termAt() {
 		w.begin("the lock " + w.Name + " was not renewed in time; its command is ended")
 	}
@@ -268,6 +276,16 @@ func (w *watcher) look() {
 		w.family().kill(true)
 	}
 	w.over = w.gone()
+}
+
+// forget drops the groups that are empty: the system may give their numbers to strangers.
+// The command's own number becomes free only after the supervisor has died.
+func (w *watcher) forget() {
+	free := func(target int) bool { return errors.Is(unix.Kill(target, 0), unix.ESRCH) }
+	if free(w.Group) && free(-w.Group) {
+		w.Group = math.MaxInt32 // above every real pid
+	}
+	maps.DeleteFunc(w.jobs, func(group, _ int) bool { return free(-group) })
 }
 
 // gone reports whether nobody is left. Who was born while the table was read may

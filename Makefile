@@ -154,9 +154,15 @@ bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/benchmarks.md (5 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
-.PHONY: compare-check
-compare-check: ## vet and test the module bench, with a moment of work for each system
+# It starts no system, so CI can run it beside other tests. compare-check finds its results in Go's cache.
+.PHONY: compare-build
+compare-build: ## compile and vet the module bench
+	$(GO) -C bench list -export -test . >/dev/null
+	$(GO) -C bench run . -h
 	$(GO) -C bench vet ./...
+
+.PHONY: compare-check
+compare-check: compare-build ## test the module bench: a short make compare, and the programs of docs/migration.md
 	$(GO) -C bench test -vet=off
 
 # An instrumented binary for each package, then four targets at a time with a worker

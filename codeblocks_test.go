@@ -12,8 +12,8 @@ import (
 
 // A claim says which test runs code blocks of a page.
 //
-// With source, it covers the blocks that this file contains. Without, the test reads the
-// page, and the claim covers the shell blocks that begin with prefix.
+// It covers only blocks that begin with prefix. With source, it covers those that this file
+// contains. Without, the test reads the page, and the claim covers shell blocks.
 type claim struct {
 	page, source, prefix string
 	file, test           string
@@ -24,6 +24,7 @@ var claims = []claim{
 	{page: "README.md", prefix: "go get ", file: "docs_test.go", test: "TestReadmeGetsAPackage"},
 	{page: "README.md", prefix: "export MEMBERS=", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
 	{page: "README.md", source: "examples/nightly/main.go", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
+	{page: "docs/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},
 	{page: "docs/first-steps.md", source: "examples/single/main.go", file: "examples/single/main_test.go", test: "TestMainTwice"},
 	{page: "docs/first-steps.md", source: "embed/example_pages_test.go", test: "TestProgramOfFirstSteps"},
 	{page: "docs/first-steps.md", source: "examples/single/lost_test.go", test: "TestServeStopsWhenItLosesTheLock"},
@@ -31,7 +32,9 @@ var claims = []claim{
 	{page: "docs/recipes.md", file: "cmd/raftlock/recipes_linux_test.go", test: "TestShellRecipes"},
 	{page: "docs/tokens.md", source: "fence/sqlrow/example_test.go", test: "Example"},
 	{page: "docs/migration.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
-	{page: "docs/migration.md", source: "examples/recipes/testdata/before.go"}, // needs other services; see there
+	{page: "docs/migration.md", prefix: "retry := ", source: "bench/migration_test.go", test: "TestRedisProgramOfMigration"},
+	{page: "docs/migration.md", prefix: "session, err := ", source: "bench/migration_test.go", test: "TestEtcdProgramOfMigration"},
+	{page: "docs/migration.md", prefix: "lock, err := consul.", source: "bench/migration_test.go", test: "TestConsulProgramOfMigration"},
 	{page: "docs/deployment.md", file: "cmd/raftlock/deployment_linux_test.go", test: "TestLongDeploymentPage"},
 	{page: "docs/disasters.md", file: "cmd/raftlock/disasters_linux_test.go", test: "TestLongDisastersPage"},
 	{page: "docs/security.md", file: "cmd/raftlock/security_linux_test.go", test: "TestLongSecurityPage"},
@@ -39,15 +42,15 @@ var claims = []claim{
 	{page: "docs/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},
 }
 
-// TestMakeCommands checks these blocks, on any page.
-var onlyMake = regexp.MustCompile(`^(make .*\n)+$`)
-
 var indentation = regexp.MustCompile(`(?m)^\t+`)
 
 func (c claim) covers(t *testing.T, language, code string) bool {
 	t.Helper()
+	if !strings.HasPrefix(code, c.prefix) {
+		return false
+	}
 	if c.source == "" {
-		return language == "sh" && strings.HasPrefix(code, c.prefix)
+		return language == "sh"
 	}
 	source, code := indentation.ReplaceAllString(readText(t, c.source), ""), indentation.ReplaceAllString(code, "")
 	return strings.Contains(source, strings.TrimSuffix(code, "\n"))
@@ -58,9 +61,6 @@ func TestEveryCodeBlockIsRun(t *testing.T) {
 	used := map[claim]bool{}
 	for _, page := range documents(t) {
 		for _, block := range fenced.FindAllStringSubmatch(readText(t, page), -1) {
-			if onlyMake.MatchString(block[2]) {
-				continue
-			}
 			i := slices.IndexFunc(claims, func(c claim) bool { return c.page == page && c.covers(t, block[1], block[2]) })
 			if i < 0 {
 				t.Errorf("no test runs this block of %s. Write one, and add it to claims:\n%s", page, block[2])
@@ -76,6 +76,13 @@ func TestEveryCodeBlockIsRun(t *testing.T) {
 	}
 }
 
+// go test ./... does not reach the claims in the module bench.
+func TestCIRunsTheTestsOfBench(t *testing.T) {
+	if !strings.Contains(readText(t, ".ci/run"), "\nrun compare-check\n") {
+		t.Error(".ci/run does not call the target compare-check")
+	}
+}
+
 func TestClaimsNameTestsThatExist(t *testing.T) {
 	for _, c := range claims {
 		file := c.file
@@ -83,7 +90,7 @@ func TestClaimsNameTestsThatExist(t *testing.T) {
 			file = c.source
 		}
 		text := readText(t, file)
-		if c.test != "" && !strings.Contains(text, "\nfunc "+c.test+"(") {
+		if !strings.Contains(text, "\nfunc "+c.test+"(") {
 			t.Errorf("%s has no %s", file, c.test)
 		}
 		if c.source == "" && !strings.Contains(text, path.Base(c.page)+`")`) {

@@ -2,34 +2,45 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 )
 
-// TestEverySystemGrantsAndRefuses is the smoke test. Any wrong answer fails a run.
+// TestEverySystemGrantsAndRefuses runs make compare for a moment, on a copy of its page.
+// Any wrong answer of a system fails the run.
 func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	chosen, err := chooseSystems(systemNames(), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}
+	docs, data := t.TempDir(), t.TempDir()
+	if err := os.WriteFile(filepath.Join(docs, "benchmarks.md"), []byte(readFile(t, "../docs/benchmarks.md")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	args := fmt.Sprintf("ARGS=-docs %q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms", docs, data)
+	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
+	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
+	if out, err := compare.CombinedOutput(); err != nil {
+		t.Fatalf("make compare: %v\n%s", err, out)
+	}
+	page := readFile(t, docs, "benchmarks.md")
+	wantAll(t, page, "1 × 20ms")
 	for _, s := range chosen {
-		t.Run(s.name, func(t *testing.T) {
-			p := plan{systems: []system{s}, workers: []int{4}, refusers: 4, rounds: 1, duration: 20 * time.Millisecond, dir: t.TempDir()}
-			r, err := p.run(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, l := range p.loads() {
-				if rate := r.rate(s.name, l).median; rate <= 0 {
-					t.Errorf("%+v has the rate %v", l, rate)
-				}
-			}
-			if left, err := os.ReadDir(p.dir); err != nil || len(left) > 0 {
-				t.Errorf("the run left %v behind (error: %v)", left, err)
-			}
-		})
+		// With one round, a rate above 0 has the range ±0%. A rate of 0 has ±NaN%.
+		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.label) + ` +(\| +[0-9.]+k? ±0% ){3}\|`).MatchString(page) {
+			t.Errorf("%s does not have three rates in:\n%s", s.label, page)
+		}
+		wantAll(t, readFile(t, docs, "bench-bars.svg"), s.label)
+		wantAll(t, readFile(t, docs, "bench-curves.svg"), s.label)
+	}
+	if left, err := os.ReadDir(data); err != nil || len(left) > 0 {
+		t.Errorf("the run left %v behind (error: %v)", left, err)
 	}
 }
 

@@ -21,7 +21,7 @@ type claim struct {
 
 var claims = []claim{
 	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "docs_test.go", test: "TestReadmeCommands"},
-	{page: "README.md", prefix: "go get ", file: "docs_test.go", test: "TestReadmeGetsAPackage"},
+	{page: "README.md", prefix: "go get ", file: "install_test.go", test: "TestLongGoGetAndGoInstall"},
 	{page: "README.md", prefix: "export MEMBERS=", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
 	{page: "README.md", source: "examples/nightly/main.go", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
 	{page: "docs/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},

@@ -105,8 +105,7 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-// TestReadmeGetsAPackage checks what go get would look for. The command itself would fetch
-// a published version, not this one.
+// TestReadmeGetsAPackage checks what go get would look for. TestLongGoGetAndGoInstall runs the command.
 func TestReadmeGetsAPackage(t *testing.T) {
 	readme := readText(t, "README.md")
 	if !slices.ContainsFunc(modulePackages(t), func(p *goPackage) bool { return strings.Contains(readme, "\ngo get "+p.ImportPath+"\n") }) {

@@ -1,0 +1,72 @@
+package raftlock_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testsize"
+)
+
+// TestLongGoGetAndGoInstall runs the go get of README.md and the go install of docs/command.md
+// in an empty module. A replace directive stands in for the published version, and the
+// dependencies come from the module cache.
+func TestLongGoGetAndGoInstall(t *testing.T) {
+	testsize.LongOnly(t)
+	get := regexp.MustCompile(`(?m)^go get .*$`).FindString(readText(t, "README.md"))
+	install := regexp.MustCompile("Install `(.+?)` with `go install`").FindStringSubmatch(readText(t, "docs/command.md"))
+	if get == "" || install == nil {
+		t.Fatal("README.md has no go get, or docs/command.md no go install")
+	}
+	root, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	fillModuleCache(t)
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"go.mod":  fmt.Sprintf("module example.com/user\n\nreplace %s => %q\n", module, root),
+		"main.go": readText(t, "examples/nightly/main.go"), // the program of README.md
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(program string, args ...string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), program, args...)
+		cmd.Dir = dir
+		cmd.Env = append(cmd.Environ(), "GOPROXY=off", "GONOPROXY=none", "GOSUMDB=off", "GOWORK=off", "GOBIN="+dir)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", cmd, err, out)
+		}
+	}
+	run("go", strings.Fields(get)[1:]...)
+	run("go", "list", "-export", ".") // compiles, and does not link
+
+	run("go", "get", install[1])
+	run("go", "install", install[1])
+	run(filepath.Join(dir, "raftlock"), "serve", "--help")
+}
+
+// fillModuleCache fetches what go get reads and a build does not: the go.mod files of the
+// whole graph, and the modules for other systems. With a full cache, it needs no network.
+func fillModuleCache(t *testing.T) {
+	t.Helper()
+	for _, verb := range []string{"graph", "download"} {
+		if out, err := exec.CommandContext(t.Context(), "go", "mod", verb).CombinedOutput(); err != nil {
+			t.Fatalf("go mod %s: %v\n%s", verb, err, out)
+		}
+	}
+}
+
+// Outside a module, go install needs a version. Then it refuses a go.mod with these directives.
+func TestModuleCanBeInstalledByVersion(t *testing.T) {
+	if found := regexp.MustCompile(`(?m)^(replace|exclude)\b`).FindString(readText(t, "go.mod")); found != "" {
+		t.Errorf("go.mod has the directive %s", found)
+	}
+}

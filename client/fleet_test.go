@@ -50,8 +50,7 @@ type fakeMember struct {
 	dials int
 	pings int
 
-	refusesPings bool
-	onPing       func(context.Context) (any, error) // nil for a member of an earlier build
+	onPing func(context.Context) (any, error) // nil for a member of an earlier build
 }
 
 // heard is a call that a member was sent.
@@ -149,10 +148,6 @@ func (m *fakeMember) answer(ctx context.Context, req any, info *grpc.UnaryServer
 		m.pings++
 		if m.onPing != nil {
 			return m.onPing(ctx)
-		}
-		if m.refusesPings {
-			_ = grpc.SetHeader(ctx, metadata.Pairs(leaderHeader, m.leader)) // it fails when the caller is gone
-			return nil, status.Error(codes.ResourceExhausted, "the identity has reached its limit")
 		}
 		return nil, status.Error(codes.Unimplemented, "a member of an earlier build")
 	}
@@ -253,13 +248,27 @@ func (f *fleet) dial(ctx context.Context, address string) (net.Conn, error) {
 // client makes a client of the addresses; edit may be nil.
 func (f *fleet) client(edit func(*Config), addresses ...string) *remote {
 	f.t.Helper()
+	return f.closedAtTheEnd(Dial(f.config(edit, addresses)))
+}
+
+// resolving is client with a name server of its own.
+func (f *fleet) resolving(lookUp lookupFunc, edit func(*Config), addresses ...string) *remote {
+	f.t.Helper()
+	return f.closedAtTheEnd(newRemote(f.config(edit, addresses), lookUp))
+}
+
+func (f *fleet) config(edit func(*Config), addresses []string) Config {
 	cfg := DefaultClientConfig()
 	cfg.Endpoints = addresses
 	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
 	if edit != nil {
 		edit(&cfg)
 	}
-	c, err := Dial(cfg)
+	return cfg
+}
+
+func (f *fleet) closedAtTheEnd(c Client, err error) *remote {
+	f.t.Helper()
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -461,10 +461,7 @@ func TestMachineSleepsWhileItWaits(t *testing.T) {
 			equal(t, "the error of the hold that waited", err, nil)
 			got <- h
 		}()
-		synctest.Wait()
-		m.warp.Pause()
-		time.Sleep(5 * time.Minute)
-		m.warp.Wake()
+		m.sleep(5 * time.Minute)
 		if err := holder.Release(t.Context()); err != nil {
 			t.Error(err)
 		}

@@ -472,9 +472,7 @@ func TestNestedWorkSeesTheLossOfTheOuterLock(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		m := newMachine(c.Client())
 		work := func(ctx context.Context) error {
-			m.warp.Pause()
-			time.Sleep(5 * time.Second)
-			m.warp.Wake()
+			m.sleep(5 * time.Second)
 			is(t, "the first check after the sleep", ctx.Err(), context.Canceled)
 			is(t, "its cause", context.Cause(ctx), client.ErrLockLost)
 			return nil

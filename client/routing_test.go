@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/pb"
@@ -262,19 +261,13 @@ func TestANameWithSeveralAddresses(t *testing.T) {
 		f := newFleet(t)
 		f.member(n2, nil)
 		addresses := []string{"10.0.0.1", "10.0.0.2"}
-		cfg := DefaultClientConfig()
-		cfg.Endpoints = []string{"locks.example:7001"}
-		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
-		c, err := newRemote(cfg, func(_ context.Context, host string) ([]string, error) {
+		lookUp := func(_ context.Context, host string) ([]string, error) {
 			if host != "locks.example" {
 				t.Errorf("looked up %q", host)
 			}
 			return addresses, nil
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
-		defer c.Close()
+		c := f.resolving(lookUp, nil, "locks.example:7001")
 		if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
 			t.Fatal(err)
 		}
@@ -299,21 +292,15 @@ func TestALookUpThatIsBrokenOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		f.member(n2, nil)
-		cfg := DefaultClientConfig()
-		cfg.Endpoints = []string{"locks.example:7001"}
-		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
-		c, err := newRemote(cfg, func(ctx context.Context, _ string) ([]string, error) {
+		lookUp := func(ctx context.Context, _ string) ([]string, error) {
 			select {
 			case <-time.After(time.Second):
 				return []string{"10.0.0.1", "10.0.0.2"}, nil
 			case <-ctx.Done():
 				return nil, ctx.Err()
 			}
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
-		defer c.Close()
+		c := f.resolving(lookUp, nil, "locks.example:7001")
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		short, stop := context.WithTimeout(t.Context(), time.Millisecond)
@@ -343,19 +330,13 @@ func TestANameWithOneAddressStaysOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		f.member("one.example:7001", nil)
-		cfg := DefaultClientConfig()
-		cfg.Endpoints = []string{"one.example:7001", "none.example:7001"}
-		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
-		c, err := newRemote(cfg, func(_ context.Context, host string) ([]string, error) {
+		lookUp := func(_ context.Context, host string) ([]string, error) {
 			if host == "one.example" {
 				return []string{"10.0.0.1"}, nil
 			}
 			return nil, fmt.Errorf("no such host: %s", host)
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
-		defer c.Close()
+		c := f.resolving(lookUp, nil, "one.example:7001", "none.example:7001")
 		if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
 			t.Fatal(err)
 		}
@@ -405,17 +386,11 @@ func TestALookUpThatHangsLeavesTimeForTheCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		f.member(n2, nil)
-		cfg := DefaultClientConfig()
-		cfg.Endpoints = []string{"far.example:7001", n2}
-		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
-		c, err := newRemote(cfg, func(ctx context.Context, _ string) ([]string, error) {
+		lookUp := func(ctx context.Context, _ string) ([]string, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
-		})
-		if err != nil {
-			t.Fatal(err)
 		}
-		defer c.Close()
+		c := f.resolving(lookUp, nil, "far.example:7001", n2)
 		for i := range 3 {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			if _, err := c.Acquire(ctx, acquireReq()); err != nil {
@@ -435,14 +410,8 @@ func TestNamesAreLookedUpAgainWithoutRepeats(t *testing.T) {
 				f := newFleet(t)
 				old := f.member(n2, nil)
 				addresses := []string{"10.0.0.1", "10.0.0.2"}
-				cfg := DefaultClientConfig()
-				cfg.Endpoints, cfg.RetryPolicy.MaxRetries = []string{"locks.example:7001"}, retries
-				cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(f.dial)}
-				c, err := newRemote(cfg, func(context.Context, string) ([]string, error) { return addresses, nil })
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer c.Close()
+				lookUp := func(context.Context, string) ([]string, error) { return addresses, nil }
+				c := f.resolving(lookUp, func(cfg *Config) { cfg.RetryPolicy.MaxRetries = retries }, "locks.example:7001")
 				acquire := func() error {
 					ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 					defer cancel()
@@ -455,11 +424,10 @@ func TestNamesAreLookedUpAgainWithoutRepeats(t *testing.T) {
 				old.stop()
 				f.member(n3, nil)
 				addresses = []string{"10.0.0.3", "10.0.0.4"}
-				for range 2 {
-					time.Sleep(lookupInterval)
-					err = acquire()
-				}
-				if err != nil {
+				time.Sleep(lookupInterval)
+				_ = acquire() // it fails, and starts a look-up
+				time.Sleep(lookupInterval)
+				if err := acquire(); err != nil {
 					t.Errorf("the new addresses were not found: %v", err)
 				}
 			})

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -101,11 +104,14 @@ func TestWaitsLeaveACutOffMemberThatRefusesPings(t *testing.T) {
 		refuse := func(m *fakeMember, leader string) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.refusesPings, m.leader = true, leader
+			m.onPing = func(ctx context.Context) (any, error) {
+				_ = grpc.SetHeader(ctx, metadata.Pairs(leaderHeader, leader)) // it fails when the caller is gone
+				return nil, status.Error(codes.ResourceExhausted, "the identity has reached its limit")
+			}
 		}
 		refuse(first, n1)
 		refuse(other, n1)
-		c := f.client(func(*Config) {}, n1, n2)
+		c := f.client(nil, n1, n2)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		c.endpoints.choose(ctx, laneCalls, false, false)

@@ -77,9 +77,7 @@ func TestMovedMemberIsNotSoughtWhereItWasAdded(t *testing.T) {
 		reaches(t, c, 1, added, addr)
 
 		c.LoseDisk(added)
-		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(added)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, 0, added)
 		c.Restart(added)
 		for i := range 3 {
 			reaches(t, c, i, added, addr)

@@ -49,9 +49,7 @@ func TestAwayWhileTheLeaderWasReplaced(t *testing.T) {
 		away, lost := (lead+1)%5, (lead+2)%5
 		c.Crash(away)
 		c.LoseDisk(lost)
-		if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, lead, lost)
 		c.Restart(lost)
 		votes(t, c, 5)
 		c.TransferLeadership(lost)

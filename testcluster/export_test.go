@@ -71,16 +71,6 @@ func (c *Cluster) FailDiskWith(i int, err error) {
 	c.roll.list()[i].faults.fail(err)
 }
 
-// RestartNaming is Restart of a member that LoseDisk has taken the disk of. Its
-// configuration names only itself and others.
-func (c *Cluster) RestartNaming(i int, others ...int) {
-	if !c.isAlive("RestartNaming") {
-		return
-	}
-	c.Configure(i, others...)
-	c.start(i)
-}
-
 // Journal is what keeps the members' log.
 type Journal = journal
 

@@ -52,7 +52,8 @@ func TestWipedFounderOfAGrownCluster(t *testing.T) {
 		grow(t, c)
 		held := hold(t, c.ClientOn(1), "lock", "owner")
 		c.LoseDisk(0)
-		c.RestartNaming(0)
+		c.Configure(0)
+		c.Restart(0)
 		if err := over(t, c.Node(0)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Fatalf("the founder has ended with %v", err)
 		}
@@ -67,9 +68,7 @@ func TestWipedFounderOfAGrownCluster(t *testing.T) {
 		}
 
 		c.LoseDisk(0)
-		if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(0)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, c.Leader(), 0)
 		c.Restart(0)
 		<-c.Node(0).Ready()
 		votes(t, c, 3)
@@ -86,10 +85,9 @@ func TestWipedFounderWhoseReplacementWasFirst(t *testing.T) {
 		grow(t, c)
 		held := hold(t, c.ClientOn(1), "lock", "owner")
 		c.LoseDisk(0)
-		if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(0)); err != nil {
-			t.Fatal(err)
-		}
-		c.RestartNaming(0)
+		replace(t, c, c.Leader(), 0)
+		c.Configure(0)
+		c.Restart(0)
 		if err := over(t, c.Node(0)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Fatalf("the founder has ended with %v", err)
 		}
@@ -109,7 +107,8 @@ func TestFounderThatIsNotDoubtedAnyMore(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		grow(t, c)
 		c.LoseDisk(0)
-		c.RestartNaming(0)
+		c.Configure(0)
+		c.Restart(0)
 		if err := over(t, c.Node(0)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Fatalf("the founder has ended with %v", err)
 		}
@@ -155,9 +154,7 @@ func TestLoseDisk(t *testing.T) {
 			t.Fatalf("a member without its disk has ended with %v", err)
 		}
 		c.LoseDisk(lost)
-		if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, c.Leader(), lost)
 		c.Restart(lost)
 		<-c.Node(lost).Ready()
 		votes(t, c, 3)
@@ -190,9 +187,7 @@ func TestReplaceUnderLoad(t *testing.T) {
 				old := c.KeepDisk(dead)
 				c.LoseDisk(dead)
 				tr.flows(t, 100)
-				if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(dead)); err != nil {
-					t.Fatal(err)
-				}
+				replace(t, c, c.Leader(), dead)
 				tr.flows(t, 100)
 				c.Restart(dead)
 				<-c.Node(dead).Ready()
@@ -226,9 +221,7 @@ func TestOldDiskBeforeTheNewOne(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		dead := follower(c)
 		c.Crash(dead)
-		if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(dead)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, c.Leader(), dead)
 		c.Restart(dead)
 		if err := over(t, c.Node(dead)); !errors.Is(err, raftlock.ErrRemoved) {
 			t.Fatalf("the old disk has ended with %v", err)
@@ -285,9 +278,7 @@ func replaceHung(t *testing.T, c *testcluster.Cluster, dead int) {
 	t.Helper()
 	c.LoseDisk(dead)
 	c.HangDisk(dead)
-	if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(dead)); err != nil {
-		t.Fatal(err)
-	}
+	replace(t, c, c.Leader(), dead)
 	c.Restart(dead)
 	until(t, "that it is admitted", func() bool { return memberOf(t, c, dead).NodeID != 0 })
 }
@@ -553,9 +544,7 @@ func TestRemovedAndOthersReplaced(t *testing.T) {
 				continue
 			}
 			c.LoseDisk(i)
-			if err := c.Node(c.Leader()).ReplaceMember(limit(t, time.Minute), name(i)); err != nil {
-				t.Fatal(err)
-			}
+			replace(t, c, c.Leader(), i)
 			c.Restart(i)
 			votes(t, c, 3)
 		}

@@ -156,6 +156,14 @@ func isRemote(cl client.Client) bool {
 // follower is a member that does not lead.
 func follower(c *testcluster.Cluster) int { return (c.Leader() + 1) % 3 }
 
+// replace asks member at to replace member i.
+func replace(t *testing.T, c *testcluster.Cluster, at, i int) {
+	t.Helper()
+	if err := c.Node(at).ReplaceMember(limit(t, time.Minute), name(i)); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // noRetries is a policy under which every error comes through.
 func noRetries() client.RetryPolicy {
 	policy := client.DefaultRetryPolicy()

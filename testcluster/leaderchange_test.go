@@ -13,8 +13,8 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// Each time, the old leader still sends the wait back, and does not hear its return.
-// That costs a retry. A wait that has its place again must have all retries again.
+// Each leader change costs the wait one retry: the old leader sends it back, and does not hear
+// it return. A wait that is back in the queue must get all its retries back.
 func TestWaitOutlivesManyLeaders(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		first := hold(t, c.Client(), "a", "first")
@@ -50,23 +50,29 @@ func TestWaitWithoutALeaderEndsInTime(t *testing.T) {
 	})
 }
 
+// keepsItsQueue queues 30 waits. They must all still wait after the fault, in the same order.
+func keepsItsQueue(t *testing.T, cl client.Client, fault func()) {
+	t.Helper()
+	hold(t, cl, "a", "first")
+	var waits []<-chan outcome
+	for i := range 30 {
+		waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
+	}
+	before := queueOf(t, cl, "a")
+	fault()
+	time.Sleep(11 * time.Second) // places that nobody has claimed are gone
+	for _, wait := range waits {
+		stillWaits(t, wait)
+	}
+	if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
+		t.Errorf("the queue was %v, and is %v", before, after)
+	}
+}
+
 // After a leader change, all waits return at once. They may be more than Limits.Pending.
 func TestWaitersAreNoLoadOverALeaderChange(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
-		hold(t, cl, "a", "first")
-		var waits []<-chan outcome
-		for i := range 30 {
-			waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
-		}
-		before := queueOf(t, cl, "a")
-		c.TransferLeadership((c.Leader() + 2) % 3)
-		time.Sleep(11 * time.Second) // places that nobody has claimed are gone
-		for _, wait := range waits {
-			stillWaits(t, wait)
-		}
-		if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
-			t.Errorf("the queue was %v, and is %v", before, after)
-		}
+		keepsItsQueue(t, cl, func() { c.TransferLeadership((c.Leader() + 2) % 3) })
 	}, testcluster.WithLimits(raftlock.Limits{Pending: 4}))
 }
 
@@ -149,20 +155,7 @@ func TestWaitOutlivesALongOutage(t *testing.T) {
 func TestRemoteWaitersAreNoLoadOverACrash(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		cl := remote(t, c, nil, 0, 1, 2)
-		hold(t, cl, "a", "first")
-		var waits []<-chan outcome
-		for i := range 30 {
-			waits = append(waits, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("w", i)}))
-		}
-		before := queueOf(t, cl, "a")
-		c.CrashLeader()
-		time.Sleep(11 * time.Second) // places that nobody has claimed are gone
-		for _, wait := range waits {
-			stillWaits(t, wait)
-		}
-		if after := queueOf(t, cl, "a"); !slices.Equal(after, before) {
-			t.Errorf("the queue was %v, and is %v", before, after)
-		}
+		keepsItsQueue(t, cl, func() { c.CrashLeader() })
 	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{Pending: 4}))
 }
 

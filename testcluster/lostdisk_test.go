@@ -32,9 +32,7 @@ func TestNewcomerThatLosesItsDiskAgainEndsNobodyElse(t *testing.T) {
 				lead := c.Leader()
 				lost, other := (lead+1)%3, (lead+2)%3
 				c.LoseDisk(lost)
-				if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
-					t.Fatal(err)
-				}
+				replace(t, c, lead, lost)
 				time.Sleep(time.Second)
 				c.Delay(lead, other, 30*time.Millisecond, 0)
 				c.Restart(lost)
@@ -59,9 +57,7 @@ func TestNewcomerBelievesNoMemberThatIsBehind(t *testing.T) {
 		c.LoseDisk(lost)
 		rest := []int{lead, (lead + 3) % 5, (lead + 4) % 5}
 		c.Partition([]int{lost, behind}, rest)
-		if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, lead, lost)
 		c.Restart(lost)
 		time.Sleep(time.Minute) // it has asked everybody
 		lives(t, c, lost)
@@ -96,11 +92,10 @@ func TestNewcomerThatRestartsFindsALeaderThatItsConfigurationLacks(t *testing.T)
 		votes(t, c, 4)
 		c.TransferLeadership(added)
 		c.LoseDisk(0)
-		if err := c.Node(added).ReplaceMember(limit(t, time.Minute), name(0)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, added, 0)
 		c.Cut(added, 0)
-		c.RestartNaming(0, 1, 2)
+		c.Configure(0, 1, 2)
+		c.Restart(0)
 		time.Sleep(time.Second) // a follower has admitted it
 		c.Crash(0)
 		c.Heal()
@@ -114,21 +109,16 @@ func TestNewcomerThatRestartsFindsALeaderThatItsConfigurationLacks(t *testing.T)
 func TestOldHelloTakesNoPlace(t *testing.T) {
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const paused, lead, lost = 0, 1, 4 // a newcomer asks in the order of the names
-		replace := func() {
-			if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
-				t.Fatal(err)
-			}
-		}
 		c.TransferLeadership(lead)
 		c.LoseDisk(lost)
 		c.Pause(paused)
-		replace()
+		replace(t, c, lead, lost)
 		time.Sleep(time.Second)
 		c.Restart(lost)
 		<-c.Node(lost).Ready()
 		time.Sleep(time.Second)
 		c.LoseDisk(lost)
-		replace()
+		replace(t, c, lead, lost)
 		c.Resume(paused)
 		time.Sleep(5 * time.Second)
 		c.Restart(lost)
@@ -146,9 +136,7 @@ func TestNewcomerWaitsForAMajorityThatHasNoLeaderYet(t *testing.T) {
 		c.LoseDisk(2)
 		c.DelayDisk(0, 5*time.Millisecond, 0)
 		c.DelayDisk(1, 5*time.Millisecond, 0)
-		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(2)); err != nil {
-			t.Fatal(err)
-		}
+		replace(t, c, 0, 2)
 		c.Crash(0)
 		c.Crash(1)
 		c.Cut(0, 1)
@@ -167,22 +155,19 @@ func TestNewcomerWaitsForAMajorityThatHasNoLeaderYet(t *testing.T) {
 func TestFollowerThatIsBehindEndsNoSecondNewcomer(t *testing.T) {
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const behind, lead, lost = 0, 1, 4
-		replace := func() {
-			c.LoseDisk(lost)
-			if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(lost)); err != nil {
-				t.Fatal(err)
-			}
-		}
 		c.TransferLeadership(lead)
-		replace()
+		c.LoseDisk(lost)
+		replace(t, c, lead, lost)
 		time.Sleep(time.Second)
 		c.Delay(lead, behind, 4*time.Second, 0)
 		for _, other := range []int{lost, 2, 3} {
 			c.Cut(other, behind) // or they would tell it
 		}
-		c.RestartNaming(lost, lead)
+		c.Configure(lost, lead)
+		c.Restart(lost)
 		time.Sleep(3 * time.Second)
-		replace()
+		c.LoseDisk(lost)
+		replace(t, c, lead, lost)
 		for _, other := range []int{lead, 2, 3} {
 			c.Cut(lost, other)
 		}

@@ -245,10 +245,7 @@ func TestOpposedTransfersEnd(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		time.Sleep(time.Second)
 		a, b := (c.Leader()+1)%3, (c.Leader()+2)%3
-		for i := range 3 {
-			c.Delay(i, (i+1)%3, 8*time.Millisecond, 0)
-			c.Delay(i, (i+2)%3, 8*time.Millisecond, 0)
-		}
+		c.Delay(testcluster.Everyone, testcluster.Everyone, 8*time.Millisecond, 0)
 		done := make(chan error, 2)
 		go func() { done <- c.Node(a).TransferLeadership(limit(t, 3*time.Second), name(b)) }()
 		go func() { done <- c.Node(b).TransferLeadership(limit(t, 3*time.Second), name(a)) }()
@@ -323,19 +320,10 @@ func TestRestartedLeaderSeesAHangingDisk(t *testing.T) {
 	})
 }
 
-// delayAll slows down all links between size members.
-func delayAll(c *testcluster.Cluster, size int, delay time.Duration) {
-	for from := range size {
-		for step := 1; step < size; step++ {
-			c.Delay(from, (from+step)%size, delay, 0)
-		}
-	}
-}
-
 // The deadline passes at any step of a transfer, also while no leader is known.
 func TestTransferThatTimesOutSaysWhatItKnows(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		delayAll(c, 3, 2*time.Millisecond)
+		c.Delay(testcluster.Everyone, testcluster.Everyone, 2*time.Millisecond, 0)
 		for deadline := time.Millisecond; deadline < 3*tick; deadline += 2 * time.Millisecond {
 			from := c.Leader()
 			err := c.Node(from).TransferLeadership(limit(t, deadline), name((from+1)%3))
@@ -376,7 +364,7 @@ func TestOpposedTransfersOverSlowLinksEnd(t *testing.T) {
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		lead := c.Leader()
 		wants := map[int]int{(lead + 3) % 5: (lead + 1) % 5, (lead + 4) % 5: (lead + 2) % 5}
-		delayAll(c, 5, time.Millisecond/2)
+		c.Delay(testcluster.Everyone, testcluster.Everyone, time.Millisecond/2, 0)
 		for at, to := range wants {
 			c.Delay(at, to, 8*time.Millisecond, 0)
 			c.Delay(to, at, 8*time.Millisecond, 0)

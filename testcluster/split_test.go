@@ -45,7 +45,8 @@ func TestLastMemberServesAgainAfterAWrongAddress(t *testing.T) {
 				c.Restart(0)
 				becomesReady(t, c.Node(0))
 
-				c.RestartNaming(1)
+				c.Configure(1)
+				c.Restart(1)
 				if err := c.Node(1).AddMember(limit(t, time.Minute), name(0), "mem://n1"); err != nil {
 					t.Fatal(err)
 				}
@@ -69,7 +70,8 @@ func TestWipedFounderThatDialsFirst(t *testing.T) {
 		grow(t, c)
 		c.LoseDisk(0)
 		time.Sleep(3300 * time.Millisecond) // the others dial it once a second by now
-		c.RestartNaming(0)
+		c.Configure(0)
+		c.Restart(0)
 		if err := c.Node(0).AddMember(limit(t, time.Minute), name(1), "mem://n2"); err != nil {
 			t.Fatal(err)
 		}

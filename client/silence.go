@@ -178,7 +178,7 @@ func (c *remote) ping(ctx context.Context, e *endpoint) (answered, leader bool) 
 	}
 	address := told(leaderHeader, header, trailer)
 	alien := c.endpoints.heard(e, told(clusterHeader, header, trailer), address) != ""
-	if status.Code(err) == codes.ResourceExhausted { // a limit of this identity: only the headers tell
+	if status.Code(err) == codes.ResourceExhausted { // the identity is over its limit, but the headers still name the leader
 		return !alien, address != ""
 	}
 	return !alien, err != nil || answer.GetHasLeader()

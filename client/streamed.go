@@ -59,9 +59,9 @@ func (c *remote) tryStream(ctx context.Context, l lane, req *callstream.Request)
 	return t
 }
 
-// shortLimit is the time that an attempt has, if its member must know it, and otherwise 0.
-// A member may hold a refusal back for a second, but for half of that time at most. A longer
-// limit would only cost it a timer.
+// shortLimit returns the time limit of an attempt if it is under 2 s, and otherwise 0.
+// A member delays a refusal by up to a second, or by half of the limit that it was told.
+// So it needs only short limits. A long one would just cost it a timer.
 func shortLimit(req *callstream.Request, limit time.Duration) time.Duration {
 	const long = 2 * time.Second
 	if req.Wait && limit < long {

@@ -127,7 +127,7 @@ func (w *watcher) next(ctx context.Context) ([]*LockInfo, error) {
 	if w.revision != 0 {
 		req.After, req.Wait = w.revision, watchWait
 	}
-	if !w.stale { // otherwise the loop relies on nothing, and a list of all locks may take its time
+	if !w.stale { // no limit at the start or after an error: the caller relies on no earlier state
 		limited, cancel := w.clock.WithTimeout(ctx, watchWait+watchPatience-w.interval())
 		defer cancel()
 		ctx = limited

@@ -85,7 +85,7 @@ func (e *Entry) Set(d time.Duration) {
 	a.arm()
 }
 
-// Hasten has an entry that is set run sooner by d.
+// Hasten makes the entry run d earlier. It does nothing if the entry is not set.
 func (e *Entry) Hasten(d time.Duration) {
 	a := e.agenda
 	a.mu.Lock()

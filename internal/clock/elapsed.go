@@ -30,8 +30,8 @@ func (c Clock) SleptSince(m Mark) time.Duration {
 	return 0
 }
 
-// CountSleep moves a mark back by the time that the machine has slept since, and returns that
-// time, too. Since says the same of both marks, but for the new one Now alone is right.
+// CountSleep moves a mark back by the time that the machine has slept since. It returns the new
+// mark and that time. Now minus the new mark's Time then includes the sleep.
 func (c Clock) CountSleep(m Mark) (Mark, time.Duration) {
 	slept := c.SleptSince(m)
 	return Mark{at: m.at.Add(-slept), slept: m.slept + slept}, slept

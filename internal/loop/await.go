@@ -124,7 +124,7 @@ func (l *Loop) AwaitRunning(ctx context.Context) (*failure.Failure, error) {
 // those of await.
 func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*failure.Failure, error) {
 	clock := l.life.Clock
-	// A transfer waits for the next leader like a call that was never proposed, and may be made by then.
+	// A transfer's outcome is always unsure: it may have succeeded while its call waits for the new leader.
 	begun, unsure := clock.Now(), req.Transfer != ""
 	for {
 		c := l.NewCall(l.cfg.RequestTimeout)

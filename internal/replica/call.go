@@ -216,8 +216,8 @@ type moment struct {
 // tooLate reports whether a call has waited too long to be proposed.
 func (m moment) tooLate(c *Call) bool { return c.lane != laneNone && m.now.Sub(c.since) > c.Patience }
 
-// tooLateAtLeader is tooLate for a call that waits for its batch. A renewal waits there as long
-// as for its answer: it may have come in time, and a repeat may not.
+// tooLateAtLeader is tooLate for a call that waits for its batch. A renewal is kept until it is
+// overdue: it may have arrived before its lock's end, and a retry could arrive after it.
 func (m moment) tooLateAtLeader(c *Call) bool {
 	return m.tooLate(c) && (c.Cmd.Kind != command.Renew || m.overdue(c))
 }
@@ -240,11 +240,7 @@ func (m moment) failOverdue(exits []exit, calls []*Call, f *failure.Failure) []e
 	return exits
 }
 
-// dropLate takes the calls that are given up out of a queue, and adds them to late.
-func (m moment) dropLate(queue *[]*Call, late []*Call) []*Call {
-	return dropIf(queue, late, m.givenUp)
-}
-
+// dropIf takes the calls that are given up out of a queue, and adds them to late.
 func dropIf(queue *[]*Call, late []*Call, givenUp func(*Call) bool) []*Call {
 	*queue = slices.DeleteFunc(*queue, func(c *Call) bool {
 		drop := givenUp(c)

@@ -89,8 +89,8 @@ func (c *clusterClock) applied(stamp command.Time) {
 	c.anchor = mark{stamp, c.counted}
 }
 
-// handedOver drops the time since the last entry. A leader that hands over holds renewals back
-// from then on, and they must not come too late for that (rule 10).
+// handedOver drops the time since the last entry. The old leader held renewals back during
+// the hand-over, so that time must not count against holders (rule 10).
 func (c *clusterClock) handedOver() { c.contact = c.anchor.at }
 
 // rebase fixes the cluster time at which this member's leadership begins, and

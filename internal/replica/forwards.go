@@ -117,7 +117,7 @@ func (f *forwards) expire(m moment) (exits []exit) {
 
 func (f *forwards) dropLate(m moment) (late []*Call) {
 	for lane := range f.queue {
-		late = m.dropLate(&f.queue[lane], late)
+		late = dropIf(&f.queue[lane], late, m.givenUp)
 	}
 	return late
 }

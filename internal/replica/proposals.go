@@ -55,9 +55,8 @@ func (p *proposals) add(c *Call) {
 	}
 }
 
-// placeOf is where a renewal or release belongs by its arrival. A turn hands in forwarded
-// calls before older local ones. In that order, a late call would expire a lock whose
-// renewal came in time.
+// placeOf keeps renewals and releases sorted by arrival. The loop submits forwarded calls
+// before older local ones. Unsorted, a later call could expire a lock whose renewal came in time.
 func (p *proposals) placeOf(c *Call) int {
 	n := len(p.first)
 	if n == 0 || !p.first[n-1].arrived.After(c.arrived) {
@@ -235,7 +234,7 @@ func (p *proposals) failFlight(f *failure.Failure) (exits []exit) {
 
 func (p *proposals) dropLate(m moment) (late []*Call) {
 	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.state.Load() == callLeft })
-	return m.dropLate(&p.queue, late)
+	return dropIf(&p.queue, late, m.givenUp)
 }
 
 // stepDown returns the calls that were not proposed, for the next leader. Batches in

@@ -152,7 +152,7 @@ func (rd *reads) takeAll() (exits []exit) {
 	return exits
 }
 
-func (rd *reads) dropLate(m moment) []*Call { return m.dropLate(&rd.queue, nil) }
+func (rd *reads) dropLate(m moment) []*Call { return dropIf(&rd.queue, nil, m.givenUp) }
 
 func (rd *reads) close() (exits []exit) {
 	for _, round := range rd.rounds {

@@ -90,8 +90,8 @@ func (r *Replica) process(c *Call) bool {
 	return true
 }
 
-// behind returns the members that lack entries which were committed long ago. A leader that
-// has just been started knows no such entries, and goes by who has confirmed any.
+// behind returns the members that lack entries which were committed long ago. A member that
+// has confirmed no entry is behind, too: a restarted leader knows no old commit index.
 func (r *Replica) behind() map[uint64]bool {
 	nodes := map[uint64]bool{}
 	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) {

@@ -59,7 +59,7 @@ func (w *waiters) unattach(c *Call) (orphan *attachment) {
 	a := w.attached[c.waiter]
 	w.forget(c)
 	c.stage = stageNone
-	last := len(a.calls) - 1 // it takes the slot: many thousands may leave in one turn
+	last := len(a.calls) - 1 // the last call moves into the gap: thousands may leave in one turn
 	a.calls[c.slot], a.calls[last].slot = a.calls[last], c.slot
 	a.calls = slices.Delete(a.calls, last, last+1)
 	if len(a.calls) > 0 {

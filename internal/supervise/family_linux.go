@@ -123,8 +123,8 @@ func (f family) living(table map[int]process) (list []process) {
 	return list
 }
 
-// inJob reports whether a process is in one of the jobs. A group with another session,
-// or with an unknown leader, has only got the number of one that has ended.
+// inJob reports whether a process is in one of the jobs. The system reuses group numbers,
+// so a group with another session or an unknown leader does not count.
 func (f family) inJob(p process, table map[int]process) bool {
 	session, ok := f.jobs[p.group]
 	leader, led := table[p.group]

@@ -18,7 +18,7 @@ import (
 func TestLongGoGetAndGoInstall(t *testing.T) {
 	testsize.LongOnly(t)
 	get := regexp.MustCompile(`(?m)^go get .*$`).FindString(readText(t, "README.md"))
-	install := regexp.MustCompile("Install `(.+?)` with `go install`").FindStringSubmatch(readText(t, "docs/command.md"))
+	install := regexp.MustCompile("`go install (.+?)@latest`").FindStringSubmatch(readText(t, "docs/command.md"))
 	if get == "" || install == nil {
 		t.Fatal("README.md has no go get, or docs/command.md no go install")
 	}

@@ -25,7 +25,7 @@ type service struct {
 
 // serviceIn finds the spans between answers that follow each other quickly.
 func serviceIn(ops []Op, quick time.Duration) *service {
-	var signs, changes []*Op
+	var signs, changes, slow []*Op
 	for i := range ops {
 		o := &ops[i]
 		if o.Outcome == OK && o.Call != Write && o.Call != Look {
@@ -34,10 +34,14 @@ func serviceIn(ops []Op, quick time.Duration) *service {
 		if (o.Outcome == OK || o.Outcome == Refused) && o.Call != Write && o.To-o.From <= quick {
 			signs = append(signs, o)
 		}
+		if (o.Call == Renew || o.Call == Release) && o.To-o.From > quick {
+			slow = append(slow, o)
+		}
 	}
 	slices.SortFunc(signs, func(a, b *Op) int { return cmp.Compare(a.From, b.From) })
 	s := &service{}
 	s.index(changes)
+	signs = s.withoutStalls(signs, slow, quick)
 	for i := 1; i < len(signs); i++ {
 		from, to := signs[i-1].From, signs[i].To
 		if to-from > quick {
@@ -55,6 +59,20 @@ func serviceIn(ops []Op, quick time.Duration) *service {
 		sum += s.to[i] - s.from[i]
 	}
 	return s
+}
+
+// withoutStalls drops the answers that came while a slow renewal or release waited, and no
+// change was made. Reads go on while the disks of a majority hang, but TTLs may be paused.
+// The signs are in order.
+func (s *service) withoutStalls(signs, slow []*Op, quick time.Duration) []*Op {
+	slices.SortFunc(slow, func(a, b *Op) int { return cmp.Compare(a.From, b.From) })
+	var stalled time.Duration // until then
+	return slices.DeleteFunc(signs, func(sign *Op) bool {
+		for ; len(slow) > 0 && sign.From-slow[0].From > quick; slow = slow[1:] {
+			stalled = max(stalled, min(slow[0].To, s.after(slow[0].From, 0)))
+		}
+		return sign.To < stalled
+	})
 }
 
 // index prepares the changes for after and between.

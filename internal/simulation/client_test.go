@@ -298,8 +298,9 @@ type simRun struct {
 	timeout command.Span
 	inside  bool // a member makes it, and repeats it until it is answered
 	unsure  bool
-	again   bool // its wait was interrupted
-	shared  bool // another makes the same call
+	again   bool  // its wait was interrupted
+	shared  bool  // another makes the same call
+	told    int64 // the token that a member answered while the caller still waited
 	over    bool
 	call    *simCall
 	then    func()
@@ -616,6 +617,9 @@ func (k *simCall) reply(m *simMember) {
 		k.over = true
 		k.answer(k.c.Reply.Failure)
 		return
+	}
+	if rep := &k.c.Reply; rep.Failure == nil && rep.Result.Code == pb.ErrorCode_OK {
+		k.run.told = rep.Result.Lock.Version
 	}
 	switch c := k.run.c; {
 	case k.run.inside:

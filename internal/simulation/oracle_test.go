@@ -335,6 +335,9 @@ func (o *simOracle) watchLocks() {
 		if !gone || v.Version <= left.last || left.begun <= o.oldRules || o.nobodyKnows(left.call, v.Version) {
 			continue
 		}
+		if v.Version == left.call.run.told {
+			continue // another attempt of the call was answered: a shorter grant would make two holders
+		}
 		if o.kept[v.ID].token != v.Version {
 			o.kept[v.ID] = simKept{v.Version, now}
 		} else if now > o.kept[v.ID].since.Plus(command.Span(300*time.Millisecond)) && v.End > now.Plus(simKeeps) {

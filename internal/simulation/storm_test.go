@@ -119,13 +119,27 @@ func (st *simStorm) call() {
 	}
 }
 
+// operatorFillsLane reports whether the operator has as many requests under way as a
+// member admits. They count against the same limit as renewals, and that may be 1.
+func (st *simStorm) operatorFillsLane() bool {
+	requests := map[*simCall]bool{} // a member that is answering may list a call twice
+	for _, m := range st.s.living() {
+		for _, k := range m.open {
+			if k.c.Change != nil {
+				requests[k] = true
+			}
+		}
+	}
+	return len(requests) >= st.s.shape.limits.Pending
+}
+
 // renew is a renewal by the holder, in the leader's process.
 func (st *simStorm) renew() {
 	s, begun := st.s, st.s.now
 	if !st.follow() {
 		return
 	}
-	term := st.term
+	term, crowded := st.term, st.operatorFillsLane()
 	if st.leader.r.Status().Term != term || !st.leader.r.Status().Serving {
 		s.fail("%s: %s has lost the leadership, and nothing is broken", st.kind.name, st.leader.name)
 		return
@@ -134,6 +148,8 @@ func (st *simStorm) renew() {
 		switch {
 		case s.oracle.handed[term] && (st.leader.r.Status().Term != term || !st.leader.alive):
 			// It has followed the leadership, or its member was removed meanwhile.
+		case rep.Failure == failure.Overloaded && (crowded || st.operatorFillsLane()):
+			// The operator's requests have reached the limit, not the storm's calls.
 		case rep.Failure != nil:
 			s.fail("%s: a renewal is refused: %v %s", st.kind.name, rep.Failure.Code, rep.Failure.Message)
 		case rep.Result.Code != pb.ErrorCode_OK:

@@ -264,7 +264,7 @@ func (f *received) handIn(r *replica.Replica) error {
 		}
 	}
 	for _, m := range f.frame.Forwards {
-		r.ReceiveAt(f.arrived, f.from, f.session, m)
+		r.Receive(f.arrived, f.from, f.session, m)
 	}
 	return nil
 }

@@ -555,7 +555,7 @@ func TestRule10RenewalIsNotOvertakenByALaterCall(t *testing.T) {
 	renewal.Arrive(l.now)
 	l.jump(80 * time.Millisecond)
 	n.r.Begin(l.now)
-	n.r.Receive(2, 1, frame.Forward{Kind: frame.Call, ID: 1, Cmd: command.Command{Kind: command.Release, Lock: "a", Client: "former", Version: 1}})
+	n.r.Receive(n.r.now, 2, 1, frame.Forward{Kind: frame.Call, ID: 1, Cmd: command.Command{Kind: command.Release, Lock: "a", Client: "former", Version: 1}})
 	n.r.Submit(renewal)
 	l.settle()
 	if rep := waitFor(renewal); rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {

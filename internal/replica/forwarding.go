@@ -23,13 +23,9 @@ func (r *Replica) forwardCalls() {
 	r.dispatch(r.forwards.send(r.lead, r.now, &r.out))
 }
 
-// Receive takes a message about a call. It came from a member, over the stream session.
-func (r *Replica) Receive(from, session uint64, m frame.Forward) {
-	r.ReceiveAt(r.now, from, session, m)
-}
-
-// ReceiveAt is Receive for a message that has waited for this turn since arrived.
-func (r *Replica) ReceiveAt(arrived time.Time, from, session uint64, m frame.Forward) {
+// Receive takes a message about a call. It came from a member, over the stream session, and
+// has waited for this turn since arrived.
+func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forward) {
 	switch m.Kind {
 	case frame.Call:
 		c := &Call{Cmd: m.Cmd, from: from, session: session, id: m.ID, Patience: HoldLimit}

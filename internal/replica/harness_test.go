@@ -163,7 +163,7 @@ func (l *harness) turn(n *testNode, ticks int) {
 		}
 	}
 	for _, c := range calls {
-		n.r.Receive(c.from, 1, c.msg)
+		n.r.Receive(n.r.now, c.from, 1, c.msg)
 	}
 	if err := n.r.Advance(func(out *Output) { l.carryOut(n, out) }); err != nil {
 		l.t.Fatal(err)

@@ -73,7 +73,7 @@ func waitOfAGuest(t *testing.T) (l *harness, leader *testNode, from uint64, deta
 	wait := acquireOf("a", "you")
 	wait.Wait, wait.Timeout, wait.Request = true, command.Span(time.Minute), "r"
 	n.r.Begin(l.now)
-	n.r.Receive(guest.id, 1, frame.Forward{Kind: frame.Call, ID: 1 << 40, Cmd: wait})
+	n.r.Receive(n.r.now, guest.id, 1, frame.Forward{Kind: frame.Call, ID: 1 << 40, Cmd: wait})
 	l.settle()
 	if len(n.r.waiters.forwarded) != 1 {
 		t.Fatalf("%d calls of others wait", len(n.r.waiters.forwarded))
@@ -148,7 +148,7 @@ func TestWaitOfAMemberIsProofThatItIsThere(t *testing.T) {
 	wait := acquireOf("a", "you")
 	wait.Wait, wait.Timeout = true, command.Span(time.Hour)
 	n.r.Begin(l.now)
-	n.r.Receive(from.id, 1, frame.Forward{Kind: frame.Call, ID: 1, Cmd: wait})
+	n.r.Receive(n.r.now, from.id, 1, frame.Forward{Kind: frame.Call, ID: 1, Cmd: wait})
 	l.pass(testElection)
 	if len(n.r.waiters.forwarded) != 1 {
 		t.Error("it is gone within an election time-out")

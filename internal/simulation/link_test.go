@@ -230,6 +230,7 @@ func (l *simLink) arrive(b []byte) {
 			return
 		}
 	}
+	arrived := to.local()
 	to.inOrder(func(r *replica.Replica) error {
 		for _, msg := range f.Messages {
 			if err := r.Step(msg); err != nil {
@@ -237,7 +238,7 @@ func (l *simLink) arrive(b []byte) {
 			}
 		}
 		for _, msg := range f.Forwards {
-			r.Receive(a, session, msg)
+			r.Receive(arrived, a, session, msg)
 		}
 		return nil
 	})

@@ -126,14 +126,6 @@ type Request struct {
 	Transfer string // the member that is to lead; then there is no change
 }
 
-// Unseats reports whether the request needs another leader than the member of this name.
-func (r *Request) Unseats(leader string) bool {
-	if r.Transfer != "" {
-		return r.Transfer != leader
-	}
-	return r.Change.Name == leader && (r.Change.Kind == Remove || r.Change.Kind == Replace)
-}
-
 // ConfChange is what a change means to raft, with the change itself aside.
 func (c *Change) ConfChange() *raftpb.ConfChangeV2 {
 	kind := raftpb.ConfChangeUpdateNode // which changes nothing there

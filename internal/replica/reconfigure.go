@@ -28,7 +28,7 @@ func (r *Replica) processChanges() {
 		ch.handing = nil
 		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
 	}
-	for _, c := range handOversLast(ch.takeWaiting(), r.roster.NameOf(r.cfg.Self)) {
+	for _, c := range ch.takeWaiting() {
 		switch {
 		case r.givenUp(c):
 			r.abandon(c)
@@ -39,20 +39,6 @@ func (r *Replica) processChanges() {
 	if r.mayChange() {
 		r.promoteLearner()
 	}
-}
-
-// handOversLast moves the requests that need another leader to the end. Otherwise two leaders
-// could hand over to each other for ever, each before it looks at the request that it can fulfil.
-func handOversLast(calls []*Call, leader string) []*Call {
-	var first, last []*Call
-	for _, c := range calls {
-		if c.Change.Unseats(leader) {
-			last = append(last, c)
-		} else {
-			first = append(first, c)
-		}
-	}
-	return append(first, last...)
 }
 
 // mayChange reports whether a change may be proposed now.

@@ -45,7 +45,8 @@ func WithWait(longest time.Duration) HoldOption {
 	}
 }
 
-// NoWait tries once. If another holds the lock the error is ErrLockHeld.
+// NoWait tries once. If another holds the lock the error is ErrLockHeld. During an outage
+// the client still retries, for about 20 s: give the context a deadline if that is too long.
 func NoWait() HoldOption {
 	return func(o *holdOptions) { o.req.Wait, o.req.WaitTimeout = false, 0 }
 }

@@ -565,3 +565,15 @@ func TestHoldRefuses(t *testing.T) {
 		is(t, "no name", err, client.ErrInvalidArgument)
 	})
 }
+
+func TestErrorNamesTheDeadlineThatCameFirst(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := mustHold(t, c.Client(), "invoices", client.WithClientID("web-2"))
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		_, err := client.Hold(ctx, c.Client(), "invoices", client.WithWait(time.Hour))
+		is(t, "the error", err, client.ErrLockHeld, context.DeadlineExceeded)
+		equal(t, "the text", err.Error(), `did not get lock "invoices" within 3s: held by web-2`)
+		equal(t, "the release", h.Release(t.Context()), nil)
+	})
+}

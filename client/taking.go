@@ -61,7 +61,8 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if unsure {
 			withdraw(ctx, c, &req)
 		}
-		return nil, o.explain(err, within)
+		deadline, _ := ctx.Deadline() // the caller's may be earlier
+		return nil, o.explain(err, min(within, deadline.Sub(begun)))
 	}
 }
 

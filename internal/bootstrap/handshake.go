@@ -132,6 +132,8 @@ func (h *Hello) verify(theirs *Hello) error {
 		return Refused("%s means to reach %q, this is %q: check the peer addresses", theirs.Name, theirs.Target, h.Name)
 	case theirs.Name == h.Name, h.Members == nil && !slices.Contains(h.Initial, theirs.Name):
 		return h.Stranger(theirs)
+	case theirs.Incarnation == 0: // no member has it, but every empty place
+		return h.Stranger(theirs)
 	}
 	return h.verifyMembers(theirs)
 }

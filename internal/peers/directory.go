@@ -140,15 +140,26 @@ func (p *Peers) catchUp() bool {
 	return p.loop.CatchUp(ctx)
 }
 
+// maxAdmissions may go on at a time. Each takes a socket, also after its hello's stream has
+// ended. A new member causes at most three.
+const maxAdmissions = 64
+
 // admit gives the place that waits for it to a member that has come with an
 // empty storage. The place is its own when the log says so, not before.
 //
 // It returns after admitLimit, but the admission goes on: a dial alone may take longer.
 func (p *Peers) admit(theirs *bootstrap.Hello) error {
+	if p.admitting.Add(1) > maxAdmissions {
+		p.admitting.Add(-1)
+		return fmt.Errorf("admit %s: too many ask for a place at once", theirs.Name)
+	}
 	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
 	defer cancel()
 	done := make(chan error, 1)
-	p.life.Go("admit a new member", func() { done <- p.bind(theirs) })
+	p.life.Go("admit a new member", func() {
+		defer p.admitting.Add(-1)
+		done <- p.bind(theirs)
+	})
 	select {
 	case err := <-done:
 		return err

@@ -54,6 +54,7 @@ type Peers struct {
 	logLimit  logLimiter
 	missing   missing
 	suspects  suspects
+	admitting atomic.Int32 // admissions that go on
 
 	mu      sync.Mutex
 	clients map[string]string // where members serve clients, by name

@@ -1,7 +1,12 @@
 package peers
 
 import (
+	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/command"
@@ -42,4 +47,30 @@ func TestHelloWithoutAnIncarnationIsNotTakenForTheNewMember(t *testing.T) {
 	if answer := claimN2(t, n, 0); answer.Refusal == nil || answer.Members != nil {
 		t.Errorf("the answer is %+v", answer)
 	}
+}
+
+// Each admission dials the new member. Without a limit, hellos would use up the host's sockets.
+func TestHellosDoNotPileUpDials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int64
+		n := startMember(t, storage.NewMemoryStorage(), func(ctx context.Context, _ string) (Stream, error) {
+			dials.Add(1)
+			defer dials.Add(-1)
+			<-ctx.Done() // its machine is not up yet
+			return nil, ctx.Err()
+		})
+		n.addN2(t)
+		var hellos sync.WaitGroup
+		for range 500 {
+			hellos.Go(func() { claimN2(t, n, 7) })
+		}
+		hellos.Wait()
+		if open := dials.Load(); open > 100 {
+			t.Errorf("%d dials go on after all hellos were answered", open)
+		}
+		time.Sleep(bootstrap.HandshakeTimeout)
+		if left := n.peers.admitting.Load(); left != 0 {
+			t.Errorf("%d admissions still count", left)
+		}
+	})
 }

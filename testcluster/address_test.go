@@ -84,3 +84,46 @@ func TestMovedMemberIsNotSoughtWhereItWasAdded(t *testing.T) {
 		}
 	})
 }
+
+// A member has moved and was replaced. One that missed the replacement first hears of it from
+// a peer that still has the old address. It must not keep that address when all know the new one.
+func TestOutdatedAddressFromPeerDoesNotStay(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const away, outdated, moved = 1, 3, 4
+		reconfigure := func(i int) {
+			if i != moved {
+				c.Crash(i)
+			}
+			c.Configure(i, 0, 1, 2, 3, 4)
+			c.Restart(i)
+			time.Sleep(time.Second)
+		}
+		c.Crash(moved)
+		addr := c.Move(moved)
+		for _, i := range []int{moved, 0, away, 2} {
+			reconfigure(i)
+		}
+		c.TransferLeadership(0)
+		c.Isolate(away)
+		c.LoseDisk(moved)
+		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(moved)); err != nil {
+			t.Fatal(err)
+		}
+		c.Restart(moved)
+		votes(t, c, 5)
+		c.TransferLeadership(moved)
+
+		c.Crash(outdated)
+		c.Heal()
+		c.Partition([]int{away, outdated}, []int{0, 2, moved})
+		c.Restart(outdated)
+		time.Sleep(3 * time.Second)
+		c.Heal()
+		reconfigure(outdated)
+		time.Sleep(5 * time.Second)
+		members, err := c.Node(away).Members(limit(t, time.Second))
+		if err != nil || members[moved].PeerAddress != addr {
+			t.Errorf("members: %+v, %v", members, err)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -104,6 +105,9 @@ func (p *Peers) RemovePeers() {
 func (p *Peers) Address(name string) (string, error) {
 	d, configured := p.directory.Load(), p.cfg.Boot.InitialCluster[name]
 	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m)) {
+		if m.Since <= snapshot.FirstIndex { // not from the log but from a peer, whose word may be outdated
+			return cmp.Or(p.bootstrap.ToldAddress(name), m.Address), nil
+		}
 		return m.Address, nil
 	}
 	if configured != "" {

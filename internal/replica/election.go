@@ -2,6 +2,7 @@ package replica
 
 import (
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/raftlock/raftlock/internal/failure"
@@ -112,6 +113,17 @@ func (r *Replica) giveUpHandOver() {
 		r.raw.TransferLeader(r.cfg.Self) // ends the transfer that is under way
 	}
 	r.leader.endHandOver()
+}
+
+// takesOver notes a leader's request to take over, and reports whether raft may see it.
+func (r *Replica) takesOver(m *raftpb.Message) bool {
+	if r.disk.hangs {
+		return false // it would lead without a disk
+	}
+	if m.GetFrom() == r.lead {
+		r.handedTerm = m.GetTerm() + 1
+	}
+	return true
 }
 
 // watchHandOver ends a hand-over that has no successor any more, or that raft gave up.

@@ -206,13 +206,8 @@ func (r *Replica) Tick(given, done uint64) {
 
 // Step takes a message of a peer, or the disk's answer. An error ends the member.
 func (r *Replica) Step(m *raftpb.Message) error {
-	if m.GetType() == raftpb.MsgTimeoutNow {
-		if r.disk.hangs {
-			return nil // it would lead without a disk
-		}
-		if m.GetFrom() == r.lead {
-			r.handedTerm = m.GetTerm() + 1
-		}
+	if m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
+		return nil
 	}
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {
 		if err := r.install(m.GetSnapshot()); err != nil {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,35 +26,37 @@ func hasToken(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, "token")) > 0
 }
 
-// guarded refuses calls without the token, and counts the others by method.
-func guarded(admitted map[string]int, next script) script {
+// guarded refuses calls without the token, and counts the others of one method.
+func guarded(counted string, admitted *atomic.Int32, next script) script {
 	return func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
 		if !hasToken(ctx) {
 			return nil, status.Error(codes.Unauthenticated, "no token")
 		}
-		admitted[method]++
+		if method == counted {
+			admitted.Add(1)
+		}
 		return next(ctx, method, req)
 	}
 }
 
 func TestAWithdrawalHasTheHeadersOfItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, admitted := newFleet(t), map[string]int{}
-		f.member(n1, guarded(admitted, waits))
+		f, admitted := newFleet(t), new(atomic.Int32)
+		f.member(n1, guarded("CancelWait", admitted, waits))
 		ctx, cancel := cancelAfter(time.Second/2, nil)(withToken(t.Context()))
 		defer cancel()
 		_, err := Hold(ctx, f.client(nil, n1), "l")
 		synctest.Wait()
-		if admitted["CancelWait"] != 1 {
-			t.Errorf("after %v, the member has admitted %v", err, admitted)
+		if admitted.Load() != 1 {
+			t.Errorf("after %v, the member has admitted %d such calls", err, admitted.Load())
 		}
 	})
 }
 
 func TestALateGrantIsReleasedWithTheHeadersOfItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, admitted := newFleet(t), map[string]int{}
-		f.member(n1, guarded(admitted, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		f, admitted := newFleet(t), new(atomic.Int32)
+		f.member(n1, guarded("Release", admitted, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
 			if _, ok := req.(*pb.AcquireRequest); ok {
 				time.Sleep(grantedTTL)
 			}
@@ -62,8 +65,8 @@ func TestALateGrantIsReleasedWithTheHeadersOfItsCall(t *testing.T) {
 		c := f.client(func(cfg *Config) { cfg.RequestTimeout = time.Hour }, n1)
 		_, err := Hold(withToken(t.Context()), c, "l", NoWait())
 		synctest.Wait()
-		if !is(err, ErrLockLost) || admitted["Release"] != 1 {
-			t.Errorf("after %v, the member has admitted %v", err, admitted)
+		if !is(err, ErrLockLost) || admitted.Load() != 1 {
+			t.Errorf("after %v, the member has admitted %d such calls", err, admitted.Load())
 		}
 	})
 }

@@ -48,10 +48,11 @@ type simLeft struct {
 	call  *simCall
 }
 
-// simToken is the last token that an entry gave, and when that entry was proposed.
+// simToken is the last token that an entry gave, and when and by whom that entry was proposed.
 type simToken struct {
 	last     int64
 	proposed time.Duration
+	leader   uint64 // its node
 }
 
 // simKept is a grant to a caller who had gone.
@@ -275,13 +276,14 @@ func (o *simOracle) compare(m *simMember) {
 
 func (o *simOracle) noteToken(index uint64, last int64) {
 	if n := len(o.tokens); n == 0 || last > o.tokens[n-1].last {
-		o.tokens = append(o.tokens, simToken{last, o.stamped[simPlace{o.entries[index].term, index}]})
+		term := o.entries[index].term
+		o.tokens = append(o.tokens, simToken{last, o.stamped[simPlace{term, index}], o.leaders[term]})
 	}
 }
 
-// proposedAt is when the entry was proposed that gave a token.
-func (o *simOracle) proposedAt(token int64) time.Duration {
-	return o.tokens[slices.IndexFunc(o.tokens, func(t simToken) bool { return t.last >= token })].proposed
+// entryOf describes the entry that gave a token.
+func (o *simOracle) entryOf(token int64) simToken {
+	return o.tokens[slices.IndexFunc(o.tokens, func(t simToken) bool { return t.last >= token })]
 }
 
 // callerLeft notes that nobody waits for a call any more. The leader knows it at once if
@@ -314,7 +316,16 @@ func (o *simOracle) noteLeft(k *simCall) {
 // That member could as well have answered first, and no log or disk would differ. Then
 // the caller holds the lock, and a shorter grant would make two holders.
 func (o *simOracle) nobodyKnows(k *simCall, token int64) bool {
-	return (!k.m.alive || k.m.life != k.life) && o.proposedAt(token) < k.left
+	return (!k.m.alive || k.m.life != k.life) && o.entryOf(token).proposed < k.left
+}
+
+// hiddenByDisk reports whether a hanging disk hides a grant from the caller's member. That
+// member proposed the entry while the caller still waited, and cannot apply it. So it does
+// not know the token that a Detach must name. The others cannot tell whether it has answered,
+// so they must not shorten the grant. The check goes on when the disk answers again.
+func (o *simOracle) hiddenByDisk(k *simCall, token int64) bool {
+	e, m := o.entryOf(token), k.m
+	return m.alive && m.disk.hung && e.leader == m.node && e.proposed < k.left && m.r.Table().LastToken() < token
 }
 
 // simKeeps is for how long a lock may be kept for a caller who has gone.
@@ -337,6 +348,9 @@ func (o *simOracle) watchLocks() {
 		}
 		if v.Version == left.call.run.told {
 			continue // another attempt of the call was answered: a shorter grant would make two holders
+		}
+		if o.hiddenByDisk(left.call, v.Version) {
+			continue
 		}
 		if o.kept[v.ID].token != v.Version {
 			o.kept[v.ID] = simKept{v.Version, now}

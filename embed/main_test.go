@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.Parallel(testsize.Raced(2, 4))
+	testsize.Parallel(testsize.Raced(2, 6))
 	goleak.VerifyTestMain(m)
 }

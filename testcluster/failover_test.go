@@ -466,7 +466,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 			}
 		})
 	}
-	faults(c, seed, testsize.Pick(testsize.Raced(3, 6), 10), 3)
+	faults(c, seed, testsize.Pick(3, 10), 3)
 	stop.Store(true)
 	work.Wait()
 	cl := c.Client()

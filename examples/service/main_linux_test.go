@@ -76,6 +76,7 @@ func post(ctx context.Context, address, customer string) error {
 
 // Three instances bill one customer in turn. A request that runs during the shutdown is finished.
 func TestThreeInstances(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	shell, logs, addresses := startThree(ctx, t, "")
@@ -108,6 +109,7 @@ func TestThreeInstances(t *testing.T) {
 
 // With -cert, -key and -ca, the instances form a cluster, and both their ports speak TLS.
 func TestThreeInstancesWithTLS(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	ca := certtest.NewCA(t, "test CA")

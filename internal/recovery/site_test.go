@@ -28,7 +28,7 @@ const segmentSize = 64 << 10
 
 func TestMain(m *testing.M) {
 	walstore.UseSegmentSize(segmentSize)
-	testsize.Parallel(4)
+	testsize.Parallel(testsize.Raced(4, 8))
 	goleak.VerifyTestMain(m)
 }
 

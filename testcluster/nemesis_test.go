@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -35,6 +36,9 @@ type nemesis struct {
 	// contested: the lost one was replaced while it was new. With its disk still empty, it may
 	// have taken the emptied place itself. Then its successor needs another replacement.
 	contested bool
+	// replacements counts the calls of ReplaceMember for the latest lost disk. After an unknown
+	// outcome, the second one replaces a successor that has come meanwhile.
+	replacements atomic.Int32
 
 	change struct {
 		sync.Mutex
@@ -212,6 +216,10 @@ func (n *nemesis) restart(i int) bool {
 	if r != nil && i == n.lost && n.contested && errors.Is(r.Err(), raftlock.ErrDiskLost) && n.idle() {
 		return n.vacate(i)
 	}
+	if r != nil && i == n.lost && n.replacements.Load() > 1 && errors.Is(r.Err(), raftlock.ErrRemoved) {
+		n.c.LoseDisk(i) // as the error advises
+		r = nil
+	}
 	if r != nil && (errors.Is(r.Err(), raftlock.ErrRemoved) || n.joined[i] && errors.Is(r.Err(), raftlock.ErrDiskLost)) && !slices.Contains(n.gone, i) {
 		n.lab.t.Errorf("member %s has ended by itself, at %v: %v", memberName(i), time.Since(n.lab.begun), r.Err())
 	}
@@ -309,6 +317,7 @@ func (n *nemesis) relent() (limit time.Time) {
 		}
 		if n.idle() && n.votes() {
 			n.lost, n.contested = -1, false
+			n.replacements.Store(0)
 			for _, i := range n.members {
 				n.joined[i] = true
 			}
@@ -472,7 +481,10 @@ func (n *nemesis) loseDisk() bool {
 	name := memberName(i)
 	n.c.LoseDisk(i)
 	n.down[i], n.joined[i], n.lost = true, false, i
-	return n.begin("replace", true, func(ctx context.Context, r *raftlock.Node) error { return r.ReplaceMember(ctx, name) }, func(bool) { n.restart(i) })
+	return n.begin("replace", true, func(ctx context.Context, r *raftlock.Node) error {
+		n.replacements.Add(1)
+		return r.ReplaceMember(ctx, name)
+	}, func(bool) { n.restart(i) })
 }
 
 func memberName(i int) string { return fmt.Sprint("n", i+1) }

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -42,6 +43,8 @@ func TestIdleMembersSkipVirtualTime(t *testing.T) {
 }
 
 func TestRestChangesNoInstant(t *testing.T) {
+	// With two processors, what is due at one instant happens in any order. That can cost a millisecond.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for idle := time.Second; idle < time.Second+election; idle += testsize.Raced(election, 13*time.Millisecond) {
 		t.Run(fmt.Sprint(idle), func(t *testing.T) {
 			with, without := instants(t, idle), instants(t, idle, testcluster.WithoutRest())

@@ -55,7 +55,7 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 # ("ThreadSanitizer: CHECK failed"). It finds races by their order, not by their timing.
 # Left out are the packages that run on one goroutine, or whose work is done by other
 # processes. make race-long has them.
-NORACE := pb|examples/.*|internal/(bootstrap|command|deploytest|e2e|frame|input|membership|replica|simulation|testport)
+NORACE := pb|examples/.*|tests/.*|internal/(bootstrap|command|frame|input|membership|replica|simulation|testport)
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler)
 	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m ./testcluster $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)))?$$')
@@ -125,9 +125,9 @@ release: ## write archives, SBOMs and checksums for TARGETS to bin/release
 .PHONY: upgrade
 upgrade: ## run this version and the commit FROM in one cluster, up and down, under load
 	@old=$$(mktemp -d); trap 'rm -rf "$$old"' EXIT; git archive '$(FROM)' | tar -x -C "$$old"; \
-	mkdir "$$old/pod"; cp internal/deploytest/pod_linux_test.go "$$old/pod"; \
+	mkdir "$$old/pod"; cp tests/deploy/pod_linux_test.go "$$old/pod"; \
 	$(GO) -C "$$old" test -vet=off -c -o pod.test ./pod; \
-	$(GO) test -vet=off -count=1 -v -run UpgradeUnderLoad ./internal/deploytest -old "$$old/pod.test"
+	$(GO) test -vet=off -count=1 -v -run UpgradeUnderLoad ./tests/deploy -old "$$old/pod.test"
 
 .PHONY: gen
 gen: ## generate the Go code of all .proto files
@@ -214,7 +214,7 @@ torture: ## torment clusters of processes for DURATION (10m)
 	attached=0; timeout 1 strace -qq -o /dev/null -p $$pid 2>/dev/null || attached=$$?; kill $$pid; \
 	[ $$attached = 124 ] || notrace=yes; \
 	[ -z "$$notrace" ] || echo 'torture: THREE FAULTS ARE LEFT OUT: without strace no disk fails, is slow or hangs'; \
-	$(GO) test ./internal/e2e -run '^(TestTorture|TestKillAll)$$' -v -count=1 -timeout 0 -artifacts -outputdir '$(CURDIR)/bin' -e2e.torture=$(DURATION) $${notrace:+-e2e.notrace}
+	$(GO) test ./tests/e2e -run '^(TestTorture|TestKillAll)$$' -v -count=1 -timeout 0 -artifacts -outputdir '$(CURDIR)/bin' -e2e.torture=$(DURATION) $${notrace:+-e2e.notrace}
 
 .PHONY: torture-disk
 torture-disk: ## break each system call and byte of a member's life (half an hour)
@@ -224,7 +224,7 @@ torture-disk: ## break each system call and byte of a member's life (half an hou
 soak: DURATION = 20m
 soak: ## full rate for DURATION (20m): memory, goroutines, descriptors, disk; the figures are in bin/soak.csv
 	@mkdir -p bin
-	$(GO) test ./internal/e2e -run '^TestSoak$$' -v -count=1 -timeout 0 -e2e.soak=$(DURATION) -e2e.soak.out=$(CURDIR)/bin
+	$(GO) test ./tests/e2e -run '^TestSoak$$' -v -count=1 -timeout 0 -e2e.soak=$(DURATION) -e2e.soak.out=$(CURDIR)/bin
 
 .PHONY: cover
 cover: ## measure how much of the code, generated aside, the tests reach

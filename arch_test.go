@@ -90,8 +90,8 @@ var arrows = map[string][]string{
 	"testcluster":            {"", "client", "history", "internal/lockservice", "internal/memnet"},
 	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/locate", "internal/lockservice", "internal/connlimit"},
 	"internal/connlimit":     {},
-	"internal/deploytest":    {}, // nothing but tests
-	"internal/e2e":           {}, // nothing but tests
+	"tests/deploy":           {}, // nothing but tests
+	"tests/e2e":              {}, // nothing but tests
 	"internal/supervise":     {},
 	"cmd/raftlock":           {"", "internal/recovery", "client", "embed", "history", "prommetrics", "internal/overview", "internal/supervise", "internal/connlimit"},
 	"examples/":              {"", "client", "embed", "fence"}, // each of them
@@ -133,7 +133,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 		for _, dep := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "internal/e2e", "internal/deploytest", "internal/recovery"}, place)
+			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "tests/e2e", "tests/deploy", "internal/recovery"}, place)
 			if dep == module+"/embed" && !user {
 				t.Errorf("package %q, or a test of it, imports embed: only programs and tests of whole processes do", p.name)
 			}

@@ -21,7 +21,7 @@ var instanceKills = flag.Int("instance-kills", 0, "kill so many instances, and r
 // Three processes, each with a member, lead and run scheduled jobs while they are killed at
 // random. The full length, on a machine that is not busy:
 //
-//	RAFTLOCK_LONG=1 go test ./internal/e2e -run TestLongInstancesAreKilled -v -args -instance-kills 200
+//	RAFTLOCK_LONG=1 go test ./tests/e2e -run TestLongInstancesAreKilled -v -args -instance-kills 200
 func TestLongInstancesAreKilled(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()

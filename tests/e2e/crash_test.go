@@ -30,7 +30,7 @@ func dice(t *testing.T) *rand.Rand {
 	if *noTraceFlag {
 		length += " -e2e.notrace"
 	}
-	t.Logf("to draw the same: go test ./internal/e2e -run '^%s$' -v -count=1%s -e2e.seed=%d", t.Name(), length, seed)
+	t.Logf("to draw the same: go test ./tests/e2e -run '^%s$' -v -count=1%s -e2e.seed=%d", t.Name(), length, seed)
 	return rand.New(rand.NewPCG(seed, 0))
 }
 

@@ -1,4 +1,4 @@
-package deploytest
+package deploy
 
 // This file is the program of a pod. make upgrade also compiles it with an older version of
 // the module, so it must not use other test files, or anything new.

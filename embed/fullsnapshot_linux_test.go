@@ -149,7 +149,7 @@ func TestNoRoomForALeadersSnapshot(t *testing.T) {
 	for _, wire := range w.wires {
 		wire.mend()
 	}
-	eventually(t, "some refusals", func() bool { return refusals(w.log) >= 4 })
+	eventually(t, "some refusals", func() bool { return refusals(w.log) >= 3 }) // each pause is twice as long
 	pause := 2 * ticks * tick // from the end of an offer to the next
 	if tries, most := refusals(w.log), 2+int(time.Since(begun)/pause); tries > most {
 		t.Errorf("%d offers in %v, want at most %d", tries, time.Since(begun), most)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 // Three instances that name no other member would be three clusters, and each would
@@ -72,8 +73,8 @@ func TestGrowFromOneToThree(t *testing.T) {
 	closeAll(t, members)
 	alone := s.config("n1")
 
-	s.move("n2")
-	s.move("n3")
+	// Nobody listens there. A listener that never answers would hold Open up for 5 s.
+	s.addrs["n2"], s.addrs["n3"] = testport.Reserve(t), testport.Reserve(t)
 	m, err := embed.Open(s.config("n1"))
 	if err == nil {
 		_ = m.Close()

@@ -104,7 +104,7 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer m.Close()
+	t.Cleanup(func() { _ = m.Close() })
 	_, _ = x509.SystemCertPool() // the first call takes seconds on a busy machine: not within a handshake
 	for _, c := range []struct {
 		name string
@@ -119,10 +119,13 @@ func TestTLS(t *testing.T) {
 		{"another's certificate", []string{"--ca", own.ca, "--cert", other.cert, "--key", other.key, "--server-name", "locks.example"}, exitNoCluster, ""},
 		{"no TLS", nil, exitNoCluster, "if it uses TLS, give --ca or --tls"},
 	} {
-		var out, errOut bytes.Buffer
-		code := run(t.Context(), append([]string{"ls", "--endpoints", m.ClientAddr(), "--timeout", "1m"}, c.args...), &out, &errOut)
-		if code != c.code || !strings.Contains(errOut.String(), c.says) {
-			t.Errorf("%s: exit code %d, want %d: %s", c.name, code, c.code, errOut.String())
-		}
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			var out, errOut bytes.Buffer
+			code := run(t.Context(), append([]string{"ls", "--endpoints", m.ClientAddr(), "--timeout", "1m"}, c.args...), &out, &errOut)
+			if code != c.code || !strings.Contains(errOut.String(), c.says) {
+				t.Errorf("exit code %d, want %d: %s", code, c.code, errOut.String())
+			}
+		})
 	}
 }

@@ -23,21 +23,34 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// BenchmarkBesideABadClient measures how much of their throughput 64 callers keep while another
+// load is what a healthy client asks for. Each caller makes one pair in each period, or as many as
+// it can if that is 0.
+type load struct {
+	callers int
+	period  time.Duration
+}
+
+// BenchmarkBesideABadClient measures how much of its throughput a client keeps while another
 // client abuses its stream. An operation is a second without that client and a second with it.
 // The figures are medians. The bad client runs in this process, so its processor time counts too.
 func BenchmarkBesideABadClient(b *testing.B) {
+	flatOut := load{callers: 64}
 	for _, bad := range []struct {
-		name  string
-		abuse func(context.Context, *grpc.ClientConn)
-		rate  int64 // its limit of calls a second
+		name    string
+		abuse   func(context.Context, *grpc.ClientConn)
+		rate    int64 // its limit of calls a second
+		healthy load
 	}{
-		{"nobody", func(ctx context.Context, _ *grpc.ClientConn) { <-ctx.Done() }, 0},
-		{"garbage", sendGarbage, 0},
-		{"never reads", neverRead, 0},
-		{"refused tries", flood(tryHeldLock), 0},
-		{"pairs with a limit", flood(takeAndRelease), 300},
-		{"pairs", flood(takeAndRelease), 0},
+		{"nobody", func(ctx context.Context, _ *grpc.ClientConn) { <-ctx.Done() }, 0, flatOut},
+		{"garbage", sendGarbage, 0, flatOut},
+		{"never reads", neverRead, 0, flatOut},
+		{"refused tries", flood(tryHeldLock), 0, flatOut},
+		{"pairs with a limit", flood(takeAndRelease), 300, flatOut},
+		{"pairs beside 1000 a second", flood(takeAndRelease), 0, load{100, 100 * time.Millisecond}},
+		{"pairs beside 10000 a second", flood(takeAndRelease), 0, load{1000, 100 * time.Millisecond}},
+		// Both want all that there is. They share it in proportion to their open calls.
+		{"pairs beside 64 callers", flood(takeAndRelease), 0, flatOut},
+		{"pairs beside 1024 callers", flood(takeAndRelease), 0, load{callers: 1024}},
 	} {
 		b.Run(bad.name, func(b *testing.B) {
 			leader := startBenchCluster(b, func(cfg *embed.Config) { cfg.Authorize = limitEve(bad.rate) })
@@ -49,7 +62,7 @@ func BenchmarkBesideABadClient(b *testing.B) {
 			defer conn.Close()
 			var kept, cost []float64
 			for b.Loop() {
-				alone, cpuAlone := pairsInASecond(b, c)
+				alone, cpuAlone := pairsInASecond(b, c, bad.healthy)
 				ctx, stop := context.WithCancel(b.Context())
 				var abusing sync.WaitGroup
 				abusing.Go(func() {
@@ -57,7 +70,7 @@ func BenchmarkBesideABadClient(b *testing.B) {
 						bad.abuse(ctx, conn)
 					}
 				})
-				beside, cpuBeside := pairsInASecond(b, c)
+				beside, cpuBeside := pairsInASecond(b, c, bad.healthy)
 				stop()
 				abusing.Wait()
 				kept, cost = append(kept, beside/alone), append(cost, cpuBeside/cpuAlone)
@@ -85,14 +98,19 @@ func limitEve(rate int64) access.Func {
 	}
 }
 
-// pairsInASecond returns the pairs a second of 64 callers, and the processor time of a pair.
-func pairsInASecond(b *testing.B, c client.Client) (rate, cpu float64) {
+// pairsInASecond returns the pairs a second of a load, and the processor time of a pair.
+func pairsInASecond(b *testing.B, c client.Client, l load) (rate, cpu float64) {
 	begun, used := time.Now(), cpuTime(b)
 	var pairs atomic.Int64
 	var callers sync.WaitGroup
-	for w := range 64 {
+	for w := range l.callers {
 		callers.Go(func() {
-			for id := fmt.Sprint("caller-", w); time.Since(begun) < time.Second; pairs.Add(1) {
+			due := begun.Add(l.period * time.Duration(w) / time.Duration(l.callers))
+			for id := fmt.Sprint("caller-", w); max(time.Since(begun), due.Sub(begun)) < time.Second; pairs.Add(1) {
+				if l.period > 0 {
+					<-time.After(time.Until(due))
+					due = due.Add(l.period)
+				}
 				got, err := c.Acquire(context.Background(), &client.AcquireRequest{LockID: id, ClientID: id})
 				if err == nil {
 					_, err = c.Release(context.Background(), &client.ReleaseRequest{LockID: id, ClientID: id, Version: got.Lock.Version})

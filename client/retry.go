@@ -17,7 +17,8 @@ type RetryPolicy struct {
 	// Default 3; 0 is none.
 	MaxRetries int
 
-	// InitialBackoff is the pause before the first repeat. Default 100 ms.
+	// InitialBackoff is the pause before the first repeat. Default 100 ms. A member
+	// repeats a renewal that has lost its leader at once.
 	InitialBackoff time.Duration
 
 	// MaxBackoff is the longest pause. Default 5 s. A call that may stand in a

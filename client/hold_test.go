@@ -412,20 +412,25 @@ func TestGrantForNobodyIsGivenBack(t *testing.T) {
 	})
 }
 
-// A grant whose time is over when the answer comes is none.
+// A grant whose time is over when the answer comes is none. After a wait, the cluster decides.
 func TestGrantThatCameTooLate(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-			res, err := m.RaftLockClient.Acquire(ctx, req)
-			time.Sleep(950 * time.Millisecond)
-			return res, err
+	for delay, wait := range map[time.Duration]client.HoldOption{
+		950 * time.Millisecond:  client.NoWait(),
+		1001 * time.Millisecond: client.WithWait(time.Minute),
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				res, err := m.RaftLockClient.Acquire(ctx, req)
+				time.Sleep(delay)
+				return res, err
+			})
+			_, err := client.Hold(t.Context(), m, "a", client.WithTTL(time.Second), wait)
+			is(t, "a grant that came after its local end", err, client.ErrLockLost)
+			synctest.Wait()
+			isFree(t, m, "a")
 		})
-		_, err := client.Hold(t.Context(), m, "a", client.WithTTL(time.Second))
-		is(t, "a grant that came after its local end", err, client.ErrLockLost)
-		synctest.Wait()
-		isFree(t, m, "a")
-	})
+	}
 }
 
 // What a renewal gives counts from before it was sent, the sleep of the machine included.

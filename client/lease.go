@@ -111,7 +111,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
 	} else if err == nil && want.Wait {
-		lock, from = l.refresh(ctx, lock, from, want.TTL)
+		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
 		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
@@ -173,18 +173,18 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 	return renewed, from, err
 }
 
-// refresh renews a grant that was waited for and seems to be over. Its end counts from the
-// start of the wait if the client could not read it. An overloaded member refuses that read,
-// but takes renewals.
-func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark) {
-	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.After(l.clock.Now()) {
-		return lock, from
+// refresh renews a grant that was waited for and seems to be over, or nearly. Its end counts
+// from the start of the wait if the client could not read it. An overloaded member refuses that
+// read, but takes renewals. The only error is the loss of the grant.
+func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
+	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.Sub(l.clock.Now()) > margin(ttl)+ttl/10 {
+		return lock, from, nil
 	}
 	renewed, at, err := l.confirm(ctx, lock, ttl)
-	if err != nil {
-		return lock, from
+	if err != nil && !errors.Is(err, ErrLockLost) {
+		return lock, from, nil
 	}
-	return renewed, at
+	return renewed, at, err
 }
 
 // readEnd returns the grant with the end that the cluster tells now.

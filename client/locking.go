@@ -92,7 +92,7 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 			return
 		}
 		var cancel context.CancelFunc
-		ctx, cancel = c.clock.WithTimeout(ctx, remaining)
+		ctx, cancel = c.clock.WithTimeout(ctx, remaining/2) // the other half is for a renewal
 		defer cancel()
 	}
 	answer := new(pb.GetLockInfoResponse)

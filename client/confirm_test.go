@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// After a wait, the client reads the end of its grant. These tests let that read fail.
+
+// grantsAndReads is a member that grants after a wait, and answers reads with read.
+func grantsAndReads(wait time.Duration, read func(context.Context) error) script {
+	return func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		switch method {
+		case "Acquire":
+			time.Sleep(wait)
+		case "GetLockInfo":
+			return nil, read(ctx)
+		case "Renew":
+			time.Sleep(50 * time.Millisecond)
+		}
+		return yes(ctx, method, req)
+	}
+}
+
+// A wait for the lock of a dead holder takes about one TTL. If the grant's end cannot be read,
+// next to nothing seems to be left of it.
+func TestHoldKeepsAGrantThatSeemsNearlyOver(t *testing.T) {
+	for _, short := range []time.Duration{100 * time.Millisecond, 310 * time.Millisecond, 4 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			f.member(n1, grantsAndReads(grantedTTL-short, func(context.Context) error {
+				return status.Error(codes.ResourceExhausted, "over the limit")
+			}))
+			err := Do(t.Context(), f.client(nil, n1), "l", func(context.Context, int64) error {
+				time.Sleep(grantedTTL)
+				return nil
+			})
+			if err != nil {
+				t.Errorf("after a wait of %v: %v", grantedTTL-short, err)
+			}
+		})
+	}
+}
+
+func unanswered(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// The read of a grant's end must not use up the grant.
+func TestGrantOutlastsALostRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, grantsAndReads(time.Second, unanswered))
+		res, err := f.client(nil, n1).Acquire(t.Context(), &AcquireRequest{LockID: "l", ClientID: "me", Wait: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if left := time.Until(res.Lock.ExpiresAt); left < grantedTTL/3 {
+			t.Errorf("%v are left of the grant", left)
+		}
+	})
+}

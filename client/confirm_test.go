@@ -67,3 +67,27 @@ func TestGrantOutlastsALostRead(t *testing.T) {
 		}
 	})
 }
+
+// A program that shuts down ends its wait and closes its client, just as it gets the lock.
+func TestShutdownDuringTheReadLeavesNoGrant(t *testing.T) {
+	for _, want := range []error{context.Canceled, ErrClientClosed} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			m := f.member(n1, grantsAndReads(time.Minute, unanswered))
+			c := f.client(nil, n1)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			end := map[error]func(){context.Canceled: cancel, ErrClientClosed: func() { _ = c.Close() }}
+			time.AfterFunc(time.Minute+time.Second, end[want])
+			if _, err := Hold(ctx, c, "l"); !is(err, want) {
+				t.Errorf("Hold: %v, want %v", err, want)
+			}
+			if err := c.Close(); err != nil {
+				t.Error(err)
+			}
+			if len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) == 0 {
+				t.Errorf("%v: the grant was neither released nor withdrawn", want)
+			}
+		})
+	}
+}

@@ -38,9 +38,8 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	if t.is(callstream.Granted) {
 		lock := t.lock(req.LockID, req.ClientID)
 		took := c.succeeded(op, &t)
-		call.note(ctx, nil)
 		c.confirm(ctx, lock, req.Wait, t.sent, took)
-		return &AcquireResult{Acquired: true, Lock: lock}, nil
+		return call.deliver(ctx, &AcquireResult{Acquired: true, Lock: lock})
 	}
 	answer := new(pb.AcquireResponse)
 	x := &exchange{
@@ -51,13 +50,13 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, attempt, left) },
 	}
 	f := c.run(ctx, x)
-	call.note(ctx, f)
 	result := &AcquireResult{
 		Acquired:              f == nil,
 		QueuePosition:         answer.GetQueuePosition(),
 		EstimatedWaitDuration: durationOf(answer.GetEstimatedWaitDuration()),
 	}
 	if f != nil {
+		call.note(ctx, f)
 		result.BackoffAdvice = adviceOf(answer.GetBackoffAdvice())
 		var err error
 		result.Error, err = f.refuse(op)
@@ -65,7 +64,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	}
 	result.Lock = lockOf(answer.GetLock(), x.sent)
 	c.confirm(ctx, result.Lock, req.Wait, x.sent, x.took)
-	return result, nil
+	return call.deliver(ctx, result)
 }
 
 func askAcquire(req *AcquireRequest, attempt int32, left time.Duration) *pb.AcquireRequest {

@@ -56,6 +56,24 @@ func (t *trackedCall) note(ctx context.Context, f *failure) {
 	}
 }
 
+// deliver returns a grant, unless the call or its client has ended meanwhile. Then the grant is
+// withdrawn. Close waits for that, but not for a release that the caller has yet to begin.
+func (t *trackedCall) deliver(ctx context.Context, granted *AcquireResult) (*AcquireResult, error) {
+	var f *failure
+	switch {
+	case t.client == nil:
+	case t.client.life.Err() != nil:
+		f = closedBefore().as(outcomeUnknown)
+	case ctx.Err() != nil:
+		f = endedBy(ctx.Err()).as(outcomeUnknown)
+	}
+	if t.note(ctx, f); f == nil {
+		return granted, nil
+	}
+	detail, err := f.refuse("Acquire")
+	return &AcquireResult{Error: detail}, err
+}
+
 // end ends the call, and starts the withdrawal if one is due. Close waits for that.
 func (t *trackedCall) end() {
 	c := t.client

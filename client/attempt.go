@@ -120,10 +120,12 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		f.sent, f.serves = true, why.serves
 		return f
 	}
-	e.suspectUntil.Store(0)
+	over := ctx.Err() != nil || limited && !c.clock.Now().Before(deadline) // gRPC may see it before ctx
+	if err == nil || !over {
+		e.suspectUntil.Store(0)
+	}
 	if err != nil {
 		f := failureOfStatus(err, sent)
-		over := ctx.Err() != nil || limited && !c.clock.Now().Before(deadline) // gRPC may see it before ctx
 		stopped := over && f.code == pb.ErrorCode_TIMEOUT && !x.wait && x.took >= patience
 		if stopped || f.unfit {
 			c.endpoints.suspect(e)

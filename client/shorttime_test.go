@@ -71,3 +71,17 @@ func TestAShortCallSuspectsAHungLeader(t *testing.T) {
 		}
 	})
 }
+
+// No wait is long enough for a ping. One that runs out must not end the suspicion of its member.
+func TestShortWaitsLeaveAHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := hanging(t, 3)
+		work := func(context.Context, int64) error { return nil }
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); !is(err, ErrTimeout) {
+			t.Errorf("the first ended with %v", err)
+		}
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); err != nil {
+			t.Errorf("the second ended with %v", err)
+		}
+	})
+}

@@ -169,7 +169,7 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 }
 
 // hurry has endpoints that are down try again to connect, instead of waiting for
-// their turn: a call is about to repeat itself.
+// their turn: a call has failed.
 func (p *endpoints) hurry() {
 	now := p.since()
 	for _, e := range p.snapshot() {

@@ -114,8 +114,10 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 			return nil
 		}
 		cut := limited.Err() != nil
+		if !cut {
+			c.endpoints.hurry() // for the repeat, or else for the next call
+		}
 		if !cut && s.again(f) {
-			c.endpoints.hurry()
 			pause(limited, c.clock, s.pause(x))
 			s.free = false
 			if limited.Err() == nil {

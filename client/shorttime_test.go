@@ -85,3 +85,25 @@ func TestShortWaitsLeaveAHungLeader(t *testing.T) {
 		}
 	})
 }
+
+// gRPC's pauses between connects grow. A client without retries must shorten them, too.
+func TestHoldWithoutRetriesOutlastsAnOutage(t *testing.T) {
+	for range 3 { // the pauses are random
+		synctest.Test(t, func(t *testing.T) {
+			const ttl = 10 * time.Second
+			f := newFleet(t)
+			m := f.member(n1, nil)
+			err := Do(t.Context(), f.client(fewRetries(0), n1), "l", func(context.Context, int64) error {
+				time.Sleep(grantedTTL + ttl/3 - time.Millisecond) // just before a renewal
+				m.stop()
+				time.Sleep(ttl * 48 / 100)
+				f.member(n1, nil)
+				time.Sleep(ttl)
+				return nil
+			}, WithTTL(ttl))
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

@@ -71,3 +71,39 @@ func TestAShortCallSuspectsAHungLeader(t *testing.T) {
 		}
 	})
 }
+
+// No wait is long enough for a ping. One that runs out must not end the suspicion of its member.
+func TestShortWaitsLeaveAHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := hanging(t, 3)
+		work := func(context.Context, int64) error { return nil }
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); !is(err, ErrTimeout) {
+			t.Errorf("the first ended with %v", err)
+		}
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); err != nil {
+			t.Errorf("the second ended with %v", err)
+		}
+	})
+}
+
+// gRPC's pauses between connects grow. A client without retries must shorten them, too.
+func TestHoldWithoutRetriesOutlastsAnOutage(t *testing.T) {
+	for range 3 { // the pauses are random
+		synctest.Test(t, func(t *testing.T) {
+			const ttl = 10 * time.Second
+			f := newFleet(t)
+			m := f.member(n1, nil)
+			err := Do(t.Context(), f.client(fewRetries(0), n1), "l", func(context.Context, int64) error {
+				time.Sleep(grantedTTL + ttl/3 - time.Millisecond) // just before a renewal
+				m.stop()
+				time.Sleep(ttl * 48 / 100)
+				f.member(n1, nil)
+				time.Sleep(ttl)
+				return nil
+			}, WithTTL(ttl))
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

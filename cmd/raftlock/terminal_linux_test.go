@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -197,4 +199,87 @@ func TestLockTellsHolder(t *testing.T) {
 	if code := first.end(); code != exitSignal+int(unix.SIGTERM) {
 		t.Errorf("exit code %d", code)
 	}
+}
+
+// atPrompt starts an interactive shell in a directory with the file script.
+func atPrompt(t *testing.T, script string) (term *terminal, dir string) {
+	t.Helper()
+	term, dir = newTerminal(t), t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "script"), []byte(script), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	shell := newFleet(t, 1, nil).raftlock()
+	shell.Env = append(shell.Env, "PS1=prompt> ", "RAFTLOCK="+shell.Path, "ENV=", "RAFTLOCK_TTL=1h")
+	shell.Path, shell.Args, shell.Dir = "/bin/sh", []string{"sh", "-i"}, dir
+	term.run(shell)
+	term.sees("prompt> ")
+	return term, dir
+}
+
+// pidIn is the number in a file, 0 until it is written.
+func pidIn(file string) int {
+	text, _ := os.ReadFile(file)
+	pid, _ := strconv.Atoi(strings.TrimSpace(string(text)))
+	return pid
+}
+
+// stoppedIn waits until the process whose number is in a file is stopped, and returns the number.
+func stoppedIn(t *testing.T, file string) (pid int) {
+	t.Helper()
+	eventually(t, "the process is stopped", func() bool {
+		pid = pidIn(file)
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		return bytes.Contains(stat, []byte(") T "))
+	})
+	return pid
+}
+
+// The whole job must stop: the fg of bash continues only a job that it has seen stop.
+func TestLockReadsInABackgroundScript(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `echo $$ >pid; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
+	term.types("sh script &\n")
+	stoppedIn(t, filepath.Join(dir, "pid"))
+	term.types("fg\nword\n")
+	term.sees("got=word")
+	term.sees("code=0")
+}
+
+func TestNestedLocksInAScriptGetTheTerminal(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- $RAFTLOCK lock b -- sh -c 'read x; echo got=$x'; echo code=$?`)
+	term.types("sh script\nword\n")
+	term.sees("got=word")
+	term.sees("code=0")
+}
+
+// The command has given the terminal to a job, and dies before it takes it back.
+func TestLockTakesTheTerminalBackFromAJob(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'read x; set -m; sh -c "kill -KILL $$; exec sleep 60"; :'
+echo code=$?; read x; echo got=$x`)
+	term.types("sh script\nfirst\n")
+	term.sees("code=137")
+	term.types("second\n")
+	term.sees("got=second")
+}
+
+// Somebody stops the command of a background script, and continues it, as cpulimit does.
+func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'trap : USR1 USR2; echo $PPID >parent; echo $$ >pid; kill -STOP $$; :'; echo code=$?`)
+	term.types("sh script &\n")
+	pid := stoppedIn(t, filepath.Join(dir, "pid"))
+	parent := pidIn(filepath.Join(dir, "parent"))
+	pending := 0
+	for _, sig := range []unix.Signal{unix.SIGUSR1, unix.SIGUSR2} { // meanwhile, raftlock sees the stop
+		send(t, parent, sig)
+		pending |= 1 << (sig - 1)
+		eventually(t, "raftlock passes a signal on", func() bool {
+			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+			return bytes.Contains(status, fmt.Appendf(nil, "ShdPnd:\t%016x", pending))
+		})
+	}
+	send(t, pid, unix.SIGCONT)
+	term.sees("code=0")
 }

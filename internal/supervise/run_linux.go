@@ -315,7 +315,9 @@ func (s *supervisor) leaveTerminal(restore bool) {
 		return
 	}
 	defer s.tty.close()
-	if s.handed && s.tty.foreground() == s.child.pid {
+	// A job of the command may have died with the terminal: then its group is empty.
+	foreground := s.tty.foreground()
+	if s.handed && (foreground == s.child.pid || errors.Is(unix.Kill(-foreground, 0), unix.ESRCH)) {
 		_ = s.tty.give(s.tty.own) // it is gone, then
 		if restore {
 			s.tty.restore()
@@ -354,10 +356,14 @@ func (s *supervisor) stopped(by unix.Signal) {
 		return
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
-	if foreground == s.tty.own && (by == unix.SIGTTIN || by == unix.SIGTTOU) {
+	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
+	if foreground == s.tty.own && forTerminal {
 		s.handed = true // it wants the terminal, and we do not
 		s.resume()
 		return
+	}
+	if !mine && by == unix.SIGSTOP && s.tty.own != os.Getpid() {
+		return // no shell would see us stop, and whoever continues the command would not continue us
 	}
 	if foreground == s.child.pid && s.tty.give(s.tty.own) != nil {
 		return
@@ -367,6 +373,17 @@ func (s *supervisor) stopped(by unix.Signal) {
 		s.resume() // nobody could continue us
 		return
 	}
+	if !mine && forTerminal {
+		// As the kernel would do without us: a shell continues only a job that has stopped as a
+		// whole, and an outer supervisor hands over the terminal only for these signals.
+		_ = unix.Kill(0, by)
+		return
+	}
+	s.suspend(table, mine)
+}
+
+// suspend stops this process, and the rest of its job if that is in the foreground.
+func (s *supervisor) suspend(table map[int]process, mine bool) {
 	if s.Notice != nil && mine {
 		left := s.termAt().Sub(Now()).Truncate(time.Second)
 		s.Notice(fmt.Sprintf("stopped, and renewing nothing; if it is not continued within %v, the lock is lost and the command ended", left))

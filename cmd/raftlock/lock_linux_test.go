@@ -497,3 +497,29 @@ func TestLockTakenAway(t *testing.T) {
 		}
 	}
 }
+
+// A waiter hears of its grant late. The watchdog must not end the command before the first renewal is due.
+func TestLateGrantIsRenewedAtOnce(t *testing.T) {
+	w := newWitness(late{}, time.Hour, "a")
+	held, err := client.Hold(t.Context(), w, "a", client.WithTTL(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left := w.first().Sub(supervise.Now()); left < 50*time.Minute {
+		t.Errorf("the command starts with %v left", left)
+	}
+	if err := held.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// late is a client whose grants arrive when half of their time is over.
+type late struct{ granting }
+
+func (late) Acquire(_ context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return &client.AcquireResult{Acquired: true, Lock: &client.Lock{Version: 1, ExpiresAt: time.Now().Add(req.TTL / 2)}}, nil
+}
+
+func (late) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return &client.ReleaseResult{Released: true}, nil
+}

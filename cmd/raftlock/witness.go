@@ -58,8 +58,24 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 	res, err := w.Client.Acquire(ctx, req)
 	if err == nil && res.Acquired && res.Lock != nil {
 		w.note(req.LockID, ends(res.Lock))
+		w.refresh(ctx, req, res.Lock)
 	}
 	return res, err
+}
+
+// refresh renews a grant that has come late. The hold would do that after a third of what
+// is left, and the watchdog may end the command before then.
+func (w *witness) refresh(ctx context.Context, req *client.AcquireRequest, lock *client.Lock) {
+	left := time.Until(lock.ExpiresAt)
+	if !w.has(req.LockID) || left <= 0 || left >= w.ttl-w.ttl/10 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, left/2)
+	defer cancel()
+	res, err := w.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: lock.Version, NewTTL: w.ttl})
+	if err == nil && res.Renewed && res.Lock != nil { // otherwise the hold tries again
+		lock.ExpiresAt = res.Lock.ExpiresAt
+	}
 }
 
 // Renew implements client.RaftLockClient.

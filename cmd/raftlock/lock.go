@@ -268,10 +268,13 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		var sig os.Signal
 		select {
 		case err := <-done:
-			if err != nil {
-				return l.notAcquired(s.cmd.Context(), s.witness, err)
+			if err == nil {
+				return nil
 			}
-			return nil
+			if err = l.notAcquired(s.cmd.Context(), s.witness, err); s.cmd.Context().Err() != nil {
+				return l.interrupted(nil, s.signals) // the signal may have ended a question to the cluster
+			}
+			return err
 		case sig = <-s.signals:
 		case <-interrupted:
 		case <-told.C:
@@ -467,6 +470,9 @@ func code(n int) error {
 // dieOf ends this process by a signal that both it and its command got, so that
 // a shell ends the script that it is in, as it would without us.
 func dieOf(sig syscall.Signal) {
+	if os.Getpid() == 1 {
+		return // a container's first process cannot die of its own signal, and Go would exit with 2
+	}
 	signal.Reset(sig)
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Signal(sig) // where it cannot, there is the exit code

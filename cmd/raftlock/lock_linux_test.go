@@ -498,6 +498,32 @@ func TestLockTakenAway(t *testing.T) {
 	}
 }
 
+// The signal comes while raftlock asks whether the cluster is there. Nobody has said that the lock is held.
+func TestSignalAfterATimeout(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	l, cmd := &locking{name: "a", wait: time.Second}, lockCommand()
+	cmd.SetContext(ctx)
+	s := &invocation{cmd: cmd, signals: make(chan os.Signal, 1)}
+	s.witness = newWitness(interrupting{signal: func() { s.signals <- unix.SIGTERM; cancel() }}, time.Minute, "a")
+	err := l.acquire(s, func(context.Context) error { return client.ErrTimeout })
+	if code := report(ctx, err, "raftlock lock", true, io.Discard); code != exitSignal+int(unix.SIGTERM) {
+		t.Errorf("exit code %d: %v", code, err)
+	}
+}
+
+// interrupting is a client whose look at a lock meets a signal.
+type interrupting struct {
+	client.Client
+	signal func()
+}
+
+func (i interrupting) GetLockInfo(ctx context.Context, _ *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	i.signal()
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
 // A waiter hears of its grant late. The watchdog must not end the command before the first renewal is due.
 func TestLateGrantIsRenewedAtOnce(t *testing.T) {
 	w := newWitness(late{}, time.Hour, "a")
@@ -522,4 +548,19 @@ func (late) Acquire(_ context.Context, req *client.AcquireRequest) (*client.Acqu
 
 func (late) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	return &client.ReleaseResult{Released: true}, nil
+}
+
+// In a container, raftlock may be process 1. The kernel then drops a signal that would end it.
+func TestInterruptOfTheFirstProcess(t *testing.T) {
+	t.Parallel()
+	unshare := []string{"unshare", "--pid", "--fork", "--mount-proc"}
+	probe := exec.Command(unshare[0], append(unshare[1:], "true")...)
+	if err := probe.Run(); err != nil {
+		t.Skip("only root can make a PID namespace: ", err)
+	}
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "kill -INT 1; exec sleep 60")
+	p.Path, p.Args = probe.Path, append(unshare, p.Args...)
+	if code := p.run(); code != exitInterrupted {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
 }

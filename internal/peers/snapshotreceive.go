@@ -118,13 +118,19 @@ func (p *Peers) takeOffer(s *snapshotReceiver) error {
 	return nil
 }
 
-// checkOffer refuses what a leader of the past offers.
+// checkOffer refuses what a leader of the past offers. It also refuses a further snapshot
+// while one waits for the disk: each of them is a whole table in memory.
 func (p *Peers) checkOffer(m *raftpb.Message) error {
-	term, err := loop.LookInOrder(p.loop, func(r *replica.Replica) uint64 { return r.Status().Term })
-	if err == nil && m.GetTerm() < term {
-		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), term)
+	st, err := loop.LookInOrder(p.loop, (*replica.Replica).Status)
+	switch {
+	case err != nil:
+		return err
+	case m.GetTerm() < st.Term:
+		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
+	case st.Installing && m.GetSnapshot().GetMetadata().GetIndex() > st.Commit:
+		return bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")
 	}
-	return err
+	return nil
 }
 
 func (p *Peers) receiveState(s *snapshotReceiver, meta *raftpb.SnapshotMetadata) (*fsm.Loaded, error) {

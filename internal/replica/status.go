@@ -25,6 +25,7 @@ type Status struct {
 	// ReachesLeader: this follower can forward calls.
 	ReachesLeader bool
 	DiskHangs     bool
+	Installing    bool // a snapshot of the leader waits for the disk
 
 	Commit, Applied uint64
 	Roster          *membership.Roster // the members as of applied
@@ -45,7 +46,7 @@ func (r *Replica) Status() Status {
 		Term: r.term, Lead: r.lead, Role: r.role,
 		Starting: r.leader.stage == leaderStarting && r.leader.start.proposed,
 		Serving:  r.leader.serving(), HandingOver: r.leader.handingOver,
-		ReachesLeader: r.links.takesCalls(r.lead), DiskHangs: r.disk.hangs,
+		ReachesLeader: r.links.takesCalls(r.lead), DiskHangs: r.disk.hangs, Installing: len(r.snapshots.arriving) > 0,
 		Commit: r.commit, Applied: r.applied, Roster: r.roster, Conf: r.conf,
 		Pending: r.intake.pending(), Waiters: len(r.waiters.attached),
 		Forwarded: len(r.waiters.forwarded), AtLeader: len(r.forwards.calls),

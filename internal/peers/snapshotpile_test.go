@@ -1,0 +1,84 @@
+package peers_test
+
+import (
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/memnet"
+)
+
+// stuckLog is a disk whose log hangs when it installs a snapshot. Other files still work.
+type stuckLog struct {
+	*raftlock.MemoryStorage
+	mended chan struct{}
+	files  atomic.Int32 // snapshots that were begun
+}
+
+func (d *stuckLog) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
+	d.files.Add(1)
+	return d.MemoryStorage.CreateSnapshot(meta)
+}
+
+func (d *stuckLog) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.HardState) error {
+	<-d.mended
+	return d.MemoryStorage.InstallSnapshot(meta, hard)
+}
+
+// A snapshot stays in memory as a whole table until it is installed. A member whose log
+// hangs must not collect one for each snapshot that its leader takes.
+func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		network, mended := memnet.New(), make(chan struct{})
+		names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
+		nodes, disks := map[string]*raftlock.Node{}, map[string]*stuckLog{}
+		for name := range names {
+			disks[name] = &stuckLog{MemoryStorage: raftlock.NewMemoryStorage(), mended: mended}
+			n, err := raftlock.Open(raftlock.Config{
+				Name: name, InitialCluster: names, Logger: slog.New(slog.DiscardHandler), Storage: disks[name],
+				Transport: network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			nodes[name] = n
+			defer n.Close()
+		}
+		for _, n := range nodes {
+			<-n.Ready()
+		}
+		leader, _ := nodes["n1"].Leader()
+		behind := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[leader]
+		write := func() {
+			for i := range 50 {
+				req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i%2), ClientID: "me", TTL: time.Hour}
+				if _, err := nodes[leader].Client().Acquire(t.Context(), req); err != nil {
+					t.Error(err)
+				}
+			}
+			time.Sleep(3 * time.Second)
+		}
+		network.Isolate(behind)
+		write()
+		network.Rejoin(behind)
+		for range 10 {
+			write()
+		}
+		if got := disks[behind].files.Load(); got != 1 {
+			t.Errorf("%d snapshots wait to be installed, want 1", got)
+		}
+
+		close(mended)
+		time.Sleep(2 * time.Minute)
+		index, want, _ := nodes[leader].StateHash(t.Context())
+		if at, got, err := nodes[behind].StateHash(t.Context()); err != nil || at != index || got != want {
+			t.Errorf("it has the table %x at %d, the leader %x at %d: %v", got, at, want, index, err)
+		}
+	})
+}

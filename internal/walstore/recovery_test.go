@@ -457,3 +457,37 @@ func TestCommitEndsWithItsContext(t *testing.T) {
 	storagetest.Commit(t, s, storagetest.Meta(3, 2), "state")
 	must(t, s.SaveSnapshot(storagetest.Meta(3, 2)))
 }
+
+// A segment is named after the last entry before it, which a new leader may replace. So a
+// later segment can have a lower name, and a crash can leave the higher one as the first.
+func TestCrashWhileSegmentsWithFallingNamesAreRemoved(t *testing.T) {
+	dir := testsize.MemoryDir(t)
+	must(t, storagetest.Started(t, diskAt(dir)).Close())
+	s := open(t, dir)
+	defer s.Close()
+	_, err := s.Load()
+	must(t, err)
+	large := strings.Repeat("x", 256<<10) // ends its segment
+	must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a", "b", "c", "d", large)))
+	must(t, s.Append(storagetest.Hard(3, 7, 1), storagetest.Entries(3, 2, large)))
+	must(t, s.Append(storagetest.Hard(3, 7, 4), storagetest.Entries(3, 3, "e", "f")))
+	crashes := 0
+	s.trace = func(step string) {
+		if !strings.HasSuffix(step, ".wal") {
+			return
+		}
+		crashes++
+		crashed := filepath.Join(testsize.MemoryDir(t), "d")
+		copyDir(t, dir, crashed)
+		if found, err := tryLoad(t, crashed); err != nil || found.Snapshot.GetIndex() != 4 {
+			t.Errorf("after %q it stands on %v, %v", step, found.Snapshot, err)
+		}
+	}
+	for index := uint64(3); index <= 4; index++ {
+		storagetest.Commit(t, s, storagetest.Meta(index, 3), "own")
+		must(t, s.SaveSnapshot(storagetest.Meta(index, 3)))
+	}
+	if crashes != 2 {
+		t.Errorf("%d segments were removed, want 2", crashes)
+	}
+}

@@ -27,7 +27,7 @@ type scan struct {
 	marks  []mark // the snapshots that the log names, rising; those before an installed one are gone
 	born   *mark  // the first state, of a log that begins with it; nil otherwise
 
-	first   uint64 // index in the first segment's name
+	first   uint64 // the lowest index in a segment's name; names fall where entries were replaced
 	seq     uint64 // of this segment
 	begins  bool   // this segment is the first one that there is
 	crc     uint32 // running
@@ -81,6 +81,7 @@ func scanLog(dir string) (*scan, error) {
 		case seg.index == 0 || seg.index > s.top+1:
 			return nil, corruptFile(seg.path, "begins with entry %d by its name, the highest before it is %d", seg.index, s.top)
 		}
+		s.first = min(s.first, seg.index)
 		s.seq, s.begins = seg.seq, i == 0
 		if err := s.segment(seg.path, buf, i == len(segments)-1); err != nil {
 			return nil, err

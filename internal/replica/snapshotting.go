@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
@@ -47,7 +48,8 @@ func (r *Replica) freeze() (*TakenSnapshot, error) {
 		return nil, fmt.Errorf("term of entry %d: %w", r.applied, err)
 	}
 	header := snapshot.Header{
-		Format: r.newestApplied, Cluster: r.cfg.Cluster, Index: r.applied, Term: term,
+		Format:  max(r.newestApplied, command.OldestFormat), // raft's empty entries have none
+		Cluster: r.cfg.Cluster, Index: r.applied, Term: term,
 		Conf: snapshot.ConfOf(r.conf), Members: *r.roster, StampTerm: r.stampTerm,
 	}
 	return &TakenSnapshot{Header: header, view: r.table.View(), total: r.snapshots.policy.total}, nil

@@ -392,3 +392,29 @@ func TestSnapshotsGoOnWhenTheTickCounterWraps(t *testing.T) {
 		t.Error("a failed snapshot is not tried again")
 	}
 }
+
+// Leaders that all fail before their first entry leave a log of raft's empty entries.
+// Enough of them make a snapshot due, and a member must be able to start from it.
+func TestSnapshotOfOnlyEmptyEntriesCanBeRead(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	n.cut = true
+	if err := n.log.Append(entriesOf(1, 2, 30)); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.log.SetHardState(&raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(30))}); err != nil {
+		t.Fatal(err)
+	}
+	l.boot(n)
+	taken, err := n.r.freeze()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file bytes.Buffer
+	if err := taken.view.WriteSnapshot(&file, taken.Header); err != nil {
+		t.Fatal(err)
+	}
+	if header, err := NewTable().Restore(&file); err != nil || header.Index != 30 {
+		t.Errorf("read back as %+v, %v", header, err)
+	}
+}

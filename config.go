@@ -90,7 +90,8 @@ type Limits struct {
 	// wait in a queue does not count. Renewals, releases and cancels have as many
 	// places of their own, and so have repeated acquires. Default 65 536, at most
 	// 1 million; and 64 MiB of commands of each of the three kinds. As many
-	// calls of GetLocks may wait for changes.
+	// calls of GetLocks may wait for changes. The calls that share a waiter, beyond two
+	// for each, have the same limits; more fail with client.ErrWaitQueueFull.
 	Pending int
 }
 

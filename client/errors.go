@@ -36,8 +36,8 @@ var (
 	ErrInvalidTTL = errors.New("invalid TTL value")
 
 	// ErrWaitQueueFull is returned by Acquire with Wait and by EnqueueWaiter
-	// when the queue of the lock takes no more waiters. Nothing was changed; a
-	// retry after a pause is safe.
+	// when the queue of the lock takes no more waiters, or too many calls share
+	// this waiter. Nothing was changed; a retry after a pause is safe.
 	ErrWaitQueueFull = errors.New("wait queue is full")
 
 	// ErrNotWaiting is returned by CancelWait when the caller is not in the

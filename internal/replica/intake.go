@@ -33,6 +33,8 @@ func (l *load) add(c *Call, sign int) {
 	l.bytes += sign * c.Cmd.Size()
 }
 
+func (l *load) full(limit int) bool { return l.calls >= limit || l.bytes >= maxPendingBytes }
+
 func laneOf(c *Call) lane {
 	switch c.Cmd.Kind {
 	case command.Acquire, command.Enqueue:
@@ -62,7 +64,7 @@ func (in *intake) admit(c *Call, limit int) bool {
 		return true
 	}
 	load := &in.load[c.lane]
-	if load.calls >= limit || load.bytes >= maxPendingBytes {
+	if load.full(limit) {
 		return false
 	}
 	load.add(c, 1)

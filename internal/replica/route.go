@@ -54,6 +54,11 @@ func (r *Replica) enqueue(c *Call) {
 		r.answer(c, Reply{Failure: failure.Paused(left)})
 	case c.Cmd.Share.IsSet() && !r.takesShares():
 		r.refuseShare(c)
+	case r.waiters.refuses(c, r.cfg.Limits.Pending):
+		// Not Overloaded: a repeated wait would stay in its member's memory, and try again.
+		full := command.Result{Code: pb.ErrorCode_WAIT_QUEUE_FULL, Limit: freeCalls}
+		full.Lock.ID = c.Cmd.Lock
+		r.answer(c, Reply{Result: full})
 	case c.Read != readNone || r.asksFirst(c):
 		r.reads.add(c)
 	default:

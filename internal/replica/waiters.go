@@ -16,6 +16,19 @@ type waiters struct {
 	attached map[uint64]*attachment // by the waiter's number
 	// forwarded are other members' calls that may wait. Their members can cancel them.
 	forwarded map[forwardedID]*Call
+
+	extra   load             // the calls of each waiter beyond freeCalls
+	crowded map[waiterID]int // how many waiters of that name have freeCalls calls, or more
+}
+
+// freeCalls is how many calls a waiter may always have: one, and its repeat after a lost
+// connection. The table counts a waiter once, so further calls need a limit of their own.
+const freeCalls = 2
+
+// waiterID is what a call knows of its waiter before it is applied.
+type waiterID struct {
+	lock string
+	id   command.Caller
 }
 
 // attachment is a waiter of the table, with the calls that wait for it. Calls of one
@@ -31,7 +44,25 @@ type attachment struct {
 type forwardedID struct{ member, id uint64 }
 
 func newWaiters() waiters {
-	return waiters{attached: map[uint64]*attachment{}, forwarded: map[forwardedID]*Call{}}
+	return waiters{attached: map[uint64]*attachment{}, forwarded: map[forwardedID]*Call{}, crowded: map[waiterID]int{}}
+}
+
+// refuses reports whether a call would be an extra one of its waiter, with no room for it.
+func (w *waiters) refuses(c *Call, limit int) bool {
+	return c.waits() && w.extra.full(limit) && w.crowded[waiterID{c.Cmd.Lock, c.Cmd.Caller()}] > 0
+}
+
+// count counts the call in a slot of a waiter in, or out with a sign of -1.
+func (w *waiters) count(a *attachment, slot, sign int) {
+	switch {
+	case slot >= freeCalls:
+		w.extra.add(a.calls[slot], sign)
+	case slot == freeCalls-1:
+		key := waiterID{a.lock, a.id}
+		if w.crowded[key] += sign; w.crowded[key] == 0 {
+			delete(w.crowded, key)
+		}
+	}
 }
 
 // attach keeps a call whose command got res, a place in a queue.
@@ -43,6 +74,7 @@ func (w *waiters) attach(c *Call, res *command.Result) {
 	a := w.attached[res.Waiter]
 	c.stage, c.waiter, c.slot = stageAttached, res.Waiter, len(a.calls)
 	a.calls = append(a.calls, c)
+	w.count(a, c.slot, 1)
 }
 
 // claim notes a newer claim on a waiter. False means that no call waits for it.
@@ -60,7 +92,10 @@ func (w *waiters) unattach(c *Call) (orphan *attachment) {
 	w.forget(c)
 	c.stage = stageNone
 	last := len(a.calls) - 1 // the last call moves into the gap: thousands may leave in one turn
+	w.count(a, c.slot, -1)
 	a.calls[c.slot], a.calls[last].slot = a.calls[last], c.slot
+	w.count(a, c.slot, 1)
+	w.count(a, last, -1)
 	a.calls = slices.Delete(a.calls, last, last+1)
 	if len(a.calls) > 0 {
 		return nil
@@ -76,6 +111,9 @@ func (w *waiters) end(waiter uint64) []*Call {
 		return nil
 	}
 	delete(w.attached, waiter)
+	for slot := range a.calls {
+		w.count(a, slot, -1)
+	}
 	return a.calls
 }
 

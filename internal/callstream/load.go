@@ -2,6 +2,7 @@ package callstream
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 
 	"google.golang.org/grpc/peer"
@@ -28,14 +29,17 @@ type connection struct {
 
 // connect counts a stream in, until disconnect is called.
 func (s *Server) connect(ctx context.Context) (_ *connection, disconnect func()) {
-	var from string
+	var from any
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
+		if socket, ok := p.Addr.(*net.UnixAddr); ok {
+			from = socket // all have the same name, but each connection has its own pointer
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.connections == nil {
-		s.connections = map[string]*connection{}
+		s.connections = map[any]*connection{}
 	}
 	c := s.connections[from]
 	if c == nil {

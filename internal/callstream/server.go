@@ -52,7 +52,7 @@ type Server struct {
 	load // of all streams
 
 	mu          sync.Mutex
-	connections map[string]*connection // by the client's address
+	connections map[any]*connection // by the client's address
 }
 
 // session is one stream. The reader never waits for a call or for the writer, so a renewal

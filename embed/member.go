@@ -224,6 +224,9 @@ func (m *Member) ClientAddr() string {
 // afterwards. What the host should set on it, so that clients that ping every
 // 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
 // PermitWithoutStream: true}. An instance that is no member registers nothing.
+//
+// The member cannot limit the connections, open calls or unread answers of that server.
+// A hostile client can fill its memory, so let only your programs connect.
 func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
 	if m.IsMember() {
 		m.service.Register(registrar)

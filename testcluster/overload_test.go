@@ -176,3 +176,32 @@ func (s *storm) note(t *testing.T, err error) {
 		t.Errorf("a call ended with %v", err)
 	}
 }
+
+// The member asks the table to end each grant whose caller has gone. Those requests must
+// not take the places of renewals.
+func TestAbandonedGrantsLeaveRenewalsTheirPlaces(t *testing.T) {
+	const pending, write = 16, 4 * tick
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.ClientOn(c.Leader())
+		held := hold(t, cl, "held", "me")
+		for i := range 3 {
+			c.DelayDisk(i, write, 0)
+		}
+		var calls sync.WaitGroup
+		impatient := limit(t, tick) // it ends before they are committed
+		for i := range pending {
+			calls.Go(func() {
+				_, _ = cl.Acquire(impatient, &client.AcquireRequest{LockID: fmt.Sprint("new", i), ClientID: "gone"}) // any outcome will do
+			})
+		}
+		for range pending - 1 {
+			time.Sleep(tick)
+			calls.Go(func() {
+				if _, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "held", ClientID: "me", Version: held.Version, NewTTL: longTTL}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		calls.Wait()
+	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
+}

@@ -14,10 +14,11 @@ type intake struct {
 type lane uint8
 
 const (
-	laneNormal lane = iota // acquires, enqueues, listings
-	laneAgain              // repeated acquires, which may claim a wait or a grant; withdrawals; single reads
-	laneUrgent             // renewals, releases, cancels; changes of the members
-	laneNone               // the replica's own calls; no limit
+	laneNormal  lane = iota // acquires, enqueues, listings
+	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals; single reads
+	laneUrgent              // renewals, releases, cancels; changes of the members
+	laneUnheard             // requests to end grants whose callers have gone
+	laneNone                // the replica's own calls; no limit
 	lanes
 )
 
@@ -42,8 +43,10 @@ func laneOf(c *Call) lane {
 		return laneNormal
 	case command.Withdraw:
 		return laneAgain // thousands come at once when callers give up
-	case command.Release, command.Renew, command.Cancel, command.Abandon, command.Detach:
+	case command.Release, command.Renew, command.Cancel, command.Abandon:
 		return laneUrgent
+	case command.Detach:
+		return laneUnheard // there may be one for each acquire
 	}
 	switch c.Read {
 	case readNone:

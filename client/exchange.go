@@ -48,6 +48,7 @@ type course struct {
 	redirects int
 	free      bool     // the next pass does not count
 	unsure    bool     // an attempt may have been applied, of this call or, as it is numbered, of one before
+	shortWait bool     // the cluster's longest wait is shorter than defaultWait
 	reasons   []reason // of the last pass
 }
 
@@ -112,6 +113,9 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 		if f == nil {
 			x.unsure = s.unsure
 			return nil
+		}
+		if s.guessedTooLong(x, f) {
+			continue
 		}
 		cut := limited.Err() != nil
 		if !cut && s.again(f) {
@@ -256,10 +260,20 @@ func (c *remote) leftOfWait(x *exchange, s *course) time.Duration {
 	switch {
 	case x.timeout > 0:
 		return max(x.timeout-waited, minWait)
-	case waited < defaultWait:
+	case waited < defaultWait && !s.shortWait:
 		return defaultWait - waited
 	}
-	return x.timeout // the cluster's default is longer than the usual one
+	return x.timeout // the cluster's default is not the usual one
+}
+
+// guessedTooLong reports whether the cluster has refused what leftOfWait took for the rest of
+// its default wait. The next attempts ask for the default itself.
+func (s *course) guessedTooLong(x *exchange, f *failure) bool {
+	if s.shortWait || x.timeout != 0 || f.details["field"] != "wait_timeout" {
+		return false
+	}
+	s.shortWait = true
+	return true
 }
 
 // share bounds one attempt, so that a member that has stopped does not cost the

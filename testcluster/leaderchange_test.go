@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -188,4 +189,18 @@ func TestNegativeWaitIsRefusedOverALostLeader(t *testing.T) {
 			t.Errorf("the error is %v", got.err)
 		}
 	})
+}
+
+// A remote client does not know the cluster's default wait, or its longest one.
+func TestDefaultWaitOfAClusterWithShortWaitsSurvivesItsLeader(t *testing.T) {
+	const wait = 3 * time.Second
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := streaming(t, remote(t, c, nil, 0, 1, 2))
+		hold(t, cl, "a", "holder")
+		time.AfterFunc(time.Second, func() { c.CrashLeader() })
+		begun := time.Now()
+		_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "next", RequestID: "r", Wait: true})
+		wantError(t, err, client.ErrTimeout, pb.ErrorCode_TIMEOUT, "outcome", "not_acquired")
+		within(t, "the wait", time.Since(begun), wait, wait+time.Second)
+	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultWait: wait, MaxWait: wait}))
 }

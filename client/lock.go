@@ -130,7 +130,8 @@ type LockFilter struct {
 	// OnlyContested leaves out locks that nobody waits for.
 	OnlyContested bool
 
-	// ExpiresBefore selects locks that end at this time or sooner.
+	// ExpiresBefore selects locks that end at this time or sooner. Over the network,
+	// the member's wall clock decides, also for ExpiresAfter.
 	ExpiresBefore *time.Time
 
 	// ExpiresAfter selects locks that end at this time or later.

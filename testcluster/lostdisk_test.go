@@ -202,3 +202,43 @@ func TestNewcomerThatIsSlowToDialIsAdmitted(t *testing.T) {
 		votes(t, c, 3)
 	})
 }
+
+// Two of four members are replaced, and a power cut takes the commit of the second change.
+// The other two are no majority of the names, but of the voters. So the newcomer waits.
+func TestNewcomerWaitsForAMajorityOfTheVoters(t *testing.T) {
+	bubble(t, 4, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		for i := range 4 {
+			c.DelayDisk(i, 5*time.Millisecond, 0)
+		}
+		for _, lost := range []int{2, 3} {
+			c.LoseDisk(lost)
+			replace(t, c, 0, lost)
+		}
+		c.Crash(0)
+		c.Crash(1)
+		c.Cut(1, 0)
+		for i := range 4 {
+			c.Restart(i)
+		}
+		time.Sleep(15 * time.Second)
+		lives(t, c, 2, 3)
+		c.Heal()
+		votes(t, c, 4)
+	})
+}
+
+// Two of four disks are lost, and nobody was replaced. No leader can come, so waiting is useless.
+func TestEmptiedMembersEndIfHalfOfTheVotersAreLost(t *testing.T) {
+	bubble(t, 4, func(t *testing.T, c *testcluster.Cluster) {
+		c.LoseDisk(2)
+		c.LoseDisk(3)
+		c.Restart(2)
+		c.Restart(3)
+		for _, lost := range []int{2, 3} {
+			if err := over(t, c.Node(lost)); !errors.Is(err, raftlock.ErrDiskLost) {
+				t.Errorf("%s has ended with %v", name(lost), err)
+			}
+		}
+	})
+}

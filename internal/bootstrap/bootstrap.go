@@ -261,7 +261,8 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 	mine := a.Identity()
 	met, answers := map[string]Hello{}, map[string]Hello{}
 	var missing []string
-	vacant, doubters := false, 0
+	var doubts []*Refusal
+	vacant := false
 	var lost, unsure error
 	names := a.hello.Initial
 	if mine.Members != nil {
@@ -278,7 +279,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 			lost = err // unless another one knows better
 		case errors.Is(err, errUnsure):
 			unsure = fmt.Errorf("%w: %w", membership.ErrDiskLost, err)
-			doubters++
+			doubts = append(doubts, theirs.Refusal)
 		case errors.Is(err, ErrVacant):
 			vacant = true
 		case err != nil && !isServedBy(&mine, &theirs):
@@ -294,8 +295,8 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return errNotYet // who does not know of the place is behind
 	case lost != nil:
 		return lost
-	case doubters > len(names)/2:
-		return errNotYet // they are a majority, and will know when they have a leader
+	case areMajority(doubts, len(names)):
+		return errNotYet // they will know when they have a leader
 	case unsure != nil && a.allEmpty(missing):
 		return unsure // there is nobody left who could know better
 	}
@@ -309,6 +310,18 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return errNotYet
 	}
 	return a.form(mine, met)
+}
+
+// areMajority reports whether the members that have refused may be enough to elect a leader.
+// There can be fewer voters than names: a member that was replaced does not vote at first.
+func areMajority(refusals []*Refusal, names int) bool {
+	voters := names
+	for _, r := range refusals {
+		if r.Voters > 0 {
+			voters = min(voters, r.Voters)
+		}
+	}
+	return len(refusals) > voters/2
 }
 
 // isServedBy reports whether a peer has started in this member's cluster, and knows this

@@ -72,7 +72,10 @@ type Refusal struct {
 	Vacant bool `json:"vacant,omitempty"`
 	// Unsure: no majority has confirmed DiskLost. A place may have been made for it
 	// since, of which the one who refuses has not heard.
-	Unsure bool   `json:"unsure,omitempty"`
+	Unsure bool `json:"unsure,omitempty"`
+	// Voters comes with Unsure: how many members vote, as far as the one who refuses knows.
+	// It is 0 if that is unknown, and from older builds.
+	Voters int    `json:"voters,omitempty"`
 	Text   string `json:"text"`
 }
 

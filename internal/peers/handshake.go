@@ -260,6 +260,9 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 			r.Unsure = true // this member may be behind, and the place may be empty again
 		}
 	}
+	if r := answer.Refusal; r != nil && r.Unsure {
+		r.Voters = p.directory.Load().roster.Voters()
+	}
 	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
 		answer.Addresses = p.addresses()
 	}

@@ -19,4 +19,6 @@
 //   - The peer first asks a majority: the member may have been replaced meanwhile.
 //   - A member ends as a second cluster only if it is alone (isSplitFrom). If both clusters have
 //     several members, nothing tells which is the second. A wrong address must not stop a cluster.
+//   - Only in that case does a member believe a peer that has dialed it. A wiped founder knows
+//     no other member. If it ignored strangers, it would go on granting locks that are held.
 package bootstrap

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +25,11 @@ const jobEnv = "RAFTLOCK_SUPERVISE_JOB"
 const headless = "headless"
 
 func init() { // which runs on the first thread
+	if len(os.Args) > 1 && os.Args[1] == gateMode { // on another thread, as the scheduler sometimes does
+		runtime.LockOSThread()
+		go func() { os.Exit(passGate(os.Args[2:], os.Stderr)) }()
+		select {}
+	}
 	if len(os.Args) != 2 || os.Args[1] != headless {
 		return
 	}

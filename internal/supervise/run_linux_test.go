@@ -454,6 +454,20 @@ func TestStoppedWatchdog(t *testing.T) {
 	}
 }
 
+// When supervisor and watchdog are both killed, the kernel sends SIGTERM to the command.
+func TestBothAreKilled(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{Script: "say ready; exec sleep 60", TTL: long, NoTerminal: true})
+	r.hears("ready")
+	dog := r.watchdog()
+	r.kill(unix.SIGSTOP)
+	if err := unix.Kill(dog, unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	r.kill(unix.SIGKILL)
+	r.died()
+}
+
 // Nobody reads what the watchdog says, as when a pager is stopped: it does its
 // work all the same.
 func TestUnreadLog(t *testing.T) {

@@ -550,6 +550,41 @@ func (late) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseRes
 	return &client.ReleaseResult{Released: true}, nil
 }
 
+// A signal ends the wait while a late grant is renewed. Then raftlock closes its client, and exits.
+func TestSignalDuringTheFirstRenewalFreesTheLock(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	locks, err := (&connection{endpoints: []string{f.endpoints()}}).dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	w := newWitness(leaving{locks, cancel}, 2*time.Hour, "a") // so a grant of one hour counts as late
+	if _, err := client.Hold(ctx, w, "a", client.WithTTL(time.Hour)); !errors.Is(err, context.Canceled) {
+		t.Errorf("Hold returns %v", err)
+	}
+	if err := locks.Close(); err != nil {
+		t.Error(err)
+	}
+	eventually(t, "the lock is free", func() bool { return f.owner("a") == "" })
+}
+
+// leaving is a client whose renewal meets a signal, and that is closed before a release begins.
+type leaving struct {
+	client.Client
+	signal func()
+}
+
+func (l leaving) Renew(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
+	l.signal()
+	return nil, ctx.Err()
+}
+
+func (leaving) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return nil, client.ErrClientClosed
+}
+
 // In a container, raftlock may be process 1. The kernel then drops a signal that would end it.
 func TestInterruptOfTheFirstProcess(t *testing.T) {
 	t.Parallel()

@@ -59,6 +59,13 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 	if err == nil && res.Acquired && res.Lock != nil {
 		w.note(req.LockID, ends(res.Lock))
 		w.refresh(ctx, req, res.Lock)
+		if ctx.Err() != nil && req.RequestID != "" {
+			// The hold would release in the background, too late for a process that exits.
+			// A repeat whose context has ended withdraws the grant, and Close waits for that.
+			again := *req
+			again.Attempt = 2
+			return w.Client.Acquire(ctx, &again)
+		}
 	}
 	return res, err
 }

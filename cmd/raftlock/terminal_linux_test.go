@@ -283,3 +283,26 @@ func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
 	send(t, pid, unix.SIGCONT)
 	term.sees("code=0")
 }
+
+// timeout ignores SIGTTIN. Only its child stops, and the kernel does not tell raftlock.
+func TestChildOfTheCommandGetsTheTerminal(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- timeout --foreground 600 sh -c 'read x; echo got=$x'; echo code=$?`)
+	term.types("sh script\nword\n")
+	term.sees("got=word")
+	term.sees("code=0")
+}
+
+// The second command wants the terminal while the first has it. That must not stop the script.
+func TestLocksOfOneScriptTakeTurnsAtTheTerminal(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `mkfifo asked
+$RAFTLOCK lock a -- sh -c 'exec </dev/tty; read x; : >asked; read x; echo a=$x' &
+$RAFTLOCK lock b -- sh -c ': <asked; echo $$ >pid; read x; echo b=$x'; wait; echo code=$?`)
+	term.types("sh script\nfirst\n")
+	stoppedIn(t, filepath.Join(dir, "pid"))
+	term.types("second\nthird\n")
+	term.sees("a=second")
+	term.sees("b=third")
+	term.sees("code=0")
+}

@@ -41,6 +41,7 @@ type supervisor struct {
 	child  *child
 	tty    *terminal
 	handed bool // the command is to have the terminal when we have it
+	queued bool // the command is stopped because another part of our job has the terminal
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	stopping bool
@@ -165,6 +166,10 @@ func (s *supervisor) run() (Result, error) {
 
 // attend handles events until nobody of the family runs any more.
 func (s *supervisor) attend() {
+	var ticks <-chan time.Time
+	if s.tty != nil {
+		ticks = time.Tick(terminalPace)
+	}
 	for !s.over {
 		if err := s.alarm.set(s.next()); err != nil {
 			s.begin(Unwatched)
@@ -190,6 +195,8 @@ func (s *supervisor) attend() {
 			}
 		case word, ok := <-s.said:
 			s.heard(word, ok)
+		case <-ticks:
+			s.offerTerminal()
 		case <-s.alarm.c:
 		}
 		s.look()
@@ -357,7 +364,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
 	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
-	if foreground == s.tty.own && forTerminal {
+	if mine && forTerminal {
 		s.handed = true // it wants the terminal, and we do not
 		s.resume()
 		return
@@ -373,13 +380,29 @@ func (s *supervisor) stopped(by unix.Signal) {
 		s.resume() // nobody could continue us
 		return
 	}
-	if !mine && forTerminal {
+	switch {
+	case !forTerminal:
+		s.suspend(table, mine)
+	case s.tty.lent(foreground, table):
+		s.queued = true // a stop of our job would stop its other supervisors, and cost their locks
+	default:
 		// As the kernel would do without us: a shell continues only a job that has stopped as a
 		// whole, and an outer supervisor hands over the terminal only for these signals.
 		_ = unix.Kill(0, by)
-		return
 	}
-	s.suspend(table, mine)
+}
+
+// offerTerminal serves a command that waits for the terminal without an event: one that is
+// queued, or one whose first process ignores SIGTTIN, as timeout does.
+func (s *supervisor) offerTerminal() {
+	if s.queued {
+		s.queued = false
+		s.resume() // it asks again
+	} else if s.tty.foreground() != s.child.pid {
+		if by := waitingForTerminal(s.child.pid); by != 0 {
+			s.stopped(by)
+		}
+	}
 }
 
 // suspend stops this process, and the rest of its job if that is in the foreground.

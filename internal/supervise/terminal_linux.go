@@ -1,12 +1,17 @@
 package supervise
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"runtime"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
+
+// terminalPace is how often a supervisor looks whether its command waits for the terminal.
+const terminalPace = time.Second
 
 // terminal is the one that controls this process's session. A nil terminal is
 // one that is not there.
@@ -61,6 +66,39 @@ func (t *terminal) foreground() int {
 		return 0
 	}
 	return group
+}
+
+// lent reports whether the foreground group descends from this process's group, as the
+// command of another supervisor in the same script does. It may have ended just now.
+func (t *terminal) lent(foreground int, table map[int]process) bool {
+	p, ok := table[foreground]
+	if !ok {
+		return true
+	}
+	for range len(table) { // a reused pid can make a circle
+		if p, ok = table[p.parent]; !ok || p.group == t.own {
+			return ok
+		}
+	}
+	return false
+}
+
+// waitingForTerminal returns SIGTTIN or SIGTTOU if that has stopped a process of a group,
+// and otherwise 0. Linux shows the signal in the last field of stat since version 5.17.
+func waitingForTerminal(group int) unix.Signal {
+	table, _ := processes() // after an error it is empty, and the next look may succeed
+	for _, p := range table {
+		if p.group != group || p.state != 'T' {
+			continue
+		}
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.pid)) // it may have ended
+		for _, sig := range []unix.Signal{unix.SIGTTIN, unix.SIGTTOU} {
+			if bytes.HasSuffix(stat, fmt.Appendf(nil, " %d\n", sig)) {
+				return sig
+			}
+		}
+	}
+	return 0
 }
 
 // give hands the terminal to a group. Who does that from the background is

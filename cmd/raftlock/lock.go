@@ -456,6 +456,9 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	}
 	if status.Signal() == syscall.SIGINT && s.cmd.Context().Err() != nil {
 		dieOf(syscall.SIGINT)
+	} else if status.Signal() == syscall.SIGINT && result.HadTerminal {
+		interruptJob() // without us, the ^C would have reached the script, too
+		dieOf(syscall.SIGINT)
 	}
 	return code(exitSignal + int(status.Signal()))
 }

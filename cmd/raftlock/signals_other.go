@@ -12,3 +12,5 @@ func endings() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }
 func passedOn() []os.Signal { return nil }
 
 func ofChildren() []os.Signal { return nil }
+
+func interruptJob() {}

@@ -24,3 +24,6 @@ func passedOn() []os.Signal {
 
 // ofChildren is the signal that a child has ended.
 func ofChildren() []os.Signal { return []os.Signal{unix.SIGCHLD} }
+
+// interruptJob sends SIGINT to this process's group.
+func interruptJob() { _ = unix.Kill(0, unix.SIGINT) } // it cannot fail: this process is in the group

@@ -306,3 +306,15 @@ $RAFTLOCK lock b -- sh -c ': <asked; echo $$ >pid; read x; echo b=$x'; wait; ech
 	term.sees("b=third")
 	term.sees("code=0")
 }
+
+// Only the command gets the ^C, because it has the terminal. The script must end all the same.
+func TestInterruptAtTheTerminalEndsTheScript(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'read x; echo got=$x; exec sleep 600'; exit 7`)
+	term.types("sh script\nword\n")
+	term.sees("got=word")
+	term.types(ctrlC)
+	term.sees("prompt> ")
+	term.types("echo code=$? end\n")
+	term.sees("code=130 end")
+}

@@ -311,8 +311,9 @@ func (s *supervisor) dismissWatchdog() (ending bool) {
 func (s *supervisor) finish() (Result, error) {
 	state, err := s.child.reap()
 	killed := err == nil && !state.Exited()
+	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
-	return Result{State: state, Reason: s.reason}, err
+	return Result{State: state, Reason: s.reason, HadTerminal: had}, err
 }
 
 // leaveTerminal takes the terminal back from the command, and its settings too

@@ -91,6 +91,8 @@ type Result struct {
 	State *os.ProcessState
 	// Reason says whether it had been told to end.
 	Reason Reason
+	// HadTerminal says that it ended in the foreground. Only it has heard a ^C, then.
+	HadTerminal bool
 }
 
 // Mode is one of the hidden modes of a program that calls Run.

@@ -42,6 +42,24 @@ func (w *diskWatch) look(tick int, given, done uint64) (changed bool) {
 // busy reports whether a write was under way at the last tick.
 func (w *diskWatch) busy() bool { return w.done < w.given }
 
+// maxWaitingWrites is how many writes may wait for a disk that hangs.
+const maxWaitingWrites = 512
+
+// drops reports whether a message of a peer must not go to raft. Its answer would wait for
+// the disk, and peers repeat these messages for as long as the disk hangs. term is this member's.
+func (w *diskWatch) drops(m *raftpb.Message, term uint64) bool {
+	if !w.hangs || w.given-w.done < maxWaitingWrites {
+		return false
+	}
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgSnap, raftpb.MsgVote, raftpb.MsgPreVote:
+		return true
+	case raftpb.MsgHeartbeat:
+		return m.GetTerm() < term // raft answers the others at once
+	}
+	return false
+}
+
 // beginOffer reports whether the leadership is to be offered now.
 func (w *diskWatch) beginOffer(tick int) bool {
 	if w.offered {

@@ -10,6 +10,8 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
 // A disk hangs when it has finished nothing for as long as it is given, however
@@ -177,6 +179,46 @@ func TestFollowerWithAHangingDisk(t *testing.T) {
 	leader.cut = false
 	l.pass(3 * testElection)
 	mendDisk(l, hung)
+}
+
+// The answers to many messages wait for the disk. They must not pile up for as long as it hangs.
+func TestHangingDiskDoesNotFillTheMemory(t *testing.T) {
+	for name, provoke := range map[string]func(l *harness, leader, hung *testNode){
+		"appends": func(*harness, *testNode, *testNode) {},
+		"votes":   func(_ *harness, leader, _ *testNode) { leader.cut = true },
+		"heartbeats of an older term": func(l *harness, leader, hung *testNode) {
+			hung.inbox = append(hung.inbox, &raftpb.Message{
+				Type: raftpb.MsgVoteResp.Enum(), From: new(leader.id), To: new(hung.id), Term: new(leader.r.term + 1),
+			})
+			l.settle()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			leader := l.leader()
+			hung := l.nodes[leader.id%3]
+			hung.diskHung = true
+			l.acquire(leader, "a", "me", time.Hour)
+			provoke(l, leader, hung)
+			l.pass(1000 * testElection)
+
+			waiting := len(hung.appends)
+			header := &snapshot.Header{Index: 1000, Term: hung.r.term, Conf: snapshot.ConfOf(hung.r.conf)}
+			hung.r.OfferSnapshot(&raftpb.Message{
+				Type: raftpb.MsgSnap.Enum(), From: new(leader.id), To: new(hung.id), Term: new(hung.r.term),
+				Snapshot: &raftpb.Snapshot{Metadata: header.Meta()},
+			}, &fsm.Loaded{Header: header, Table: NewTable()})
+			if l.pass(100 * testElection); len(hung.appends) > waiting {
+				t.Fatalf("the writes that wait have grown from %d to %d", waiting, len(hung.appends))
+			}
+
+			hung.diskHung = false
+			l.pass(3 * testElection)
+			l.acquire(l.leader(), "b", "me", time.Hour)
+			leader.cut = false
+			mendDisk(l, hung)
+		})
+	}
 }
 
 // A member whose disk hangs says so, instead of letting reads wait for what it

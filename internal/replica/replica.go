@@ -206,7 +206,7 @@ func (r *Replica) Tick(given, done uint64) {
 
 // Step takes a message of a peer, or the disk's answer. An error ends the member.
 func (r *Replica) Step(m *raftpb.Message) error {
-	if m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
+	if r.disk.drops(m, r.term) || m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
 		return nil
 	}
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {

@@ -45,7 +45,7 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if err := s.write(whole); err != nil {
 		return 0, err
 	}
-	return s.table.HeldCount(), os.Rename(whole, file)
+	return s.table.HeldCount(), walstore.Rename(whole, file)
 }
 
 // readCopy reads a directory that may be in use, by way of a copy.

@@ -22,10 +22,11 @@ import (
 )
 
 // With dirEnv set, this program is the command that crashes: restore if backupEnv names a
-// file, or else recover.
+// file, or else recover. If targetEnv names a file, it makes a backup instead.
 const (
 	dirEnv    = "RAFTLOCK_RECOVERY_DIR"
 	backupEnv = "RAFTLOCK_RECOVERY_BACKUP"
+	targetEnv = "RAFTLOCK_RECOVERY_TARGET"
 )
 
 // The command runs in init, which stays on one thread: strace counts calls by thread.
@@ -42,7 +43,9 @@ func init() {
 
 func command(ctx context.Context, dir, backup string) (err error) {
 	o := recovery.Options{Now: time.Now(), Pause: new(time.Hour)}
-	if backup == "" {
+	if target := os.Getenv(targetEnv); target != "" {
+		_, err = recovery.Backup(ctx, dir, target)
+	} else if backup == "" {
 		_, err = recovery.Recover(ctx, dir, o)
 	} else {
 		_, err = recovery.Restore(ctx, backup, recovery.Target{Dir: dir, Name: "n1"}, o)
@@ -90,13 +93,7 @@ func crashSite(t *testing.T) *site {
 	return s
 }
 
-// change matches a line of strace: the call's name, and "-" if it has failed.
-var change = regexp.MustCompile(`(?m)^(\w+)\(.*\) += (-?)\d`)
-
-// eachCrash runs the command to its end, and notes the system calls that change the disk.
-// Then it runs the command once for each of them, and kills it there. prepare fills n1's
-// directory before each run, and check looks at it afterwards.
-func eachCrash(t *testing.T, backup string, prepare, check func(s *site)) {
+func findStrace(t *testing.T) string {
 	if testing.Short() {
 		t.Skip("starts many processes")
 	}
@@ -104,6 +101,31 @@ func eachCrash(t *testing.T, backup string, prepare, check func(s *site)) {
 	if err != nil || exec.Command(strace, "-o", "/dev/null", "true").Run() != nil {
 		t.Skip("needs strace")
 	}
+	return strace
+}
+
+func TestNameOfABackupIsSynced(t *testing.T) {
+	t.Parallel()
+	strace, s := findStrace(t), newSite(t, "n1")
+	child := exec.Command(strace, "-qq", "-y", "-e", "trace=/^(rename|fsync)", os.Args[0])
+	child.Env = append(os.Environ(), dirEnv+"="+s.dir("n1"), targetEnv+"="+filepath.Join(s.root, "nightly"))
+	out, err := child.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if _, after, _ := strings.Cut(string(out), `/nightly"`); !strings.Contains(after, "/"+filepath.Base(s.root)+">") {
+		t.Errorf("the directory is not synced after the rename:\n%s", out)
+	}
+}
+
+// change matches a line of strace: the call's name, and "-" if it has failed.
+var change = regexp.MustCompile(`(?m)^(\w+)\(.*\) += (-?)\d`)
+
+// eachCrash runs the command to its end, and notes the system calls that change the disk.
+// Then it runs the command once for each of them, and kills it there. prepare fills n1's
+// directory before each run, and check looks at it afterwards.
+func eachCrash(t *testing.T, backup string, prepare, check func(s *site)) {
+	strace := findStrace(t)
 	run := func(t *testing.T, option string) (trace string) {
 		s := crashSite(t)
 		prepare(s)

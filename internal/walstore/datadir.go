@@ -125,6 +125,14 @@ func syncDir(dir string) error {
 	return errors.Join(fileutil.Fsync(file), file.Close())
 }
 
+// Rename gives a file its new name, so that the name survives a power cut.
+func Rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(to))
+}
+
 // exists tells a file that is missing from one that cannot be looked at.
 func exists(path string) (bool, error) {
 	_, err := os.Lstat(path)

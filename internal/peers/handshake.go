@@ -241,7 +241,7 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 		return answer, refused
 	}
-	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil && p.loop.IsRunning() {
+	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil {
 		caughtUp := p.catchUp()
 		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
 		answer, refused = mine.Answer(theirs)

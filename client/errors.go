@@ -37,7 +37,8 @@ var (
 
 	// ErrWaitQueueFull is returned by Acquire with Wait and by EnqueueWaiter
 	// when the queue of the lock takes no more waiters, or too many calls share
-	// this waiter. Nothing was changed; a retry after a pause is safe.
+	// this waiter. A retry after a pause is safe. If it is ErrOutcomeUnknown as
+	// well, an earlier attempt may still wait.
 	ErrWaitQueueFull = errors.New("wait queue is full")
 
 	// ErrNotWaiting is returned by CancelWait when the caller is not in the

@@ -205,3 +205,21 @@ func TestAbandonedGrantsLeaveRenewalsTheirPlaces(t *testing.T) {
 		calls.Wait()
 	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
 }
+
+// The earlier attempts of a call may hang at members that the client has left, and get the lock.
+func TestRepeatThatFindsItsWaiterCrowdedHasAnUnknownOutcome(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "a", "me")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		req, left := client.AcquireRequest{LockID: "a", ClientID: "you", RequestID: "r"}, c.ClientOn(c.Leader())
+		for range 3 {
+			req.Attempt++
+			waiting(ctx, left, req)
+		}
+		req.Attempt++
+		if err := ended(t, waiting(ctx, cl, req), 0).err; !errors.Is(err, client.ErrWaitQueueFull) || !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("got %v, want a full queue with an unknown outcome", err)
+		}
+	}, testcluster.WithLimits(raftlock.Limits{Pending: 1}))
+}

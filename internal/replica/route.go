@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/command"
@@ -55,15 +56,25 @@ func (r *Replica) enqueue(c *Call) {
 	case c.Cmd.Share.IsSet() && !r.takesShares():
 		r.refuseShare(c)
 	case r.waiters.refuses(c, r.cfg.Limits.Pending):
-		// Not Overloaded: a repeated wait would stay in its member's memory, and try again.
-		full := command.Result{Code: pb.ErrorCode_WAIT_QUEUE_FULL, Limit: freeCalls}
-		full.Lock.ID = c.Cmd.Lock
-		r.answer(c, Reply{Result: full})
+		r.refuseExtra(c)
 	case c.Read != readNone || r.asksFirst(c):
 		r.reads.add(c)
 	default:
 		r.proposals.add(c)
 	}
+}
+
+// refuseExtra refuses a call whose waiter has too many. It does not say Overloaded: a
+// repeated wait would stay in its member's memory, and try again.
+func (r *Replica) refuseExtra(c *Call) {
+	outcome := failure.OutcomeNotAcquired
+	if c.Cmd.Attempt > 1 {
+		outcome = failure.OutcomeUnknown // an earlier attempt may still wait, and get the lock
+	}
+	lock, _ := r.table.Info(c.Cmd.Lock)
+	f := failure.New(pb.ErrorCode_WAIT_QUEUE_FULL, outcome, "too many calls share this waiter")
+	f.Details["depth"], f.Details["limit"] = strconv.Itoa(int(lock.Waiters)), strconv.Itoa(freeCalls)
+	r.answer(c, Reply{Failure: f})
 }
 
 // dispatch ends the calls that a part returns, or routes them again.

@@ -25,8 +25,8 @@ func TestCallsOfOneWaiterAreBounded(t *testing.T) {
 		rep, answered := repliedTo(c)
 		if !answered {
 			waiting = append(waiting, c)
-		} else if rep.Failure != nil || rep.Result.Code != pb.ErrorCode_WAIT_QUEUE_FULL {
-			t.Fatalf("got %+v, want a full queue", rep)
+		} else if f := rep.Failure; f == nil || f.Code != pb.ErrorCode_WAIT_QUEUE_FULL || f.Details["depth"] != "1" {
+			t.Fatalf("got %+v, want a full queue of one waiter", rep)
 		}
 		return !answered
 	}

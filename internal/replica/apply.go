@@ -170,6 +170,9 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 			r.departed(c.Cmd.Lock, c.Cmd.Caller(), res.Claim, frame.Disconnected)
 		}
 		r.Unheard(res)
+	case queued && mine && r.waiters.isFull(res.Waiter, r.cfg.Limits.Pending): // it filled after the call was proposed
+		r.waiters.claim(res)
+		r.refuseExtra(c)
 	case queued && mine:
 		r.attach(c, res)
 	case queued:

@@ -52,6 +52,11 @@ func (w *waiters) refuses(c *Call, limit int) bool {
 	return c.waits() && w.extra.full(limit) && w.crowded[waiterID{c.Cmd.Lock, c.Cmd.Caller()}] > 0
 }
 
+// isFull is refuses for a call that was applied, and so knows its waiter's number.
+func (w *waiters) isFull(waiter uint64, limit int) bool {
+	return w.extra.full(limit) && w.attached[waiter] != nil && len(w.attached[waiter].calls) >= freeCalls
+}
+
 // count counts the call in a slot of a waiter in, or out with a sign of -1.
 func (w *waiters) count(a *attachment, slot, sign int) {
 	switch {
@@ -97,6 +102,9 @@ func (w *waiters) unattach(c *Call) (orphan *attachment) {
 	w.count(a, c.slot, 1)
 	w.count(a, last, -1)
 	a.calls = slices.Delete(a.calls, last, last+1)
+	if cap(a.calls) > 4*max(last, freeCalls) { // the calls that have left no longer count
+		a.calls = slices.Clone(a.calls)
+	}
 	if len(a.calls) > 0 {
 		return nil
 	}

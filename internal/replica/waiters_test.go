@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -62,5 +63,55 @@ func TestBytesOfOneWaiterAreBounded(t *testing.T) {
 	}
 	if calls != freeCalls+4 {
 		t.Errorf("%d calls wait, want %d", calls, freeCalls+4)
+	}
+}
+
+// Calls that come together are all proposed before the first of them waits.
+func TestBurstsOfOneWaiterAreBounded(t *testing.T) {
+	const pending, bursts = 5, 10
+	l := newHarness(t, 3)
+	n := l.leader()
+	n.limits.Pending = pending
+	l.acquire(n, "a", "me", time.Minute)
+	var calls, waiting []*Call
+	for i := range bursts {
+		for range pending {
+			calls = append(calls, l.submit(l.nodes[i%3], labWait("a", fmt.Sprint("hog", i))))
+		}
+		l.settle()
+	}
+	for _, c := range calls {
+		if rep, answered := repliedTo(c); !answered {
+			waiting = append(waiting, c)
+		} else if rep.Failure == nil || rep.Failure.Code != pb.ErrorCode_WAIT_QUEUE_FULL {
+			t.Errorf("got %+v, want a full queue", rep)
+		}
+	}
+	if len(waiting) != freeCalls*bursts+pending {
+		t.Errorf("%d calls wait, want two for each of %d waiters, and %d more", len(waiting), bursts, pending)
+	}
+	last := labWait("a", fmt.Sprint("hog", bursts-1))
+	for _, c := range waiting[len(waiting)-freeCalls:] {
+		l.nodes[(bursts-1)%3].r.Leave(c, frame.Disconnected)
+	}
+	l.pass(testTick)
+	if !n.isDetached(&last) {
+		t.Error("a waiter stays attached because of its refused calls")
+	}
+}
+
+func TestWaiterKeepsNoRoomForCallsThatHaveLeft(t *testing.T) {
+	w := newWaiters()
+	var calls []*Call
+	for range 1000 {
+		c := &Call{Cmd: labWait("a", "me")}
+		w.attach(c, &command.Result{Waiter: 1})
+		calls = append(calls, c)
+	}
+	for _, c := range calls[1:] {
+		w.unattach(c)
+	}
+	if n := cap(w.attached[1].calls); n > 100 {
+		t.Errorf("a waiter with one call keeps room for %d", n)
 	}
 }

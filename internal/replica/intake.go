@@ -61,10 +61,14 @@ func laneOf(c *Call) lane {
 	return laneAgain
 }
 
-// admit counts a call in. False means that its lane has limit calls already.
-func (in *intake) admit(c *Call, limit int) bool {
+// admit counts a call in. False means that its lane is full.
+func (in *intake) admit(c *Call, limits *Limits) bool {
 	if c.lane == laneNone {
 		return true
+	}
+	limit := limits.Pending
+	if c.lane == laneUnheard {
+		limit = max(limit, limits.Locks) // one for each grant: nobody repeats a refused one
 	}
 	load := &in.load[c.lane]
 	if load.full(limit) {

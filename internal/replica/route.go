@@ -15,7 +15,7 @@ import (
 
 // Submit takes a new call that has arrived.
 func (r *Replica) Submit(c *Call) {
-	if !r.intake.admit(c, r.cfg.Limits.Pending) {
+	if !r.intake.admit(c, r.cfg.Limits) {
 		r.answer(c, Reply{Failure: failure.Overloaded})
 		return
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -233,5 +234,29 @@ func TestGrantThatAnEnqueuedClientWasToldOf(t *testing.T) {
 	if now, _ := leader.r.table.Info("a"); now.End < told.End {
 		t.Errorf("a reader was told that the grant lasts for %v, and then it ends %v sooner",
 			time.Duration(told.End-leader.r.clock.now()), time.Duration(told.End-now.End))
+	}
+}
+
+// First attempts and repeats each have Limits.Pending places.
+func TestMoreAbandonedGrantsThanPendingCalls(t *testing.T) {
+	const pending = 4
+	for at := range 2 {
+		l := newHarness(t, 3)
+		leader, n := l.leader(), l.nodes[at]
+		leader.limits.Pending, n.limits.Pending = pending, pending
+		var calls []*Call
+		for i := range 2 * pending {
+			cmd := acquireOf(fmt.Sprint(i), "gone")
+			cmd.Attempt += int32(i % 2)
+			calls = append(calls, l.submit(n, cmd))
+		}
+		l.turn(n, 0)
+		for _, c := range calls {
+			l.goAway(n, c)
+		}
+		l.pass(3 * time.Second)
+		if held := leader.r.table.HeldCount(); held != 0 {
+			t.Errorf("member %d: %d locks are still held for nobody", n.id, held)
+		}
 	}
 }

@@ -223,3 +223,24 @@ func TestRepeatThatFindsItsWaiterCrowdedHasAnUnknownOutcome(t *testing.T) {
 		}
 	}, testcluster.WithLimits(raftlock.Limits{Pending: 1}))
 }
+
+// Waits do not count in Limits.Pending, so more can be cancelled at once than be withdrawn.
+func TestManyWaitsThatAreCancelledTogetherEnd(t *testing.T) {
+	const pending = 4
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "a", "me")
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for i := range 5 * pending {
+			waiting(ctx, cl, client.AcquireRequest{LockID: "a", ClientID: "gone", RequestID: fmt.Sprint(i)})
+		}
+		for i := range 3 {
+			c.DelayDisk(i, tick, 0)
+		}
+		cancel()
+		time.Sleep(4 * time.Second)
+		if left := queueOf(t, cl, "a"); len(left) > 0 {
+			t.Errorf("%d cancelled waits are still in the queue", len(left))
+		}
+	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
+}

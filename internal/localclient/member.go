@@ -78,7 +78,7 @@ func (m *Member) endAcquire(key withdrawal.Key, outcome withdrawal.Outcome) {
 	if !m.withdrawals.End(key, outcome) {
 		return
 	}
-	// Beyond the limit, the call's own timeout or TTL ends it.
+	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
 	started := m.withdrawals.Withdrawals() <= m.cfg.Limits.Pending && m.life.Go("withdraw a call", func() {
 		defer m.withdrawals.Done(key)
 		m.repeatWithdrawal(&command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request})

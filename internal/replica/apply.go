@@ -210,8 +210,8 @@ func (r *Replica) unattach(c *Call, how frame.Departure) {
 	if orphan == nil {
 		return
 	}
-	if c.from != 0 && orphan.id.Request != "" {
-		how = frame.Disconnected // its withdrawal may be lost with its member
+	if orphan.id.Request != "" {
+		how = frame.Disconnected // its withdrawal may find no room, or be lost with its member
 	}
 	r.departed(orphan.lock, orphan.id, orphan.claim, how)
 }
@@ -220,9 +220,6 @@ func (r *Replica) unattach(c *Call, how frame.Departure) {
 func (r *Replica) departed(lock string, id command.Caller, claim uint64, how frame.Departure) {
 	cmd := command.Command{Kind: command.Detach, Lock: lock, Client: id.Client, Request: id.Request, Claim: claim}
 	if how == frame.Cancelled {
-		if id.Request != "" {
-			return // its member withdraws it, with a call of its own
-		}
 		cmd.Kind = command.Abandon
 	}
 	r.enqueue(&Call{Cmd: cmd, lane: laneNone, arrived: r.now, since: r.now})

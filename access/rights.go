@@ -93,8 +93,8 @@ type Limits struct {
 	// Bytes bounds the memory of its grants and waits, in the whole cluster. It counts as
 	// raftlock.Limits.Bytes does. The call that crosses the limit still succeeds.
 	Bytes int64 `json:"bytes"`
-	// CallsPerSecond bounds its calls at each member, with a burst of one second. Calls
-	// that renew, release or cancel have a second allowance of the same size.
+	// CallsPerSecond bounds its calls at each member, with a burst of one second.
+	// Renewals, releases and cancels each have their own allowance of the same size.
 	CallsPerSecond int64 `json:"calls_per_second"`
 	// Connections bounds the connections on which it makes calls, at each member. It has
 	// no effect on a gRPC server of the host's own.

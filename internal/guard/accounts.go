@@ -22,11 +22,12 @@ type accounts struct {
 }
 
 type account struct {
-	used                    time.Time
-	calls, urgent, refusals allowance
-	skipped                 int // refusals that the audit log did not get
-	connections             int64
-	openBytes               int64 // of calls that are open
+	used        time.Time
+	calls       [callKinds]allowance
+	refusals    allowance
+	skipped     int // refusals that the audit log did not get
+	connections int64
+	openBytes   int64 // of calls that are open
 }
 
 // allowance is a token bucket. The zero value is full.
@@ -72,17 +73,14 @@ func (s *accounts) makeRoom(now time.Time) {
 }
 
 // call reports whether an identity may make one more call.
-func (s *accounts) call(name string, urgent bool, perSecond int64) bool {
+func (s *accounts) call(name string, kind callKind, perSecond int64) bool {
 	if perSecond == 0 {
 		return true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := s.of(name)
-	if urgent {
-		return a.urgent.take(a.used, perSecond, perSecond)
-	}
-	return a.calls.take(a.used, perSecond, perSecond)
+	return a.calls[kind].take(a.used, perSecond, perSecond)
 }
 
 // connect counts a connection, if the limit allows one more.

@@ -77,7 +77,7 @@ func TestUnusedAccountsAreDropped(t *testing.T) {
 		var s accounts
 		s.connect("connected", 1)
 		for i := range 10_000 {
-			s.call(fmt.Sprint(i), false, 1)
+			s.call(fmt.Sprint(i), otherCalls, 1)
 			time.Sleep(time.Second)
 		}
 		if _, again := s.connect("connected", 1); again || len(s.byName) > 500 {
@@ -136,4 +136,17 @@ func TestHoldersOfASharedLock(t *testing.T) {
 			t.Errorf("with %+v it sees %q, want %q", rights, got, want)
 		}
 	}
+}
+
+// Each acquire can bring a release or a cancel. If those used up the allowance of renewals,
+// too many acquires would cost the identity its locks.
+func TestAcquiresLeaveRenewalsAndReleasesTheirAllowances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := NewGate(byAddress(access.Limits{CallsPerSecond: 10}), nil)
+		for _, method := range []string{acquire, pb.RaftLock_CancelWait_FullMethodName, pb.RaftLock_Release_FullMethodName, renew} {
+			if got := admitted(g, "a", method, 50); got != 10 {
+				t.Errorf("%d calls of %s are admitted, want 10", got, method)
+			}
+		}
+	})
 }

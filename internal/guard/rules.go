@@ -17,25 +17,38 @@ import (
 type rule struct {
 	// verbs: the caller needs one of them. None: every identity that is known may call.
 	verbs []access.Verb
-	// urgent calls keep a lock or give it up. They have an allowance of their own.
-	urgent bool
+	// kind is the allowance that the call counts against.
+	kind callKind
 }
+
+// callKind says which calls share an allowance. Each acquire can bring a release or a
+// cancel, so these must not share one with renewals.
+type callKind uint8
+
+const (
+	otherCalls callKind = iota
+	renewals
+	releases
+	cancels
+	callKinds
+)
 
 func needs(verbs ...access.Verb) rule { return rule{verbs: verbs} }
 
+func ownGrant(kind callKind) rule { return rule{verbs: []access.Verb{access.Lock}, kind: kind} }
+
 var (
-	known    = rule{}
-	ownGrant = rule{verbs: []access.Verb{access.Lock}, urgent: true}
-	forced   = rule{verbs: []access.Verb{access.Force}, urgent: true}
+	known  = rule{}
+	forced = rule{verbs: []access.Verb{access.Force}, kind: releases}
 )
 
 // rules has every method that a member serves to clients.
 var rules = map[string]rule{
 	pb.RaftLock_Acquire_FullMethodName:       needs(access.Lock),
 	pb.RaftLock_EnqueueWaiter_FullMethodName: needs(access.Lock),
-	pb.RaftLock_Release_FullMethodName:       ownGrant,
-	pb.RaftLock_Renew_FullMethodName:         ownGrant,
-	pb.RaftLock_CancelWait_FullMethodName:    ownGrant,
+	pb.RaftLock_Release_FullMethodName:       ownGrant(releases),
+	pb.RaftLock_Renew_FullMethodName:         ownGrant(renewals),
+	pb.RaftLock_CancelWait_FullMethodName:    ownGrant(cancels),
 
 	// A client that has waited reads how long its grant lasts, so Lock is enough. Without
 	// Look, the answer shows nobody else.

@@ -57,8 +57,11 @@ func TestALateGrantIsReleasedWithTheHeadersOfItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, admitted := newFleet(t), new(atomic.Int32)
 		f.member(n1, guarded("Release", admitted, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			if _, ok := req.(*pb.AcquireRequest); ok {
+			switch req.(type) {
+			case *pb.AcquireRequest:
 				time.Sleep(grantedTTL)
+			case *pb.RenewRequest: // it would save the grant
+				return nil, status.Error(codes.Unavailable, "not now")
 			}
 			return yes(ctx, method, req)
 		}))

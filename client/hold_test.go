@@ -412,7 +412,7 @@ func TestGrantForNobodyIsGivenBack(t *testing.T) {
 	})
 }
 
-// A grant whose time is over when the answer comes is none. After a wait, the cluster decides.
+// A grant whose time is over when the answer comes is none, unless the cluster renews it.
 func TestGrantThatCameTooLate(t *testing.T) {
 	for delay, wait := range map[time.Duration]client.HoldOption{
 		950 * time.Millisecond:  client.NoWait(),
@@ -425,6 +425,11 @@ func TestGrantThatCameTooLate(t *testing.T) {
 				time.Sleep(delay)
 				return res, err
 			})
+			if delay < time.Second { // the cluster still has the grant
+				m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+					return nil, client.ErrUnavailable
+				})
+			}
 			_, err := client.Hold(t.Context(), m, "a", client.WithTTL(time.Second), wait)
 			is(t, "a grant that came after its local end", err, client.ErrLockLost)
 			synctest.Wait()

@@ -110,7 +110,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	lock := res.Lock
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
-	} else if err == nil && want.Wait {
+	} else if err == nil {
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
@@ -173,9 +173,9 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 	return renewed, from, err
 }
 
-// refresh renews a grant that was waited for and seems to be over, or nearly. Its end counts
-// from the start of the wait if the client could not read it. An overloaded member refuses that
-// read, but takes renewals. The only error is the loss of the grant.
+// refresh renews a grant that seems to be over, or nearly. Its end may count from long before
+// the grant: a try has waited for a leader, or the end could not be read after a wait. An
+// overloaded member refuses that read, but takes renewals. The only error is the loss of the grant.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.Sub(l.clock.Now()) > margin(ttl)+ttl/10 {
 		return lock, from, nil

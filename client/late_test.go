@@ -30,3 +30,26 @@ func TestTryThatWaitedForALeaderKeepsItsGrant(t *testing.T) {
 		}
 	})
 }
+
+// Renewals time out while the holder is cut off. A pause after each would use up the time that
+// the last one needs for its commit.
+func TestHoldOutlastsACutBesideSlowDisks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		for i := range 3 {
+			c.DelayDisk(i, 30*time.Millisecond, 0)
+		}
+		holder := c.Client()
+		err := client.Do(t.Context(), holder, "a", func(context.Context, int64) error {
+			time.Sleep(330 * time.Millisecond) // just before the first renewal
+			holder.Cut()
+			time.Sleep(490 * time.Millisecond)
+			holder.Mend()
+			time.Sleep(time.Second)
+			return nil
+		}, client.WithTTL(time.Second))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}

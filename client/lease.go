@@ -437,6 +437,7 @@ func (l *lease) keep(ttl time.Duration) {
 	interval := renewalDue(l.leftLocked(), ttl/3, ttl)
 	l.mu.renewal = l.clock.Agenda().Job(func() {
 		l.expire() // if the machine has slept, the alarm is late by that much
+		begun := l.clock.Now()
 		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval))
 		err := l.renew(ctx, ttl)
 		cancel()
@@ -444,8 +445,8 @@ func (l *lease) keep(ttl time.Duration) {
 		defer l.mu.Unlock()
 		switch {
 		case l.mu.over != nil:
-		case err != nil:
-			l.mu.renewal.Set(retryPause(interval))
+		case err != nil: // an attempt that timed out has paused enough
+			l.mu.renewal.Set(retryPause(interval) - l.clock.Now().Sub(begun))
 		default:
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
 			l.mu.renewal.Set(interval)

@@ -1,0 +1,55 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// A try waits at its member until there is a leader. The client counts the TTL from before
+// that, so a new grant can seem to be over.
+func TestTryThatWaitedForALeaderKeepsItsGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithGRPC())
+		remote := c.Dial(c.ClientConfig())
+		work := func(context.Context, int64) error {
+			time.Sleep(time.Second)
+			return nil
+		}
+		if err := client.Do(t.Context(), remote, "to connect", work); err != nil {
+			t.Fatal(err)
+		}
+		c.Partition()
+		time.AfterFunc(1500*time.Millisecond, c.Heal)
+		if err := client.Do(t.Context(), remote, "a", work, client.NoWait(), client.WithTTL(time.Second)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Renewals time out while the holder is cut off. A pause after each would use up the time that
+// the last one needs for its commit.
+func TestHoldOutlastsACutBesideSlowDisks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		for i := range 3 {
+			c.DelayDisk(i, 30*time.Millisecond, 0)
+		}
+		holder := c.Client()
+		err := client.Do(t.Context(), holder, "a", func(context.Context, int64) error {
+			time.Sleep(330 * time.Millisecond) // just before the first renewal
+			holder.Cut()
+			time.Sleep(490 * time.Millisecond)
+			holder.Mend()
+			time.Sleep(time.Second)
+			return nil
+		}, client.WithTTL(time.Second))
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -31,54 +31,84 @@ func (d *stuckLog) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.H
 	return d.MemoryStorage.InstallSnapshot(meta, hard)
 }
 
+// stuckFollower is a cluster in which one follower has got a snapshot, and cannot install it.
+type stuckFollower struct {
+	network        *memnet.Network
+	leader, behind *raftlock.Node
+	third          string
+	disk           *stuckLog // of behind
+}
+
+// newStuckFollower returns after the leader has written for so many rounds of 3 s.
+func newStuckFollower(t *testing.T, rounds int) *stuckFollower {
+	network, mended := memnet.New(), make(chan struct{})
+	names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
+	nodes, disks := map[string]*raftlock.Node{}, map[string]*stuckLog{}
+	for name := range names {
+		disks[name] = &stuckLog{MemoryStorage: raftlock.NewMemoryStorage(), mended: mended}
+		n, err := raftlock.Open(raftlock.Config{
+			Name: name, InitialCluster: names, Logger: slog.New(slog.DiscardHandler), Storage: disks[name],
+			Transport: network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes[name] = n
+		t.Cleanup(func() { _ = n.Close() })
+	}
+	for _, n := range nodes {
+		<-n.Ready()
+	}
+	leader, _ := nodes["n1"].Leader()
+	next := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}
+	behind := next[leader]
+	write := func() {
+		for i := range 50 {
+			req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i%2), ClientID: "me", TTL: time.Hour}
+			if _, err := nodes[leader].Client().Acquire(t.Context(), req); err != nil {
+				t.Error(err)
+			}
+		}
+		time.Sleep(3 * time.Second)
+	}
+	network.Isolate(behind)
+	write()
+	network.Rejoin(behind)
+	for range rounds {
+		write()
+	}
+	return &stuckFollower{network, nodes[leader], nodes[behind], next[behind], disks[behind]}
+}
+
 // A snapshot stays in memory as a whole table until it is installed. A member whose log
 // hangs must not collect one for each snapshot that its leader takes.
 func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		network, mended := memnet.New(), make(chan struct{})
-		names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
-		nodes, disks := map[string]*raftlock.Node{}, map[string]*stuckLog{}
-		for name := range names {
-			disks[name] = &stuckLog{MemoryStorage: raftlock.NewMemoryStorage(), mended: mended}
-			n, err := raftlock.Open(raftlock.Config{
-				Name: name, InitialCluster: names, Logger: slog.New(slog.DiscardHandler), Storage: disks[name],
-				Transport: network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			nodes[name] = n
-			defer n.Close()
-		}
-		for _, n := range nodes {
-			<-n.Ready()
-		}
-		leader, _ := nodes["n1"].Leader()
-		behind := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[leader]
-		write := func() {
-			for i := range 50 {
-				req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i%2), ClientID: "me", TTL: time.Hour}
-				if _, err := nodes[leader].Client().Acquire(t.Context(), req); err != nil {
-					t.Error(err)
-				}
-			}
-			time.Sleep(3 * time.Second)
-		}
-		network.Isolate(behind)
-		write()
-		network.Rejoin(behind)
-		for range 10 {
-			write()
-		}
-		if got := disks[behind].files.Load(); got != 1 {
+		c := newStuckFollower(t, 10)
+		if got := c.disk.files.Load(); got != 1 {
 			t.Errorf("%d snapshots wait to be installed, want 1", got)
 		}
 
-		close(mended)
+		close(c.disk.mended)
 		time.Sleep(2 * time.Minute)
-		index, want, _ := nodes[leader].StateHash(t.Context())
-		if at, got, err := nodes[behind].StateHash(t.Context()); err != nil || at != index || got != want {
+		index, want, _ := c.leader.StateHash(t.Context())
+		if at, got, err := c.behind.StateHash(t.Context()); err != nil || at != index || got != want {
 			t.Errorf("it has the table %x at %d, the leader %x at %d: %v", got, at, want, index, err)
+		}
+	})
+}
+
+// The leader pauses longer after each refused snapshot, up to a minute. It must not wait
+// for the end of that pause when it needs the follower for a majority.
+func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newStuckFollower(t, 25)
+		close(c.disk.mended)
+		time.Sleep(2 * time.Second)
+		c.network.Isolate(c.third)
+		req := &client.AcquireRequest{LockID: "next", ClientID: "me", TTL: time.Hour}
+		if _, err := c.leader.Client().Acquire(t.Context(), req); err != nil {
+			t.Errorf("two healthy members of three do not serve: %v", err)
 		}
 	})
 }

@@ -240,6 +240,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		}
 	}
 	r.hearFrom(m.GetFrom())
+	r.endResendPause(m)
 	return nil
 }
 

@@ -93,9 +93,18 @@ func (p *Peers) transfer(ctx context.Context, name string, m *raftpb.Message) er
 	}
 	err = p.transferFile(ctx, name, &frame.Offer{Size: uint64(file.Size()), Message: m}, file)
 	if errors.Is(err, bootstrap.ErrRefused) { // is it the receiver, or the snapshot?
-		if _, damage := storage.CheckSnapshot(io.NewSectionReader(file, 0, file.Size())); damage != nil {
+		if damage := checkFile(file, index); damage != nil {
 			return fmt.Errorf("%w: snapshot %d: %w", replica.ErrCorruptSnapshot, index, damage)
 		}
+	}
+	return err
+}
+
+// checkFile says why a file is not the snapshot of an index, or nil.
+func checkFile(file storage.SnapshotFile, index uint64) error {
+	meta, err := storage.CheckSnapshot(io.NewSectionReader(file, 0, file.Size()))
+	if err == nil && meta.GetIndex() != index {
+		err = fmt.Errorf("its file has the bytes of snapshot %d", meta.GetIndex())
 	}
 	return err
 }

@@ -1,0 +1,88 @@
+package peers_test
+
+import (
+	"fmt"
+	"log/slog"
+	"sync"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/memnet"
+)
+
+// swappedFile is a disk whose newest snapshot has the bytes of the one before it, from
+// swap until the next snapshot.
+type swappedFile struct {
+	*raftlock.MemoryStorage
+	mu            sync.Mutex
+	older, newest uint64
+	swapped       bool
+}
+
+func (d *swappedFile) swap() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.swapped = true
+}
+
+func (d *swappedFile) SaveSnapshot(meta *raftpb.SnapshotMetadata) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.older, d.newest, d.swapped = d.newest, meta.GetIndex(), false
+	return d.MemoryStorage.SaveSnapshot(meta)
+}
+
+func (d *swappedFile) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.swapped {
+		index = d.older
+	}
+	return d.MemoryStorage.OpenSnapshot(index)
+}
+
+// The checksums of such a file are right, and yet no peer takes it.
+func TestSnapshotWithTheBytesOfAnotherIsReplaced(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		network := memnet.New()
+		names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
+		nodes, disks := map[string]*raftlock.Node{}, map[string]*swappedFile{}
+		for name := range names {
+			disks[name] = &swappedFile{MemoryStorage: raftlock.NewMemoryStorage()}
+			n, err := raftlock.Open(raftlock.Config{
+				Name: name, InitialCluster: names, Logger: slog.New(slog.DiscardHandler), Storage: disks[name],
+				Transport: network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 4 << 10, KeepLogBytes: 1 << 10},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			nodes[name] = n
+			defer n.Close()
+		}
+		for _, n := range nodes {
+			<-n.Ready()
+		}
+		leader, _ := nodes["n1"].Leader()
+		behind := map[string]string{"n1": "n2", "n2": "n3", "n3": "n1"}[leader]
+		network.Isolate(behind)
+		for i := range 100 {
+			req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i%2), ClientID: "me", TTL: time.Hour}
+			if _, err := nodes[leader].Client().Acquire(t.Context(), req); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(3 * time.Second)
+		disks[leader].swap()
+		network.Rejoin(behind)
+
+		time.Sleep(30 * time.Second)
+		index, want, _ := nodes[leader].StateHash(t.Context())
+		if at, got, err := nodes[behind].StateHash(t.Context()); err != nil || at != index || got != want {
+			t.Errorf("it has the table %x at %d, the leader %x at %d: %v", got, at, want, index, err)
+		}
+	})
+}

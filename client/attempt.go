@@ -105,8 +105,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 	}
 	ctx, sent := withMark(ctx)
 	patience := suspectAfter
-	deadline, limited := ctx.Deadline()
-	if limited {
+	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, (deadline.Sub(c.clock.Now())+age)/2)
 	}
 	alien, err := c.invoke(ctx, x, e, message, sent)
@@ -120,7 +119,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		f.sent, f.serves = true, why.serves
 		return f
 	}
-	over := ctx.Err() != nil || limited && !c.clock.Now().Before(deadline) // gRPC may see it before ctx
+	over := c.ranOut(ctx)
 	if err == nil || !over {
 		e.suspectUntil.Store(0)
 	}
@@ -133,6 +132,12 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		return f
 	}
 	return x.takeAnswer()
+}
+
+// ranOut reports whether ctx has ended, or its deadline has passed: gRPC may see that first.
+func (c *remote) ranOut(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !c.clock.Now().Before(deadline)
 }
 
 // invoke gets the answer of an attempt: of the one on the stream, or else by a unary call.

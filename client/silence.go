@@ -34,7 +34,8 @@ func (silence) Error() string {
 }
 
 // pinger is for the attempts that wait at one endpoint. Its context ends when the
-// last of them has gone, or with a silence.
+// last of them has gone, or with a silence. If the last got no answer, the member is
+// still checked: otherwise short waits would never find out that it hangs.
 type pinger struct {
 	waits  int
 	first  clock.Timer     // most waits are over before it fires
@@ -60,11 +61,12 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) 
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(context.Cause(p.ctx)) })
 	return ctx, func() {
+		answered := !c.ranOut(ctx)
 		stop()
 		cancel(nil)
 		e.pingMu.Lock()
 		defer e.pingMu.Unlock()
-		if p.waits--; p.waits == 0 {
+		if p.waits--; p.waits == 0 && (answered || c.life.Err() != nil) {
 			e.endPings(p, nil)
 		}
 	}
@@ -76,6 +78,15 @@ func (e *endpoint) endPings(p *pinger, cause error) {
 	p.end(cause)
 	if e.pinger == p {
 		e.pinger = nil
+	}
+}
+
+// endIdlePings ends a pinger if nobody waits.
+func (e *endpoint) endIdlePings(p *pinger) {
+	e.pingMu.Lock()
+	defer e.pingMu.Unlock()
+	if p.waits == 0 {
+		e.endPings(p, nil)
 	}
 }
 
@@ -93,6 +104,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 		return // the client is closed
 	}
 	defer c.end()
+	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
 		if better := c.betterThan(e.pingContext(p), e, &alone); better != nil {
 			c.endpoints.suspect(e)
@@ -100,6 +112,9 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 			e.endPings(p, silence{better})
 			e.pingMu.Unlock()
 			return
+		}
+		if alone != 1 { // the first answer without a leader decides nothing
+			e.endIdlePings(p)
 		}
 		pause(p.ctx, c.clock, pingInterval)
 	}

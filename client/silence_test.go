@@ -129,3 +129,52 @@ func TestWaitsLeaveACutOffMemberThatRefusesPings(t *testing.T) {
 		}
 	})
 }
+
+// A wait that ends before its member is pinged must still lead to that ping.
+func TestShortPlainWaitsLeaveASilentMember(t *testing.T) {
+	for _, d := range []time.Duration{100 * time.Millisecond, 1500 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			f.member(n1, nil)
+			f.member(n2, nil)
+			stop := make(chan struct{})
+			c := f.client(silencing(f, stop, n1), n1, n2)
+			c.endpoints.choose(t.Context(), laneCalls, false, false)
+			synctest.Wait() // both are connected, and the first comes first
+			close(stop)
+			begun := time.Now()
+			for err := ErrTimeout; err != nil; {
+				ctx, cancel := context.WithTimeout(t.Context(), d)
+				_, err = c.Acquire(ctx, &AcquireRequest{LockID: "l", ClientID: "me", Wait: true})
+				cancel()
+			}
+			if took := time.Since(begun); took > 2*time.Second+d {
+				t.Errorf("waits of %v stayed for %v", d, took)
+			}
+		})
+	}
+}
+
+// The pings that follow a wait without an answer end by themselves, and do not delay Close.
+func TestPingsAfterAWaitEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		m := f.member(n1, waits)
+		c := f.client(nil, n1)
+		wait := func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 1100*time.Millisecond)
+			defer cancel()
+			_, _ = c.Acquire(ctx, &AcquireRequest{LockID: "l", ClientID: "me", Wait: true}) // it times out
+		}
+		wait()
+		time.Sleep(time.Minute)
+		if n := m.pinged(); n > 2 {
+			t.Errorf("%d pings", n)
+		}
+		wait()
+		begun := time.Now()
+		if err := c.Close(); err != nil || time.Since(begun) > 0 {
+			t.Errorf("Close took %v: %v", time.Since(begun), err)
+		}
+	})
+}

@@ -23,6 +23,7 @@ type exchange struct {
 
 	wait    bool          // it may wait in a queue
 	timeout time.Duration // for how long; 0 is the cluster's default
+	plain   bool          // it may share its place with other calls, and is no repeat of one
 
 	// lock and owner are set for the calls that a stream can carry. streamed is their first
 	// attempt, if that is on a stream and has not been taken in yet.

@@ -42,10 +42,10 @@ type door struct {
 func addressOf(i int) string { return fmt.Sprintf("10.0.0.%d:7001", i+1) }
 
 // serve runs a test with a cluster of three.
-func serve(t *testing.T, test func(t *testing.T, s *served)) {
+func serve(t *testing.T, test func(t *testing.T, s *served), opts ...testcluster.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &served{Cluster: testcluster.New(t, 3), t: t, at: map[string]*door{}}
+		s := &served{Cluster: testcluster.New(t, 3, opts...), t: t, at: map[string]*door{}}
 		for i := range 3 {
 			<-s.Node(i).Ready()
 			s.open(i)

@@ -48,6 +48,7 @@ type course struct {
 	redirects int
 	free      bool     // the next pass does not count
 	unsure    bool     // an attempt may have been applied, of this call or, as it is numbered, of one before
+	noGuess   bool     // the cluster's default wait is not the usual one
 	reasons   []reason // of the last pass
 }
 
@@ -166,7 +167,7 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 			c.metrics.IncrRetry(x.op)
 		}
 		s.started, redirected = true, false
-		f := c.attempt(ctx, x, e, x.ask(s.attempt, c.left(ctx, x, s)), c.share(ctx, x, s, len(targets)))
+		f := c.try(ctx, x, s, e, len(targets))
 		if f == nil {
 			return nil
 		}
@@ -185,6 +186,33 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 		}
 	}
 	return failed
+}
+
+// try makes an attempt. It makes another if a repeat has got the length of its wait wrong.
+func (c *remote) try(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
+	for {
+		f := c.attempt(ctx, x, e, x.ask(s.attempt, c.left(ctx, x, s)), c.share(ctx, x, s, others))
+		if !s.dropsGuess(x, f) && !(f == nil && c.cutShort(x, s)) {
+			return f
+		}
+	}
+}
+
+// dropsGuess reports whether the cluster has refused what leftOfWait took for the rest of
+// its default wait. Later attempts then ask for the default.
+func (s *course) dropsGuess(x *exchange, f *failure) bool {
+	if f == nil || f.details["field"] != "wait_timeout" || x.timeout != 0 || !s.unsure || s.noGuess {
+		return false
+	}
+	s.noGuess = true
+	return true
+}
+
+// cutShort reports whether a plain wait has timed out before its time. A repeat does not
+// extend the waiter that it finds, which may be another call's.
+func (c *remote) cutShort(x *exchange, s *course) bool {
+	timedOut := x.plain && x.refusal != nil && x.refusal.code == pb.ErrorCode_TIMEOUT
+	return timedOut && x.timeout > 0 && !s.begun.IsZero() && c.leftOfWait(x, s) > settled
 }
 
 // targets are the endpoints of a pass, in their order.
@@ -258,10 +286,10 @@ func (c *remote) leftOfWait(x *exchange, s *course) time.Duration {
 	switch {
 	case x.timeout > 0:
 		return max(x.timeout-waited, minWait)
-	case waited < defaultWait:
+	case waited < defaultWait && s.unsure && !s.noGuess: // an earlier attempt may have waited
 		return defaultWait - waited
 	}
-	return x.timeout // the cluster's default is longer than the usual one
+	return x.timeout // only the cluster knows its default
 }
 
 // share bounds one attempt, so that a member that has stopped does not cost the

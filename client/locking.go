@@ -45,7 +45,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	x := &exchange{
 		op: op, method: pb.RaftLock_Acquire_FullMethodName, lane: laneCalls, fault: fault,
 		lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
-		wait: req.Wait, timeout: req.WaitTimeout, first: req.Attempt,
+		wait: req.Wait, timeout: req.WaitTimeout, first: req.Attempt, plain: req.RequestID == "" && req.Attempt <= 1,
 		answer: answer, accepted: func() bool { return answer.GetAcquired() && answer.GetLock() != nil },
 		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, attempt, left) },
 	}

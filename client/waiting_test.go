@@ -278,7 +278,7 @@ func TestPausesAfterALostAttempt(t *testing.T) {
 // The cluster's own default is asked for first, and then what is left of it.
 func TestAWaitOfTheDefaultTakenUpAgain(t *testing.T) {
 	c := &remote{}
-	x, s := &exchange{wait: true}, &course{}
+	x, s := &exchange{wait: true}, &course{unsure: true}
 	if got := c.leftOfWait(x, s); got != 0 {
 		t.Errorf("the first attempt asks for %v", got)
 	}

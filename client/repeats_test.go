@@ -1,0 +1,87 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// What a real cluster makes of a call's second attempt.
+
+// failingOnce makes a client whose first attempt fails with err. If applied is set, the cluster gets that attempt.
+func (s *served) failingOnce(applied bool, err error) client.Client {
+	failed := false
+	fail := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == pb.RaftLock_Ping_FullMethodName || failed {
+			return invoke(ctx, method, req, reply, conn, opts...)
+		}
+		failed = true
+		if !applied {
+			method += "Nowhere"
+		}
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = invoke(ctx, method, req, reply, conn, opts...) // its answer is lost
+		return err
+	}
+	c := must[client.Client](s.t)(client.Dial(client.Config{
+		Endpoints:   []string{addressOf(0)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithUnaryInterceptor(fail)},
+	}))
+	s.t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+var errAnswerLost = status.Error(codes.Unavailable, "the connection broke")
+
+// holdLock has another client take the lock "l" for an hour.
+func (s *served) holdLock() *client.Lock {
+	req := &client.AcquireRequest{LockID: "l", ClientID: "holder", TTL: time.Hour}
+	return must[*client.AcquireResult](s.t)(s.Client().Acquire(s.t.Context(), req)).Lock
+}
+
+// wantTimeout fails unless a wait for the lock "l" times out after about d.
+func wantTimeout(t *testing.T, c client.Client, timeout, d time.Duration) {
+	t.Helper()
+	begun := time.Now()
+	_, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "l", ClientID: "me", Wait: true, WaitTimeout: timeout})
+	if took := time.Since(begun); !errors.Is(err, client.ErrTimeout) || (took-d).Abs() > time.Second {
+		t.Errorf("a wait of %v ends after %v: %v", d, took, err)
+	}
+}
+
+// The client does not know the cluster's default wait. It may be below the usual minute.
+func TestRepeatedWaitOfTheClustersDefault(t *testing.T) {
+	noLeader := must[*status.Status](t)(status.New(codes.Unavailable, "no leader").WithDetails(&pb.ErrorDetail{Code: pb.ErrorCode_NO_LEADER})).Err()
+	for _, longest := range []time.Duration{10 * time.Second, time.Hour} {
+		serve(t, func(t *testing.T, s *served) {
+			s.holdLock()
+			wantTimeout(t, s.failingOnce(true, errAnswerLost), 0, 5*time.Second)
+			wantTimeout(t, s.failingOnce(false, noLeader), 0, 5*time.Second)
+		}, testcluster.WithLimits(raftlock.Limits{DefaultWait: 5 * time.Second, MaxWait: longest}))
+	}
+}
+
+// A repeat does not extend the waiter that it finds, which may be that of an earlier plain call.
+func TestRepeatedPlainWaitLastsItsTime(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		s.holdLock()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := s.dial(0).Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", Wait: true, WaitTimeout: 3 * time.Second})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		wantTimeout(t, s.failingOnce(false, errAnswerLost), 10*time.Second, 10*time.Second)
+	})
+}

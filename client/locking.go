@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"strconv"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -131,7 +132,7 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: printable(req.Reason, maxReason),
 		}),
 		answer: answer, accepted: answer.GetReleased,
-		converged: isOver,
+		converged: func(f *failure) bool { return isOver(f, req.Version) },
 	})
 	if f != nil {
 		detail, err := f.refuse(op)
@@ -145,11 +146,12 @@ const maxReason = 2048
 
 // isOver reports whether a refused release says that the grant it named is not
 // held, as after an earlier attempt of the same release. The token in the refusal
-// does not matter: a shared lock shows its first holder, whose token may be smaller.
-func isOver(f *failure) bool {
+// may be smaller: a shared lock shows its first holder. If it is the same, the grant
+// stands, and is another client's.
+func isOver(f *failure, version int64) bool {
 	switch f.code {
 	case pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
-		return true
+		return f.details["version"] != strconv.FormatInt(version, 10)
 	}
 	return false
 }

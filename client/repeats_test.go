@@ -85,3 +85,20 @@ func TestRepeatedPlainWaitLastsItsTime(t *testing.T) {
 		wantTimeout(t, s.failingOnce(false, errAnswerLost), 10*time.Second, 10*time.Second)
 	})
 }
+
+// A refusal that shows the very grant is no trace of an earlier attempt.
+func TestRepeatedReleaseOfAnothersGrantIsRefused(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		req := &client.ReleaseRequest{LockID: "l", ClientID: "me", Version: s.holdLock().Version}
+		if _, err := s.failingOnce(true, errAnswerLost).Release(t.Context(), req); !errors.Is(err, client.ErrNotLockOwner) {
+			t.Errorf("over the network: %v", err)
+		}
+		leader := s.Leader()
+		follower := (leader + 1) % 3
+		s.Cut(leader, follower) // its answers are lost
+		time.AfterFunc(2*time.Second, s.Heal)
+		if _, err := s.Node(follower).Client().Release(t.Context(), req); !errors.Is(err, client.ErrNotLockOwner) {
+			t.Errorf("in process: %v", err)
+		}
+	})
+}

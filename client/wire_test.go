@@ -287,7 +287,7 @@ func FuzzAnswers(f *testing.F) {
 			if err == nil || detail.Code != m.GetCode() || bytes.ContainsRune([]byte(f.message), 0) {
 				t.Errorf("%v %v", detail, err)
 			}
-			isOver(f)
+			isOver(f, 1)
 		}
 	})
 }

@@ -158,12 +158,14 @@ func (c *Command) Size() int {
 }
 
 // ShowsNoGrant reports whether a refused release shows that its grant is not held, as after
-// an earlier attempt of the same release. The token in the result does not matter: a shared
-// lock shows its first grant, whose token may be smaller.
-func (r *Result) ShowsNoGrant() bool {
+// an earlier attempt of the same release. The token in the result may be smaller: a shared
+// lock shows its first grant. If it is the same, the grant stands, and is another client's.
+func (r *Result) ShowsNoGrant(c *Command) bool {
 	switch r.Code {
-	case pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
+	case pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_VERSION_MISMATCH:
 		return true
+	case pb.ErrorCode_NOT_LOCK_OWNER:
+		return r.Lock.Version != c.Version
 	}
 	return false
 }

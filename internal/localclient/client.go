@@ -153,7 +153,7 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 	}
 	defer c.member.loop.Recycle(a)
 	rep := &a.Reply
-	if rep.Result.Code == pb.ErrorCode_OK || rep.Unsure && rep.Result.ShowsNoGrant() {
+	if rep.Result.Code == pb.ErrorCode_OK || rep.Unsure && rep.Result.ShowsNoGrant(&cmd) {
 		if req.Force {
 			c.member.cfg.Recorder.Forced(&cmd, callctx.OriginOf(ctx), req.Reason)
 		}

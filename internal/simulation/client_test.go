@@ -440,7 +440,7 @@ func (r *simRun) answered(rep *replica.Reply, at time.Duration) {
 		r.finish(history.OK, "")
 	case res.Code == pb.ErrorCode_OK:
 		r.succeeded(rep, at)
-	case op.Call == history.Release && r.unsure && res.ShowsNoGrant(),
+	case op.Call == history.Release && r.unsure && res.ShowsNoGrant(&r.cmd),
 		op.Call == history.Enqueue && r.unsure && res.ShowsGrantTo(&r.cmd),
 		op.Call == history.Cancel && r.unsure && res.Code == pb.ErrorCode_NOT_WAITING:
 		r.finish(history.OK, "")

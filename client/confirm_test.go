@@ -91,3 +91,29 @@ func TestShutdownDuringTheReadLeavesNoGrant(t *testing.T) {
 		})
 	}
 }
+
+// The same, a step later: the read was refused, and Hold renews the grant instead.
+func TestShutdownDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
+	for _, wait := range []time.Duration{time.Minute, grantedTTL - time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			m := f.member(n1, grantsAndReads(wait, func(context.Context) error {
+				return status.Error(codes.ResourceExhausted, "over the limit")
+			}))
+			c := f.client(nil, n1)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			time.AfterFunc(wait+10*time.Millisecond, cancel)
+			if _, err := Hold(ctx, c, "l"); !is(err, context.Canceled) {
+				t.Errorf("Hold after %v: %v", wait, err)
+			}
+			if err := c.Close(); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(time.Second) // the member ends the renewal
+			if len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) == 0 {
+				t.Errorf("after %v: the grant was neither released nor withdrawn", wait)
+			}
+		})
+	}
+}

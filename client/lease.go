@@ -107,11 +107,14 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
-	lock := res.Lock
+	lock, delivered := res.Lock, err == nil
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
 	} else if err == nil && want.Wait {
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
+	}
+	if delivered && wasEndedBy(ctx, err) {
+		withdraw(ctx, c, want) // Close waits for a withdrawal, but not for the release below
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
 		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
@@ -175,13 +178,13 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 
 // refresh renews a grant that was waited for and seems to be over, or nearly. Its end counts
 // from the start of the wait if the client could not read it. An overloaded member refuses that
-// read, but takes renewals. The only error is the loss of the grant.
+// read, but takes renewals. It fails only with the loss of the grant, or the end of ctx or the client.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.Sub(l.clock.Now()) > margin(ttl)+ttl/10 {
 		return lock, from, nil
 	}
 	renewed, at, err := l.confirm(ctx, lock, ttl)
-	if err != nil && !errors.Is(err, ErrLockLost) {
+	if err != nil && !errors.Is(err, ErrLockLost) && !errors.Is(err, ErrClientClosed) && !wasEndedBy(ctx, err) {
 		return lock, from, nil
 	}
 	return renewed, at, err

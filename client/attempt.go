@@ -23,6 +23,7 @@ type exchange struct {
 
 	wait    bool          // it may wait in a queue
 	timeout time.Duration // for how long; 0 is the cluster's default
+	plain   bool          // it may share its place with other calls, and is no repeat of one
 
 	// lock and owner are set for the calls that a stream can carry. streamed is their first
 	// attempt, if that is on a stream and has not been taken in yet.
@@ -105,8 +106,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 	}
 	ctx, sent := withMark(ctx)
 	patience := suspectAfter
-	deadline, limited := ctx.Deadline()
-	if limited {
+	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, (deadline.Sub(c.clock.Now())+age)/2)
 	}
 	alien, err := c.invoke(ctx, x, e, message, sent)
@@ -120,7 +120,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		f.sent, f.serves = true, why.serves
 		return f
 	}
-	over := ctx.Err() != nil || limited && !c.clock.Now().Before(deadline) // gRPC may see it before ctx
+	over := c.ranOut(ctx)
 	if err == nil || !over {
 		e.suspectUntil.Store(0)
 	}
@@ -133,6 +133,12 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		return f
 	}
 	return x.takeAnswer()
+}
+
+// ranOut reports whether ctx has ended, or its deadline has passed: gRPC may see that first.
+func (c *remote) ranOut(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !c.clock.Now().Before(deadline)
 }
 
 // invoke gets the answer of an attempt: of the one on the stream, or else by a unary call.

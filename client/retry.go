@@ -18,7 +18,7 @@ type RetryPolicy struct {
 	MaxRetries int
 
 	// InitialBackoff is the pause before the first repeat. Default 100 ms. A member
-	// repeats a renewal that has lost its leader at once.
+	// repeats a renewal at once, unless it is overloaded.
 	InitialBackoff time.Duration
 
 	// MaxBackoff is the longest pause. Default 5 s. A call that may stand in a

@@ -415,3 +415,41 @@ func TestForwardedRenewalInTimeSurvivesASlowHandOver(t *testing.T) {
 		}
 	})
 }
+
+// The leader keeps the renewal for longer than a call waits for a leader. When it steps down,
+// the renewal must go on to the successor without a pause.
+func TestRenewalInTimeSurvivesAStalledHandOver(t *testing.T) {
+	for place, dial := range map[string]func(t *testing.T, c *testcluster.Cluster, from int) client.Client{
+		"remote, leader": func(t *testing.T, c *testcluster.Cluster, from int) client.Client { return remote(t, c, nil, from) },
+		"follower": func(_ *testing.T, c *testcluster.Cluster, from int) client.Client {
+			c.Delay((from+1)%5, (from+2)%5, time.Millisecond, 0) // it hears of the change from the old leader
+			return c.ClientOn((from + 2) % 5)
+		},
+	} {
+		t.Run(place, func(t *testing.T) {
+			bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+				renewInAStalledHandOver(t, c, dial(t, c, c.Leader()))
+			}, testcluster.WithGRPC())
+		})
+	}
+}
+
+func renewInAStalledHandOver(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	from := c.Leader()
+	others := func(do func(int)) {
+		for i := 2; i < 5; i++ {
+			do((from + i) % 5)
+		}
+	}
+	held := take(t, cl, &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
+	time.Sleep(time.Second - 2*tick)
+	others(c.HangDisk)
+	done := make(chan error, 1)
+	go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name((from+1)%5)) }()
+	time.Sleep(tick)
+	time.AfterFunc(6*time.Second, func() { others(c.MendDisk) })
+	_, err := cl.Renew(limit(t, time.Minute), &client.RenewRequest{LockID: "lock", ClientID: "owner", Version: held.Version, NewTTL: longTTL})
+	if err := errors.Join(err, <-done); err != nil {
+		t.Error(err)
+	}
+}

@@ -59,7 +59,7 @@ func (r *Replica) stepDown() {
 	r.clock.stop()
 	r.leader.stepDown()
 	r.dispatch(r.waiters.interruptAll())
-	r.dispatch(r.proposals.stepDown())
+	r.dispatch(r.proposals.stepDown(r.moment))
 	r.dispatch(r.reads.takeAll())
 	r.dispatch(r.changes.stepDown())
 }

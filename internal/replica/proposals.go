@@ -239,8 +239,11 @@ func (p *proposals) dropLate(m moment) (late []*Call) {
 
 // stepDown returns the calls that were not proposed, for the next leader. Batches in
 // flight stay until they are applied or overwritten.
-func (p *proposals) stepDown() (exits []exit) {
+func (p *proposals) stepDown(m moment) (exits []exit) {
 	for _, c := range slices.Concat(p.first, p.queue) {
+		if c.Cmd.Kind == command.Renew { // it may have been kept beyond its patience
+			c.Patience = min(m.now.Sub(c.since)+HoldLimit, m.requestTimeout)
+		}
 		if c.lane != laneNone { // those only detach waiters, which the next term does anyway
 			exits = append(exits, exit{call: c})
 		}

@@ -91,7 +91,7 @@ func (r *Replica) voters() (all, reached int) {
 // HandOver begins to give the leadership to another member, if one can take it. An
 // entry goes first, so that the successor knows the cluster time.
 func (r *Replica) HandOver() {
-	if r.leader.serving() && r.successor() != 0 {
+	if r.leads() && r.successor() != 0 {
 		r.leader.handingOver, r.leader.stampWanted = true, true
 	}
 }

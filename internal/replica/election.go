@@ -46,9 +46,6 @@ func (r *Replica) becomeLeader(term uint64) {
 		return
 	}
 	r.leader.since = r.ticks
-	if term == r.handedTerm {
-		r.clock.handedOver()
-	}
 	r.proposals.last = r.clock.rebase()
 	r.leader.begin(true)
 }
@@ -122,8 +119,18 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	}
 	if m.GetFrom() == r.lead {
 		r.handedTerm = m.GetTerm() + 1
+		r.clock.handedOver()
 	}
 	return true
+}
+
+// noteHandOver tells the clock of a hand-over to another member. That one may fail, and this
+// member may win the next election. Only a successor's request for a vote has a context. If it
+// lacks committed entries, its hand-over was given up long ago.
+func (r *Replica) noteHandOver(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgVote && len(m.GetContext()) > 0 && m.GetTerm() > r.term && m.GetIndex() >= r.commit {
+		r.clock.handedOver()
+	}
 }
 
 // watchHandOver ends a hand-over that has no successor any more, or that raft gave up.

@@ -1,6 +1,11 @@
 package replica
 
-import "testing"
+import (
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
 
 // A member may be closed just after it was elected, as when two members are stopped together.
 func TestLeaderThatIsStartingHandsOver(t *testing.T) {
@@ -22,5 +27,36 @@ func TestLeaderThatIsStartingHandsOver(t *testing.T) {
 	l.settle()
 	if l.leader() == next {
 		t.Error("it has kept the leadership")
+	}
+}
+
+// The leader holds renewals back while it waits for its disk. Then the successor's election
+// fails. Whoever wins the next one must not count that time.
+func TestRule10HandOverThatFailsIsNotCharged(t *testing.T) {
+	for _, winner := range []uint64{2, 3} {
+		l := newHarness(t, 3)
+		old, successor := l.leader(), l.node(2)
+		l.acquire(old, "a", "me", time.Second)
+		l.pass(time.Second - 2*testTick)
+		old.diskHung, successor.refuses = true, raftpb.MsgVoteResp
+		old.r.HandOver()
+		l.pass(7 * testTick)
+		old.diskHung = false
+		l.pass(testTick)
+		if old.r.leads() || successor.r.leads() {
+			t.Fatal("the hand-over has not failed in the election")
+		}
+		successor.refuses = 0
+		n := l.node(winner)
+		if err := n.r.raw.Campaign(); err != nil {
+			t.Fatal(err)
+		}
+		l.settle()
+		if !n.r.leader.serving() {
+			t.Fatalf("node %d is not elected", winner)
+		}
+		if n.owner("a") != "me" {
+			t.Errorf("node %d has expired the lock", winner)
+		}
 	}
 }

@@ -209,6 +209,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
 		return nil
 	}
+	r.noteHandOver(m)
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {
 		if err := r.install(m.GetSnapshot()); err != nil {
 			return err

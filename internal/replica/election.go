@@ -46,9 +46,6 @@ func (r *Replica) becomeLeader(term uint64) {
 		return
 	}
 	r.leader.since = r.ticks
-	if term == r.handedTerm {
-		r.clock.handedOver()
-	}
 	r.proposals.last = r.clock.rebase()
 	r.leader.begin(true)
 }
@@ -59,7 +56,7 @@ func (r *Replica) stepDown() {
 	r.clock.stop()
 	r.leader.stepDown()
 	r.dispatch(r.waiters.interruptAll())
-	r.dispatch(r.proposals.stepDown())
+	r.dispatch(r.proposals.stepDown(r.moment))
 	r.dispatch(r.reads.takeAll())
 	r.dispatch(r.changes.stepDown())
 }
@@ -91,7 +88,7 @@ func (r *Replica) voters() (all, reached int) {
 // HandOver begins to give the leadership to another member, if one can take it. An
 // entry goes first, so that the successor knows the cluster time.
 func (r *Replica) HandOver() {
-	if r.leader.serving() && r.successor() != 0 {
+	if r.leads() && r.successor() != 0 {
 		r.leader.handingOver, r.leader.stampWanted = true, true
 	}
 }
@@ -122,8 +119,18 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	}
 	if m.GetFrom() == r.lead {
 		r.handedTerm = m.GetTerm() + 1
+		r.clock.handedOver()
 	}
 	return true
+}
+
+// noteHandOver tells the clock of a hand-over to another member. That one may fail, and this
+// member may win the next election. Only a successor's request for a vote has a context. If it
+// lacks committed entries, its hand-over was given up long ago.
+func (r *Replica) noteHandOver(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgVote && len(m.GetContext()) > 0 && m.GetTerm() > r.term && m.GetIndex() >= r.commit {
+		r.clock.handedOver()
+	}
 }
 
 // watchHandOver ends a hand-over that has no successor any more, or that raft gave up.

@@ -115,10 +115,7 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 			return nil
 		}
 		cut := limited.Err() != nil
-		if !cut {
-			c.endpoints.hurry() // for the repeat, or else for the next call
-		}
-		if !cut && s.again(f) {
+		if !cut && c.repeats(s, f) {
 			pause(limited, c.clock, s.pause(x))
 			s.free = false
 			if limited.Err() == nil {
@@ -186,6 +183,17 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 		}
 	}
 	return failed
+}
+
+// repeats reports whether a failed pass is repeated. It hurries the endpoints for that, or for
+// the next call if there are no repeats. After a last repeat it does not: that would use up
+// the next call's turn to hurry.
+func (c *remote) repeats(s *course, f *failure) bool {
+	again := s.again(f)
+	if again || s.tries == 0 {
+		c.endpoints.hurry()
+	}
+	return again
 }
 
 // try makes an attempt. It makes another if a repeat has got the length of its wait wrong.

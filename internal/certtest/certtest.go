@@ -104,6 +104,23 @@ func (ca *CA) Certificate(tb testing.TB, leaf Leaf) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{issued.cert.Raw}, PrivateKey: issued.key}
 }
 
+// ViaIntermediate is like Certificate, but a new CA below this one issues the certificate.
+// With clientOnly, that CA is valid only for clients.
+func (ca *CA) ViaIntermediate(tb testing.TB, leaf Leaf, clientOnly bool) tls.Certificate {
+	tb.Helper()
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "intermediate"}, NotAfter: ca.cert.NotAfter,
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	if clientOnly {
+		template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	}
+	issuer := sign(tb, template, ca)
+	pair := issuer.Certificate(tb, leaf)
+	pair.Certificate = append(pair.Certificate, issuer.cert.Raw)
+	return pair
+}
+
 // Pool returns a new pool with only this CA.
 func (ca *CA) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()

@@ -73,13 +73,18 @@ func (t *Transport) speaksFor(state *tls.ConnectionState, name, addr string) err
 		return errors.New("it has no verified certificate")
 	}
 	cert := state.VerifiedChains[0][0]
-	if !isForServers(cert) {
+	if !slices.ContainsFunc(state.VerifiedChains, allForServers) {
 		return errors.New("the certificate is for clients only")
 	}
 	if t.check == CheckName && cert.Subject.CommonName != name && !slices.Contains(cert.DNSNames, name) {
 		return fmt.Errorf("the certificate of %q does not name the member %q", cert.Subject.CommonName, name)
 	}
 	return cert.VerifyHostname(dialConfig(t.tls.Config(), addr).ServerName)
+}
+
+// allForServers looks at the CAs too: one that is for clients only cannot vouch for a server.
+func allForServers(chain []*x509.Certificate) bool {
+	return !slices.ContainsFunc(chain, func(cert *x509.Certificate) bool { return !isForServers(cert) })
 }
 
 func isForServers(cert *x509.Certificate) bool {

@@ -29,6 +29,8 @@ type link struct {
 	cause atomic.Pointer[error]
 	// hungUp says that this side wanted the end (gRPC calls Close too).
 	hungUp atomic.Bool
+	// called says that the accepting end has seen the link's only call.
+	called atomic.Bool
 	// allowance is how many bytes may be read in all; 0 is any number. read counts them.
 	allowance atomic.Int64
 	read      int64

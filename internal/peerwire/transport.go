@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -160,6 +161,12 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 	if !ok {
 		return errForeignConn
 	}
+	if info.link.called.Swap(true) {
+		return status.Error(codes.FailedPrecondition, "peerwire: a connection carries only one call")
+	}
+	if isCompressed(call) {
+		return status.Error(codes.Unimplemented, "peerwire: frames must not be compressed")
+	}
 	trust := func() { t.trust(info.link) }
 	if t.limits.untrusted == 0 {
 		trust()
@@ -178,6 +185,13 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 	s.broken.CompareAndSwap(nil, &errClosed)
 	info.link.expireIn(t.limits.lingering)
 	return nil
+}
+
+// isCompressed reports whether the dialler may compress its frames. gRPC would unpack them
+// if any package of the process has registered the method, and UntrustedBytes counts packed bytes.
+func isCompressed(call grpc.ServerStream) bool {
+	stream, ok := grpc.ServerTransportStreamFromContext(call.Context()).(interface{ RecvCompress() string })
+	return ok && stream.RecvCompress() != "" && stream.RecvCompress() != encoding.Identity
 }
 
 // Close breaks every stream and returns when nothing of the transport is left.

@@ -19,6 +19,14 @@ type stuckLog struct {
 	*raftlock.MemoryStorage
 	mended chan struct{}
 	files  atomic.Int32 // snapshots that were begun
+	early  atomic.Bool  // appends hang, too
+}
+
+func (d *stuckLog) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
+	if d.early.Load() {
+		<-d.mended
+	}
+	return d.MemoryStorage.Append(hard, entries)
 }
 
 func (d *stuckLog) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -31,9 +39,14 @@ func (d *stuckLog) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.H
 	return d.MemoryStorage.InstallSnapshot(meta, hard)
 }
 
-// A snapshot stays in memory as a whole table until it is installed. A member whose log
-// hangs must not collect one for each snapshot that its leader takes.
+// A snapshot stays on disk, and in memory as a whole table, until it is installed. A member
+// whose log hangs must not collect one for each snapshot that its leader takes.
 func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
+	t.Run("in a snapshot", func(t *testing.T) { testSnapshotPile(t, false) })
+	t.Run("for so long that the member drops messages", func(t *testing.T) { testSnapshotPile(t, true) })
+}
+
+func testSnapshotPile(t *testing.T, early bool) {
 	inBubble(t, func(t *testing.T) {
 		network, mended := memnet.New(), make(chan struct{})
 		names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
@@ -64,14 +77,18 @@ func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
 			}
 			time.Sleep(3 * time.Second)
 		}
+		if disks[behind].early.Store(early); early {
+			write()
+			time.Sleep(5 * time.Minute)
+		}
 		network.Isolate(behind)
 		write()
 		network.Rejoin(behind)
 		for range 10 {
 			write()
 		}
-		if got := disks[behind].files.Load(); got != 1 {
-			t.Errorf("%d snapshots wait to be installed, want 1", got)
+		if got := disks[behind].files.Load(); got > 1 || got == 0 && !early {
+			t.Errorf("%d snapshots wait to be installed", got)
 		}
 
 		close(mended)

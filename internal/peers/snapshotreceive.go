@@ -119,7 +119,8 @@ func (p *Peers) takeOffer(s *snapshotReceiver) error {
 }
 
 // checkOffer refuses what a leader of the past offers. It also refuses a further snapshot
-// while one waits for the disk: each of them is a whole table in memory.
+// while one waits for the disk: each of them is a whole table in memory. While the log
+// hangs it refuses all: the replica may drop them, and their files would fill the disk.
 func (p *Peers) checkOffer(m *raftpb.Message) error {
 	st, err := loop.LookInOrder(p.loop, (*replica.Replica).Status)
 	switch {
@@ -129,6 +130,8 @@ func (p *Peers) checkOffer(m *raftpb.Message) error {
 		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
 	case st.Installing && m.GetSnapshot().GetMetadata().GetIndex() > st.Commit:
 		return bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")
+	case st.DiskHangs && m.GetSnapshot().GetMetadata().GetIndex() > st.Commit:
+		return bootstrap.Refused("a write to the log does not end: check this member's disk")
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ type Member struct {
 	remote   *remote        // nil in a member
 	peerAddr string
 	page     page
-	dataDir  string
+	logSize  logSize
 	service  *lockservice.Service
 	certs    *certificates
 	watching sync.WaitGroup // the goroutine that watches certs
@@ -106,7 +106,7 @@ func Open(cfg Config) (*Member, error) {
 		served.Members = membership{node}
 	}
 	m := &Member{core: node, node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
-	m.certs, m.dataDir = certs, cfg.DataDir
+	m.certs, m.logSize.measure = certs, func() int64 { return walstore.LogBytes(cfg.DataDir) }
 	m.openPage(&cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(node.Done()) })
 	if cfg.ClientListener != nil {

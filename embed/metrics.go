@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/raftlock/raftlock/internal/buildinfo"
-	"github.com/raftlock/raftlock/internal/walstore"
 	"github.com/raftlock/raftlock/metrics"
 )
 
 // Metrics returns what this member has measured. Give the member to
-// prommetrics.NewMember to export that to Prometheus. It also works after Close.
+// prommetrics.NewMember to export that to Prometheus. It also works after Close, and
+// returns when ctx ends.
 func (m *Member) Metrics(ctx context.Context) metrics.Member {
 	if !m.IsMember() {
 		return metrics.Member{Client: true}
@@ -21,7 +21,7 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 	all := m.node.Metrics(ctx)
 	_, expired := m.certs.health()
 	all.Ready = all.Ready && !expired
-	all.Disk.Bytes = walstore.LogBytes(m.dataDir)
+	all.Disk.Bytes = m.logSize.get(ctx)
 	all.RPCs = m.service.RPCs()
 	all.TLS = map[string]metrics.TLS{}
 	for _, port := range m.TLSStatus() {

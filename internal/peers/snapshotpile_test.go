@@ -19,6 +19,14 @@ type stuckLog struct {
 	*raftlock.MemoryStorage
 	mended chan struct{}
 	files  atomic.Int32 // snapshots that were begun
+	early  atomic.Bool  // appends hang, too
+}
+
+func (d *stuckLog) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
+	if d.early.Load() {
+		<-d.mended
+	}
+	return d.MemoryStorage.Append(hard, entries)
 }
 
 func (d *stuckLog) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -40,7 +48,8 @@ type stuckFollower struct {
 }
 
 // newStuckFollower returns after the leader has written for so many rounds of 3 s.
-func newStuckFollower(t *testing.T, rounds int) *stuckFollower {
+// With early, the log hangs long before the snapshot comes.
+func newStuckFollower(t *testing.T, rounds int, early bool) *stuckFollower {
 	network, mended := memnet.New(), make(chan struct{})
 	names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
 	nodes, disks := map[string]*raftlock.Node{}, map[string]*stuckLog{}
@@ -71,6 +80,10 @@ func newStuckFollower(t *testing.T, rounds int) *stuckFollower {
 		}
 		time.Sleep(3 * time.Second)
 	}
+	if disks[behind].early.Store(early); early {
+		write()
+		time.Sleep(5 * time.Minute)
+	}
 	network.Isolate(behind)
 	write()
 	network.Rejoin(behind)
@@ -80,13 +93,18 @@ func newStuckFollower(t *testing.T, rounds int) *stuckFollower {
 	return &stuckFollower{network, nodes[leader], nodes[behind], next[behind], disks[behind]}
 }
 
-// A snapshot stays in memory as a whole table until it is installed. A member whose log
-// hangs must not collect one for each snapshot that its leader takes.
+// A snapshot stays on disk, and in memory as a whole table, until it is installed. A member
+// whose log hangs must not collect one for each snapshot that its leader takes.
 func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
+	t.Run("in a snapshot", func(t *testing.T) { testSnapshotPile(t, false) })
+	t.Run("for so long that the member drops messages", func(t *testing.T) { testSnapshotPile(t, true) })
+}
+
+func testSnapshotPile(t *testing.T, early bool) {
 	inBubble(t, func(t *testing.T) {
-		c := newStuckFollower(t, 10)
-		if got := c.disk.files.Load(); got != 1 {
-			t.Errorf("%d snapshots wait to be installed, want 1", got)
+		c := newStuckFollower(t, 10, early)
+		if got := c.disk.files.Load(); got > 1 || got == 0 && !early {
+			t.Errorf("%d snapshots wait to be installed", got)
 		}
 
 		close(c.disk.mended)
@@ -101,14 +119,16 @@ func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
 // The leader pauses longer after each refused snapshot, up to a minute. It must not wait
 // for the end of that pause when it needs the follower for a majority.
 func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		c := newStuckFollower(t, 25)
-		close(c.disk.mended)
-		time.Sleep(2 * time.Second)
-		c.network.Isolate(c.third)
-		req := &client.AcquireRequest{LockID: "next", ClientID: "me", TTL: time.Hour}
-		if _, err := c.leader.Client().Acquire(t.Context(), req); err != nil {
-			t.Errorf("two healthy members of three do not serve: %v", err)
-		}
-	})
+	for _, early := range []bool{false, true} {
+		inBubble(t, func(t *testing.T) {
+			c := newStuckFollower(t, 25, early)
+			close(c.disk.mended)
+			time.Sleep(2 * time.Second)
+			c.network.Isolate(c.third)
+			req := &client.AcquireRequest{LockID: "next", ClientID: "me", TTL: time.Hour}
+			if _, err := c.leader.Client().Acquire(t.Context(), req); err != nil {
+				t.Errorf("two healthy members of three do not serve (early: %v): %v", early, err)
+			}
+		})
+	}
 }

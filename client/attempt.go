@@ -19,6 +19,7 @@ type exchange struct {
 	reads      bool     // it changes nothing, so that its outcome does not matter
 	itself     bool     // it asks a member about itself: the configured order counts, not who leads
 	quiet      bool     // the client's own: not counted
+	insists    bool     // a policy with repeats allows it any number of them
 	fault      *failure // what keeps it from being sent, nil if nothing does
 
 	wait    bool          // it may wait in a queue

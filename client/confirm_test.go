@@ -117,3 +117,28 @@ func TestShutdownDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
 		})
 	}
 }
+
+// The holder is cut off for less than half its TTL, just as its wait ends.
+func TestHoldOutlastsAnOutageDuringTheRead(t *testing.T) {
+	for _, wait := range []time.Duration{grantedTTL * 2 / 3, 2 * grantedTTL} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			mended := time.Now().Add(wait + grantedTTL/2 - time.Second)
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				if method == "Acquire" {
+					time.Sleep(wait)
+				} else if time.Now().Before(mended) {
+					return nil, status.Error(codes.Unavailable, "the connection broke")
+				}
+				return yes(ctx, method, req)
+			})
+			err := Do(t.Context(), f.client(nil, n1), "l", func(context.Context, int64) error {
+				time.Sleep(grantedTTL)
+				return nil
+			})
+			if err != nil {
+				t.Errorf("after a wait of %v: %v", wait, err)
+			}
+		})
+	}
+}

@@ -47,6 +47,7 @@ type course struct {
 	broken    int // interruptions of the wait, one soon after the other
 	redirects int
 	free      bool     // the next pass does not count
+	insists   bool     // no pass counts
 	unsure    bool     // an attempt may have been applied, of this call or, as it is numbered, of one before
 	noGuess   bool     // the cluster's default wait is not the usual one
 	reasons   []reason // of the last pass
@@ -104,6 +105,7 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 	limited, cancel := c.limit(ctx, life, x)
 	defer cancel()
 	s := &course{policy: c.policy.Load(), attempt: max(x.first, 1), unsure: x.first > 1}
+	s.insists = x.insists && s.policy.MaxRetries > 0
 	for {
 		s.reasons = nil
 		f := nowhere()
@@ -397,7 +399,7 @@ func (s *course) again(f *failure) bool {
 	if f.final {
 		return false
 	}
-	return s.free || s.tries < s.policy.MaxRetries && s.policy.repeats(f.code)
+	return s.free || (s.insists || s.tries < s.policy.MaxRetries) && s.policy.repeats(f.code)
 }
 
 // verdict is what the failure of the last pass means for the call; cut says that

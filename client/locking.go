@@ -87,7 +87,8 @@ const waitedShare = 500
 // It also asks if the member answered zero, because it could not tell. Only
 // RequestTimeout bounds that question.
 func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) {
-	if remaining := lock.ExpiresAt.Sub(sent); remaining != 0 {
+	remaining := lock.ExpiresAt.Sub(sent)
+	if remaining != 0 {
 		if !waited || took <= remaining/waitedShare {
 			return
 		}
@@ -98,6 +99,7 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 	answer := new(pb.GetLockInfoResponse)
 	read := askLockInfo(&GetLockInfoRequest{LockID: lock.LockID, Version: lock.Version}, answer)
 	read.quiet = true
+	read.insists = remaining > 0 && took > remaining/3 // too little seems left to outlast an outage
 	f := c.run(ctx, read)
 	info := answer.GetLockInfo()
 	switch {

@@ -35,7 +35,7 @@ func (d *stuckLog) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.H
 type stuckFollower struct {
 	network        *memnet.Network
 	leader, behind *raftlock.Node
-	third          string
+	name, third    string    // of behind, and of the other follower
 	disk           *stuckLog // of behind
 }
 
@@ -77,7 +77,7 @@ func newStuckFollower(t *testing.T, rounds int) *stuckFollower {
 	for range rounds {
 		write()
 	}
-	return &stuckFollower{network, nodes[leader], nodes[behind], next[behind], disks[behind]}
+	return &stuckFollower{network, nodes[leader], nodes[behind], behind, next[behind], disks[behind]}
 }
 
 // A snapshot stays in memory as a whole table until it is installed. A member whose log
@@ -98,7 +98,7 @@ func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
 	})
 }
 
-// The leader pauses longer after each refused snapshot, up to a minute. It must not wait
+// The leader pauses longer after each refused snapshot. It must not wait
 // for the end of that pause when it needs the follower for a majority.
 func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
@@ -106,6 +106,30 @@ func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
 		close(c.disk.mended)
 		time.Sleep(2 * time.Second)
 		c.network.Isolate(c.third)
+		req := &client.AcquireRequest{LockID: "next", ClientID: "me", TTL: time.Hour}
+		if _, err := c.leader.Client().Acquire(t.Context(), req); err != nil {
+			t.Errorf("two healthy members of three do not serve: %v", err)
+		}
+	})
+}
+
+// An operator restarts a follower whose log hangs. Then it sends no answer that would end
+// the leader's pause.
+func TestRestartedFollowerSoonGetsItsSnapshot(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newStuckFollower(t, 25)
+		c.network.Isolate(c.name)
+		close(c.disk.mended)
+		if err := c.behind.Close(); err != nil {
+			t.Fatal(err)
+		}
+		c.network.Rejoin(c.name)
+		m := &member{name: c.name, addresses: inMemory(), disk: c.disk.Reopen(), tap: &tap{Transport: c.network.Transport(c.name)}}
+		m.start(t, slog.New(slog.DiscardHandler))
+		defer m.stop(t)
+		time.Sleep(2 * time.Second)
+		c.network.Isolate(c.third)
+		time.Sleep(5 * time.Second)
 		req := &client.AcquireRequest{LockID: "next", ClientID: "me", TTL: time.Hour}
 		if _, err := c.leader.Client().Acquire(t.Context(), req); err != nil {
 			t.Errorf("two healthy members of three do not serve: %v", err)

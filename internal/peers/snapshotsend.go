@@ -41,8 +41,11 @@ const (
 	snapshotPatience = time.Minute
 	// resendPause is how many election time-outs pass before a peer is offered a
 	// snapshot again after a failure; twice as many after each further one, and
-	// no longer than snapshotPatience.
+	// no longer than maxResendPause.
 	resendPause = 2
+	// maxResendPause is short, because the peer may be repaired at any moment, and the
+	// majority may need it. The leader does not always hear of the repair.
+	maxResendPause = 5 * time.Second
 )
 
 // SendSnapshot implements loop.Network.
@@ -75,7 +78,7 @@ func (p *Peers) SendSnapshot(s replica.SendOrder) {
 
 func (p *Peers) resendPause(failures int) time.Duration {
 	first := resendPause * p.cfg.ElectionTimeout
-	return min(first<<min(failures, 10), snapshotPatience)
+	return min(first<<min(failures, 10), maxResendPause)
 }
 
 // transfer brings a snapshot to a peer. It returns nil when the peer has it, or

@@ -103,7 +103,7 @@ func (r *Replica) ReportSnapshot(to uint64, err error) {
 }
 
 // endResendPause lets raft offer a snapshot again to a peer that answers an append. Its log
-// may have hung, and works again. The pause after a refusal lasts up to a minute.
+// may have hung, and works again.
 func (r *Replica) endResendPause(m *raftpb.Message) {
 	s, peer := &r.snapshots, m.GetFrom()
 	if m.GetType() != raftpb.MsgAppResp || s.failures[peer] == 0 {

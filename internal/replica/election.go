@@ -157,6 +157,43 @@ func (r *Replica) successor() uint64 {
 	return best
 }
 
+// stallTimeouts is for how many election timeouts a leader may commit nothing.
+const stallTimeouts = 10
+
+// watchCommits offers the leadership if this leader cannot commit, and another member may.
+// A follower whose disk hangs still answers heartbeats. So raft would keep a leader that is
+// cut off from the members that it needs, and its followers would vote for nobody else.
+func (r *Replica) watchCommits() {
+	l := &r.leader
+	waits := !l.serving() || len(r.proposals.flight) > 0 || r.changes.flight != nil
+	if !r.leads() || !waits || r.commit != l.commit {
+		l.commit, l.stalled = r.commit, 0
+		return
+	}
+	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks {
+		return
+	}
+	l.stalled = 0
+	if to := r.successor(); to != 0 && r.othersMayCommit() {
+		r.raw.TransferLeader(to)
+	}
+}
+
+// othersMayCommit reports whether a majority is left without this leader, and without the
+// followers that answer but do not write.
+func (r *Replica) othersMayCommit() bool {
+	voters, left := 0, 0
+	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if kind == raft.ProgressTypePeer {
+			voters++
+			if id != r.cfg.Self && (pr.Match > r.commit || !r.links.active(id, r.ticks)) {
+				left++
+			}
+		}
+	})
+	return left > voters/2
+}
+
 // watchDisk acts on a disk that hangs; see diskWatch. It runs before raft's tick.
 func (r *Replica) watchDisk(given, done uint64) {
 	if changed := r.disk.look(r.ticks, given, done); changed && r.disk.hangs {

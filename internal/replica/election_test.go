@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/command"
 )
 
 // A member may be closed just after it was elected, as when two members are stopped together.
@@ -58,5 +60,33 @@ func TestRule10HandOverThatFailsIsNotCharged(t *testing.T) {
 		if n.owner("a") != "me" {
 			t.Errorf("node %d has expired the lock", winner)
 		}
+	}
+}
+
+// The leader hears a majority, but one of its disks hangs. Nodes 3 to 5 reach each other. Node 3
+// still hears the leader, so it votes for nobody.
+func TestLeaderThatCannotCommitHandsOver(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(2).diskHung = true
+	l.node(4).cutFrom, l.node(5).cutFrom = old.id, old.id
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	l.pass((stallTimeouts + 1) * testElection)
+	next := l.leader()
+	if next == old {
+		t.Fatal("the leader has kept the leadership")
+	}
+	l.acquire(next, "b", "me", time.Second)
+}
+
+// A successor would need the same disks.
+func TestLeaderThatReachesAllWaitsForTheirDisks(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(2).diskHung, l.node(3).diskHung, l.node(4).diskHung = true, true, true
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	l.pass((stallTimeouts + 1) * testElection)
+	if !old.r.leader.serving() {
+		t.Error("the leader has given up")
 	}
 }

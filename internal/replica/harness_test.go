@@ -49,6 +49,7 @@ type testNode struct {
 	life    uint64 // counts the starts that are to be told apart
 
 	cut      bool          // nothing from or to it arrives
+	cutFrom  uint64        // nothing from or to that node arrives
 	deaf     bool          // nothing arrives
 	stopped  bool          // it takes no turns: SIGSTOP
 	slept    time.Duration // its clock stood still for so long
@@ -222,7 +223,9 @@ func (l *harness) send(from *testNode, m *raftpb.Message) {
 	}
 }
 
-func (l *harness) joined(from, to *testNode) bool { return !from.cut && !to.cut && !to.deaf }
+func (l *harness) joined(from, to *testNode) bool {
+	return !from.cut && !to.cut && !to.deaf && from.cutFrom != to.id && to.cutFrom != from.id
+}
 
 func (l *harness) node(id uint64) *testNode {
 	if id < 1 || id > uint64(len(l.nodes)) {

@@ -21,6 +21,9 @@ type leadership struct {
 	handingOver  bool   // the leadership is to go to another member
 	target       uint64 // to which; 0 means the one that has most of the log
 	transferring bool   // raft has been told so
+
+	commit  uint64 // the commit index at the last tick
+	stalled int    // for how many ticks an entry has waited, and none was committed
 }
 
 type leaderStage uint8

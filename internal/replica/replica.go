@@ -202,6 +202,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.dropSilent()
 	r.retryHeld()
 	r.watchHandOver()
+	r.watchCommits()
 }
 
 // Step takes a message of a peer, or the disk's answer. An error ends the member.

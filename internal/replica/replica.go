@@ -242,7 +242,6 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		}
 	}
 	r.hearFrom(m.GetFrom())
-	r.endResendPause(m)
 	return nil
 }
 

@@ -102,19 +102,6 @@ func (r *Replica) ReportSnapshot(to uint64, err error) {
 	r.raw.ReportSnapshot(to, status)
 }
 
-// endResendPause lets raft offer a snapshot again to a peer that answers an append. Its log
-// may have hung, and works again.
-func (r *Replica) endResendPause(m *raftpb.Message) {
-	s, peer := &r.snapshots, m.GetFrom()
-	if m.GetType() != raftpb.MsgAppResp || s.failures[peer] == 0 {
-		return
-	}
-	if _, underWay := s.sending[peer]; !underWay {
-		delete(s.failures, peer)
-		r.raw.ReportSnapshot(peer, raft.SnapshotFailure)
-	}
-}
-
 // OfferSnapshot gives raft the leader's snapshot, which is on disk and loaded. state is
 // nil if this member's log has all of it.
 func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {

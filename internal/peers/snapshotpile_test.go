@@ -137,7 +137,7 @@ func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
 // the leader's pause.
 func TestRestartedFollowerSoonGetsItsSnapshot(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newStuckFollower(t, 25)
+		c := newStuckFollower(t, 25, false)
 		c.network.Isolate(c.name)
 		close(c.disk.mended)
 		if err := c.behind.Close(); err != nil {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -53,6 +54,7 @@ type testNode struct {
 	stopped  bool          // it takes no turns: SIGSTOP
 	slept    time.Duration // its clock stood still for so long
 	diskHung bool
+	mayEnd   bool // its removal stops it, and does not fail the test
 	// refuses is a type of message that does not arrive here.
 	refuses raftpb.MessageType
 }
@@ -165,7 +167,9 @@ func (l *harness) turn(n *testNode, ticks int) {
 	for _, c := range calls {
 		n.r.Receive(n.r.now, c.from, 1, c.msg)
 	}
-	if err := n.r.Advance(func(out *Output) { l.carryOut(n, out) }); err != nil {
+	if err := n.r.Advance(func(out *Output) { l.carryOut(n, out) }); n.mayEnd && errors.Is(err, membership.ErrRemoved) {
+		n.stopped = true
+	} else if err != nil {
 		l.t.Fatal(err)
 	}
 }

@@ -143,11 +143,28 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	}
 	if c.Node != 0 && r.roster.ByNode(c.Node) == nil {
 		if c.Node == r.cfg.Self {
-			return fmt.Errorf("%w, %s", membership.ErrRemoved, membership.RemovedRemedy)
+			return r.removed()
 		}
 		r.forgetNode(c.Node)
 	}
 	r.agreeOnFormat()
+	return nil
+}
+
+// errRemoved ends a member whose log says that it is removed.
+var errRemoved = fmt.Errorf("%w, %s", membership.ErrRemoved, membership.RemovedRemedy)
+
+// removedStay is for how many election timeouts a leader stays after its own removal.
+const removedStay = 4
+
+// removed ends this member, which has applied its own removal. Without Demote, it may have
+// been elected meanwhile. Then only it knows of the commit, and the others may need its vote
+// until they hear of it. So it stays for a while, and raft makes it a follower.
+func (r *Replica) removed() error {
+	if !r.leads() {
+		return errRemoved
+	}
+	r.endTick = r.ticks + removedStay*r.cfg.ElectionTicks
 	return nil
 }
 

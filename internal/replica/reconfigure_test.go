@@ -3,6 +3,8 @@ package replica
 import (
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/membership"
 )
@@ -47,6 +49,35 @@ func TestPlaceIsNotGivenToOneThatWasReplaced(t *testing.T) {
 	l.settle()
 	if rep := waitFor(late); rep.Failure == nil || leader.r.roster.Find("n4").Node != 0 {
 		t.Errorf("the place is given to the one that was replaced: %+v", leader.r.roster.Find("n4"))
+	}
+}
+
+// One member of four is down, and its build knows no Demote. The leader proposes to remove
+// another one, which then wins an election and commits its own removal. The two that stay
+// must hear of that, or they wait for its vote for ever.
+func TestLeaderThatCommitsItsOwnRemovalTellsTheOthers(t *testing.T) {
+	l := newHarness(t, 4)
+	first, gone, down := l.nodes[0], l.nodes[1], l.nodes[3]
+	down.build = membership.DemoteFormat - 1
+	l.boot(down)
+	down.stopped, down.cut = true, true
+	l.elect(first)
+	l.pass(2 * testElection)
+	l.ask(first, membership.Change{Kind: membership.Remove, Name: "n2", Since: first.r.roster.Find("n2").Since})
+	first.deaf = true
+	l.settle()
+	first.deaf, gone.mayEnd = false, true
+	gone.inbox = append(gone.inbox, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &first.id, To: &gone.id, Term: new(gone.r.term)})
+	l.settle()
+	if gone.r.roster.Find("n2") != nil {
+		t.Fatal("it has not committed its removal")
+	}
+	l.pass(40 * testElection)
+	if !first.r.leads() && !l.nodes[2].r.leads() {
+		t.Error("two of three members have no leader")
+	}
+	if !gone.stopped {
+		t.Error("the removed member goes on")
 	}
 }
 

@@ -65,6 +65,7 @@ type Replica struct {
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
+	endTick    int    // when a leader that was removed ends; 0 in all others
 
 	applied       uint64         // the index of the last applied entry
 	stampTerm     uint64         // the term of the last applied entry with a stamp
@@ -254,6 +255,9 @@ func (r *Replica) Step(m *raftpb.Message) error {
 // It gives the output to emit before it applies anything, because to apply a full
 // batch takes longer than to write one. emit must not keep the output's slices.
 func (r *Replica) Advance(emit func(*Output)) error {
+	if r.endTick != 0 && r.ticks >= r.endTick {
+		return errRemoved
+	}
 	r.forwardCalls()
 	r.propose()
 	r.processChanges()

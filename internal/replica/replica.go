@@ -65,6 +65,7 @@ type Replica struct {
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
+	askedTerm  uint64 // the last term in which its requests for votes have left
 
 	applied       uint64         // the index of the last applied entry
 	stampTerm     uint64         // the term of the last applied entry with a stamp
@@ -187,7 +188,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()
-	if r.leads() || !r.disk.hangs { // without a disk it must not campaign
+	if r.leads() || !r.disk.hangs && !r.waitsToAsk() { // without a disk it must not campaign
 		r.raw.Tick()
 	}
 	r.refresh()
@@ -211,6 +212,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return nil
 	}
 	r.noteHandOver(m)
+	r.noteOwnVote(m)
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {
 		if err := r.install(m.GetSnapshot()); err != nil {
 			return err
@@ -303,7 +305,7 @@ func (r *Replica) drain() error {
 				r.reads.confirm(binary.BigEndian.Uint64(rs.RequestCtx), rs.Index, 0)
 			}
 		}
-		for _, m := range rd.Messages {
+		for _, m := range holdVoteRequests(rd.Messages) {
 			r.send(m)
 		}
 	}

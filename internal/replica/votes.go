@@ -2,7 +2,9 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -81,3 +83,36 @@ func (r *Replica) learnCommit(m *raftpb.Message) error {
 func (r *Replica) hearsLeader(lead uint64) bool {
 	return lead == r.cfg.Self || lead != 0 && r.links.silence(lead, r.ticks) <= r.cfg.ElectionTicks
 }
+
+// holdVoteRequests lets a candidate's requests for votes leave only when its term and its log
+// are on disk. It moves them to the write that has its own vote, and returns the other messages.
+//
+// raft would send them at once, and can win without its own vote. After a crash, this member
+// could then lead the same term again, or count a vote for entries that it has lost.
+func holdVoteRequests(messages []*raftpb.Message) []*raftpb.Message {
+	asks := func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgVote }
+	if !slices.ContainsFunc(messages, asks) {
+		return messages
+	}
+	write := messages[slices.IndexFunc(messages, func(m *raftpb.Message) bool { return m.GetTo() == raft.LocalAppendThread })]
+	var others []*raftpb.Message
+	for _, m := range messages {
+		if asks(m) {
+			write.Responses = slices.Insert(write.Responses, 0, m) // before a pre-vote for a rival, as raft sends them
+		} else {
+			others = append(others, m)
+		}
+	}
+	return others
+}
+
+// noteOwnVote notes that this member's vote for itself is on disk.
+func (r *Replica) noteOwnVote(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgVoteResp && m.GetFrom() == r.cfg.Self {
+		r.askedTerm = m.GetTerm()
+	}
+}
+
+// waitsToAsk reports whether this member is a candidate whose requests wait for the disk.
+// Its election timeout must not run yet: the voters need that time for their own writes.
+func (r *Replica) waitsToAsk() bool { return r.role == raft.StateCandidate && r.askedTerm < r.term }

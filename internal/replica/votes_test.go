@@ -100,3 +100,96 @@ func firstDisk(t *testing.T, members map[string]storage.MemberID) *storage.Memor
 	}
 	return disk
 }
+
+// campaign lets a node's election timeout end now.
+func (l *harness) campaign(n *testNode) {
+	l.t.Helper()
+	if err := n.r.raw.Campaign(); err != nil {
+		l.t.Fatal(err)
+	}
+	l.settle()
+}
+
+// loseWrites starts a node again without the writes that wait for its disk.
+func (l *harness) loseWrites(n *testNode) {
+	l.t.Helper()
+	n.diskHung = false
+	n.life++
+	l.boot(n)
+}
+
+// A candidate that crashes before its term is on disk campaigns in that term again. If it had
+// led, two logs would have different entries with one index and term, and nobody would notice.
+func TestCandidateThatCrashesDoesNotLeadATermTwice(t *testing.T) {
+	l := newHarness(t, 3)
+	old, crashing, behind := l.leader(), l.node(2), l.node(3)
+	l.pass(testElection)
+	crashing.diskHung, behind.refuses = true, raftpb.MsgApp
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "unanswered", Attempt: 1, TTL: command.Span(time.Hour)})
+	l.settle()
+	l.loseWrites(old)
+	l.loseWrites(behind)
+	l.campaign(crashing)
+
+	old.cut, behind.refuses = true, 0
+	l.loseWrites(crashing)
+	l.campaign(crashing)
+	l.acquire(crashing, "a", "holder", time.Hour)
+
+	old.cut, crashing.cut = false, true
+	l.elect(behind)
+	l.pass(testElection)
+	if owner := old.owner("a"); owner != "holder" {
+		t.Errorf("the old leader has the lock as held by %q", owner)
+	}
+}
+
+// A vote is given for the candidate's log. It must not count after a crash has shortened that log.
+func TestLateVoteDoesNotElectACandidateThatHasLostEntries(t *testing.T) {
+	l := newHarness(t, 3)
+	old, crashing, slow := l.leader(), l.node(2), l.node(3)
+	l.pass(testElection)
+	crashing.diskHung = true
+	l.acquire(old, "a", "holder", time.Hour)
+	l.loseWrites(old)
+	l.loseWrites(slow)
+	slow.diskHung, old.refuses = true, raftpb.MsgVote
+	l.campaign(crashing)
+	l.campaign(crashing)
+	second := slow.appends[1:]
+	slow.appends = slow.appends[:1]
+	l.flush(slow) // only the first pre-vote is answered
+	slow.appends = second
+	l.settle()
+
+	old.cut = true
+	l.loseWrites(crashing)
+	l.campaign(crashing)
+	slow.diskHung = false
+	l.flush(slow)
+	if owner := l.leader().owner("a"); owner != "holder" {
+		t.Errorf("the lock is held by %q", owner)
+	}
+}
+
+// An election takes two writes in a row. The candidate's own must not use up the time for the voter's.
+func TestElectionTimeoutBeginsWhenTheCandidateHasWritten(t *testing.T) {
+	for range 20 { // the timeout is random
+		l := newHarness(t, 3)
+		old, candidate, voter := l.leader(), l.node(2), l.node(3)
+		l.pass(testElection)
+		old.cut, candidate.diskHung, voter.diskHung, voter.stopped = true, true, true, true
+		candidate.inbox = append(candidate.inbox, &raftpb.Message{
+			Type: raftpb.MsgTimeoutNow.Enum(), From: new(old.id), To: new(candidate.id), Term: new(old.r.term),
+		})
+		l.settle()
+		l.pass(testElection - testTick)
+		candidate.diskHung, voter.stopped = false, false
+		l.settle()
+		l.pass(testElection - testTick)
+		voter.diskHung = false
+		if l.settle(); !candidate.r.leads() || candidate.r.term != old.r.term+1 {
+			t.Fatal("the candidate has given up")
+		}
+	}
+}

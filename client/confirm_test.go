@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 // After a wait, the client reads the end of its grant. These tests let that read fail.
@@ -141,4 +143,54 @@ func TestHoldOutlastsAnOutageDuringTheRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+// writesIn is three members that take write for a renewal. They grant after wait, and are cut
+// off for cut, from after the grant on.
+func writesIn(t *testing.T, write, wait, after, cut time.Duration) *remote {
+	f, from := newFleet(t), time.Now().Add(wait+after)
+	for _, address := range []string{n1, n2, n3} {
+		f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			switch since := time.Since(from); {
+			case method == "Acquire":
+				time.Sleep(wait)
+				answer := granted(req.(*pb.AcquireRequest), 7)
+				answer.Lock.Remaining = req.(*pb.AcquireRequest).GetTtl()
+				return answer, nil
+			case since >= 0 && since < cut:
+				return nil, status.Error(codes.Unavailable, "the connection broke")
+			case method == "Renew":
+				time.Sleep(write)
+			}
+			return yes(ctx, method, req)
+		})
+	}
+	return f.client(func(cfg *Config) { cfg.RetryPolicy.JitterFactor = 0 }, n1, n2, n3)
+}
+
+// outlasts has work run under a TTL of 5 s, with each kind of renewer. The cut takes less than
+// half of the TTL, and a write less than 2 % of it.
+func outlasts(t *testing.T, wait, after time.Duration) {
+	const ttl, write, cut = 5 * time.Second, 90 * time.Millisecond, 2450 * time.Millisecond
+	work := func(context.Context) error {
+		time.Sleep(2 * ttl)
+		return nil
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := writesIn(t, write, wait, after, cut)
+		if err := Do(t.Context(), c, "l", func(ctx context.Context, _ int64) error { return work(ctx) }, WithTTL(ttl)); err != nil {
+			t.Errorf("Do: %v", err)
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		if err := RunWithLock(t.Context(), writesIn(t, write, wait, after, cut), "l", "me", ttl, ttl/3, work); err != nil {
+			t.Errorf("RunWithLock: %v", err)
+		}
+	})
+}
+
+// The cut keeps the end from being read, so the work begins with a ninth of the TTL. Its first
+// renewal must not be split into attempts that are all shorter than a write.
+func TestRenewalOfAGrantWithLittleLeftHasTimeForAWrite(t *testing.T) {
+	outlasts(t, 1930*time.Millisecond, 0)
 }

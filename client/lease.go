@@ -442,7 +442,7 @@ func (l *lease) keep(ttl time.Duration) {
 	l.mu.renewal = l.clock.Agenda().Job(func() {
 		l.expire() // if the machine has slept, the alarm is late by that much
 		begun := l.clock.Now()
-		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval))
+		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval, ttl))
 		err := l.renew(ctx, ttl)
 		cancel()
 		l.mu.Lock()
@@ -471,8 +471,11 @@ func renewalDue(left, interval, ttl time.Duration) time.Duration {
 }
 
 // attemptLimit bounds one renewal: half of what is left, so that another can
-// follow over another connection, and not so little that none can succeed.
-func attemptLimit(left, interval time.Duration) time.Duration { return max(left/2, interval/4) }
+// follow over another connection, and not so little that none can succeed. A grant
+// with little left has a short interval, but its write takes as long as any other.
+func attemptLimit(left, interval, ttl time.Duration) time.Duration {
+	return max(left/2, interval/4, min(left, ttl/12))
+}
 
 // retryPause is how long to wait after a renewal that failed.
 func retryPause(interval time.Duration) time.Duration {

@@ -193,7 +193,7 @@ func asLoss(err error) error {
 // renew makes one attempt, which leaves time for another one.
 func (r *autoRenewer) renew(ctx context.Context, interval time.Duration) error {
 	if left, ok := r.horizon.left(r.handle, r.clock.Now()); ok {
-		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval))
+		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval, r.ttl))
 		defer cancel()
 		ctx = limited
 	}

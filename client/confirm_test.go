@@ -194,3 +194,8 @@ func outlasts(t *testing.T, wait, after time.Duration) {
 func TestRenewalOfAGrantWithLittleLeftHasTimeForAWrite(t *testing.T) {
 	outlasts(t, 1930*time.Millisecond, 0)
 }
+
+// The cut begins just before a renewal. A pause after each that has timed out would use up the rest.
+func TestRenewersRepeatAtOnceAfterATimeout(t *testing.T) {
+	outlasts(t, 0, 3400*time.Millisecond)
+}

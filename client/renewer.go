@@ -151,6 +151,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 	interval := r.due()
 	wait := interval
 	for r.sleep(ctx, wait) {
+		begun := r.clock.Now()
 		err := r.renew(ctx, interval)
 		switch {
 		case err == nil:
@@ -163,8 +164,8 @@ func (r *autoRenewer) run(ctx context.Context) {
 			r.mu.err = asLoss(err)
 			r.mu.Unlock()
 			return
-		default:
-			wait = retryPause(interval)
+		default: // an attempt that timed out has paused enough
+			wait = retryPause(interval) - r.clock.Now().Sub(begun)
 		}
 	}
 }

@@ -151,6 +151,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 	interval := r.due()
 	wait := interval
 	for r.sleep(ctx, wait) {
+		begun := r.clock.Now()
 		err := r.renew(ctx, interval)
 		switch {
 		case err == nil:
@@ -163,8 +164,8 @@ func (r *autoRenewer) run(ctx context.Context) {
 			r.mu.err = asLoss(err)
 			r.mu.Unlock()
 			return
-		default:
-			wait = retryPause(interval)
+		default: // an attempt that timed out has paused enough
+			wait = retryPause(interval) - r.clock.Now().Sub(begun)
 		}
 	}
 }
@@ -193,7 +194,7 @@ func asLoss(err error) error {
 // renew makes one attempt, which leaves time for another one.
 func (r *autoRenewer) renew(ctx context.Context, interval time.Duration) error {
 	if left, ok := r.horizon.left(r.handle, r.clock.Now()); ok {
-		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval))
+		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval, r.ttl))
 		defer cancel()
 		ctx = limited
 	}

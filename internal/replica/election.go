@@ -170,11 +170,14 @@ func (r *Replica) watchCommits() {
 		l.commit, l.stalled = r.commit, 0
 		return
 	}
-	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks {
+	if len(r.snapshots.sending) > 0 {
+		return // the majority may need that snapshot, and a successor would begin it anew
+	}
+	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks || !r.othersMayCommit() {
 		return
 	}
-	l.stalled = 0
-	if to := r.successor(); to != 0 && r.othersMayCommit() {
+	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
+	if to := r.successor(); to != 0 {
 		r.raw.TransferLeader(to)
 	}
 }

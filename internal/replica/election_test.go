@@ -90,3 +90,55 @@ func TestLeaderThatReachesAllWaitsForTheirDisks(t *testing.T) {
 		t.Error("the leader has given up")
 	}
 }
+
+// Nodes 4 and 5 do not hear the leader, but it hears them ask for votes.
+func TestLeaderThatCannotCommitHandsOverAfterACutOfOneWay(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(2).diskHung = true
+	l.node(4).cutFrom, l.node(5).cutFrom = old.id, old.id
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	l.pass(stallTimeouts*testElection - 2*testTick)
+	old.inbox = append(old.inbox, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(4)), To: new(old.id), Term: new(old.r.term + 1)})
+	otherLeader(l, old, 2*testElection)
+}
+
+// The hand-over waits for its entry, and its target could not take over anyway.
+func TestLeaderThatCannotCommitPassesOverItsTarget(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(2).diskHung = true
+	l.node(4).cutFrom, l.node(5).cutFrom = old.id, old.id
+	old.r.leader.target = 2
+	old.r.HandOver()
+	otherLeader(l, old, (stallTimeouts+1)*testElection)
+}
+
+// The majority needs node 2. Each new leader would begin its snapshot anew, so one that takes
+// longer than stallTimeouts would never arrive.
+func TestLeaderWaitsForItsSnapshotToArrive(t *testing.T) {
+	l := newHarness(t, 5)
+	old, behind := l.leader(), l.node(2)
+	behind.cut = true
+	l.acquire(old, "a", "me", time.Hour)
+	l.acquire(old, "b", "me", time.Hour)
+	l.pass(testElection)
+	for _, n := range []*testNode{old, l.node(3)} {
+		if _, err := n.log.CreateSnapshot(n.r.applied, n.r.conf, nil); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.log.Compact(n.r.applied); err != nil {
+			t.Fatal(err)
+		}
+	}
+	behind.cut, l.node(4).cut, l.node(5).cut = false, true, true
+	term := old.r.term
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "c", Client: "me", Attempt: 1})
+	l.pass((4*stallTimeouts + 1) * testElection)
+	if _, sends := old.r.snapshots.sending[behind.id]; !sends {
+		t.Fatal("no snapshot is under way")
+	}
+	if old.r.term != term {
+		t.Errorf("the leader has changed %d times", old.r.term-term)
+	}
+}

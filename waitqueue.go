@@ -274,17 +274,13 @@ func (q *waitQueue) line(lock string, length int) []queuePlace {
 	return line
 }
 
-// behind is how many stand after w in its queue: for a waiter that has just
-// joined, the few of a lower priority.
-func (q *waitQueue) behind(w *waiter) (n int) {
+// isLast reports whether nobody stands after w in its queue.
+func (q *waitQueue) isLast(w *waiter) (last bool) {
 	q.tree.DescendLessOrEqual(tail(w.lock), func(other waiter) bool {
-		if other.number == w.number {
-			return false
-		}
-		n++
-		return true
+		last = other.number == w.number
+		return false
 	})
-	return n
+	return last
 }
 
 // attached returns the waiters that a new term detaches: copies, as the tree
@@ -372,7 +368,11 @@ func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags w
 	}
 	t.saveWaiter(&w)
 	t.countWaiter(l, 1)
-	t.queued(&w, int(l.waiters)-1-t.queue.behind(&w), r)
+	position := int(l.waiters) - 1
+	if !t.queue.isLast(&w) {
+		position = t.queue.position(&w, int(l.waiters))
+	}
+	t.queued(&w, position, r)
 }
 
 // claim attaches a call to the wait that its identity has already.

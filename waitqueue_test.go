@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/google/btree"
+
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -108,8 +110,8 @@ func TestPositionsInLongQueues(t *testing.T) {
 		}
 		n := 0
 		q.tree.of("L", func(w waiter) bool {
-			if got, behind := q.position(&w, length), q.behind(&w); got != n || behind != length-1-n {
-				t.Fatalf("step %d: waiter %d is at %d of %d, not %d; %d behind", step, w.number, n, length, got, behind)
+			if got, last := q.position(&w, length), q.isLast(&w); got != n || last != (n == length-1) {
+				t.Fatalf("step %d: waiter %d is at %d of %d, not %d; last: %v", step, w.number, n, length, got, last)
 			}
 			n++
 			return true
@@ -132,7 +134,7 @@ func TestQueuesDoNotMix(t *testing.T) {
 	}
 	for i, lock := range []string{"a", "a\x00", "aa", "b", ""} {
 		w, ok := q.first(lock)
-		if !ok || w.number != uint64(i+1) || q.position(&w, 1) != 0 || q.behind(&w) != 0 {
+		if !ok || w.number != uint64(i+1) || q.position(&w, 1) != 0 || !q.isLast(&w) {
 			t.Errorf("first of %q is %d", lock, w.number)
 		}
 	}
@@ -168,4 +170,25 @@ func BenchmarkClaims(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*n), "ns/claim")
+}
+
+// Thousands of joins may be applied in one turn of the loop. If each walked the queue, the
+// member would answer no renewal for seconds.
+func TestJoinAheadOfALongQueueDoesNotWalkIt(t *testing.T) {
+	tab, steps := newTable(), 0
+	tab.queue.tree = waiterTree{btree.NewG(32, func(a, b waiter) bool { steps++; return waiterLess(a, b) })}
+	e := roomyEntry(0, append([]command.Command{takeFor("a", "W", twinSecond, 0)}, readersOf("a", 2000, twinSecond)...)...)
+	tab.apply(&e)
+	e, steps = roomyEntry(0, readersOf("a", 100, 2*twinSecond)...), 0
+	for i := range e.Commands {
+		e.Commands[i].Priority = 1
+	}
+	for i, r := range tab.apply(&e).Results {
+		if !r.Queued || int(r.Position) != i {
+			t.Fatalf("join %d: queued %v, at %d", i, r.Queued, r.Position)
+		}
+	}
+	if steps > 200*len(e.Commands) {
+		t.Errorf("%d joins took %d steps", len(e.Commands), steps)
+	}
 }

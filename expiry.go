@@ -162,9 +162,10 @@ func (t *table) compactEnds() {
 }
 
 // NextEnd is the earliest end of a held lock, a wait or a detachment; freed
-// locks and remembered requests wait for another entry.
-func (t *table) NextEnd() (command.Time, bool) {
-	d, ok := t.nextDeadline(command.Never)
+// locks and remembered requests wait for another entry. It is false if there is
+// none up to limit. It moves each outdated key up to limit, which may be all keys.
+func (t *table) NextEnd(limit command.Time) (command.Time, bool) {
+	d, ok := t.nextDeadline(limit)
 	return d.end, ok
 }
 

@@ -123,7 +123,7 @@ func replay(tb testing.TB, data []byte) {
 			loaded = restore(loaded.clone())
 		}
 		if s.byte()%4 == 0 {
-			running.NextEnd() // moves keys about on one of them
+			running.NextEnd(command.Never) // moves keys about on one of them
 		}
 		raw := e.Format.AppendEntry(nil, e)
 		decoded, err := command.NewestFormat.DecodeEntry(raw)
@@ -213,7 +213,7 @@ func requireNextEnd(tb testing.TB, t *table) {
 		see(end)
 		return true
 	})
-	got, ok := t.NextEnd()
+	got, ok := t.NextEnd(command.Never)
 	if ok != some || ok && got != want {
 		tb.Fatalf("next end %d %v, want %d %v", got, ok, want, some)
 	}
@@ -295,7 +295,7 @@ func TestStaleKeysDoNotMultiply(t *testing.T) {
 		t.Fatalf("%d keys for ends that came ever earlier", tab.ends.len())
 	}
 	tab.apply(&command.Entry{Stamp: 300})
-	if end, ok := tab.NextEnd(); tab.ends.len() != 1 || !ok || end != 1001 {
+	if end, ok := tab.NextEnd(command.Never); tab.ends.len() != 1 || !ok || end != 1001 {
 		t.Fatalf("%d keys, the next at %d", tab.ends.len(), end)
 	}
 	requireSound(t, tab, "after the stale keys")
@@ -312,7 +312,7 @@ func TestRenewalPushesNoKey(t *testing.T) {
 			t.Fatalf("%d keys", tab.ends.len())
 		}
 	}
-	if end, _ := tab.NextEnd(); end != tab.Now()+10 {
+	if end, _ := tab.NextEnd(command.Never); end != tab.Now()+10 {
 		t.Fatalf("next end %d at %d", end, tab.Now())
 	}
 }

@@ -80,7 +80,7 @@ func TestShareOutlivesCompaction(t *testing.T) {
 		e.Commands = append(e.Commands, c, command.Command{Kind: command.Release, Lock: "a", Client: "R", Version: int64(3 + i)})
 	}
 	tab.apply(&e)
-	if end, _ := tab.NextEnd(); end != command.Time(twinSecond) || tab.ends.len() > 1100 {
+	if end, _ := tab.NextEnd(command.Never); end != command.Time(twinSecond) || tab.ends.len() > 1100 {
 		t.Errorf("the next of %d ends is %d", tab.ends.len(), end)
 	}
 }

@@ -46,7 +46,7 @@ func TestTableConversations(t *testing.T) {
 			case "state":
 				return printState(c.table)
 			case "next":
-				end, ok := c.table.NextEnd()
+				end, ok := c.table.NextEnd(command.Never)
 				return fmt.Sprintln(printTime(end), ok)
 			}
 			d.Fatalf(t, "unknown directive %q", d.Cmd)

@@ -553,7 +553,7 @@ func stateDiff(m *twin, table *table, e *command.Entry, all bool) string {
 		}
 	}
 	wantEnd, want := m.nextEnd()
-	if gotEnd, got := table.NextEnd(); want != got || want && wantEnd != gotEnd {
+	if gotEnd, got := table.NextEnd(command.Never); want != got || want && wantEnd != gotEnd {
 		return fmt.Sprintf("next end:\n twin  %d %v\n table %d %v", wantEnd, want, gotEnd, got)
 	}
 	ids := []string{"unknown"}
@@ -635,7 +635,7 @@ func recordLog(table *table, log []command.Entry) (all []recorded) {
 		r := recorded{out: table.apply(&log[i])}
 		r.out.Results, r.out.Events = slices.Clone(r.out.Results), slices.Clone(r.out.Events)
 		r.hash = table.Hash()
-		r.next, r.any = table.NextEnd()
+		r.next, r.any = table.NextEnd(command.Never)
 		all = append(all, r)
 	}
 	return all

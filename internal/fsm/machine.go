@@ -33,8 +33,9 @@ type Machine interface {
 	LastToken() int64
 	// Revision grows with each grant and each end of a grant.
 	Revision() int64
-	// NextEnd is when the next grant or wait runs out; false if none will.
-	NextEnd() (command.Time, bool)
+	// NextEnd is when the next grant or wait runs out; false if none does up to limit.
+	// Its cost grows with the limit.
+	NextEnd(limit command.Time) (command.Time, bool)
 	// NoEndBefore is a cheap bound: nextEnd is not earlier.
 	NoEndBefore() (command.Time, bool)
 	// Refuses reports whether an Acquire at that time would be refused with LOCK_HELD and

@@ -52,8 +52,8 @@ func (r *Replica) endIsDue() bool {
 	if bound, ok := r.table.NoEndBefore(); !ok || bound > now {
 		return false
 	}
-	end, ok := r.table.NextEnd()
-	return ok && end <= now && end > r.proposals.last
+	end, ok := r.table.NextEnd(now)
+	return ok && end > r.proposals.last
 }
 
 // proposeBatch makes one entry of the calls that wait. If raft refuses it, they wait on.

@@ -187,3 +187,19 @@ func TestPendingBytes(t *testing.T) {
 		t.Errorf("%d of %d are refused", refused, len(calls))
 	}
 }
+
+// A renewal leaves its lock's old deadline in the table. To move those of a million locks in
+// one turn would take seconds, so the leader moves each when its time has come.
+func TestLeaderMovesOnlyDeadlinesThatAreDue(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.node(1)
+	l.elect(leader)
+	for i, lock := range []string{"a", "b"} {
+		token := l.acquire(leader, lock, "holder", time.Duration(1+4*i)*time.Second).Result.Lock.Version
+		l.do(leader, command.Command{Kind: command.Renew, Lock: lock, Client: "holder", Version: token, TTL: command.Span(time.Minute)})
+	}
+	l.pass(1100 * time.Millisecond)
+	if left, ok := leader.r.nextEnd(); !ok || left <= 0 || left > 4*time.Second {
+		t.Errorf("the next deadline is in %v (%v), want the first one of b", left, ok)
+	}
+}

@@ -9,7 +9,8 @@ package replica
 type leadership struct {
 	stage leaderStage
 	start startEntry
-	since int // the tick at which the no-op was applied
+	since int    // the tick at which the no-op was applied
+	noOp  uint64 // its index
 
 	stampWanted bool // an entry is wanted, although no call waits
 

@@ -11,14 +11,18 @@ import (
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
-// learnerHarness is a harness of three that vote, and of a fourth that does not yet, of
-// whom the rosters of the others do not tell.
-func learnerHarness(t *testing.T) *harness {
+// harnessWithLearner is a harness of so many voters, and of one more member that does not
+// vote yet, of whom the rosters of the others do not tell.
+func harnessWithLearner(t *testing.T, voters uint64) *harness {
 	l := &harness{t: t, now: time.Unix(1_000_000, 0)}
-	for id := uint64(1); id <= 4; id++ {
+	var ids []uint64
+	for id := range voters {
+		ids = append(ids, id+1)
+	}
+	for id := uint64(1); id <= voters+1; id++ {
 		log := raft.NewMemoryStorage()
 		err := log.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}},
+			ConfState: &raftpb.ConfState{Voters: ids, Learners: []uint64{voters + 1}},
 			Index:     new(uint64(snapshot.FirstIndex)), Term: new(uint64(1)),
 		}})
 		if err == nil {
@@ -38,7 +42,7 @@ func learnerHarness(t *testing.T) *harness {
 // A member that has no vote is not given the leadership, and no vote before what
 // it lacks of the log is on its way.
 func TestLearnerIsNoSuccessorAndIsPromotedWhenItHasTheLog(t *testing.T) {
-	l := learnerHarness(t)
+	l := harnessWithLearner(t, 3)
 	n := l.nodes[0]
 	l.elect(n)
 	l.acquire(n, "a", "me", time.Hour)

@@ -45,6 +45,8 @@ func (r *Replica) serveReads() {
 	for round := r.reads.next(r.applied); round != nil; round = r.reads.next(r.applied) {
 		if r.leads() {
 			round.now = r.clock.now()
+			// For a single voter, raft does not wait for the no-op. A crash may have lowered its commit index.
+			round.index = max(round.index, r.leader.noOp)
 		}
 		var view fsm.View // one for all listings of the round
 		for _, c := range round.calls {

@@ -129,3 +129,34 @@ func TestRoundEndsWithItsLastRead(t *testing.T) {
 		t.Errorf("a new read waits behind %d rounds: %+v", len(from.r.reads.rounds), rep.Failure)
 	}
 }
+
+// raft confirms a read at once if there is one voter. After a crash, that voter may not know
+// yet what it had committed. It must not give a learner the older index.
+func TestLearnerReadsWhatTheOnlyVoterCommittedBeforeACrash(t *testing.T) {
+	l := harnessWithLearner(t, 1)
+	voter, learner := l.leader(), l.node(2)
+	l.pass(testElection)
+	learner.diskHung = true
+	l.acquire(voter, "a", "holder", time.Hour)
+	voter.stopped = true
+	l.loseWrites(voter) // the commit index was not written yet
+	voter.stopped, voter.diskHung = false, true
+	l.settle()
+	for range 2 { // its own pre-vote and vote
+		l.flush(voter)
+		l.settle()
+	}
+	if !voter.r.leads() || voter.owner("a") != "" {
+		t.Fatal("the voter does not lead yet, or knows the grant")
+	}
+
+	c := submitRead(l, learner)
+	l.settle()
+	voter.diskHung = false
+	l.pass(testTick)
+	learner.diskHung = false
+	l.pass(testTick)
+	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Lock.Owner != "holder" {
+		t.Errorf("answered: %t, failure: %v, the lock is held by %q", ok, rep.Failure, rep.Result.Lock.Owner)
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"runtime"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -130,6 +132,7 @@ func watch(in io.Reader, out, log io.Writer) int {
 	// Under its own name, so that who kills all processes of the supervisor's
 	// name does not take the watchdog along; it works without, too.
 	_ = os.WriteFile("/proc/self/comm", []byte("lock-watchdog"), 0)
+	reserveThreads()
 	a, err := newAlarm()
 	if err != nil {
 		complain(log, err.Error())
@@ -150,6 +153,24 @@ func watch(in io.Reader, out, log io.Writer) int {
 		return 1
 	}
 	return 0
+}
+
+// reserveThreads starts all threads that the watchdog will need. The command may use up
+// a limit on tasks, and a Go program crashes if it cannot start a thread.
+func reserveThreads() {
+	const threads = 8 // one runs Go code; each goroutine and the poller may be in a system call
+	runtime.GOMAXPROCS(1)
+	var locked, done sync.WaitGroup
+	locked.Add(threads)
+	for range threads {
+		done.Go(func() {
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread() // the runtime keeps idle threads
+			locked.Done()
+			locked.Wait()
+		})
+	}
+	done.Wait()
 }
 
 // readOrders reads until the supervisor is gone, or says what is no order, which

@@ -46,16 +46,14 @@ func (w *diskWatch) busy() bool { return w.done < w.given }
 const maxWaitingWrites = 512
 
 // drops reports whether a message of a peer must not go to raft. Its answer would wait for
-// the disk, and peers repeat these messages for as long as the disk hangs. term is this member's.
-func (w *diskWatch) drops(m *raftpb.Message, term uint64) bool {
+// the disk, and peers repeat these messages for as long as the disk hangs.
+func (w *diskWatch) drops(m *raftpb.Message) bool {
 	if !w.hangs || w.given-w.done < maxWaitingWrites {
 		return false
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgSnap, raftpb.MsgVote, raftpb.MsgPreVote:
 		return true
-	case raftpb.MsgHeartbeat:
-		return m.GetTerm() < term // raft answers the others at once
 	}
 	return false
 }

@@ -237,3 +237,10 @@ func (r *Replica) failOver() {
 		r.refresh()
 	}
 }
+
+// tellTerm ends the leadership of an older term. raft's own answer would wait for the disk.
+// Until the next election, this member has no leader to pass commands on to. The answer
+// promises nothing, so the term need not be on disk.
+func (r *Replica) tellTerm(leader uint64) {
+	r.send(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(r.cfg.Self), To: &leader, Term: new(r.term)})
+}

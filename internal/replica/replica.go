@@ -209,7 +209,11 @@ func (r *Replica) Tick(given, done uint64) {
 
 // Step takes a message of a peer, or the disk's answer. An error ends the member.
 func (r *Replica) Step(m *raftpb.Message) error {
-	if r.disk.drops(m, r.term) || m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
+	if r.disk.hangs && m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() < r.term {
+		r.tellTerm(m.GetFrom())
+		return nil
+	}
+	if r.disk.drops(m) || m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
 		return nil
 	}
 	r.noteHandOver(m)

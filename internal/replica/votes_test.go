@@ -193,3 +193,24 @@ func TestElectionTimeoutBeginsWhenTheCandidateHasWritten(t *testing.T) {
 		}
 	}
 }
+
+// A candidate whose disk hangs is a term ahead of the leader, and has not asked anybody. It
+// must find a leader again, or the holders in its process cannot renew.
+func TestCandidateWithAHangingDiskPassesCommandsOn(t *testing.T) {
+	l := newHarness(t, 3)
+	old, successor := l.leader(), l.node(2)
+	l.pass(testElection)
+	successor.diskHung = true
+	old.r.raw.TransferLeader(successor.id)
+	if l.settle(); !successor.r.waitsToAsk() {
+		t.Fatal("the successor does not campaign")
+	}
+	l.pass(3 * testElection)
+	next := l.leader()
+	l.acquire(successor, "a", "me", time.Hour)
+	term := next.r.term
+	if l.pass(20 * testElection); next.r.term != term {
+		t.Errorf("the leadership moved again: from term %d to %d", term, next.r.term)
+	}
+	mendDisk(l, successor)
+}

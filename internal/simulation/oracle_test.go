@@ -106,6 +106,9 @@ func (o *simOracle) leads(m *simMember) {
 	if m.r.Status().HandingOver {
 		o.handed[m.r.Status().Term] = true
 	}
+	if hard, _, _ := m.log.InitialState(); hard.GetTerm() < m.r.Status().Term { // a log in memory has no error
+		o.s.fail("%s leads term %d, which is not on its disk: after a crash it could lead it again", m.name, m.r.Status().Term)
+	}
 	node, known := o.leaders[m.r.Status().Term]
 	if !known {
 		o.leaders[m.r.Status().Term] = m.node

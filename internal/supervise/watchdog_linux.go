@@ -61,6 +61,7 @@ func startWatchdog(log *os.File) (w *watchdog, err error) {
 	}
 	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, said: make(chan string)}
 	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr = theirIn, theirOut, log
+	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1")    // see reserveThreads
 	w.cmd.Dir = "/"                                     // keeps no file system busy
 	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the terminal's signals pass by
 	err = w.cmd.Start()
@@ -159,7 +160,6 @@ func watch(in io.Reader, out, log io.Writer) int {
 // a limit on tasks, and a Go program crashes if it cannot start a thread.
 func reserveThreads() {
 	const threads = 8 // one runs Go code; each goroutine and the poller may be in a system call
-	runtime.GOMAXPROCS(1)
 	var locked, done sync.WaitGroup
 	locked.Add(threads)
 	for range threads {

@@ -234,12 +234,12 @@ func refusesForWantOfLeader(t *testing.T, m *embed.Member) {
 	}
 }
 
-// The members' ticks are so slow that none of them would campaign by itself
-// during the test: who leads next was told to.
+// No member campaigns by itself within the election timeout. So who leads before then was told to.
 func TestCloseHandsTheLeadershipOver(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, names(3)...)
-	s.adjust = func(cfg *embed.Config) { cfg.TickInterval, cfg.ElectionTicks = 50*time.Millisecond, 1000 }
+	const election = 15 * time.Second // a start can take a heartbeat, which is a fifth of it
+	s.adjust = func(cfg *embed.Config) { cfg.TickInterval, cfg.ElectionTicks = election/300, 300 }
 	members := s.start(names(3)...)
 	for len(members) > 1 {
 		leader := leaderOf(t, members)
@@ -249,6 +249,7 @@ func TestCloseHandsTheLeadershipOver(t *testing.T) {
 		for _, other = range members {
 			break
 		}
+		begun := time.Now()
 		before := acquire(t, other, "before-"+leader, "c")
 		if err := closing.Close(); err != nil {
 			t.Errorf("close %s: %v", leader, err)
@@ -257,6 +258,9 @@ func TestCloseHandsTheLeadershipOver(t *testing.T) {
 			return // no majority is left
 		}
 		next := leaderOf(t, members)
+		if time.Since(begun) >= election {
+			t.Errorf("%s leads only after an election timeout", next)
+		}
 		if token := acquire(t, other, "after-"+leader, "c"); token <= before {
 			t.Errorf("token %d after %d", token, before)
 		}

@@ -207,13 +207,18 @@ func (r *Replica) Tick(given, done uint64) {
 	r.watchCommits()
 }
 
-// Step takes a message of a peer, or the disk's answer. An error ends the member.
-func (r *Replica) Step(m *raftpb.Message) error {
+// keepsFromRaft reports whether raft must not get a message. It sends the answer, if one is due.
+func (r *Replica) keepsFromRaft(m *raftpb.Message) bool {
 	if r.disk.hangs && m.GetType() == raftpb.MsgHeartbeat && m.GetTerm() < r.term {
 		r.tellTerm(m.GetFrom())
-		return nil
+		return true
 	}
-	if r.disk.drops(m) || m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m) {
+	return r.disk.drops(m) || m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m)
+}
+
+// Step takes a message of a peer, or the disk's answer. An error ends the member.
+func (r *Replica) Step(m *raftpb.Message) error {
+	if r.keepsFromRaft(m) {
 		return nil
 	}
 	r.noteHandOver(m)

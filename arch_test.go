@@ -88,7 +88,8 @@ var arrows = map[string][]string{
 	"internal/storagetest":   {""},
 	"internal/transporttest": {""},
 	"testcluster":            {"", "client", "history", "internal/lockservice", "internal/memnet"},
-	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/locate", "internal/lockservice", "internal/connlimit"},
+	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/locate", "internal/lockservice", "internal/connlimit", "internal/connmem"},
+	"internal/connmem":       {},
 	"internal/connlimit":     {},
 	"tests/deploy":           {}, // nothing but tests
 	"tests/e2e":              {}, // nothing but tests

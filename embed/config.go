@@ -101,7 +101,8 @@ type Config struct {
 	PageRelease bool
 	// ServerOptions are passed to the gRPC server of clients, after the member's
 	// own ones, which they can override: interceptors that check a caller's
-	// credentials, limits, statistics.
+	// credentials, limits, statistics. For TLS, use ClientTLS: with grpc.Creds here,
+	// nothing bounds the memory that clients can take.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for
 	// Authorize, for example. They must not replace the dialer.

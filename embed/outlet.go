@@ -8,9 +8,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/connmem"
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/lockservice"
 )
@@ -51,11 +53,11 @@ func listenClient(cfg *Config) error {
 
 // openOutlet begins to serve. fail is called when that ends before close.
 func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, fail func(error)) *outlet {
-	options := []grpc.ServerOption{grpc.ConnectionTimeout(greetLimit)}
+	creds := counting{insecure.NewCredentials(), connmem.New(cfg.Logger)}
 	if certs.client != nil {
-		options = append(options, grpc.Creds(grouping{certs.client.Credentials(certs.handshakeFailed)}))
+		creds.TransportCredentials = certs.client.Credentials(certs.handshakeFailed)
 	}
-	options = append(options, cfg.ServerOptions...)
+	options := append([]grpc.ServerOption{grpc.ConnectionTimeout(greetLimit), grpc.Creds(creds)}, cfg.ServerOptions...)
 	o := &outlet{
 		listener: connlimit.New(cfg.ClientListener, cfg.Logger),
 		server:   lockservice.NewServer(service, nil, options...),
@@ -77,25 +79,32 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 	return o
 }
 
-// grouping tells the listener whose a connection is, once its handshake is done. So a
-// flood of connections displaces only its own.
-type grouping struct {
+// counting finds out whose a connection is, once its handshake is done. So a flood of
+// connections, or of calls, displaces only its own.
+type counting struct {
 	credentials.TransportCredentials
+	memory *connmem.Budget
 }
 
-func (g grouping) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := g.TransportCredentials.ServerHandshake(raw)
+func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
 	accepted, limited := raw.(*connlimit.Conn)
-	if secured, ok := info.(credentials.TLSInfo); ok && limited {
-		var call guard.Call
-		call.SetTLS(&secured.State)
-		accepted.Group(cmp.Or(call.Name(), "with TLS from "+accepted.Host()))
+	if err != nil || !limited {
+		return conn, info, err
 	}
-	return conn, info, err
+	secured, ok := info.(credentials.TLSInfo)
+	if !ok { // interceptors see no AuthInfo, as on any server without TLS
+		return c.memory.Watch(conn, raw, "from "+accepted.Host()), nil, nil
+	}
+	var call guard.Call
+	call.SetTLS(&secured.State)
+	caller := cmp.Or(call.Name(), "with TLS from "+accepted.Host())
+	accepted.Group(caller)
+	return c.memory.Watch(conn, raw, caller), info, nil
 }
 
-func (g grouping) Clone() credentials.TransportCredentials {
-	return grouping{g.TransportCredentials.Clone()}
+func (c counting) Clone() credentials.TransportCredentials {
+	return counting{c.TransportCredentials.Clone(), c.memory}
 }
 
 // close ends the server. The service is drained: what still runs are answers on

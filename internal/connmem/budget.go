@@ -1,0 +1,118 @@
+package connmem
+
+import (
+	"cmp"
+	"io"
+	"log/slog"
+	"net"
+	"runtime/metrics"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+)
+
+const (
+	// maxBudget is enough for 60 000 unary calls that wait.
+	maxBudget = 1 << 30
+	// quiet is how long the log says nothing after it has named a caller.
+	quiet = time.Minute
+)
+
+// Budget is the memory that all connections of a server may take.
+type Budget struct {
+	limit int64
+	log   *slog.Logger
+	used  atomic.Int64
+
+	mu     sync.Mutex // comes before the mutex of a conn
+	conns  map[*conn]struct{}
+	logged time.Time
+}
+
+// New returns a budget of 1 GiB, or of a quarter of GOMEMLIMIT if that is less. logger may be nil.
+func New(logger *slog.Logger) *Budget {
+	sample := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(sample)
+	return newBudget(int64(min(maxBudget, sample[0].Value.Uint64()/4)), logger)
+}
+
+func newBudget(limit int64, logger *slog.Logger) *Budget {
+	return &Budget{limit: limit, log: cmp.Or(logger, slog.New(slog.DiscardHandler)), conns: map[*conn]struct{}{}}
+}
+
+// Watch returns plain, counted against the budget. plain carries HTTP/2 from its first byte.
+// socket is the connection below TLS, which closes without waiting for the client.
+// caller says whose connection it is.
+func (b *Budget) Watch(plain net.Conn, socket io.Closer, caller string) net.Conn {
+	c := &conn{Conn: plain, socket: socket, caller: caller, budget: b, calls: map[uint32]*call{}}
+	c.in.skip = len(http2.ClientPreface)
+	c.fields = hpack.NewDecoder(headerTable, (*requests)(c).field)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.conns[c] = struct{}{}
+	return c
+}
+
+func (b *Budget) remove(c *conn) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.conns, c)
+}
+
+// share is what a connection had booked at one moment.
+type share struct {
+	conn *conn
+	cost int64
+}
+
+// makeRoom closes connections until an eighth of the budget is free. With less, each
+// read would have to look at all connections.
+func (b *Budget) makeRoom() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used.Load() <= b.limit {
+		return
+	}
+	shares, sums := map[string][]share{}, map[string]int64{}
+	for c := range b.conns {
+		cost := c.booked.Load()
+		shares[c.caller] = append(shares[c.caller], share{c, cost})
+		sums[c.caller] += cost
+	}
+	for _, of := range shares {
+		slices.SortFunc(of, func(a, b share) int { return cmp.Compare(b.cost, a.cost) })
+	}
+	for b.used.Load() > b.limit-b.limit/8 {
+		caller, sum := largest(sums)
+		if sum == 0 {
+			return
+		}
+		first := shares[caller][0]
+		shares[caller], sums[caller] = shares[caller][1:], sum-first.cost
+		b.warn(caller, sum)
+		first.conn.forget()
+		_ = first.conn.socket.Close() // gRPC may have closed it
+	}
+}
+
+func largest(sums map[string]int64) (caller string, most int64) {
+	for name, sum := range sums {
+		if sum > most {
+			caller, most = name, sum
+		}
+	}
+	return caller, most
+}
+
+// warn logs at most once a minute. The caller has mu.
+func (b *Budget) warn(caller string, bytes int64) {
+	if now := time.Now(); b.logged.IsZero() || now.Sub(b.logged) >= quiet {
+		b.log.Warn("close client connections: calls under way take too much memory; look at the client that takes most",
+			"client", caller, "bytes", bytes, "limit", b.limit)
+		b.logged = now
+	}
+}

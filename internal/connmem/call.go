@@ -1,0 +1,75 @@
+package connmem
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// What things cost, in bytes.
+const (
+	// callCost is a call's goroutine and state, or its answer. Listings are larger, and have their own bound.
+	callCost = 16 << 10
+	// reflectionCost is the answers that a stream of reflection can queue. Its requests are tiny.
+	reflectionCost = 256 << 10
+	// itemCost is what gRPC adds to a frame or a header field.
+	itemCost = 64
+	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.
+	unpooled, pooled = 1 << 10, 16 << 10
+	// inflated is how much a compressed message can grow. That is the limit of gzip.
+	inflated = 1 << 10
+)
+
+// call is one gRPC call, and what the server may keep of it.
+type call struct {
+	headers int64
+	largest int64 // the cost of the largest message: the handler may still have it
+	backlog int64 // bytes that have arrived, less those that the server has taken
+
+	// The message that is arriving.
+	prefix  [5]byte
+	arrived int64 // its bytes, with the prefix
+	buffers int64 // their cost
+}
+
+func (c *call) cost() int64 {
+	return callCost + c.headers + c.largest + c.buffers + max(0, c.backlog-c.arrived)
+}
+
+func (c *call) header(name, value string) {
+	c.headers += itemCost + int64(len(name)+len(value))
+	if name == ":path" && strings.Contains(value, "grpc.reflection.") {
+		c.headers += reflectionCost
+	}
+}
+
+// data counts the start of a DATA frame.
+func (c *call) data(f frame) {
+	c.backlog += int64(f.Length)
+	size := int64(f.Length)
+	if size > unpooled {
+		size = max(size, pooled)
+	}
+	c.buffers += itemCost + size
+}
+
+// follow finds the ends of the messages in the body of a DATA frame.
+func (c *call) follow(p []byte) {
+	const prefix = int64(len(c.prefix))
+	for len(p) > 0 {
+		if c.arrived < prefix {
+			n := copy(c.prefix[c.arrived:], p)
+			if c.arrived, p = c.arrived+int64(n), p[n:]; c.arrived < prefix {
+				return
+			}
+		}
+		size := int64(binary.BigEndian.Uint32(c.prefix[1:]))
+		n := min(prefix+size-c.arrived, int64(len(p)))
+		if c.arrived, p = c.arrived+n, p[n:]; c.arrived < prefix+size {
+			return
+		}
+		if compressed := c.prefix[0] != 0; compressed {
+			size *= inflated
+		}
+		c.largest, c.arrived, c.buffers = max(c.largest, c.buffers, size), 0, 0
+	}
+}

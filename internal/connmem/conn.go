@@ -1,0 +1,169 @@
+package connmem
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+)
+
+const (
+	// fullWrite is the size of gRPC's write buffer.
+	fullWrite = 32 << 10
+	// headerTable is the size of the table with which HTTP/2 compresses headers.
+	headerTable = 4 << 10
+)
+
+// conn is a connection whose cost counts against a budget.
+type conn struct {
+	net.Conn
+	socket io.Closer
+	caller string
+	budget *Budget
+	booked atomic.Int64 // in the budget; written under mu
+
+	mu      sync.Mutex
+	closed  bool
+	in, out frames
+	fields  *hpack.Decoder
+	// A call is open until its end is written, or until the client cancels it.
+	calls map[uint32]*call
+	open  int64 // their cost
+	// queued is the cost of all else that has arrived, and of cancelled calls. gRPC may
+	// keep it in the queue of its writer, which a client blocks by not reading.
+	queued int64
+	latest uint32 // the stream whose headers are arriving
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err := c.follow(&c.in, p[:n], (*requests)(c)); err != nil {
+		return 0, err
+	}
+	return n, err
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	if err := c.follow(&c.out, p, (*answers)(c)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *conn) Close() error {
+	c.forget()
+	c.budget.remove(c)
+	return c.Conn.Close()
+}
+
+// follow books what bytes cost, before gRPC or the client gets them.
+func (c *conn) follow(direction *frames, p []byte, to follower) error {
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
+		return net.ErrClosed
+	}
+	if direction == &c.out && len(p) < fullWrite {
+		c.queued = 0 // the writer's queue is empty
+	}
+	err := direction.feed(p, to)
+	over := c.book(c.open + c.queued)
+	c.mu.Unlock()
+	if over {
+		c.budget.makeRoom()
+	}
+	return err
+}
+
+// book reports whether the budget is exceeded. The caller has mu.
+func (c *conn) book(cost int64) (over bool) {
+	more := cost - c.booked.Swap(cost)
+	return c.budget.used.Add(more) > c.budget.limit && more > 0
+}
+
+// forget takes the cost out of the budget. No more bytes pass.
+func (c *conn) forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	c.book(0)
+}
+
+// change does something to a call, if it is open. The caller has mu.
+func (c *conn) change(id uint32, do func(*call)) {
+	if call := c.calls[id]; call != nil {
+		c.open -= call.cost()
+		do(call)
+		c.open += call.cost()
+	}
+}
+
+// end returns what a call has cost. The caller has mu.
+func (c *conn) end(id uint32) int64 {
+	call := c.calls[id]
+	if call == nil {
+		return 0
+	}
+	delete(c.calls, id)
+	c.open -= call.cost()
+	return call.cost()
+}
+
+// requests follows what the client sends.
+type requests conn
+
+func (r *requests) begin(f frame) {
+	c := (*conn)(r)
+	switch f.Type {
+	case http2.FrameHeaders:
+		_ = c.fields.Close() // a new block begins; gRPC notices if the last one was cut short
+		if c.latest = f.StreamID; c.calls[f.StreamID] == nil {
+			c.calls[f.StreamID] = new(call)
+			c.open += callCost
+		}
+	case http2.FrameData:
+		c.change(f.StreamID, func(call *call) { call.data(f) })
+	case http2.FrameRSTStream:
+		c.queued += itemCost + c.end(f.StreamID)
+	default:
+		c.queued += itemCost + 2*int64(f.Length)
+	}
+}
+
+func (r *requests) body(f frame, p []byte) error {
+	c := (*conn)(r)
+	switch f.Type {
+	case http2.FrameData:
+		c.change(f.StreamID, func(call *call) { call.follow(p) })
+	case http2.FrameHeaders, http2.FrameContinuation:
+		// Headers are decoded, because one byte can stand for 4 KiB.
+		if _, err := c.fields.Write(p); err != nil {
+			return fmt.Errorf("decode HTTP/2 headers: %w", err)
+		}
+	}
+	return nil
+}
+
+func (r *requests) field(f hpack.HeaderField) {
+	c := (*conn)(r)
+	c.change(c.latest, func(call *call) { call.header(f.Name, f.Value) })
+}
+
+// answers follows what the server sends.
+type answers conn
+
+func (a *answers) begin(f frame) {
+	c := (*conn)(a)
+	switch {
+	case f.Type == http2.FrameRSTStream, f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):
+		c.end(f.StreamID)
+	case f.Type == http2.FrameWindowUpdate:
+		c.change(f.StreamID, func(call *call) { call.backlog -= int64(f.increment) })
+	}
+}
+
+func (*answers) body(frame, []byte) error { return nil }

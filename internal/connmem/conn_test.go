@@ -1,0 +1,85 @@
+package connmem
+
+import (
+	"bytes"
+	"net"
+	"testing"
+
+	"golang.org/x/net/http2"
+)
+
+// script is a socket from which a test's bytes are read.
+type script struct {
+	net.Conn
+	bytes  bytes.Buffer
+	closed bool
+}
+
+func (s *script) Read(p []byte) (int, error)  { return s.bytes.Read(p) }
+func (s *script) Write(p []byte) (int, error) { return len(p), nil }
+func (s *script) Close() error                { s.closed = true; return nil }
+
+// watch returns a connection on which b has arrived, in pieces of a size.
+func watch(budget *Budget, caller string, b []byte, piece int) (*script, net.Conn) {
+	s := new(script)
+	s.bytes.WriteString(http2.ClientPreface)
+	s.bytes.Write(b)
+	c := budget.Watch(s, s, caller)
+	for p := make([]byte, piece); ; {
+		if _, err := c.Read(p); err != nil {
+			return s, c
+		}
+	}
+}
+
+// calls are n calls, each with a request and a half.
+func calls(n int) []byte {
+	var b bytes.Buffer
+	f := http2.NewFramer(&b, nil)
+	for i := range n {
+		id := uint32(2*i + 1)
+		_ = f.WriteHeaders(http2.HeadersFrameParam{
+			StreamID: id, BlockFragment: []byte{0x83}, EndHeaders: true, PadLength: 7, Priority: http2.PriorityParam{Weight: 1},
+		})
+		_ = f.WriteDataPadded(id, false, []byte{0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 2, 'b'}, make([]byte, 9))
+	}
+	return b.Bytes()
+}
+
+// The caller who takes most loses connections, although another has the largest one.
+func TestLargestCallerLosesConnections(t *testing.T) {
+	budget := newBudget(100*callCost, nil)
+	busy, _ := watch(budget, "busy", calls(30), 512)
+	closed := 0
+	var flood []*script
+	for range 40 {
+		s, _ := watch(budget, "flood", calls(5), 512)
+		flood = append(flood, s)
+	}
+	for _, s := range flood {
+		if s.closed {
+			closed++
+		}
+	}
+	if busy.closed || closed < 26 || closed > 30 {
+		t.Errorf("the busy connection is closed: %v; %d of the flood are closed, want 26 to 30", busy.closed, closed)
+	}
+}
+
+// What a connection costs does not depend on how its bytes arrive, and ends with it.
+func FuzzFrames(f *testing.F) {
+	f.Add(calls(3), uint8(0))
+	f.Add(calls(3), uint8(9))
+	f.Fuzz(func(t *testing.T, b []byte, piece uint8) {
+		whole, split := newBudget(1<<60, nil), newBudget(1<<60, nil)
+		watch(whole, "", b, len(b)+len(http2.ClientPreface))
+		_, c := watch(split, "", b, int(piece)+1)
+		if got, want := split.used.Load(), whole.used.Load(); got != want || got < 0 {
+			t.Errorf("in pieces it costs %d, at once %d", got, want)
+		}
+		_, _ = c.Write(b)
+		if _ = c.Close(); split.used.Load() != 0 || len(split.conns) != 0 {
+			t.Errorf("a closed connection costs %d", split.used.Load())
+		}
+	})
+}

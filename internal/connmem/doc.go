@@ -1,0 +1,12 @@
+// Package connmem bounds the memory that clients can take in a gRPC server.
+//
+// gRPC keeps a request until all of it has arrived, and an answer until the client has
+// read it. No handler sees that, and gRPC's own limits hold for each call, not for all
+// together. So this package follows the HTTP/2 frames of each connection, and estimates
+// what gRPC keeps for it. If the sum is over the budget, it closes connections: the
+// largest ones of the caller who takes most. Their clients connect again, and repeat their calls.
+//
+// The estimate knows two things about gRPC: how it pools buffers, and that it writes
+// less than a full buffer only if it has nothing more to write. TestHostileClients
+// compares the estimate with the real heap.
+package connmem

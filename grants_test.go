@@ -72,6 +72,24 @@ func TestHoldersOfALockAreBounded(t *testing.T) {
 	requireSound(t, tab, "at the bound")
 }
 
+// A read visits the holders only while a sweep has left ends for later.
+func TestInfoCost(t *testing.T) {
+	tab := newTable()
+	for i, step := range []struct {
+		entry command.Entry
+		cost  int
+	}{
+		{roomyEntry(0, append(readersOf("z", 5, 9*twinSecond), takeMany(sweepCap+1)...)...), 0},
+		{roomyEntry(2 * twinSecond), 4},
+		{roomyEntry(2 * twinSecond), 0},
+	} {
+		tab.apply(&step.entry)
+		if got := tab.InfoCost("z"); got != step.cost {
+			t.Errorf("after entry %d a read costs %d, want %d", i, got, step.cost)
+		}
+	}
+}
+
 // Shares come and go so often that the heap of ends is compacted. The one that stays still ends.
 func TestShareOutlivesCompaction(t *testing.T) {
 	tab := newTable()

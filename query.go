@@ -67,12 +67,32 @@ func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool
 func (t *table) Info(id string) (command.Lock, bool) {
 	l, ok := t.locks.get(id)
 	l.id = id
-	if end, _ := t.NoEndBefore(); l.shared() && end > t.at { // nothing is overdue: no need to walk the holders
+	if l.shared() && !t.overdue() { // no need to walk the holders
 		v := l.view()
 		v.Holders = int32(1 + len(t.shares.tallies[id].limits))
 		return v, ok
 	}
 	return t.shares.tree.read(&l, t.at), ok
+}
+
+// overdue reports whether an end may have come that no entry has brought about yet.
+func (t *table) overdue() bool {
+	end, ok := t.NoEndBefore()
+	return ok && end <= t.at
+}
+
+// InfoCost implements fsm.Machine.
+func (t *table) InfoCost(id string) int {
+	if !t.overdue() {
+		return 0
+	}
+	return len(t.shares.tallies[id].limits)
+}
+
+// Peek implements fsm.Machine.
+func (t *table) Peek(id string) command.Lock {
+	l, _ := t.locks.get(id)
+	return l.view()
 }
 
 // Grant implements fsm.Machine.

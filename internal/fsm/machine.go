@@ -45,6 +45,11 @@ type Machine interface {
 	Info(id string) (command.Lock, bool)
 	// Grant is Info. If the lock has a grant with this token, it shows that one and not the first.
 	Grant(id string, token int64) (command.Lock, bool)
+	// InfoCost is how many further holders Info and Grant would visit now. They visit none,
+	// unless more has run out than the last entry could end.
+	InfoCost(id string) int
+	// Peek shows a lock with its first grant, even if that is overdue. It visits no other holder.
+	Peek(id string) command.Lock
 	// UsualHold is how long a lock was held lately; 0 if that is not known.
 	UsualHold(id string) command.Span
 

@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/membership"
@@ -115,6 +116,35 @@ func TestListingsAreBounded(t *testing.T) {
 	if got := len(n.listings); got != maxListings-1 {
 		t.Errorf("%d places are taken, want %d", got, maxListings-1)
 	}
+}
+
+// infoCounter counts the calls of Info, which may visit all holders of a lock.
+type infoCounter struct {
+	fsm.Machine
+	calls int
+}
+
+func (c *infoCounter) Info(id string) (command.Lock, bool) {
+	c.calls++
+	return c.Machine.Info(id)
+}
+
+// Nothing bounds the advice that the loop gives in one turn, so each must be cheap.
+func TestAdviceVisitsNoHolders(t *testing.T) {
+	table, usual := &infoCounter{Machine: NewTable()}, NewTable
+	NewTable = func() fsm.Machine { return table }
+	defer func() { NewTable = usual }()
+	synctest.Test(t, func(t *testing.T) {
+		locks := startAlone(t, 100).NewClient()
+		if _, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"}); err != nil {
+			t.Fatal(err)
+		}
+		table.calls = 0
+		advice, err := locks.GetBackoffAdvice(t.Context(), &client.BackoffAdviceRequest{LockID: "a"})
+		if err != nil || advice.InitialBackoff <= minBackoff || table.calls > 0 {
+			t.Errorf("%+v, %v, after %d calls of Info", advice, err, table.calls)
+		}
+	})
 }
 
 // Advice grows with what the grant has left, with how long the lock is usually

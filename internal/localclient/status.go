@@ -33,7 +33,7 @@ func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffA
 		return nil, err
 	}
 	return lookFor(ctx, c, op, func(r *replica.Replica) *client.BackoffAdvice {
-		lock, _ := r.Table().Info(req.LockID)
+		lock := r.Table().Peek(req.LockID)
 		left := max(0, lock.End-r.EstimatedTime())
 		return adviceFor(&lock, &replica.Reply{Remaining: command.Span(left), Usual: r.Table().UsualHold(req.LockID)})
 	})

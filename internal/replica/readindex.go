@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/frame"
@@ -42,20 +43,35 @@ func (r *Replica) serveReads() {
 	if r.leads() && !r.leader.servesReads() {
 		return
 	}
+	var unfinished []*readRound
 	for round := r.reads.next(r.applied); round != nil; round = r.reads.next(r.applied) {
 		if r.leads() {
 			round.now = r.clock.now()
 			// For a single voter, raft does not wait for the no-op. A crash may have lowered its commit index.
 			round.index = max(round.index, r.leader.noOp)
 		}
-		var view fsm.View // one for all listings of the round
-		for _, c := range round.calls {
-			if (c.Read == ReadTable || c.WithWaiters) && view == nil {
-				view = r.table.View()
-			}
-			r.serve(c, round, view)
+		r.serveRound(round)
+		if len(round.calls) > 0 {
+			unfinished = append(unfinished, round)
 		}
 	}
+	r.reads.putBack(unfinished)
+}
+
+// serveRound answers the reads that this turn can afford. The others stay in the round.
+// They remain linearizable: a later turn reads a table that is at least as new.
+func (r *Replica) serveRound(round *readRound) {
+	var view fsm.View // one for all listings of the round
+	round.calls = slices.DeleteFunc(round.calls, func(c *Call) bool {
+		if c.Read == ReadLock && !r.reads.afford(r.table.InfoCost(c.Cmd.Lock)) {
+			return false
+		}
+		if (c.Read == ReadTable || c.WithWaiters) && view == nil {
+			view = r.table.View()
+		}
+		r.serve(c, round, view)
+		return true
+	})
 }
 
 // serve answers one read from the table. Lists are made by the caller, from the view.

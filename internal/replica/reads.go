@@ -26,6 +26,9 @@ const (
 type reads struct {
 	queue  []*Call
 	rounds []*readRound // oldest first
+
+	visited   int  // the holders that the reads of this turn have visited
+	postponed bool // a read waits for the next turn
 }
 
 type readRound struct {
@@ -40,6 +43,24 @@ type readRound struct {
 // maxReadRounds is how many rounds may be unconfirmed at once. More would not answer
 // sooner, and each costs a heartbeat to every member.
 const maxReadRounds = 2
+
+// maxVisits is how many holders the reads of one turn may visit: about 2 ms of work.
+// Without a bound, many reads of a large shared lock would delay heartbeats and renewals.
+const maxVisits = 50_000
+
+func (rd *reads) beginTurn() { rd.visited, rd.postponed = 0, false }
+
+// afford counts a read that visits so many holders. False means that it must wait for a
+// later turn. The first read of a turn never waits, nor does one that visits none.
+func (rd *reads) afford(visits int) bool {
+	visits = min(visits, maxVisits)
+	if rd.visited+visits > maxVisits {
+		rd.postponed = true
+		return false
+	}
+	rd.visited += visits
+	return true
+}
 
 func (rd *reads) add(c *Call) {
 	c.stage = stageQueued
@@ -112,6 +133,9 @@ func (rd *reads) next(applied uint64) *readRound {
 	}
 	return nil
 }
+
+// putBack takes back rounds of next that still have calls. They are served first.
+func (rd *reads) putBack(rounds []*readRound) { rd.rounds = slices.Insert(rd.rounds, 0, rounds...) }
 
 // expire ends the reads whose time is up. It also sees to rounds without an answer after
 // an election timeout. If mayRepeat, it returns their ids, to ask the leader again: the

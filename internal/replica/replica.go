@@ -273,6 +273,7 @@ func (r *Replica) Advance(emit func(*Output)) error {
 	r.propose()
 	r.processChanges()
 	r.startReads()
+	r.reads.beginTurn()
 	for {
 		if err := r.drain(); err != nil {
 			return err
@@ -329,7 +330,7 @@ func (r *Replica) drain() error {
 // WantsTurn reports whether there is something to propose or to read already. Then
 // the next turn should not wait for input.
 func (r *Replica) WantsTurn() bool {
-	return r.mayPropose() || r.reads.mayStart() || r.changes.dirty && r.leader.serving()
+	return r.mayPropose() || r.reads.mayStart() || r.reads.postponed || r.changes.dirty && r.leader.serving()
 }
 
 // Close ends every call that is still here.

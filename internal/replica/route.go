@@ -71,7 +71,7 @@ func (r *Replica) refuseExtra(c *Call) {
 	if c.Cmd.Attempt > 1 {
 		outcome = failure.OutcomeUnknown // an earlier attempt may still wait, and get the lock
 	}
-	lock, _ := r.table.Info(c.Cmd.Lock)
+	lock := r.table.Peek(c.Cmd.Lock)
 	f := failure.New(pb.ErrorCode_WAIT_QUEUE_FULL, outcome, "too many calls share this waiter")
 	f.Details["depth"], f.Details["limit"] = strconv.Itoa(int(lock.Waiters)), strconv.Itoa(freeCalls)
 	r.answer(c, Reply{Failure: f})

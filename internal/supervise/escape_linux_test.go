@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -67,6 +68,32 @@ func TestChainInAnotherGroupIsEnded(t *testing.T) {
 			r.died()
 		})
 	}
+}
+
+// A process that is born while the table is read may be missing in it. The watchdog
+// must end it before it stops watching.
+func TestWatchdogEndsWhomTheTableLacks(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{Script: "trap '' TERM\necho $$ >pid.tmp && mv pid.tmp ready\nexec sleep 45", TTL: long})
+	r.hears("ready")
+	pid := r.pidIn("ready")
+	eventually(t, "the command is alone in its group", func() bool {
+		name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+		return string(name) == "sleep\n"
+	})
+	// An adopter is never listed as a member. That hides the command from every look.
+	dog := &watcher{out: &lockedBuffer{}, log: &lockedBuffer{}}
+	dog.take(order{Group: pid, Adopter: pid, Grace: long / 2, End: Now().Add(long)})
+	if left := dog.family().left(true); len(left) > 0 {
+		t.Fatalf("the watchdog sees %v", left)
+	}
+	dog.begin("the test says so")
+	<-dog.told
+	dog.look()
+	if !dog.over {
+		t.Error("the watchdog goes on, although it sees nobody")
+	}
+	r.died()
 }
 
 // A member that has ended stands for its group, in which it may have left a child.

@@ -429,7 +429,9 @@ func TestEndedInTime(t *testing.T) {
 // alive for long, and ended all the same.
 func TestChainIsEnded(t *testing.T) {
 	t.Parallel()
-	r := start(t, job{Script: "trap '' TERM\nbeget() { beget & }\nsay ready\nbeget", Renew: true})
+	// No shell function: dash ends that chain after 1000 calls. After a failure, the
+	// removal of the directory ends this one.
+	r := start(t, job{Script: "trap '' TERM\necho 'sh chain &' >chain\nsay ready\nsh chain", Renew: true})
 	r.hears("ready")
 	r.kill(unix.SIGKILL)
 	before(t, r.died(), r.lastEnd(), "ended before the end")
@@ -521,6 +523,8 @@ func TestLeftBehind(t *testing.T) {
 		"job":      "set -m\nsleep 60 &",
 		"orphan":   "(sh -c 'sleep 60 & sleep 60 &' &)\nsleep 0.2",
 		"headless": decapitated(t) + " &\nuntil test -e ready; do sleep 0.1; done",
+		// The last SIGKILL to the command's group misses this one. Without a terminal, dash makes no groups.
+		"headless job": "bash -c 'set -m; " + decapitated(t) + " &'\nuntil test -e ready; do sleep 0.1; done",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
@@ -60,6 +61,8 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 		return false, badArgument("Once", "period", period, "must be at least 1s")
 	case len(o.req.Metadata) >= input.MaxEntries:
 		return false, badArgument("Once", "metadata", len(o.req.Metadata), "must leave room for one entry of Once")
+	case slices.Contains(o.and, name+doneSuffix):
+		return false, badArgument("Once", "and", name+doneSuffix, "must not be the lock that records the job's success: Once takes that itself")
 	}
 	j := &job{options: o, client: c, clock: clock.Of(c), done: name + doneSuffix, period: period}
 	return j.run(ctx, fn)

@@ -311,6 +311,7 @@ func TestOnceRefuses(t *testing.T) {
 		refuses("no name", "", period, never(t))
 		refuses("a name without room for :done", strings.Repeat("x", 252), period, never(t))
 		refuses("metadata without room for the date", "job", period, never(t), client.WithMetadata(full))
+		refuses("its own record among the locks", "job", period, never(t), client.And("other", "job:done"))
 	})
 }
 

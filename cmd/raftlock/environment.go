@@ -19,7 +19,7 @@ func fromEnvironment(cmd *cobra.Command, flags ...string) {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range flags {
 			value := os.Getenv(variable(name))
-			if value == "" || cmd.Flags().Changed(name) {
+			if value == "" || onCommandLine(cmd, name) {
 				continue
 			}
 			if err := cmd.Flags().Set(name, value); err != nil {
@@ -31,6 +31,12 @@ func fromEnvironment(cmd *cobra.Command, flags ...string) {
 		}
 		return nil
 	}
+}
+
+// onCommandLine reports whether the command line decides a flag. --try decides --wait, too.
+func onCommandLine(cmd *cobra.Command, flag string) bool {
+	try, _ := cmd.Flags().GetBool("try") // false if the command has no such flag
+	return cmd.Flags().Changed(flag) || flag == "wait" && try
 }
 
 func variable(flag string) string {

@@ -131,6 +131,25 @@ func TestLockExitCodes(t *testing.T) {
 	}
 }
 
+// A flag wins over the environment, also over the variable of the opposite flag.
+func TestTryWinsOverWaitInTheEnvironment(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	f.occupy("taken")
+	for _, c := range []struct{ wait, args, says string }{
+		{"1h", "lock taken --try", "--try does not wait"},
+		{"nonsense", "once taken --every 1h --try", "--try does not wait"},
+		{"1h", "lock taken --wait 200ms", "within 200ms"},
+		{"200ms", "lock taken --try=false", "within 200ms"},
+	} {
+		p := f.raftlock(strings.Fields(c.args + " -- true")...)
+		p.Env = append(p.Env, "RAFTLOCK_WAIT="+c.wait)
+		if code := p.run(); code != exitNotAcquired || !strings.Contains(p.err.String(), c.says) {
+			t.Errorf("RAFTLOCK_WAIT=%s raftlock %s: exit code %d; it says %q, want %q", c.wait, c.args, code, &p.err, c.says)
+		}
+	}
+}
+
 // A member takes connections and never answers. That is no lock held by another.
 func TestWaitAtASilentCluster(t *testing.T) {
 	t.Parallel()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -317,4 +318,18 @@ func TestInterruptAtTheTerminalEndsTheScript(t *testing.T) {
 	term.sees("prompt> ")
 	term.types("echo code=$? end\n")
 	term.sees("code=130 end")
+}
+
+// No shell can bring an orphaned job to the foreground. Its command stops again as soon as
+// it is continued, so raftlock must pause before it does that.
+func TestOrphanedLockPausesBeforeItsCommandReadsAgain(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `: <orphaned
+$RAFTLOCK lock a -- sh -c 'trap "exit 5" CONT; read x </dev/tty'; echo code=$?`)
+	begun := time.Now()
+	term.types("mkfifo orphaned; (sh script &); : >orphaned\n")
+	term.sees("code=5")
+	if took := time.Since(begun); took < time.Second { // a slow machine only adds to it
+		t.Errorf("the command was continued after %v", took)
+	}
 }

@@ -41,7 +41,7 @@ type supervisor struct {
 	child  *child
 	tty    *terminal
 	handed bool // the command is to have the terminal when we have it
-	queued bool // the command is stopped because another part of our job has the terminal
+	queued bool // the command is stopped because it wants the terminal, and we cannot stop with it
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	stopping bool
@@ -378,7 +378,10 @@ func (s *supervisor) stopped(by unix.Signal) {
 	}
 	table, err := processes()
 	if err != nil || orphaned(table) {
-		s.resume() // nobody could continue us
+		// Nobody could continue us. A command that wants the terminal would stop again at once.
+		if s.queued = forTerminal; !s.queued {
+			s.resume()
+		}
 		return
 	}
 	switch {

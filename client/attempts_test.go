@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -177,6 +179,27 @@ func TestReleaseConverges(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// This client and a member's own client judge the refusal of a repeated release alike.
+func TestIsOverAgreesWithShowsNoGrant(t *testing.T) {
+	const asked = 5
+	for number := range pb.ErrorCode_name {
+		for shown := int64(asked - 1); shown <= asked+1; shown++ {
+			code, key := pb.ErrorCode(number), "last_version"
+			if code == pb.ErrorCode_VERSION_MISMATCH && shown == asked {
+				continue // no member says that
+			}
+			if code == pb.ErrorCode_NOT_LOCK_OWNER || code == pb.ErrorCode_VERSION_MISMATCH {
+				key = "version"
+			}
+			result := command.Result{Code: code, Lock: command.Lock{Version: shown}}
+			got := isOver(failureOf(detailOf(code, key, strconv.FormatInt(shown, 10)), true), asked)
+			if got != result.ShowsNoGrant(&command.Command{Version: asked}) {
+				t.Errorf("%v with token %d: only isOver says %v", code, shown, got)
+			}
+		}
 	}
 }
 

@@ -146,10 +146,8 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 // maxReason is how many bytes of a reason are sent.
 const maxReason = 2048
 
-// isOver reports whether a refused release says that the grant it named is not
-// held, as after an earlier attempt of the same release. The token in the refusal
-// may be smaller: a shared lock shows its first holder. If it is the same, the grant
-// stands, and is another client's.
+// isOver reports whether a refused release shows that its grant is not held. It is
+// Result.ShowsNoGrant of package command, which this package must not import.
 func isOver(f *failure, version int64) bool {
 	switch f.code {
 	case pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"sync"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -196,8 +198,7 @@ func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	p := &passage{client: c.Client, op: "Release"}
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.ReleaseResult, error) {
 		result, err := cl.Release(ctx, req)
-		over := errors.Is(err, client.ErrLockNotFound) || errors.Is(err, client.ErrNotLockOwner) || errors.Is(err, client.ErrVersionMismatch)
-		if repeats > 0 && over {
+		if repeats > 0 && showsNoGrant(err, req) {
 			return &client.ReleaseResult{Released: true}, nil
 		}
 		return result, err
@@ -206,6 +207,17 @@ func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 		result = &client.ReleaseResult{Error: detailOf(err)}
 	}
 	return result, err
+}
+
+// showsNoGrant reports whether err is a refusal which shows that the grant of req is over.
+func showsNoGrant(err error, req *client.ReleaseRequest) bool {
+	e, ok := errors.AsType[*client.ClientError](err)
+	if !ok || req == nil {
+		return false
+	}
+	shown, _ := strconv.ParseInt(e.Details["version"], 10, 64) // 0 if the lock is free
+	refusal := command.Result{Code: e.Code, Lock: command.Lock{Version: shown}}
+	return refusal.ShowsNoGrant(&command.Command{Version: req.Version})
 }
 
 func (c inside) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {

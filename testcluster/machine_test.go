@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -292,6 +293,28 @@ func TestDroppedAnswers(t *testing.T) {
 		if l := take(t, cl, req); l.Version != info.Version {
 			t.Errorf("the repeat was granted %d, the table has %d", l.Version, info.Version)
 		}
+	})
+}
+
+// A release whose first answer is lost succeeds only if the grant that it names is over.
+func TestRepeatedReleaseOfAnotherClientsGrant(t *testing.T) {
+	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		lock := hold(t, other, "a", "owner")
+		release := func(id string) (*client.ReleaseResult, error) {
+			cl.DropAnswers()
+			defer time.AfterFunc(50*time.Millisecond, cl.Mend).Stop() // before the first pause ends
+			return cl.Release(t.Context(), &client.ReleaseRequest{LockID: "a", ClientID: id, Version: lock.Version})
+		}
+		res, err := release("stranger")
+		wantError(t, err, client.ErrNotLockOwner, pb.ErrorCode_NOT_LOCK_OWNER)
+		if res.Released {
+			t.Error("the result says that the grant was released")
+		}
+		next := waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "next", RequestID: "r"})
+		if res, err := release("owner"); err != nil || !res.Released {
+			t.Errorf("the owner's release: %+v, %v", res, err)
+		}
+		granted(t, next, 0)
 	})
 }
 

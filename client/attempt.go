@@ -82,9 +82,10 @@ const (
 // answerer is a message that can refuse.
 type answerer interface{ GetError() *pb.ErrorDetail }
 
-// attempt makes one attempt over one endpoint. It returns nil when the cluster
-// has answered; the answer may be a refusal. limit bounds the attempt.
-func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message proto.Message, limit time.Duration) *failure {
+// attempt makes one attempt over one endpoint. It returns nil when the cluster has
+// answered; the answer may be a refusal. others is how many endpoints the pass has left.
+func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
+	message, limit := x.ask(s.attempt, c.left(ctx, x, s)), c.share(ctx, x, s, others)
 	if size := proto.Size(message); size > c.cfg.MaxMessageSize {
 		return tooLarge(size, c.cfg.MaxMessageSize)
 	}
@@ -100,7 +101,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		ctx, cancel = c.clock.WithTimeout(ctx, limit-age)
 		defer cancel()
 	}
-	if x.wait {
+	if x.leavesSilence(s.policy) {
 		var leave func()
 		ctx, leave = c.waitingAt(ctx, e, age)
 		defer leave()
@@ -117,9 +118,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, e *endpoint, message 
 		return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "%s", alien)
 	}
 	if why, silent := context.Cause(ctx).(silence); err != nil && silent {
-		f := failed(pb.ErrorCode_UNAVAILABLE, outcomeUnknown, "%v", why)
-		f.sent, f.serves = true, why.serves
-		return f
+		return why.failure(x.wait || sent.Load())
 	}
 	over := c.ranOut(ctx)
 	if err == nil || !over {

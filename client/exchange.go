@@ -201,7 +201,7 @@ func (c *remote) repeats(s *course, f *failure) bool {
 // try makes an attempt. It makes another if a repeat has got the length of its wait wrong.
 func (c *remote) try(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
 	for {
-		f := c.attempt(ctx, x, e, x.ask(s.attempt, c.left(ctx, x, s)), c.share(ctx, x, s, others))
+		f := c.attempt(ctx, x, s, e, others)
 		if !s.dropsGuess(x, f) && !(f == nil && c.cutShort(x, s)) {
 			return f
 		}

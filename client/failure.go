@@ -28,7 +28,7 @@ type failure struct {
 	unfit bool
 	// leader is where a member that cannot pass the call on sends its caller.
 	leader string
-	// serves is where a wait claims its place that has left a silent member.
+	// serves is where a call goes on that has left a silent member.
 	serves *endpoint
 	// closed: this client was closed.
 	closed bool

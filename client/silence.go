@@ -18,7 +18,7 @@ import (
 // notices after half a minute; the cluster keeps the place of a wait for 2 s. So a
 // member is pinged every second while calls wait there, once for all of them. If it
 // does not answer, or is cut off from its cluster, and another member serves, the calls
-// claim their places there.
+// claim their places there. Most calls that only wait for an answer leave in the same way.
 
 const (
 	pingInterval = time.Second
@@ -31,6 +31,26 @@ type silence struct{ serves *endpoint } // the member that does
 
 func (silence) Error() string {
 	return "it does not answer any more, or has lost the cluster, and another member serves"
+}
+
+// failure is what the attempt fails with.
+func (s silence) failure(sent bool) *failure {
+	outcome := outcomeNotProposed
+	if sent {
+		outcome = outcomeUnknown
+	}
+	f := failed(pb.ErrorCode_UNAVAILABLE, outcome, "%v", s)
+	f.sent, f.serves = sent, s.serves
+	return f
+}
+
+// leavesSilence reports whether the call leaves a silent member. A wait always does, to
+// keep its place. Another call does if the policy repeats it, with two exceptions. Health
+// and GetStatus ask about that very member. EnqueueWaiter and CancelWait could undo a later
+// call when the member runs again.
+func (x *exchange) leavesSilence(p *RetryPolicy) bool {
+	repeatable := x.lock != "" || x.reads && !x.itself
+	return x.wait || repeatable && p.MaxRetries > 0 && p.repeats(pb.ErrorCode_UNAVAILABLE)
 }
 
 // pinger is for the attempts that wait at one endpoint. Its context ends when the

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 // silencing has the connections to some addresses fall silent once stop is closed.
@@ -175,6 +177,84 @@ func TestPingsAfterAWaitEnd(t *testing.T) {
 		begun := time.Now()
 		if err := c.Close(); err != nil || time.Since(begun) > 0 {
 			t.Errorf("Close took %v: %v", time.Since(begun), err)
+		}
+	})
+}
+
+// hung returns a client whose first member has fallen silent, and the member that serves.
+func hung(t *testing.T, edit func(*RetryPolicy)) (*remote, *fakeMember) {
+	f, stop := newFleet(t), make(chan struct{})
+	f.member(n1, nil)
+	other := f.member(n2, nil)
+	c := f.client(silencing(f, stop, n1), n1, n2)
+	policy := DefaultRetryPolicy()
+	edit(&policy)
+	c.SetRetryPolicy(policy)
+	c.endpoints.choose(t.Context(), laneCalls, false, false)
+	synctest.Wait() // both are connected, and the first comes first
+	close(stop)
+	return c, other
+}
+
+// A call without a deadline leaves a silent member as soon as a wait does. Some calls stay
+// for half of the request timeout, as they do at a member that is only slow.
+func TestCallsLeaveASilentMember(t *testing.T) {
+	const soon, half = pingInterval + pingPatience, defaultRequestTimeout / 2
+	ctx := context.Background()
+	for name, test := range map[string]struct {
+		call func(*remote) (any, error)
+		want time.Duration
+	}{
+		"Acquire":     {func(c *remote) (any, error) { return c.Acquire(ctx, acquireReq()) }, soon},
+		"Release":     {func(c *remote) (any, error) { return c.Release(ctx, &ReleaseRequest{LockID: "l", ClientID: "me"}) }, soon},
+		"Renew":       {func(c *remote) (any, error) { return c.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me"}) }, soon},
+		"GetLockInfo": {func(c *remote) (any, error) { return c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: "l"}) }, soon},
+		"Health":      {func(c *remote) (any, error) { return c.Health(ctx, &HealthRequest{}) }, half},
+		"CancelWait": {func(c *remote) (any, error) {
+			return c.CancelWait(ctx, &CancelWaitRequest{LockID: "l", ClientID: "me"})
+		}, half},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _ := hung(t, func(*RetryPolicy) {})
+			begun := time.Now()
+			if _, err := test.call(c); err != nil || time.Since(begun) != test.want {
+				t.Errorf("%s took %v, want %v: %v", name, time.Since(begun), test.want, err)
+			}
+		})
+	}
+}
+
+// A call that cannot be repeated stays: its member may still answer.
+func TestCallsWithoutRepeatsStayAtASilentMember(t *testing.T) {
+	for name, edit := range map[string]func(*RetryPolicy){
+		"no retries":         func(p *RetryPolicy) { p.MaxRetries = 0 },
+		"no retryable codes": func(p *RetryPolicy) { p.RetryableErrors = nil },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, other := hung(t, edit)
+			begun := time.Now()
+			_, err := c.Acquire(t.Context(), acquireReq())
+			if !is(err, ErrTimeout, ErrOutcomeUnknown) || time.Since(begun) != defaultRequestTimeout || len(other.acquires()) != 0 {
+				t.Errorf("%s: after %v, and %d repeats: %v", name, time.Since(begun), len(other.acquires()), err)
+			}
+		})
+	}
+}
+
+// A release that leaves a member before it was connected has not been applied. So a
+// refusal by the next member is the answer.
+func TestCallThatLeavesUnsentIsNoRepeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, begun := newFleet(t), time.Now()
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if time.Since(begun) == 0 {
+				return nil, notLeader(blackhole)
+			}
+			return refusing(detailOf(pb.ErrorCode_LOCK_NOT_FOUND))(ctx, method, req)
+		})
+		_, err := f.client(nil, n1).Release(t.Context(), &ReleaseRequest{LockID: "l", ClientID: "me", Version: 5})
+		if !is(err, ErrLockNotFound) || time.Since(begun) != pingInterval+pingPatience {
+			t.Errorf("after %v: %v", time.Since(begun), err)
 		}
 	})
 }

@@ -80,3 +80,35 @@ func TestRenewalOnTheStreamOfASilentMember(t *testing.T) {
 		}
 	}, testcluster.WithGRPC())
 }
+
+// A call without a deadline leaves a leader that hangs as soon as a wait would. Its first
+// attempt arrives when that member runs again. It ends no grant, and leaves none behind.
+func TestTryAtASilentMember(t *testing.T) {
+	for name, test := range map[string]struct {
+		mode  client.StreamMode
+		owner string // in the end
+	}{
+		"kept":                    {client.StreamOff, "me"},
+		"released":                {client.StreamOff, ""},
+		"on the stream, kept":     {client.StreamOn, "me"},
+		"on the stream, released": {client.StreamOn, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				far := streaming(t, remoteBy(t, c, test.mode, nil, 0, 1, 2))
+				silent, begun := c.Leader(), time.Now()
+				c.Pause(silent)
+				lock := take(t, far, &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: longTTL})
+				within(t, "the time of the call", time.Since(begun), 0, 2*time.Second+late)
+				if test.owner == "" {
+					give(t, far, lock)
+				}
+				c.Resume(silent)
+				time.Sleep(3 * time.Second)
+				if got := look(t, far, "a").OwnerID; got != test.owner {
+					t.Errorf("the lock is held by %q, want %q", got, test.owner)
+				}
+			}, testcluster.WithGRPC())
+		})
+	}
+}

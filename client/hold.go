@@ -17,13 +17,11 @@ type holdOptions struct {
 	bad error    // the first option that makes no sense
 }
 
-// WithTTL sets how long the lock outlives a holder that has died. A holder that is
-// cut off for less than half of that keeps the lock, if the TTL is 1 s or more, and a
-// write takes under 2 % of it. If the network drops packets silently, count on a quarter
-// of the TTL: TCP resends later and later, and that can double the outage.
-// The lock is renewed every third of the TTL, and more often below 150 ms.
-// The default is 30 s; the cluster takes 100 ms to 31 days unless it is told
-// otherwise (ErrInvalidTTL).
+// WithTTL sets how long the lock outlives a holder that has died. The default is 30 s.
+// By default, the cluster allows 100 ms to 31 days (ErrInvalidTTL).
+//
+// The lock is renewed at least every third of the TTL. With a TTL of 2 s or more, a holder
+// keeps the lock through a network outage of up to a quarter of the TTL.
 func WithTTL(ttl time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if ttl <= 0 {

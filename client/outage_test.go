@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// outage is a time in which the network drops all packets, and says nothing.
+type outage struct{ from, until time.Time }
+
+// deliver returns when TCP gets a packet through that is sent now. As on Linux, it resends
+// after 200 ms, and doubles the pause each time.
+func (o outage) deliver() {
+	for pause := 200 * time.Millisecond; !time.Now().Before(o.from) && time.Now().Before(o.until); pause *= 2 {
+		time.Sleep(pause)
+	}
+}
+
+// resending is a connection that lasts through an outage.
+type resending struct {
+	net.Conn
+	outage
+}
+
+func (c resending) Write(b []byte) (int, error) {
+	c.deliver()
+	return c.Conn.Write(b)
+}
+
+func (c resending) Read(b []byte) (int, error) {
+	defer c.deliver()
+	return c.Conn.Read(b)
+}
+
+// behind returns a client whose connections suffer the outage. A renewal takes write.
+func behind(t *testing.T, o outage, write time.Duration, addresses []string) *remote {
+	f := newFleet(t)
+	for _, address := range addresses {
+		f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			switch req := req.(type) {
+			case *pb.AcquireRequest:
+				answer := granted(req, 7)
+				answer.Lock.Remaining = req.GetTtl()
+				return answer, nil
+			case *pb.RenewRequest:
+				time.Sleep(write)
+			}
+			return yes(ctx, method, req)
+		})
+	}
+	return f.client(func(cfg *Config) {
+		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+			conn, err := f.dial(ctx, to)
+			if err != nil {
+				return nil, err
+			}
+			return resending{conn, o}, nil
+		})}
+	}, addresses...)
+}
+
+// The promise of WithTTL. The TTLs with a fraction are the worst: a quarter of each ends
+// just after a resend, so TCP doubles the outage.
+func TestHolderOutlastsAnOutageOfAQuarterOfItsTTL(t *testing.T) {
+	const ms = time.Millisecond
+	for _, ttl := range []time.Duration{2000 * ms, 2410 * ms, 5610 * ms, 12010 * ms, 24810 * ms, defaultTTL} {
+		write := ttl / 50
+		for lost, after := range map[string]time.Duration{
+			"the renewal": ttl / 3, "its answer": ttl/3 + write/2, "the renewal, briefly": ttl / 6, "the second renewal": 2*(ttl/3) + write,
+		} {
+			for _, addresses := range [][]string{{n1}, {n1, n2, n3}} {
+				synctest.Test(t, func(t *testing.T) {
+					from := time.Now().Add(after)
+					c := behind(t, outage{from, from.Add(ttl / 4)}, write, addresses)
+					err := Do(t.Context(), c, "l", func(context.Context, int64) error {
+						time.Sleep(2 * ttl)
+						return nil
+					}, WithTTL(ttl))
+					if err != nil {
+						t.Errorf("TTL %v, %d members, the network drops %s: %v", ttl, len(addresses), lost, err)
+					}
+				})
+			}
+		}
+	}
+}

@@ -72,9 +72,10 @@ func missesSector(buf []byte, off, sectorEnd int) bool {
 	return end > len(buf)
 }
 
-// zeroSector tells whether all of a sector is in the file, and zero.
+// zeroSector tells whether a sector is in the file, and zero. The last one may be short:
+// the last writes of a segment go beyond what was allocated.
 func zeroSector(buf []byte, at int) bool {
-	return at+sectorSize <= len(buf) && allZero(buf[at:at+sectorSize])
+	return at < len(buf) && allZero(buf[at:min(at+sectorSize, len(buf))])
 }
 
 // laterWrite tells whether, somewhere behind an offset, a write was begun after

@@ -201,6 +201,28 @@ func TestLoadAfterAnyHole(t *testing.T) {
 	}
 }
 
+// The last writes of a segment go beyond what was allocated, so the file ends within a
+// sector. A power cut can keep the new size of the file, and lose that sector.
+func TestLoadAfterAHoleAtTheEndOfAFileThatGrows(t *testing.T) {
+	for size := sectorSize; size < 2*sectorSize; size++ {
+		w := &logWriter{}
+		w.begin()
+		w.state(2, 7, 1)
+		w.entry(0, 2, 2, "acknowledged")
+		w.state(2, 7, 1)
+		durable := w.entry(0, 2, 3, strings.Repeat("d", size))
+		w.state(2, 7, 2)
+		clear(w.buf[len(w.buf)-len(w.buf)%sectorSize:])
+		s, err := scanBytes(w.buf)
+		if err != nil {
+			t.Fatalf("a file of %d bytes: %v", len(w.buf), err)
+		}
+		if s.log.last < 2 || s.torn != nil && s.torn.offset < durable {
+			t.Fatalf("a file of %d bytes: last entry %d, %+v, want at least 2, offset %d", len(w.buf), s.log.last, s.torn, durable)
+		}
+	}
+}
+
 // What a crash leaves is told from what was durable once and is gone.
 func TestLoadRefusesAHoleBeforeALaterWrite(t *testing.T) {
 	for writes := range 3 {

@@ -67,7 +67,10 @@ func (s *Store) makeSnapshotDir() error {
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return s.syncDir(s.dir)
+	if err := s.syncDir(s.dir); err != nil {
+		return errors.Join(err, os.Remove(s.snapshotDir())) // or the next call would take it for durable
+	}
+	return nil
 }
 
 // Write implements raftlock.SnapshotSink.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/raftlock/raftlock/internal/storagetest"
 	"github.com/raftlock/raftlock/internal/testsize"
 )
 
@@ -110,5 +111,33 @@ func leavesNothing(t *testing.T, s *Store, step string) {
 		if strings.HasPrefix(name, snapshotsName) && strings.HasSuffix(name, tmpSuffix) {
 			t.Errorf("after %q failed: %s was left behind", step, name)
 		}
+	}
+}
+
+// A snapshot that fails is tried again. The log must not stand on a directory whose name
+// a power cut can take.
+func TestSnapshotDirectoryIsSyncedAfterAFailure(t *testing.T) {
+	dir := testsize.MemoryDir(t)
+	must(t, storagetest.Started(t, diskAt(dir)).Close())
+	s := open(t, dir)
+	defer s.Close()
+	_, err := s.Load()
+	must(t, err)
+	must(t, s.Append(storagetest.Hard(2, 7, 2), storagetest.Entries(2, 2, "a")))
+	syncOfParent, broken := "sync "+filepath.Base(dir), errors.New("broken")
+	s.fault = func(step string) error {
+		if step == syncOfParent {
+			return broken
+		}
+		return nil
+	}
+	if _, err := s.CreateSnapshot(storagetest.Meta(2, 2)); !errors.Is(err, broken) {
+		t.Fatalf("the first try: %v, want %v", err, broken)
+	}
+	synced := false
+	s.fault, s.trace = nil, func(step string) { synced = synced || step == syncOfParent }
+	storagetest.Commit(t, s, storagetest.Meta(2, 2), "state")
+	if !synced {
+		t.Error("a snapshot is committed, and the name of its directory was never synced")
 	}
 }

@@ -27,6 +27,8 @@ const (
 	tokenLead = int64(24 * time.Hour / time.Microsecond)
 	// maxToken keeps tokens exact in JSON, with room to grow.
 	maxToken = int64(1) << 52
+	// indexSpread is what the clock adds to an index in a second.
+	indexSpread = uint64(time.Second / time.Microsecond)
 )
 
 // Options are the operator's decisions.
@@ -103,6 +105,11 @@ func (s *state) successor(name string, self storage.MemberID, o Options) (*state
 	// Of two rosters, the one with the higher index counts. A log grows more slowly than the
 	// clock's microseconds, so this index is above all that the survivor has not heard of.
 	index := max(uint64(r.TokenFloor), s.header.Index+1)
+	if r.ClockIsBehind {
+		// The floor is not from this clock, so another survivor may have the same. If both are
+		// recovered by mistake, one ends only if their indexes differ.
+		index += self.NodeID % indexSpread
+	}
 	next := &state{table: s.table.Recovered(r.TokenFloor), header: snapshot.Header{
 		Format: s.header.Format, Cluster: s.header.Cluster, Index: index, Term: s.term + 1,
 		Conf: snapshot.Conf{Voters: []uint64{self.NodeID}},

@@ -158,6 +158,32 @@ func TestOfTwoRecoveriesTheLaterOneStays(t *testing.T) {
 	s.must(s.members["n1"].Err())
 }
 
+// A clock that is behind does not say which recovery is the later one. One must still end.
+func TestOfTwoRecoveriesWithAClockThatIsBehindOneStays(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2", "n3")
+	last := s.take(client.AcquireRequest{LockID: "a"}).Version
+	s.info("n1", "a")
+	s.info("n2", "a")
+	s.stop("n1", "n2", "n3")
+	above := last + 48*time.Hour.Microseconds() // so the tokens of both begin at the same number
+	for _, name := range []string{"n1", "n2"} {
+		_, err := recovery.Recover(t.Context(), s.dir(name), recovery.Options{Now: time.Now(), TokenAbove: above})
+		s.must(err)
+	}
+	n1, n2 := s.open("n1"), s.open("n2")
+	select {
+	case <-n1.Done():
+		s.awaitRemoved("n1")
+		s.must(n2.Err())
+	case <-n2.Done():
+		s.awaitRemoved("n2")
+		s.must(n1.Err())
+	case <-time.After(patience):
+		t.Fatal("there are two clusters")
+	}
+}
+
 func TestBackupOfARunningMemberIsRestored(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

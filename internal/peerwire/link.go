@@ -23,6 +23,8 @@ type link struct {
 	tcp net.Conn
 	// forget takes the link off the transport's list.
 	forget func(*link)
+	// host is where an accepted link comes from.
+	host string
 
 	closeOnce sync.Once
 	// cause is the first error of the network, if any came before Close.
@@ -31,6 +33,8 @@ type link struct {
 	hungUp atomic.Bool
 	// called says that the accepting end has seen the link's only call.
 	called atomic.Bool
+	// heard says that the peer has sent something.
+	heard atomic.Bool
 	// allowance is how many bytes may be read in all; 0 is any number. read counts them.
 	allowance atomic.Int64
 	read      int64
@@ -50,6 +54,9 @@ func newLink(tcp net.Conn, forget func(*link)) *link {
 
 func (l *link) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
+	if n > 0 {
+		l.heard.Store(true)
+	}
 	if allowed := l.allowance.Load(); allowed > 0 {
 		if l.read += int64(n); l.read > allowed {
 			n, err = 0, fmt.Errorf("the peer sent more than %d bytes before it was accepted as a member", allowed)

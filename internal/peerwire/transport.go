@@ -1,6 +1,7 @@
 package peerwire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -265,6 +266,7 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 	link := newLink(conn, t.forget)
 	t.mu.links[link] = accepted
 	if accepted {
+		link.host, _, _ = net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
 		link.allowance.Store(t.limits.untrusted)
 		t.mu.accepted++
 		t.mu.strangers = append(t.mu.strangers, link)
@@ -272,19 +274,45 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 	return link, nil
 }
 
-// makeRoom closes the oldest connection that is not trusted, if there are as many
+// makeRoom closes a connection that is not trusted, if there are as many
 // connections as there may be: those who only connect must not keep the members out.
 func (t *Transport) makeRoom() {
 	t.mu.Lock()
 	var oldest *link
 	if t.mu.accepted >= t.limits.accepted && len(t.mu.strangers) > 0 {
-		oldest = t.mu.strangers[0]
+		oldest = oldestOfFlood(t.mu.strangers)
 	}
 	t.mu.Unlock()
 	if oldest != nil {
 		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))
 		oldest.hangUp() // takes mu
 	}
+}
+
+// maxHandshakes is how many connections a member opens at a time, with some to spare.
+const maxHandshakes = 8
+
+// oldestOfFlood returns the oldest of the largest group of similar strangers, or the oldest
+// of all if no group is large. The oldest of all is often a member: a flood fills the port
+// faster than a distant member shakes hands.
+func oldestOfFlood(strangers []*link) *link {
+	type key struct {
+		host  string
+		heard bool
+	}
+	type group struct {
+		oldest *link
+		size   int
+	}
+	groups, largest := map[key]group{}, group{strangers[0], maxHandshakes}
+	for _, l := range strangers {
+		k := key{l.host, l.heard.Load()}
+		g := group{cmp.Or(groups[k].oldest, l), groups[k].size + 1}
+		if groups[k] = g; g.size > largest.size {
+			largest = g
+		}
+	}
+	return largest.oldest
 }
 
 // trust lifts the limits of a stranger from a link.

@@ -1,0 +1,82 @@
+package peerwire
+
+import (
+	"io"
+	"net"
+	"testing"
+)
+
+// twoHosts is a listener at which all connections but the first come from another host.
+type twoHosts struct {
+	net.Listener
+	later bool
+}
+
+func (l *twoHosts) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil && l.later {
+		conn = farConn{conn}
+	}
+	l.later = true
+	return conn, err
+}
+
+type farConn struct{ net.Conn }
+
+func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
+
+// A member needs some round trips until it is trusted. A stranger opens more connections
+// in that time than the port takes.
+func TestFloodDoesNotDisplaceAHandshake(t *testing.T) {
+	few := defaultLimits
+	few.accepted, few.opening = 20, patience
+	for _, flood := range []string{"silent, from the member's host", "talking, from another host"} {
+		t.Run(flood, func(t *testing.T) {
+			silent := flood == "silent, from the member's host"
+			server, addr := open(t, "", Config{UntrustedBytes: 1 << 10}, few)
+			if !silent {
+				server.listener = &twoHosts{Listener: server.listener}
+			}
+			serve(t, server, echoAll)
+			client, _ := open(t, "", Config{}, defaultLimits)
+			member, err := dial(t, client, addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if silent {
+				floodSilently(t, addr, 2*few.accepted)
+			} else {
+				floodWithStreams(t, client, addr, 2*few.accepted)
+			}
+			if err = member.Send([]byte("hello")); err == nil {
+				_, err = member.Recv()
+			}
+			if err != nil {
+				t.Errorf("the member was displaced: %v", err)
+			}
+		})
+	}
+}
+
+// floodSilently returns when the acceptor has closed the first of its connections.
+func floodSilently(t *testing.T, addr string, connections int) {
+	t.Helper()
+	flood := make([]net.Conn, connections)
+	for i := range flood {
+		var err error
+		if flood[i], err = net.Dial("tcp", addr); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = flood[i].Close() })
+	}
+	_, _ = io.Copy(io.Discard, flood[0]) // a reset is an end, too
+}
+
+func floodWithStreams(t *testing.T, from *Transport, addr string, streams int) {
+	t.Helper()
+	for range streams {
+		if _, err := dial(t, from, addr); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

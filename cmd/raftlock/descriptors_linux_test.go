@@ -108,3 +108,27 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 		}
 	}
 }
+
+// Strangers at the peer port cannot take the file that the log needs next.
+func TestServeKeepsFilesFromStrangersAtThePeerPort(t *testing.T) {
+	t.Parallel()
+	c := newCrew(t, 1)
+	c.start("n1")
+	c.ready("n1")
+	if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 64, Max: 64}, nil); err != nil {
+		t.Fatal(err)
+	}
+	flood := make([]net.Conn, 100)
+	for i := range flood {
+		var err error
+		if flood[i], err = net.Dial("tcp", c.peers["n1"]); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = flood[i].Close() })
+	}
+	_, _ = flood[len(flood)-1].Read(make([]byte, 1)) // until the member has accepted all
+	c.stop("n1")
+	if said := c.runs["n1"].err.String(); strings.Contains(said, "too many open files") {
+		t.Errorf("strangers have used up the files:\n%s", said)
+	}
+}

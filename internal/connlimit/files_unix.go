@@ -3,6 +3,7 @@
 package connlimit
 
 import (
+	"math"
 	"net"
 	"syscall"
 
@@ -19,18 +20,28 @@ func filesRunLow(c net.Conn) (limit uint64, tight, low bool) {
 	if !ok {
 		return 0, false, false // in memory, or wrapped by the host
 	}
-	var files unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
-		return 0, false, false
-	}
-	limit = uint64(files.Cur) // signed on some systems
+	limit = fileLimit()
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return limit, false, false // it is closed
 	}
 	err = raw.Control(func(fd uintptr) {
-		room := limit - min(limit/2, maxKept)
+		room := limit - kept(limit)
 		tight, low = uint64(fd) >= room-room/4, uint64(fd) >= room
 	})
 	return limit, tight, low && err == nil
+}
+
+// KeptFiles is how many files of the process clients cannot take.
+func KeptFiles() int { return int(kept(fileLimit())) }
+
+func kept(limit uint64) uint64 { return min(limit/2, maxKept) }
+
+// fileLimit is how many files the process may open; any number if that is not known.
+func fileLimit() uint64 {
+	var files unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+		return math.MaxUint64
+	}
+	return uint64(files.Cur) // signed on some systems
 }

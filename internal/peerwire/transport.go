@@ -35,6 +35,9 @@ type Config struct {
 	// UntrustedBytes is how much a peer may send until the acceptor calls Trust on its
 	// stream. Then its connection is closed. 0 trusts every stream at once.
 	UntrustedBytes int64
+	// MaxUntrusted returns how many connections may be open that are not trusted yet. It is
+	// asked for each new one. With nil, only the limit on all connections applies.
+	MaxUntrusted func() int
 	// Logger is told of connections that are refused and of a listener that
 	// fails; nil means nobody is.
 	Logger *slog.Logger
@@ -52,6 +55,8 @@ type limits struct {
 	lingering time.Duration
 	// untrusted is Config.UntrustedBytes.
 	untrusted int64
+	// strangers is Config.MaxUntrusted.
+	strangers func() int
 }
 
 var defaultLimits = limits{accepted: 256, opening: 10 * time.Second, lingering: time.Second}
@@ -116,7 +121,7 @@ func newTransport(cfg Config, limits limits) (*Transport, error) {
 }
 
 func build(cfg Config, limits limits) *Transport {
-	limits.untrusted = cfg.UntrustedBytes
+	limits.untrusted, limits.strangers = cfg.UntrustedBytes, cfg.MaxUntrusted
 	t := &Transport{listener: cfg.Listener, tls: cfg.TLS, check: cfg.Check, log: cfg.Logger, limits: limits}
 	if t.log == nil {
 		t.log = slog.New(slog.DiscardHandler)
@@ -277,9 +282,13 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 // makeRoom closes a connection that is not trusted, if there are as many
 // connections as there may be: those who only connect must not keep the members out.
 func (t *Transport) makeRoom() {
+	room := t.limits.accepted
+	if t.limits.strangers != nil {
+		room = t.limits.strangers()
+	}
 	t.mu.Lock()
 	var oldest *link
-	if t.mu.accepted >= t.limits.accepted && len(t.mu.strangers) > 0 {
+	if n := len(t.mu.strangers); n > 0 && (n >= room || t.mu.accepted >= t.limits.accepted) {
 		oldest = oldestOfFlood(t.mu.strangers)
 	}
 	t.mu.Unlock()

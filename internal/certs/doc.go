@@ -4,6 +4,6 @@
 //	source, err := certs.Open(nil, certs.Files{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"}, logger)
 //	server := grpc.NewServer(grpc.Creds(source.Credentials(nil)))
 //
-// A file that is missing, broken or half written changes nothing: the last good
+// A file that is missing, broken, half written or hangs changes nothing: the last good
 // version stays in use. Connections that are open are not checked again.
 package certs

@@ -61,9 +61,9 @@ func (s *Source) Expiry() Expiry {
 	if s == nil {
 		return Expiry{}
 	}
+	s.refresh()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refresh()
 	var chain []*x509.Certificate
 	for _, pair := range s.mu.config.Certificates {
 		for _, der := range pair.Certificate {

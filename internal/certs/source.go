@@ -24,6 +24,8 @@ type Source struct {
 	base     *tls.Config
 	log      *slog.Logger
 	failures atomic.Uint64
+	reading  chan struct{}             // holds a token while the files are read; nil without files
+	began    atomic.Pointer[time.Time] // when that reading began; nil if there is none
 
 	mu struct {
 		sync.Mutex
@@ -58,6 +60,9 @@ func Open(base *tls.Config, files Files, logger *slog.Logger) (*Source, error) {
 	if files.CA != "" {
 		s.mu.cas = loaded[[]*x509.Certificate]{names: []string{files.CA}, parse: parseCAs}
 	}
+	if files != (Files{}) {
+		s.reading = make(chan struct{}, 1)
+	}
 	_, pairErr := s.mu.pair.refresh()
 	_, caErr := s.mu.cas.refresh()
 	if err := errors.Join(pairErr, caErr); err != nil {
@@ -70,26 +75,63 @@ func Open(base *tls.Config, files Files, logger *slog.Logger) (*Source, error) {
 // Config returns the configuration for one handshake, to listen or to dial. The caller
 // must not change it.
 func (s *Source) Config() *tls.Config {
+	s.refresh()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refresh()
 	return s.mu.config
 }
 
-// refresh reads the files again. The caller has mu.
+// readLimit is how long a file system that hangs may delay handshakes, health and metrics.
+const readLimit = time.Second
+
+// refresh reads the files again, unless they hang. Only one reading runs at a time: each
+// one that hangs keeps a thread.
 func (s *Source) refresh() {
-	newPair, err := s.mu.pair.refresh()
+	if began := s.began.Load(); s.reading == nil || began != nil && time.Since(*began) >= readLimit {
+		return
+	}
+	limit := time.NewTimer(readLimit)
+	defer limit.Stop()
+	select {
+	case s.reading <- struct{}{}:
+	case <-limit.C:
+		return
+	}
+	s.began.Store(new(time.Now()))
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.read()
+		s.began.Store(nil)
+		<-s.reading
+	}()
+	select {
+	case <-done:
+	case <-limit.C:
+		s.log.Warn("the certificate files cannot be read in time: the old ones stay in use; check their file system")
+	}
+}
+
+// read reads the files without holding mu. The caller has the token of reading.
+func (s *Source) read() {
+	s.mu.Lock()
+	pair, cas := s.mu.pair, s.mu.cas
+	s.mu.Unlock()
+	newPair, err := pair.refresh()
 	if err != nil {
 		s.log.Warn("cannot use the renewed certificate: the old one stays in use until you repair the files", "error", err)
 	} else if newPair {
-		s.log.Info("a renewed certificate is in use", "file", s.mu.pair.names[0], "expires", s.mu.pair.value.Leaf.NotAfter)
+		s.log.Info("a renewed certificate is in use", "file", pair.names[0], "expires", pair.value.Leaf.NotAfter)
 	}
-	newCAs, err := s.mu.cas.refresh()
+	newCAs, err := cas.refresh()
 	if err != nil {
 		s.log.Warn("cannot use the changed CA file: the old CAs stay in use until you repair it", "error", err)
 	} else if newCAs {
-		s.log.Info("a changed CA file is in use", "file", s.mu.cas.names[0], "cas", len(s.mu.cas.value))
+		s.log.Info("a changed CA file is in use", "file", cas.names[0], "cas", len(cas.value))
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.pair, s.mu.cas = pair, cas
 	if newPair || newCAs {
 		s.mu.config = s.build()
 	}

@@ -1,0 +1,37 @@
+package certs_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/certtest"
+)
+
+// Handshakes, health and metrics all read the files, and must not hang with their file system.
+func TestFilesThatHangChangeNothing(t *testing.T) {
+	files := certtest.NewCA(t, "old").Files(t, certtest.Leaf{Name: "n1"})
+	next := certtest.NewCA(t, "new").Files(t, certtest.Leaf{Name: "n1"})
+	synctest.Test(t, func(t *testing.T) {
+		source, log := open(t, files)
+		before, release := source.Config(), make(chan struct{})
+		source.HoldCAs(release)
+		if err := os.Rename(next.CA, files.CA); err != nil {
+			t.Fatal(err)
+		}
+		if source.Config() != before || !strings.Contains(log.String(), "cannot be read in time") {
+			t.Errorf("the old configuration is not in use, or the log does not say so:\n%s", log)
+		}
+		begun := time.Now()
+		if source.Expiry().At.IsZero() || source.Config() != before || time.Since(begun) > 0 {
+			t.Errorf("later calls have waited %v, or lack the old certificate", time.Since(begun))
+		}
+		close(release)
+		synctest.Wait()
+		if source.Config() == before {
+			t.Error("the new CA is not in use")
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package connmem
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -116,15 +117,22 @@ func (c *conn) end(id uint32) int64 {
 // requests follows what the client sends.
 type requests conn
 
-func (r *requests) begin(f frame) {
+// errOrder is for frames that HTTP/2 forbids, and after which gRPC would read on. It would
+// queue an answer for each. Or it would reset a stream that the client opens only afterwards,
+// so that the call seems to have ended.
+var errOrder = errors.New("an HTTP/2 frame is out of order")
+
+func (r *requests) begin(f frame) error {
 	c := (*conn)(r)
+	if f.Type == http2.FrameHeaders && f.StreamID <= c.latest ||
+		f.Type == http2.FrameWindowUpdate && f.StreamID > c.latest && f.increment == 0 {
+		return errOrder
+	}
 	switch f.Type {
 	case http2.FrameHeaders:
 		_ = c.fields.Close() // a new block begins; gRPC notices if the last one was cut short
-		if c.latest = f.StreamID; c.calls[f.StreamID] == nil {
-			c.calls[f.StreamID] = new(call)
-			c.open += callCost
-		}
+		c.latest, c.calls[f.StreamID] = f.StreamID, new(call)
+		c.open += callCost
 	case http2.FrameData:
 		c.change(f.StreamID, func(call *call) { call.data(f) })
 	case http2.FrameRSTStream:
@@ -132,6 +140,7 @@ func (r *requests) begin(f frame) {
 	default:
 		c.queued += itemCost + 2*int64(f.Length)
 	}
+	return nil
 }
 
 func (r *requests) body(f frame, p []byte) error {
@@ -156,7 +165,7 @@ func (r *requests) field(f hpack.HeaderField) {
 // answers follows what the server sends.
 type answers conn
 
-func (a *answers) begin(f frame) {
+func (a *answers) begin(f frame) error {
 	c := (*conn)(a)
 	switch {
 	case f.Type == http2.FrameRSTStream, f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):
@@ -164,6 +173,7 @@ func (a *answers) begin(f frame) {
 	case f.Type == http2.FrameWindowUpdate:
 		c.change(f.StreamID, func(call *call) { call.backlog -= int64(f.increment) })
 	}
+	return nil
 }
 
 func (*answers) body(frame, []byte) error { return nil }

@@ -83,3 +83,38 @@ func FuzzFrames(f *testing.F) {
 		}
 	})
 }
+
+// written returns the frames that write makes.
+func written(write func(*http2.Framer)) []byte {
+	var b bytes.Buffer
+	f := http2.NewFramer(&b, nil)
+	f.AllowIllegalWrites = true
+	write(f)
+	return b.Bytes()
+}
+
+// open begins a call.
+func open(f *http2.Framer, id uint32) {
+	_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, EndHeaders: true})
+}
+
+// gRPC answers these frames, and reads on. Its answers would be missing in the estimate,
+// or would seem to end a call that goes on.
+func TestFramesOutOfOrderEndTheConnection(t *testing.T) {
+	for name, test := range map[string]struct {
+		write func(*http2.Framer)
+		ends  bool
+	}{
+		"a stream is opened twice":     {func(f *http2.Framer) { open(f, 1); open(f, 1) }, true},
+		"an earlier stream is opened":  {func(f *http2.Framer) { open(f, 3); open(f, 1) }, true},
+		"an error on the next stream":  {func(f *http2.Framer) { _ = f.WriteWindowUpdate(1, 0); open(f, 1) }, true},
+		"a window for the next stream": {func(f *http2.Framer) { _ = f.WriteWindowUpdate(1, 1); open(f, 1) }, false},
+		"a stream is left out":         {func(f *http2.Framer) { open(f, 1); open(f, 5) }, false},
+	} {
+		s, c := watch(newBudget(maxBudget, nil), "", nil, 512)
+		s.bytes.Write(written(test.write))
+		if _, err := c.Read(make([]byte, 512)); (err != nil) != test.ends {
+			t.Errorf("%s: the read ends with %v", name, err)
+		}
+	}
+}

@@ -18,7 +18,7 @@ type frame struct {
 
 // follower is told about the frames of one direction.
 type follower interface {
-	begin(frame)
+	begin(frame) error
 	// body gets the rest of the frame, in as many pieces as it arrives in.
 	body(frame, []byte) error
 }
@@ -99,6 +99,5 @@ func (s *frames) begin(to follower) error {
 		return errors.New("an HTTP/2 frame is too short")
 	}
 	s.frame, s.left, s.have = f, f.body, 0
-	to.begin(f)
-	return nil
+	return to.begin(f)
 }

@@ -27,6 +27,12 @@ type conn struct {
 	budget *Budget
 	booked atomic.Int64 // in the budget; written under mu
 
+	// queued is the cost of cancelled calls, and of frames that belong to no call. gRPC may keep
+	// it in the queue of its writer, which a client blocks by not reading. It counts only
+	// while the writer is busy: an idle one empties its queue without a write.
+	queued atomic.Int64
+	busy   atomic.Bool
+
 	mu      sync.Mutex
 	closed  bool
 	in, out frames
@@ -34,13 +40,16 @@ type conn struct {
 	// A call is open until its end is written, or until the client cancels it.
 	calls map[uint32]*call
 	open  int64 // their cost
-	// queued is the cost of all else that has arrived, and of cancelled calls. gRPC may
-	// keep it in the queue of its writer, which a client blocks by not reading.
-	queued int64
+	// fresh is like queued, but from the last read. gRPC may not have queued it yet.
+	fresh  int64
 	latest uint32 // the stream whose headers are arriving
 }
 
 func (c *conn) Read(p []byte) (int, error) {
+	c.mu.Lock()
+	c.queued.Add(c.fresh)
+	c.fresh = 0
+	c.mu.Unlock()
 	n, err := c.Conn.Read(p)
 	if err := c.follow(&c.in, p[:n], (*requests)(c)); err != nil {
 		return 0, err
@@ -49,6 +58,11 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 func (c *conn) Write(p []byte) (int, error) {
+	if len(p) < fullWrite { // the writer's queue is empty; after a wait for mu it may not be
+		c.queued.Store(0)
+		defer c.busy.Store(false)
+	}
+	c.busy.Store(true)
 	if err := c.follow(&c.out, p, (*answers)(c)); err != nil {
 		return 0, err
 	}
@@ -68,16 +82,22 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 		c.mu.Unlock()
 		return net.ErrClosed
 	}
-	if direction == &c.out && len(p) < fullWrite {
-		c.queued = 0 // the writer's queue is empty
-	}
 	err := direction.feed(p, to)
-	over := c.book(c.open + c.queued)
+	over := c.book(c.cost())
 	c.mu.Unlock()
 	if over {
 		c.budget.makeRoom()
 	}
 	return err
+}
+
+// cost is what gRPC may keep for the connection. The caller has mu.
+func (c *conn) cost() int64 {
+	cost := c.open
+	if c.busy.Load() {
+		cost += c.queued.Load() + c.fresh
+	}
+	return cost
 }
 
 // book reports whether the budget is exceeded. The caller has mu.
@@ -136,9 +156,9 @@ func (r *requests) begin(f frame) error {
 	case http2.FrameData:
 		c.change(f.StreamID, func(call *call) { call.data(f) })
 	case http2.FrameRSTStream:
-		c.queued += itemCost + c.end(f.StreamID)
+		c.fresh += itemCost + c.end(f.StreamID)
 	default:
-		c.queued += itemCost + 2*int64(f.Length)
+		c.fresh += itemCost + 2*int64(f.Length)
 	}
 	return nil
 }

@@ -118,3 +118,38 @@ func TestFramesOutOfOrderEndTheConnection(t *testing.T) {
 		}
 	}
 }
+
+// cancelled are n calls that are cancelled at once.
+func cancelled(n int) []byte {
+	return written(func(f *http2.Framer) {
+		for i := range uint32(n) {
+			open(f, 2*i+1)
+			_ = f.WriteRSTStream(2*i+1, http2.ErrCodeCancel)
+		}
+	})
+}
+
+// gRPC does not answer a cancelled call. So a client that gives up its waits may cause no write for long.
+func TestCancelledCallsCostNothingWhileTheWriterIsIdle(t *testing.T) {
+	if s, _ := watch(newBudget(100*callCost, nil), "", cancelled(1000), 512); s.closed {
+		t.Error("the connection is closed")
+	}
+}
+
+// A short write shows that gRPC's queue is empty. But gRPC may not have looked at all that it has read.
+func TestShortWriteKeepsTheCostOfTheLastRead(t *testing.T) {
+	budget := newBudget(maxBudget, nil)
+	s, c := watch(budget, "", nil, 512)
+	s.bytes.Write(cancelled(50))
+	p := make([]byte, fullWrite)
+	ping := written(func(f *http2.Framer) { _ = f.WritePing(true, [8]byte{}) })
+	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, p) })
+	for i, want := range []int64{50, 0} {
+		_, _ = c.Read(p)
+		_, _ = c.Write(ping)
+		_, _ = c.Write(full)
+		if got := budget.used.Load() / callCost; got != want {
+			t.Errorf("after read %d, %d calls are counted, want %d", i+1, got, want)
+		}
+	}
+}

@@ -17,6 +17,12 @@ const (
 	fullWrite = 32 << 10
 	// headerTable is the size of the table with which HTTP/2 compresses headers.
 	headerTable = 4 << 10
+
+	// Maps and buffers keep their largest size until the connection ends. slotCost is a call's
+	// place in the maps. Each byte of headers beyond usualHeaders takes headerCopies bytes:
+	// two decoders keep it, and an error may repeat it with escapes.
+	slotCost                   = 128
+	usualHeaders, headerCopies = 8 << 10, 12
 )
 
 // conn is a connection whose cost counts against a budget.
@@ -43,6 +49,9 @@ type conn struct {
 	// fresh is like queued, but from the last read. gRPC may not have queued it yet.
 	fresh  int64
 	latest uint32 // the stream whose headers are arriving
+	block  int    // the bytes of these headers
+
+	mostCalls, largestBlock int
 }
 
 func (c *conn) Read(p []byte) (int, error) {
@@ -93,7 +102,7 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 
 // cost is what gRPC may keep for the connection. The caller has mu.
 func (c *conn) cost() int64 {
-	cost := c.open
+	cost := c.open + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
 	if c.busy.Load() {
 		cost += c.queued.Load() + c.fresh
 	}
@@ -153,6 +162,7 @@ func (r *requests) begin(f frame) error {
 		_ = c.fields.Close() // a new block begins; gRPC notices if the last one was cut short
 		c.latest, c.calls[f.StreamID] = f.StreamID, new(call)
 		c.open += callCost
+		c.block, c.mostCalls = 0, max(c.mostCalls, len(c.calls))
 	case http2.FrameData:
 		c.change(f.StreamID, func(call *call) { call.data(f) })
 	case http2.FrameRSTStream:
@@ -169,6 +179,8 @@ func (r *requests) body(f frame, p []byte) error {
 	case http2.FrameData:
 		c.change(f.StreamID, func(call *call) { call.follow(p) })
 	case http2.FrameHeaders, http2.FrameContinuation:
+		c.block += len(p)
+		c.largestBlock = max(c.largestBlock, c.block)
 		// Headers are decoded, because one byte can stand for 4 KiB.
 		if _, err := c.fields.Write(p); err != nil {
 			return fmt.Errorf("decode HTTP/2 headers: %w", err)

@@ -153,3 +153,33 @@ func TestShortWriteKeepsTheCostOfTheLastRead(t *testing.T) {
 		}
 	}
 }
+
+// Maps and buffers do not shrink. An idle connection can keep more than a megabyte in them.
+func TestIdleConnectionsCostWhatTheyKeep(t *testing.T) {
+	headers := func(frames int) []byte {
+		return written(func(f *http2.Framer) {
+			_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: 1})
+			for i := range frames {
+				_ = f.WriteContinuation(1, i == frames-1, bytes.Repeat([]byte{0x83}, 4000))
+			}
+		})
+	}
+	for name, test := range map[string]struct {
+		sent        []byte
+		calls       uint32
+		least, most int64
+	}{
+		"many calls":    {calls(4096), 4096, 400 << 10, 1 << 20},
+		"large headers": {headers(16), 1, 500 << 10, 1 << 20},
+		"usual headers": {headers(1), 1, 0, 1 << 10},
+	} {
+		budget := newBudget(maxBudget, nil)
+		_, c := watch(budget, "", test.sent, 512)
+		for i := range test.calls {
+			_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteRSTStream(2*i+1, http2.ErrCodeNo) }))
+		}
+		if got := budget.used.Load(); got < test.least || got > test.most {
+			t.Errorf("after %s it costs %d, want %d to %d", name, got, test.least, test.most)
+		}
+	}
+}

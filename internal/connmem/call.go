@@ -1,8 +1,12 @@
 package connmem
 
 import (
+	"bytes"
+	"compress/gzip"
 	"encoding/binary"
+	"io"
 	"strings"
+	"sync"
 )
 
 // What things cost, in bytes.
@@ -17,6 +21,9 @@ const (
 	unpooled, pooled = 1 << 10, 16 << 10
 	// inflated is how much a compressed message can grow. That is the limit of gzip.
 	inflated = 1 << 10
+	// measured is up to what size a compressed message is unpacked, to learn its real size.
+	// Valid requests are smaller.
+	measured = 16 << 10
 )
 
 // call is one gRPC call, and what the server may keep of it.
@@ -27,8 +34,9 @@ type call struct {
 
 	// The message that is arriving.
 	prefix  [5]byte
-	arrived int64 // its bytes, with the prefix
-	buffers int64 // their cost
+	arrived int64  // its bytes, with the prefix
+	buffers int64  // their cost
+	packed  []byte // its body, if it is compressed and small
 }
 
 func (c *call) cost() int64 {
@@ -64,12 +72,32 @@ func (c *call) follow(p []byte) {
 		}
 		size := int64(binary.BigEndian.Uint32(c.prefix[1:]))
 		n := min(prefix+size-c.arrived, int64(len(p)))
+		compressed := c.prefix[0] != 0
+		if compressed && size <= measured {
+			c.packed = append(c.packed, p[:n]...)
+		}
 		if c.arrived, p = c.arrived+n, p[n:]; c.arrived < prefix+size {
 			return
 		}
-		if compressed := c.prefix[0] != 0; compressed {
-			size *= inflated
+		if compressed {
+			size, c.packed = unpackedSize(c.packed, size*inflated), nil
 		}
 		c.largest, c.arrived, c.buffers = max(c.largest, c.buffers, size), 0, 0
 	}
+}
+
+var unpackers = sync.Pool{New: func() any { return new(gzip.Reader) }}
+
+// unpackedSize returns worst for a message that is large, or is not gzip.
+func unpackedSize(packed []byte, worst int64) int64 {
+	r := unpackers.Get().(*gzip.Reader)
+	defer unpackers.Put(r)
+	if r.Reset(bytes.NewReader(packed)) != nil {
+		return worst
+	}
+	size, err := io.Copy(io.Discard, io.LimitReader(r, measured))
+	if err != nil || size == measured {
+		return max(worst, size)
+	}
+	return size
 }

@@ -2,6 +2,9 @@ package connmem
 
 import (
 	"bytes"
+	"compress/gzip"
+	"encoding/binary"
+	"fmt"
 	"net"
 	"testing"
 
@@ -180,6 +183,35 @@ func TestIdleConnectionsCostWhatTheyKeep(t *testing.T) {
 		}
 		if got := budget.used.Load(); got < test.least || got > test.most {
 			t.Errorf("after %s it costs %d, want %d to %d", name, got, test.least, test.most)
+		}
+	}
+}
+
+// A client that compresses its requests can have as many waits as any other.
+func TestCompressedRequestsCostTheirRealSize(t *testing.T) {
+	var usual []byte
+	for i := range 500 {
+		usual = fmt.Append(usual, i*i)
+	}
+	for name, test := range map[string]struct {
+		request     []byte
+		least, most int64
+	}{
+		"a usual request": {usual, int64(len(usual)), 3 * callCost},
+		"a large request": {make([]byte, 1<<20), 1 << 20, 4 << 20},
+	} {
+		var zipped bytes.Buffer
+		zip := gzip.NewWriter(&zipped)
+		_, _ = zip.Write(test.request)
+		_ = zip.Close()
+		budget := newBudget(maxBudget, nil)
+		watch(budget, "", written(func(f *http2.Framer) {
+			open(f, 1)
+			_ = f.WriteData(1, false, binary.BigEndian.AppendUint32([]byte{1}, uint32(zipped.Len())))
+			_ = f.WriteData(1, true, zipped.Bytes())
+		}), 100)
+		if got := budget.used.Load() - callCost; got < test.least || got > test.most {
+			t.Errorf("%s costs %d, want %d to %d", name, got, test.least, test.most)
 		}
 	}
 }

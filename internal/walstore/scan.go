@@ -242,6 +242,11 @@ func (s *scan) takeState(payload []byte, pending *mark) error {
 		s.marks, s.born = nil, nil
 	}
 	s.marks = append(s.marks, *pending)
+	if !s.log.known() || s.log.from() > pending.index {
+		// A segment that is gone may have had the snapshot's entry, so that the entries behind
+		// it have stayed. If they are void, the next entry replaces them.
+		return s.log.state(v[0], v[1], v[2])
+	}
 	s.log, err = s.log.installed(pending.index, pending.term, [3]uint64(v[:3]))
 	return err
 }

@@ -240,3 +240,29 @@ func TestLoadRefusesAHoleInASnapshotBeforeALaterWrite(t *testing.T) {
 		}
 	}
 }
+
+// The entries behind an installed snapshot stay if the log has its entry. The segment with
+// that entry may go before the one with the snapshot's record.
+func TestInstalledSnapshotWhoseEntryIsInASegmentThatIsGone(t *testing.T) {
+	for _, behind := range []uint64{0, 2} { // entries in the record's segment, before it
+		dir := testsize.MemoryDir(t)
+		s := storagetest.Started(t, diskAt(dir))
+		must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a", "b", strings.Repeat("x", 2*testSegmentSize))))
+		must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 5, make([]string, behind)...)))
+		storagetest.Commit(t, s, storagetest.Meta(3, 2), "of the leader")
+		must(t, s.InstallSnapshot(storagetest.Meta(3, 2), storagetest.Hard(2, 7, 3)))
+		must(t, s.Append(storagetest.Hard(2, 7, 6), storagetest.Entries(2, 5+behind, "c", "d", "e")))
+		for _, index := range []uint64{5, 6} {
+			storagetest.Commit(t, s, storagetest.Meta(index, 2), "own")
+			must(t, s.SaveSnapshot(storagetest.Meta(index, 2)))
+		}
+		must(t, s.Close())
+		if segments, err := listSegments(filepath.Join(dir, walName)); err != nil || segments[0].seq == 0 {
+			t.Fatalf("no segment was released: %v", err)
+		}
+		found, err := tryLoad(t, dir)
+		if err != nil || found.Snapshot.GetIndex() != 6 || uint64(len(found.Entries)) != 1+behind {
+			t.Errorf("%d entries before the record: %d entries behind snapshot %d, %v", behind, len(found.Entries), found.Snapshot.GetIndex(), err)
+		}
+	}
+}

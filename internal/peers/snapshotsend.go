@@ -122,7 +122,10 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 	send := &snapshotSender{stream: stream}
 	patience := p.life.Clock.AfterFunc(snapshotPatience, func() { _ = stream.Close() })
 	defer patience.Stop()
-	send.progress = func() { patience.Reset(snapshotPatience) }
+	send.progress = func() {
+		patience.Reset(snapshotPatience)
+		p.loop.Do(func(r *replica.Replica) { r.SnapshotMoved(o.Message.GetTo()) })
+	}
 	b, err := o.Encode()
 	if err != nil {
 		return err

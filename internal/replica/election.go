@@ -170,7 +170,7 @@ func (r *Replica) watchCommits() {
 		l.commit, l.stalled = r.commit, 0
 		return
 	}
-	if len(r.snapshots.sending) > 0 {
+	if r.snapshots.moving(r.cfg.ElectionTicks) {
 		return // the majority may need that snapshot, and a successor would begin it anew
 	}
 	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks || !r.othersMayCommit() {

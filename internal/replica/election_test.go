@@ -142,3 +142,24 @@ func TestLeaderWaitsForItsSnapshotToArrive(t *testing.T) {
 		t.Errorf("the leader has changed %d times", old.r.term-term)
 	}
 }
+
+func TestTransferIsStuckOnlyAfterALongSilence(t *testing.T) {
+	const limit = stuckTimeouts * testElectionTicks
+	for _, moves := range []int{0, limit / 2, 3 * limit} { // ticks
+		s := newSnapshots(testCompaction)
+		s.send(&raftpb.Message{To: new(uint64(2))})
+		for range moves {
+			s.tick()
+			s.moved(2)
+		}
+		for range max(limit, moves) {
+			s.tick()
+		}
+		if !s.moving(testElectionTicks) {
+			t.Errorf("after %d ticks of progress, it is stuck too early", moves)
+		}
+		if s.tick(); s.moving(testElectionTicks) {
+			t.Errorf("after %d ticks of progress, it is never stuck", moves)
+		}
+	}
+}

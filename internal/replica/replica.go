@@ -185,7 +185,7 @@ func (r *Replica) Begin(now time.Time) {
 // given and done count the append messages that the disk got and has written.
 func (r *Replica) Tick(given, done uint64) {
 	r.ticks++
-	r.snapshots.policy.pause = max(0, r.snapshots.policy.pause-1)
+	r.snapshots.tick()
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()

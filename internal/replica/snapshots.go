@@ -28,6 +28,18 @@ type snapshots struct {
 type transfer struct {
 	index uint64 // of the snapshot
 	total uint64 // of the compaction policy, when it began
+
+	ticks int // since it began
+	moved int // ticks, when the peer last took a part of it
+}
+
+// stuckTimeouts is for how many election timeouts a transfer may stand still before it is stuck.
+const stuckTimeouts = 40
+
+// stuck reports whether a transfer has stood still for long. A long transfer gets more time:
+// at its end, the peer reads all of it back.
+func (t transfer) stuck(electionTicks int) bool {
+	return t.ticks-t.moved > max(stuckTimeouts*electionTicks, t.moved)
 }
 
 // SendOrder is a snapshot that is to be sent to a peer.
@@ -59,8 +71,35 @@ func (s *snapshots) send(m *raftpb.Message) (SendOrder, bool) {
 	if _, underWay := s.sending[m.GetTo()]; underWay {
 		return SendOrder{}, false
 	}
-	s.sending[m.GetTo()] = transfer{m.GetSnapshot().GetMetadata().GetIndex(), s.policy.total}
+	s.sending[m.GetTo()] = transfer{index: m.GetSnapshot().GetMetadata().GetIndex(), total: s.policy.total}
 	return SendOrder{m, s.failures[m.GetTo()]}, true
+}
+
+// tick lets one tick pass.
+func (s *snapshots) tick() {
+	s.policy.pause = max(0, s.policy.pause-1)
+	for to, t := range s.sending {
+		t.ticks++
+		s.sending[to] = t
+	}
+}
+
+// moved notes that a peer has taken a part of its snapshot.
+func (s *snapshots) moved(to uint64) {
+	if t, underWay := s.sending[to]; underWay {
+		t.moved = t.ticks
+		s.sending[to] = t
+	}
+}
+
+// moving reports whether a transfer is under way that is not stuck.
+func (s *snapshots) moving(electionTicks int) bool {
+	for _, t := range s.sending {
+		if !t.stuck(electionTicks) {
+			return true
+		}
+	}
+	return false
 }
 
 // sent notes the end of a transfer, and returns the index of its snapshot.

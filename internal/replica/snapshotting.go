@@ -80,6 +80,9 @@ func (r *Replica) SnapshotFailed() {
 	r.snapshots.policy.pause = snapshotPause * r.cfg.ElectionTicks
 }
 
+// SnapshotMoved takes the news that a peer has taken a part of its snapshot.
+func (r *Replica) SnapshotMoved(to uint64) { r.snapshots.moved(to) }
+
 // SnapshotSent takes the end of a transfer to a peer. A snapshot that is corrupt is never
 // sent again: raft gets a new one.
 func (r *Replica) SnapshotSent(to uint64, err error) {

@@ -229,7 +229,7 @@ func TestSnapshotsAndWhatGoesOnBehindThem(t *testing.T) {
 	taken := func() *TakenSnapshot {
 		return &TakenSnapshot{Header: snapshot.Header{Index: n.r.applied}, total: n.r.snapshots.policy.total}
 	}
-	n.r.snapshots.sending[l.nodes[1].id] = transfer{5, n.r.snapshots.policy.total}
+	n.r.snapshots.sending[l.nodes[1].id] = transfer{index: 5, total: n.r.snapshots.policy.total}
 	if cut := n.r.snapshots.taken(taken()); cut != 5 {
 		t.Errorf("the log is cut at %d, a peer is on its way to 5", cut)
 	}

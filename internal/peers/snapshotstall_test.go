@@ -1,0 +1,127 @@
+package peers_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/memnet"
+)
+
+// badFiles is a disk whose log works, and whose snapshots may not.
+type badFiles struct {
+	*raftlock.MemoryStorage
+	mended                      chan struct{}
+	full, writesHang, readsHang atomic.Bool
+}
+
+func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
+	if d.writesHang.Load() {
+		<-d.mended
+	}
+	if d.full.Load() {
+		return nil, errors.New("no space left on device")
+	}
+	return d.MemoryStorage.CreateSnapshot(meta)
+}
+
+func (d *badFiles) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
+	if d.readsHang.Load() {
+		<-d.mended
+	}
+	return d.MemoryStorage.OpenSnapshot(index)
+}
+
+// fiveMembers is a cluster whose first member leads at the start.
+type fiveMembers struct {
+	network *memnet.Network
+	names   []string
+	nodes   map[string]*raftlock.Node
+	disks   map[string]*badFiles
+}
+
+func newFiveMembers(t *testing.T) *fiveMembers {
+	c := &fiveMembers{memnet.New(), []string{"n1", "n2", "n3", "n4", "n5"}, map[string]*raftlock.Node{}, map[string]*badFiles{}}
+	addresses, mended := map[string]string{}, make(chan struct{})
+	for _, name := range c.names {
+		addresses[name] = name
+	}
+	for _, name := range c.names {
+		c.disks[name] = &badFiles{MemoryStorage: raftlock.NewMemoryStorage(), mended: mended}
+		n, err := raftlock.Open(raftlock.Config{
+			Name: name, InitialCluster: addresses, Logger: slog.New(slog.DiscardHandler), Storage: c.disks[name],
+			Transport: c.network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.nodes[name] = n
+		t.Cleanup(func() { _ = n.Close() })
+	}
+	t.Cleanup(func() { close(mended) })
+	for _, n := range c.nodes {
+		<-n.Ready()
+	}
+	leader, _ := c.nodes["n1"].Leader()
+	at := slices.Index(c.names, leader)
+	c.names[0], c.names[at] = c.names[at], c.names[0]
+	return c
+}
+
+func (c *fiveMembers) acquire(ctx context.Context, at, lock string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, err := c.nodes[at].Client().Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: "me", TTL: time.Hour})
+	return err
+}
+
+// leaveBehind isolates members, and writes until they need a snapshot.
+func (c *fiveMembers) leaveBehind(t *testing.T, names ...string) {
+	for _, name := range names {
+		c.network.Isolate(name)
+	}
+	for range 50 {
+		if err := c.acquire(t.Context(), c.names[0], "lock"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(time.Second)
+}
+
+func (c *fiveMembers) requireServes(t *testing.T, at string) {
+	t.Helper()
+	const limit = 35 * time.Second
+	begun := time.Now()
+	for i := 0; c.acquire(t.Context(), at, fmt.Sprint("next", i)) != nil; i++ {
+		if time.Since(begun) > limit {
+			t.Fatalf("three healthy members of five do not serve within %v", limit)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// The leader is cut off from two members, and its snapshot for a third one hangs.
+func TestSnapshotThatHangsDoesNotKeepALeader(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind, healthy := c.names[0], c.names[1], c.names[2]
+		c.leaveBehind(t, behind)
+		c.disks[behind].writesHang.Store(true)
+		c.network.Rejoin(behind)
+		time.Sleep(2 * time.Second)
+		for _, far := range c.names[3:] {
+			c.network.Cut(leader, far)
+			c.network.Cut(far, leader)
+		}
+		c.requireServes(t, healthy)
+	})
+}

@@ -97,9 +97,8 @@ func (c *fiveMembers) leaveBehind(t *testing.T, names ...string) {
 	time.Sleep(time.Second)
 }
 
-func (c *fiveMembers) requireServes(t *testing.T, at string) {
+func (c *fiveMembers) requireServes(t *testing.T, at string, limit time.Duration) {
 	t.Helper()
-	const limit = 35 * time.Second
 	begun := time.Now()
 	for i := 0; c.acquire(t.Context(), at, fmt.Sprint("next", i)) != nil; i++ {
 		if time.Since(begun) > limit {
@@ -107,6 +106,45 @@ func (c *fiveMembers) requireServes(t *testing.T, at string) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+}
+
+// The majority needs two members that lack a snapshot. Only the fourth member can give them one.
+func TestLeaderWithoutASnapshotHandsOver(t *testing.T) {
+	for name, fault := range map[string]func(*badFiles){
+		"its disk is full": func(d *badFiles) { d.full.Store(true) },
+		"its write hangs":  func(d *badFiles) { d.writesHang.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newFiveMembers(t)
+				leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
+				c.leaveBehind(t, behind...)
+				fault(c.disks[leader])
+				if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil { // the last snapshot is of no use now
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+				c.network.Isolate(lost)
+				c.network.Rejoin(behind[0])
+				c.network.Rejoin(behind[1])
+				c.requireServes(t, healthy, 35*time.Second)
+			})
+		})
+	}
+}
+
+// The same, but the leader has a snapshot, and reads it for ever.
+func TestLeaderThatCannotReadItsSnapshotHandsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
+		c.disks[leader].readsHang.Store(true)
+		c.leaveBehind(t, behind...)
+		c.network.Isolate(lost)
+		c.network.Rejoin(behind[0])
+		c.network.Rejoin(behind[1])
+		c.requireServes(t, healthy, 35*time.Second)
+	})
 }
 
 // The leader is cut off from two members, and its snapshot for a third one hangs.
@@ -122,6 +160,27 @@ func TestSnapshotThatHangsDoesNotKeepALeader(t *testing.T) {
 			c.network.Cut(leader, far)
 			c.network.Cut(far, leader)
 		}
-		c.requireServes(t, healthy)
+		c.requireServes(t, healthy, 35*time.Second)
+	})
+}
+
+// The leader reaches only members that lack a snapshot, so none of them can take over.
+func TestLeaderWithoutASnapshotAndASuccessorStepsDown(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind := c.names[0], c.names[1:3]
+		c.leaveBehind(t, behind...)
+		c.disks[leader].full.Store(true)
+		if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		c.network.Rejoin(behind[0])
+		c.network.Rejoin(behind[1])
+		for _, far := range c.names[3:] {
+			c.network.Cut(leader, far)
+			c.network.Cut(far, leader)
+		}
+		c.requireServes(t, c.names[3], 5*time.Minute) // it may win an election again
 	})
 }

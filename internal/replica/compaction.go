@@ -104,6 +104,13 @@ func (s *logStore) Snapshot() (*raftpb.Snapshot, error) {
 	return snap, nil
 }
 
+// withholds reports whether a peer that lacks the entry next needs a snapshot, and there is
+// none to give.
+func (s *logStore) withholds(next uint64) bool {
+	first, _ := s.FirstIndex() // a log in memory has no error
+	return s.wanted && next < first
+}
+
 // snapshot describes the snapshot that the log begins after.
 func (s *logStore) snapshot() *raftpb.SnapshotMetadata {
 	newest, _ := s.MemoryStorage.Snapshot() // a log in memory has no error

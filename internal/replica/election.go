@@ -177,19 +177,30 @@ func (r *Replica) watchCommits() {
 		return
 	}
 	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
-	if to := r.successor(); to != 0 {
+	if to := r.successor(); to != 0 && r.log.withholds(r.raw.Status().Progress[to].Next) {
+		r.resign(to) // it would never catch up, and must be free to vote for another
+	} else if to != 0 {
 		r.raw.TransferLeader(to)
 	}
 }
 
+// resign ends this leadership without a successor. raft has no call for that, so it is told
+// that a peer is in the next term.
+func (r *Replica) resign(peer uint64) {
+	next := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: &peer, To: new(r.cfg.Self), Term: new(r.term + 1)}
+	_ = r.raw.Step(next) // raft refuses only strangers
+	r.refresh()
+}
+
 // othersMayCommit reports whether a majority is left without this leader, and without the
-// followers that answer but do not write.
+// followers that answer but do not write. One that gets no snapshot here may get one elsewhere.
 func (r *Replica) othersMayCommit() bool {
 	voters, left := 0, 0
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if kind == raft.ProgressTypePeer {
 			voters++
-			if id != r.cfg.Self && (pr.Match > r.commit || !r.links.active(id, r.ticks)) {
+			unserved := r.log.withholds(pr.Next) || r.snapshots.sending[id].stuck(r.cfg.ElectionTicks)
+			if id != r.cfg.Self && (pr.Match > r.commit || !r.links.active(id, r.ticks) || unserved) {
 				left++
 			}
 		}

@@ -453,3 +453,28 @@ func renewInAStalledHandOver(t *testing.T, c *testcluster.Cluster, cl client.Cli
 		t.Error(err)
 	}
 }
+
+// A request may be held up on a stream that breaks, and arrive long after its repeat.
+func TestLateRequestUndoesNoRemoval(t *testing.T) {
+	for _, after := range []time.Duration{10 * time.Millisecond, 12 * time.Millisecond} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(0)
+			time.Sleep(time.Second)
+			c.Delay(0, 1, 7*time.Millisecond, 0) // the request leaves after its read, at 12 ms
+			c.Delay(2, 0, 5*time.Millisecond, 0)
+			n, added := c.Node(1), make(chan error, 1)
+			go func() { added <- n.AddMember(limit(t, time.Minute), "n4", "there") }()
+			time.Sleep(after)
+			c.Reorder(1, 0, 1, 5*time.Second)
+			time.Sleep(3 * time.Millisecond)
+			c.Heal()
+			if err := errors.Join(<-added, n.RemoveMember(limit(t, time.Minute), "n4")); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(6 * time.Second)
+			if names, _ := memberList(t, n); len(names) != 3 {
+				t.Errorf("the members are %v", names)
+			}
+		}, testcluster.WithSeed(5))
+	}
+}

@@ -37,6 +37,10 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	case frame.Read:
 		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit}, arrived)
 	case frame.Change:
+		if session != r.links.calls[from].in { // it was held up, and may undo what came after its repeat
+			r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})
+			return
+		}
 		r.admitForwarded(&Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}, arrived)
 	case frame.Leave:
 		if c := r.waiters.forwarded[forwardedID{from, m.ID}]; c != nil {

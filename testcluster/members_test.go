@@ -478,3 +478,19 @@ func TestLateRequestUndoesNoRemoval(t *testing.T) {
 		}, testcluster.WithSeed(5))
 	}
 }
+
+// In an idle cluster, no write has shown that a disk hangs. It may be the leader's own.
+func TestIdleClusterRefusesARemovalWhileADiskHangs(t *testing.T) {
+	for hung := range 2 {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(0)
+			time.Sleep(time.Second)
+			c.HangDisk(hung)
+			time.Sleep(time.Second)
+			if err := c.Node(1-hung).RemoveMember(limit(t, 5*time.Second), name(2)); !errors.Is(err, raftlock.ErrChangeRefused) {
+				t.Fatalf("the removal while the disk of %s hangs: %v", name(hung), err)
+			}
+			hold(t, c.ClientOn(2), "lock", "owner")
+		})
+	}
+}

@@ -126,6 +126,9 @@ type Request struct {
 	Transfer string // the member that is to lead; then there is no change
 }
 
+// Vacates reports whether the request removes or replaces a member.
+func (r *Request) Vacates() bool { return r.Change.Kind == Remove || r.Change.Kind == Replace }
+
 // ConfChange is what a change means to raft, with the change itself aside.
 func (c *Change) ConfChange() *raftpb.ConfChangeV2 {
 	kind := raftpb.ConfChangeUpdateNode // which changes nothing there

@@ -27,6 +27,13 @@ func (ch *changes) noteCommit(commit uint64, tick, electionTicks int) {
 	}
 }
 
+// noteAnswer has the requests that wait looked at again when a member has written.
+func (ch *changes) noteAnswer(m *raftpb.Message) {
+	if len(ch.waiting) > 0 && m.GetType() == raftpb.MsgAppResp {
+		ch.dirty = true
+	}
+}
+
 // proposedChange is a change that is not applied yet.
 type proposedChange struct {
 	term, index uint64 // index is 0 until raft has assigned one

@@ -14,6 +14,8 @@ type planner struct {
 	tick   int
 	// behind: these members may answer, but cannot help to commit. Their disks may hang.
 	behind map[uint64]bool
+	// untested: these members have written nothing since the request came.
+	untested map[uint64]bool
 	// isNew: this leader may not have heard from all members that are up.
 	isNew bool
 	// demotes: all members know Demote.
@@ -33,7 +35,7 @@ type action uint8
 const (
 	doNothing  action = iota // the request is fulfilled
 	doRefuse                 // it cannot be fulfilled
-	doWait                   // it is not known yet who is up
+	doWait                   // it is not known yet who is up, and can write
 	doTransfer               // the leadership must go to another member
 	doPropose
 )
@@ -108,6 +110,9 @@ func (p *planner) remove(c membership.Change, m *membership.Member) step {
 	if m.Node == p.self {
 		return step{action: doTransfer}
 	}
+	if m.Voter && !p.othersWrite(m) {
+		return step{action: doWait} // until they do, or are behind
+	}
 	c.Node = m.Node
 	if m.Voter && p.demotes {
 		c.Kind = membership.Demote
@@ -161,4 +166,15 @@ func (p *planner) losesQuorum(gone *membership.Member) *failure.Failure {
 		return notNow("without member %q, %d of %d voting members can be reached and keep up, which is no majority: bring the others back first", gone.Name, here, left)
 	}
 	return nil
+}
+
+// othersWrite reports whether a majority of the other voters has written since the request came.
+func (p *planner) othersWrite(gone *membership.Member) bool {
+	written := 0
+	for i := range p.roster.Members {
+		if m := &p.roster.Members[i]; m.Voter && m.Node != gone.Node && !p.untested[m.Node] {
+			written++
+		}
+	}
+	return written > (p.roster.Voters()-1)/2
 }

@@ -49,7 +49,7 @@ func (r *Replica) mayChange() bool {
 // process takes the next step for one request. False means that the request waits on.
 func (r *Replica) process(c *Call) bool {
 	plan := planner{
-		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(),
+		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(), untested: r.untested(c),
 		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
 	}
 	switch next := plan.next(c.Change); {
@@ -83,6 +83,21 @@ func (r *Replica) behind() map[uint64]bool {
 	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) {
 		nodes[node] = pr.Match == 0 || pr.Match < r.changes.older
 	})
+	return nodes
+}
+
+// untested returns the members that have written nothing since a removal was asked for. It
+// asks for an entry: in an idle cluster, nothing else shows that a disk hangs.
+func (r *Replica) untested(c *Call) map[uint64]bool {
+	if !c.Change.Vacates() {
+		return nil
+	}
+	if c.probe == 0 {
+		c.probe = r.commit + 1
+		r.leader.wantStamp()
+	}
+	nodes := map[uint64]bool{}
+	r.raw.WithProgress(func(node uint64, _ raft.ProgressType, pr tracker.Progress) { nodes[node] = pr.Match < c.probe })
 	return nodes
 }
 

@@ -64,6 +64,9 @@ func TestLeaderThatCommitsItsOwnRemovalTellsTheOthers(t *testing.T) {
 	l.elect(first)
 	l.pass(2 * testElection)
 	l.ask(first, membership.Change{Kind: membership.Remove, Name: "n2", Since: first.r.roster.Find("n2").Since})
+	for i := 0; i < 100 && first.r.changes.flight == nil; i++ { // until the removal is proposed
+		l.turn(l.nodes[i%3], 0)
+	}
 	first.deaf = true
 	l.settle()
 	first.deaf, gone.mayEnd = false, true

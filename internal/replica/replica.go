@@ -223,6 +223,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	}
 	r.noteHandOver(m)
 	r.noteOwnVote(m)
+	r.changes.noteAnswer(m)
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {
 		if err := r.install(m.GetSnapshot()); err != nil {
 			return err

@@ -494,3 +494,29 @@ func TestIdleClusterRefusesARemovalWhileADiskHangs(t *testing.T) {
 		})
 	}
 }
+
+// A removal has two steps. A caller that gives up between them must not hear that nothing was done.
+func TestRemovalThatTimesOutHalfwayIsUnknown(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Crash(2)
+		time.Sleep(time.Second)
+		c.DelayDisk(1, 50*time.Millisecond, 0)
+		n, removed := c.Node(0), make(chan error, 1)
+		ctx, giveUp := context.WithCancel(t.Context())
+		defer giveUp()
+		go func() { removed <- n.RemoveMember(ctx, name(2)) }()
+		for i := range 8 { // one of them comes between the steps
+			time.Sleep(20 * time.Millisecond)
+			go func() { _ = n.AddMember(ctx, name(3+i), "there") }() // it may be given up
+		}
+		until(t, "the first step", func() bool {
+			_, voters := memberList(t, n)
+			return voters == 2
+		})
+		giveUp()
+		if err := <-removed; !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("the removal: %v", err)
+		}
+	})
+}

@@ -125,7 +125,8 @@ func (l *Loop) AwaitRunning(ctx context.Context) (*failure.Failure, error) {
 func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*failure.Failure, error) {
 	clock := l.life.Clock
 	// A transfer's outcome is always unsure: it may have succeeded while its call waits for the new leader.
-	begun, unsure := clock.Now(), req.Transfer != ""
+	// So is a removal's: it waits again after its first step, which has taken the member's vote.
+	begun, unsure := clock.Now(), req.Transfer != "" || req.Vacates()
 	for {
 		c := l.NewCall(l.cfg.RequestTimeout)
 		c.Change = req

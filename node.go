@@ -105,7 +105,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		Rest: loop.RestOf(cfg.Storage),
 	})
 	network := peers.Config{
-		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot,
+		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot, Stored: found.Committed(),
 		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
 		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval,
 	}

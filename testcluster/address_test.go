@@ -127,3 +127,40 @@ func TestOutdatedAddressFromPeerDoesNotStay(t *testing.T) {
 		}
 	})
 }
+
+// A member that was not ready meanwhile has read its configuration before the change, too.
+func TestNameComesBackElsewhereWhileAMemberStarts(t *testing.T) {
+	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Crash(1)
+		c.Isolate(1)
+		c.Restart(1)
+		addr := addElsewhere(t, c, 2)
+		votes(t, c, 5)
+		c.TransferLeadership(2)
+		churn(t, c.ClientOn(2), 50)
+		c.Heal()
+		reaches(t, c, 1, 2, addr)
+	})
+}
+
+// A name was added again and has moved since. A member that missed both has the right address.
+func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
+	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Crash(1)
+		addElsewhere(t, c, 2)
+		votes(t, c, 5)
+		c.Crash(2)
+		addr := c.Move(2)
+		for _, i := range []int{0, 3, 4} {
+			c.Crash(i)
+		}
+		for _, i := range []int{0, 3, 4, 2, 1} {
+			c.Configure(i, 0, 1, 2, 3, 4)
+			c.Restart(i)
+			time.Sleep(time.Second)
+		}
+		reaches(t, c, 1, 2, addr)
+	})
+}

@@ -74,6 +74,9 @@ type Recovered struct {
 	next *membership.Roster
 }
 
+// Committed is the members as of the last entry that is known to be committed, or nil.
+func (r *Recovered) Committed() *membership.Roster { return r.now }
+
 // raiseCommit raises the commit index to what the entries prove to be committed. The
 // index is not synced by itself: a power cut may take it and leave the entries.
 //

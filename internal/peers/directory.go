@@ -36,6 +36,16 @@ func (d *directory) addedSinceStart(m *membership.Member) bool {
 	return was == nil || was.Address != m.Address && (was.Node != m.Node || m.Node == 0)
 }
 
+// cameBackUnseen reports whether a name was added again while this member was down or not
+// ready. The configuration may be older or newer than that. So a peer must confirm the address.
+func (p *Peers) cameBackUnseen(m *membership.Member) bool {
+	if p.cfg.Stored == nil {
+		return false
+	}
+	was := p.cfg.Stored.Find(m.Name)
+	return was != nil && was.Node != 0 && was.Node != m.Node && was.Address != m.Address && p.bootstrap.ToldAddress(m.Name) == m.Address
+}
+
 // learn adds the members that a peer knows and this member's log does not name yet. The
 // leader may be one of them, and the log only grows through the leader.
 func (p *Peers) learn(theirs *bootstrap.Hello) {
@@ -104,7 +114,7 @@ func (p *Peers) RemovePeers() {
 // log has for a name that the configuration lacks, or that was added again since.
 func (p *Peers) Address(name string) (string, error) {
 	d, configured := p.directory.Load(), p.cfg.Boot.InitialCluster[name]
-	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m)) {
+	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m) || p.cameBackUnseen(m)) {
 		if m.Since <= snapshot.FirstIndex { // not from the log but from a peer, whose word may be outdated
 			return cmp.Or(p.bootstrap.ToldAddress(name), m.Address), nil
 		}

@@ -30,6 +30,8 @@ type Config struct {
 	Bootstrap *bootstrap.Bootstrap
 	// Boot has the member's name, the configured addresses, its storage and its format.
 	Boot *bootstrap.Config
+	// Stored is the members as the storage knew them at the start; nil if it knew none.
+	Stored *membership.Roster
 	// Dial opens a stream; see raftlock.Transport. It is nil if the member has no network.
 	Dial func(ctx context.Context, addr string) (Stream, error)
 

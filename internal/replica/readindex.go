@@ -23,17 +23,22 @@ func (r *Replica) startReads() {
 		return
 	}
 	round.id = r.forwards.nextNumber()
+	r.askIndex(round.id)
+}
+
+// askIndex asks raft or the leader to confirm a round.
+func (r *Replica) askIndex(id uint64) {
 	if r.leads() {
-		r.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, round.id))
+		r.raw.ReadIndex(binary.BigEndian.AppendUint64(nil, id))
 	} else {
-		r.tell(r.lead, frame.Forward{Kind: frame.Read, ID: round.id})
+		r.tell(r.lead, frame.Forward{Kind: frame.Read, ID: id})
 	}
 }
 
 func (r *Replica) expireReads() {
-	repeat, exits := r.reads.expire(r.moment, r.cfg.ElectionTicks, r.links.takesCalls(r.lead))
+	repeat, exits := r.reads.expire(r.moment, r.cfg.ElectionTicks, r.leads() || r.links.takesCalls(r.lead))
 	for _, id := range repeat {
-		r.tell(r.lead, frame.Forward{Kind: frame.Read, ID: id})
+		r.askIndex(id)
 	}
 	r.dispatch(exits)
 }

@@ -138,7 +138,7 @@ func (rd *reads) next(applied uint64) *readRound {
 func (rd *reads) putBack(rounds []*readRound) { rd.rounds = slices.Insert(rd.rounds, 0, rounds...) }
 
 // expire ends the reads whose time is up. It also sees to rounds without an answer after
-// an election timeout. If mayRepeat, it returns their ids, to ask the leader again: the
+// an election timeout. If mayRepeat, it returns their ids, to ask again: the
 // first answer may only be late, and is still good. Otherwise all reads are routed again.
 func (rd *reads) expire(m moment, electionTicks int, mayRepeat bool) (repeat []uint64, exits []exit) {
 	stale := false

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/command"
 )
 
@@ -158,5 +160,41 @@ func TestLearnerReadsWhatTheOnlyVoterCommittedBeforeACrash(t *testing.T) {
 	l.pass(testTick)
 	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Lock.Owner != "holder" {
 		t.Errorf("answered: %t, failure: %v, the lock is held by %q", ok, rep.Failure, rep.Result.Lock.Owner)
+	}
+}
+
+// Heartbeats may be answered later than an election timeout, as behind large entries on a slow
+// link. The leader leads on, and commits. Its reads must be answered, too.
+func TestReadWhileHeartbeatsAreAnsweredLate(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	l.acquire(n, "a", "me", time.Minute)
+	term := n.r.term
+	var way [][]*raftpb.Message // to the leader, by tick
+	tick := func(delay int) {
+		l.now = l.now.Add(testTick)
+		for ; len(way) > delay; way = way[1:] {
+			n.inbox = append(n.inbox, way[0]...)
+		}
+		for _, m := range l.nodes {
+			l.turn(m, 1)
+		}
+		way, n.inbox = append(way, n.inbox), nil
+	}
+	const slowest = 3 * testElectionTicks / 2
+	for i := range 2 * slowest { // slowly, so that the leader always hears a majority
+		tick(i / 2)
+	}
+	reads := []*Call{submitRead(l, n), submitRead(l, l.nodes[n.id%3])}
+	for range 5 * testElectionTicks {
+		tick(slowest)
+	}
+	if !n.r.leads() || n.r.term != term {
+		t.Fatal("the leader has changed")
+	}
+	for i, c := range reads {
+		if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Lock.Owner != "me" {
+			t.Errorf("read %d: answered: %t, failure: %v", i, ok, rep.Failure)
+		}
 	}
 }

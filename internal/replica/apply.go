@@ -36,6 +36,10 @@ func (r *Replica) mayPropose() bool {
 		return false
 	case l.mustPropose():
 		return true
+	case l.serving() && r.disk.offers() && len(p.first) > 0:
+		// If the offer fails, raft takes entries again for one tick before this leader is
+		// silenced. Renewals must go then: the next leader counts the time for which they waited.
+		return true
 	case !l.serving() || l.handingOver && !l.stampWanted:
 		return false
 	case len(p.flight) == 0:

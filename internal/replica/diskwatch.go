@@ -74,6 +74,9 @@ func (w *diskWatch) checkOffer(tick int, transferring bool) {
 	}
 }
 
+// offers reports whether the leadership is offered, and messages still go out.
+func (w *diskWatch) offers() bool { return w.offered && !w.silenced }
+
 func (w *diskWatch) endOffer() { w.offered, w.silenced = false, false }
 
 // suppresses reports whether a message to a peer must not go out.

@@ -1,12 +1,14 @@
 package replica
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // A member may be closed just after it was elected, as when two members are stopped together.
@@ -162,4 +164,34 @@ func TestTransferIsStuckOnlyAfterALongSilence(t *testing.T) {
 			t.Errorf("after %d ticks of progress, it is never stuck", moves)
 		}
 	}
+}
+
+// A leader whose disk hangs holds a renewal back, and offers the leadership. The successor's disk
+// hangs before it asks for votes, so nobody hears of the offer. The renewal must count.
+func TestRule10RenewalSurvivesAnOfferThatNobodyHearsOf(t *testing.T) {
+	l := newHarness(t, 5)
+	old, successor := l.leader(), l.node(2)
+	grant := l.acquire(old, "a", "me", 3*testElection+7*testTick).Result.Lock
+	for i := range maxInflight { // their ends fill the pipeline
+		l.acquire(old, strconv.Itoa(i), "other", testElection+time.Duration(i)*testTick)
+	}
+	l.pass(testElection - testTick)
+	old.diskHung = true
+	l.pass(testElection)
+	renewal := command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: grant.Version, TTL: command.Span(time.Hour)}
+	c := l.submit(old, renewal)
+	successor.diskHung = true
+	for range 20 * testElectionTicks {
+		l.pass(testTick)
+		switch rep, ok := repliedTo(c); {
+		case !ok:
+		case rep.Failure != nil: // a client repeats it
+			c = l.submit(old, renewal)
+		case rep.Result.Code != pb.ErrorCode_OK:
+			t.Fatalf("the renewal came in time, and gets %v", rep.Result.Code)
+		default:
+			return
+		}
+	}
+	t.Error("the renewal is not answered")
 }

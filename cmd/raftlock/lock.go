@@ -202,12 +202,12 @@ func (l *locking) runLocked(s *invocation) error {
 	})
 	if err != nil {
 		if held != nil {
-			_ = l.release(held, true) // nothing was done under it
+			_ = l.release(s.witness, held, true) // nothing was done under it
 		}
 		return err
 	}
 	result, err := l.supervise(s, held)
-	loss := l.release(held, result.Reason == supervise.ByItself)
+	loss := l.release(s.witness, held, result.Reason == supervise.ByItself)
 	switch {
 	case err != nil:
 		return notRun(err)
@@ -423,18 +423,18 @@ func notRun(err error) error {
 
 // release gives the lock back. That the cluster cannot be reached for it is no
 // reason to change the command's exit code: the lock lapses. That there is none
-// to give back is, as somebody has taken it away while the command ran. loud is
-// for a user who is told nothing else.
-func (l *locking) release(held *client.Held, loud bool) error {
+// to give back is, as somebody has taken it away while the command ran. A refusal
+// after the lock's end does not show that: the lock may have expired during the
+// release. loud is for a user who is told nothing else.
+func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
 	defer cancel()
 	err := held.Release(ctx)
-	for _, gone := range []error{client.ErrLockLost, client.ErrNotLockOwner, client.ErrVersionMismatch, client.ErrLockNotFound} {
-		if errors.Is(err, gone) {
-			return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
-		}
+	refused := errors.Is(err, client.ErrNotLockOwner) || errors.Is(err, client.ErrVersionMismatch) || errors.Is(err, client.ErrLockNotFound)
+	if errors.Is(err, client.ErrLockLost) || refused && supervise.Now() < w.first() {
+		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 	}
-	if err != nil && loud {
+	if err != nil && !refused && loud {
 		l.say("the lock %s could not be released: %s; it will be free within %v", l.what(), reason(err), l.ttl)
 	}
 	return nil

@@ -618,3 +618,31 @@ func TestInterruptOfTheFirstProcess(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
+
+// The command has ended in time. The network delays the release until the lock has expired.
+func TestLateReleaseIsNoLoss(t *testing.T) {
+	for delay, want := range map[time.Duration]int{0: exitLost, 2 * time.Hour: exitDone} {
+		l := &locking{name: "a", ttl: time.Hour, log: io.Discard}
+		w := newWitness(nil, l.ttl, "a")
+		w.Client = refusing{meanwhile: func() { w.locks["a"] = w.locks["a"].Add(-delay) }}
+		held, err := client.Hold(t.Context(), w, "a", client.WithTTL(l.ttl))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = l.release(w, held, true)
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != want {
+			t.Errorf("a refusal after %v: exit code %d: %v", delay, code, err)
+		}
+	}
+}
+
+// refusing is a client whose release finds the lock with another holder.
+type refusing struct {
+	late
+	meanwhile func()
+}
+
+func (r refusing) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	r.meanwhile()
+	return nil, client.ErrNotLockOwner
+}

@@ -96,7 +96,7 @@ func (o *once) runJob(s *invocation) error {
 		<-finished
 		return err
 	}
-	return o.runTurn(s, t, told, finished)
+	return o.runTurn(s, t, told, finished, cancel)
 }
 
 // call calls client.Once, and hands its turn to the goroutine that runs commands.
@@ -111,13 +111,18 @@ func (o *once) call(ctx context.Context, locks client.RaftLockClient, turns chan
 
 // runTurn runs the command, and has its success recorded. A command that was told to end
 // may exit with 0 although it has stopped halfway. That is no success.
-func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error) error {
+func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error, giveUp func()) error {
 	result, err := o.supervise(s, t)
+	// During an outage, Once tries to record until the lock expires. A signal ends that
+	// after the present attempt.
+	later, stop := signal.NotifyContext(context.Background(), heeded(endings()...)...)
+	defer stop()
 	signal.Stop(told) // now it has every signal that has come
 	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
 	lost := t.ctx.Err() != nil
 	if exited && !lost && len(told) == 0 {
 		t.result <- nil
+		defer context.AfterFunc(later, giveUp)()
 		if err := <-finished; err != nil {
 			o.say("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(err))
 		}

@@ -194,3 +194,22 @@ func TestWitnessBlamesOnlyItsOwnLocks(t *testing.T) {
 		}
 	}
 }
+
+// The cluster is gone when the command succeeds. Without a signal, once would try for the whole TTL.
+func TestSignalEndsTheAttemptsToRecord(t *testing.T) {
+	t.Parallel()
+	f, dir := newFleet(t, 1, newProxies(t, 1)), t.TempDir()
+	script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done"
+	p := newProgram(t, f.way.endpoints(), []string{"once", "job", "--every", "1h", "--ttl", "1h", "--", "sh", "-c", script}).start()
+	eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
+	dog := watchdogOf(t, p.Process.Pid)
+	f.way.cut()
+	touch(t, filepath.Join(dir, "go"))
+	eventually(t, "the watchdog has ended", func() bool { return unix.Kill(dog, 0) != nil })
+	send(t, p.Process.Pid, unix.SIGTERM)
+	// On a slow machine, the signal may still count as one for the command.
+	says := map[int]string{0: "could not be recorded", exitSignal + int(unix.SIGTERM): "does not count as done"}
+	if code := p.end(); says[code] == "" || !strings.Contains(p.err.String(), says[code]) {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}

@@ -4,6 +4,8 @@ package main
 
 import (
 	"os"
+	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,10 +18,21 @@ func endings() []os.Signal {
 
 // passedOn are the other signals that the supervisor of a command takes.
 func passedOn() []os.Signal {
-	return []os.Signal{
-		unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGWINCH,
-		unix.SIGTSTP, unix.SIGCONT,
+	signals := []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGWINCH, unix.SIGCONT}
+	if ignored(unix.SIGTSTP) { // as in bash's $(...), where nobody would continue a stopped process
+		return signals
 	}
+	return append(signals, unix.SIGTSTP)
+}
+
+// ignored reports whether this process ignores a signal of job control. signal.Ignored
+// does not know that of inherited ones. Without /proc, the answer is false.
+func ignored(sig unix.Signal) bool {
+	status, _ := os.ReadFile("/proc/self/status")
+	_, rest, _ := strings.Cut(string(status), "\nSigIgn:\t")
+	mask, _, _ := strings.Cut(rest, "\n")
+	low, _ := strconv.ParseUint(mask[max(0, len(mask)-8):], 16, 32) // signals 1 to 32
+	return low&(1<<(sig-1)) != 0
 }
 
 // ofChildren is the signal that a child has ended.

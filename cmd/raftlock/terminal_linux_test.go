@@ -333,3 +333,16 @@ $RAFTLOCK lock a -- sh -c 'trap "exit 5" CONT; read x </dev/tty'; echo code=$?`)
 		t.Errorf("the command was continued after %v", took)
 	}
 }
+
+// In $(...), bash ignores SIGTSTP, and does not notice a stop. Nobody would continue raftlock.
+func TestIgnoredStopStaysIgnored(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `trap '' TSTP; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x; read x; echo got=$x'; echo code=$?`)
+	term.types("sh script\nfirst\n")
+	term.sees("got=first")
+	term.types(ctrlZ)
+	term.sees("^Z")
+	term.types("second\n")
+	term.sees("got=second")
+	term.sees("code=0")
+}

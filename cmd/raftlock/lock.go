@@ -221,6 +221,7 @@ func (l *locking) runLocked(s *invocation) error {
 func (l *locking) supervise(s *invocation, held holding) (supervise.Result, error) {
 	children := hearForCommand(s.signals)
 	defer signal.Stop(children)
+	letCommandAskForTerminal()
 	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, children))
 }
 

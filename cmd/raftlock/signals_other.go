@@ -11,6 +11,8 @@ func endings() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }
 
 func passedOn() []os.Signal { return nil }
 
+func letCommandAskForTerminal() {}
+
 func ofChildren() []os.Signal { return nil }
 
 func interruptJob() {}

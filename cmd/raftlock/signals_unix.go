@@ -4,6 +4,7 @@ package main
 
 import (
 	"os"
+	"os/signal"
 	"strconv"
 	"strings"
 
@@ -33,6 +34,24 @@ func ignored(sig unix.Signal) bool {
 	mask, _, _ := strings.Cut(rest, "\n")
 	low, _ := strconv.ParseUint(mask[max(0, len(mask)-8):], 16, 32) // signals 1 to 32
 	return low&(1<<(sig-1)) != 0
+}
+
+// letCommandAskForTerminal keeps a command from inheriting an ignored SIGTTIN, as in bash's
+// $(...). The command starts in the background. It asks for the terminal by stopping at
+// that signal. If it ignores the signal, its reads fail.
+func letCommandAskForTerminal() {
+	if !ignored(unix.SIGTTIN) {
+		return
+	}
+	tty, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return // there is no terminal
+	}
+	defer func() { _ = unix.Close(tty) }() // nothing was written
+	own, _ := unix.Getpgid(0)              // it cannot fail for this process
+	if foreground, err := unix.IoctlGetInt(tty, unix.TIOCGPGRP); err == nil && foreground == own {
+		signal.Notify(make(chan os.Signal, 1), unix.SIGTTIN) // a child does not inherit a caught signal
+	}
 }
 
 // ofChildren is the signal that a child has ended.

@@ -346,3 +346,12 @@ func TestIgnoredStopStaysIgnored(t *testing.T) {
 	term.sees("got=second")
 	term.sees("code=0")
 }
+
+// In $(...), bash ignores SIGTTIN. The command's read would fail instead of asking for the terminal.
+func TestCommandReadsThoughSIGTTINIsIgnored(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `trap '' TTIN TTOU; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
+	term.types("sh script\nword\n")
+	term.sees("got=word")
+	term.sees("code=0")
+}

@@ -207,12 +207,12 @@ func (t *table) run(c *command.Command, prev command.Time, r *command.Result) {
 	l := t.open(c.Lock)
 	due := max(min(c.Arrival, t.at), prev)
 	t.settle(l, c, due)
-	var own *lockRecord // the grant that the caller has now
+	var own *lockRecord // the grant that the result is about
 	switch c.Kind {
 	case command.Acquire:
 		own = t.acquire(l, c, r)
 	case command.Release:
-		t.release(l, c, due, r)
+		own = t.release(l, c, due, r)
 	case command.Renew:
 		own = t.renew(l, c, r)
 	case command.Enqueue:
@@ -342,13 +342,19 @@ func (t *table) contend(l *openLock, c *command.Command, id command.Caller, r *c
 	}
 }
 
-func (t *table) release(l *openLock, c *command.Command, due command.Time, r *command.Result) {
-	g := t.grantWith(l, c)
-	if g == nil {
-		r.Code = l.refusal(c)
-		return
+// release returns the further grant that has the token, if that is another client's. The
+// refusal must show it: otherwise a repeated release would take the grant to be over.
+func (t *table) release(l *openLock, c *command.Command, due command.Time, r *command.Result) *lockRecord {
+	if g := t.grantWith(l, c); g != nil {
+		r.Promoted = t.endGrant(l, g, fsm.Released, due) > 0
+		return nil
 	}
-	r.Promoted = t.endGrant(l, g, fsm.Released, due) > 0
+	r.Code = l.refusal(c)
+	other := t.openShare(l, c.Version)
+	if other != nil {
+		r.Code = pb.ErrorCode_NOT_LOCK_OWNER
+	}
+	return other
 }
 
 func (t *table) renew(l *openLock, c *command.Command, r *command.Result) *lockRecord {

@@ -173,6 +173,11 @@ func (m *twin) apply(e *command.Entry) fsm.Outcome {
 		if (c.Kind == command.Acquire || c.Kind == command.Renew) && r.Code == pb.ErrorCode_OK && !r.Queued {
 			r.Lock = m.viewOf(m.lock(c.Lock), m.lock(c.Lock).named(c))
 		}
+		if c.Kind == command.Release && r.Code != pb.ErrorCode_OK {
+			if g := m.lock(c.Lock).find(func(g *twinGrant) bool { return g.version == c.Version }); g != nil {
+				r.Code, r.Lock = pb.ErrorCode_NOT_LOCK_OWNER, m.viewOf(m.lock(c.Lock), g)
+			}
+		}
 		m.out.Results = append(m.out.Results, r)
 	}
 	m.sweep()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -110,5 +111,21 @@ func TestTryAtASilentMember(t *testing.T) {
 				}
 			}, testcluster.WithGRPC())
 		})
+	}
+}
+
+// A release names the token of a share, and a client that does not hold it. It leaves a
+// silent member. The refusal of its repeat must not count as a success: the share stands.
+func TestRepeatedReleaseOfAnotherClientsShare(t *testing.T) {
+	for _, asks := range []string{"first", "stranger"} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			far := streaming(t, remote(t, c, nil, 0, 1, 2))
+			take(t, far, reader("first"))
+			second := take(t, far, reader("second"))
+			c.Pause(c.Leader())
+			_, err := far.Release(t.Context(), &client.ReleaseRequest{LockID: "l", ClientID: asks, Version: second.Version})
+			wantError(t, err, client.ErrNotLockOwner, pb.ErrorCode_NOT_LOCK_OWNER)
+			wantHolders(t, far, "first", "second")
+		}, testcluster.WithGRPC())
 	}
 }

@@ -101,7 +101,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 		ctx, cancel = c.clock.WithTimeout(ctx, limit-age)
 		defer cancel()
 	}
-	if x.leavesSilence(s.policy) {
+	if x.leavesSilence(s) {
 		var leave func()
 		ctx, leave = c.waitingAt(ctx, e, age)
 		defer leave()
@@ -118,6 +118,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 		return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "%s", alien)
 	}
 	if why, silent := context.Cause(ctx).(silence); err != nil && silent {
+		s.leaves++
 		return why.failure(x.wait || sent.Load())
 	}
 	over := c.ranOut(ctx)

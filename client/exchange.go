@@ -45,6 +45,7 @@ type course struct {
 
 	tries     int // passes that failed
 	broken    int // interruptions of the wait, one soon after the other
+	leaves    int // how often it has left a silent member
 	redirects int
 	free      bool     // the next pass does not count
 	insists   bool     // no pass counts

@@ -24,6 +24,9 @@ const (
 	pingInterval = time.Second
 	// pingPatience is how long a member may take to answer before others are asked.
 	pingPatience = time.Second
+	// maxLeaves is how often a call that does not wait leaves a silent member. The call may
+	// be the cause itself: on a slow link, the pings queue behind its large answer.
+	maxLeaves = 2
 )
 
 // silence is why an attempt that waited has left its member.
@@ -48,9 +51,9 @@ func (s silence) failure(sent bool) *failure {
 // keep its place. Another call does if the policy repeats it, with two exceptions. Health
 // and GetStatus ask about that very member. EnqueueWaiter and CancelWait could undo a later
 // call when the member runs again.
-func (x *exchange) leavesSilence(p *RetryPolicy) bool {
+func (x *exchange) leavesSilence(s *course) bool {
 	repeatable := x.lock != "" || x.reads && !x.itself
-	return x.wait || repeatable && p.MaxRetries > 0 && p.repeats(pb.ErrorCode_UNAVAILABLE)
+	return x.wait || repeatable && s.leaves < maxLeaves && s.policy.MaxRetries > 0 && s.policy.repeats(pb.ErrorCode_UNAVAILABLE)
 }
 
 // pinger is for the attempts that wait at one endpoint. Its context ends when the

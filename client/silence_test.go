@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -257,4 +259,91 @@ func TestCallThatLeavesUnsentIsNoRepeat(t *testing.T) {
 			t.Errorf("after %v: %v", time.Since(begun), err)
 		}
 	})
+}
+
+// A large answer fills a slow link, and the pings queue behind it. So whichever member has
+// the call seems silent, and the others seem better. The call must stay somewhere.
+func TestCallThatSilencesEachMemberIsAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, links := newFleet(t), map[string]*slowLink{n1: {}, n2: {}}
+		page := &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: strings.Repeat("x", 3<<20)}}}
+		for address := range links {
+			f.member(address, func(context.Context, string, proto.Message) (proto.Message, error) { return page, nil })
+		}
+		c := f.client(func(cfg *Config) {
+			cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+				conn, err := f.dial(ctx, to)
+				if err != nil {
+					return nil, err
+				}
+				return links[to].carry(conn), nil
+			})}
+		}, n1, n2)
+		begun := time.Now()
+		if _, err := c.GetLocks(t.Context(), &GetLocksRequest{Limit: 1}); err != nil {
+			t.Errorf("after %v: %v", time.Since(begun), err)
+		}
+	})
+}
+
+// slowLink is the way from a member to the client. It carries 500 kB a second, in one queue
+// for all connections.
+type slowLink struct {
+	mu   sync.Mutex
+	free time.Time // when the queue is empty
+}
+
+// arrival queues n bytes, and returns when they arrive.
+func (l *slowLink) arrival(n int) time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.free = time.Now().Add(max(time.Until(l.free), 0) + time.Duration(n)*2*time.Microsecond)
+	return l.free
+}
+
+// carry returns a connection that reads over the link.
+func (l *slowLink) carry(conn net.Conn) net.Conn {
+	c := &slowConn{Conn: conn, queue: make(chan packet, 1024), closed: make(chan struct{})}
+	go func() {
+		defer close(c.closed)
+		for {
+			data := make([]byte, 16<<10)
+			n, err := conn.Read(data)
+			if err != nil {
+				return
+			}
+			c.queue <- packet{data[:n], l.arrival(n)}
+		}
+	}()
+	return c
+}
+
+type packet struct {
+	data    []byte
+	arrives time.Time
+}
+
+type slowConn struct {
+	net.Conn
+	queue  chan packet
+	closed chan struct{}
+	head   packet
+}
+
+func (c *slowConn) Read(p []byte) (int, error) {
+	if len(c.head.data) == 0 {
+		select {
+		case c.head = <-c.queue:
+		case <-c.closed:
+			return 0, net.ErrClosed
+		}
+	}
+	select {
+	case <-time.After(time.Until(c.head.arrives)):
+	case <-c.closed:
+		return 0, net.ErrClosed
+	}
+	n := copy(p, c.head.data)
+	c.head.data = c.head.data[n:]
+	return n, nil
 }

@@ -39,7 +39,18 @@ func tornAt(buf []byte, off int, crc uint32) bool {
 	} else if !missesSector(buf, off, sectorEnd) {
 		return false
 	}
-	return !laterWrite(buf, off+frameSize, rest[frameSize:])
+	return !laterWrite(buf, behind(buf, off), rest[frameSize:])
+}
+
+// behind is where a record can begin after the damaged one at an offset. If that says its
+// length twice, its data is left out: clients choose it, and it may look like records.
+func behind(buf []byte, off int) int {
+	start := off + frameSize
+	size, padded, err := readFrame(buf[off:])
+	if _, said, _ := readBody(buf[start:]); err != nil || said != size {
+		return start
+	}
+	return start + padded
 }
 
 // wholeBody tells whether a record is there behind a length of zero. That record may

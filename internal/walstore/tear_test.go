@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
@@ -219,6 +220,43 @@ func TestLoadAfterAHoleAtTheEndOfAFileThatGrows(t *testing.T) {
 		}
 		if s.log.last < 2 || s.torn != nil && s.torn.offset < durable {
 			t.Fatalf("a file of %d bytes: last entry %d, %+v, want at least 2, offset %d", len(w.buf), s.log.last, s.torn, durable)
+		}
+	}
+}
+
+// textOfRecords is a value that a client may give as metadata. It reads as a state and
+// a record behind it, with checksums that agree.
+func textOfRecords(t *testing.T) string {
+	t.Helper()
+	const wide = 0x4042 // its three bytes are UTF-8, and the state needs no padding with two of them
+	for n := range 1 << 16 {
+		w := &logWriter{crc: wide}
+		w.raw(3, wide, payload(0x08, uint64(2), 0x10, uint64(7), 0x18, uint64(wide)))
+		w.entry(0, 2, 3, fmt.Sprintf("%0*d", 5+n%8, n))
+		if utf8.Valid(w.buf) {
+			return string(w.buf)
+		}
+	}
+	t.Fatal("no records are valid UTF-8")
+	return ""
+}
+
+// Clients choose the data of an entry. What is within a torn record proves no later write.
+func TestLoadAfterATearInDataThatLooksLikeRecords(t *testing.T) {
+	text := textOfRecords(t)
+	for shift := range frameSize {
+		w := &logWriter{}
+		w.begin()
+		w.state(2, 7, 1)
+		w.entry(0, 2, 2, "acknowledged")
+		w.state(2, 7, 1)
+		torn := w.entry(0, 2, 3, strings.Repeat("d", shift)+text+strings.Repeat("d", 2*sectorSize))
+		w.state(2, 7, 2)
+		clear(w.buf[sectorSize:])
+		for _, size := range []int{sectorSize, len(w.buf)} {
+			if s, err := scanBytes(w.buf[:size]); err != nil || s.torn == nil || s.torn.offset != torn {
+				t.Errorf("shift %d, a file of %d bytes: %+v, %v, want a tear at %d", shift, size, s.torn, err, torn)
+			}
 		}
 	}
 }

@@ -86,6 +86,11 @@ func makeDir(dir string) error {
 			return err
 		}
 	}
+	// Without LOCK, a start may have ended before its sync. Or the operator has made the
+	// directory, in a parent that this process cannot sync: so an error is no reason to end.
+	if opened, _ := exists(filepath.Join(dir, lockName)); !opened && len(parents) == 0 {
+		_ = syncDir(filepath.Dir(dir))
+	}
 	return nil
 }
 

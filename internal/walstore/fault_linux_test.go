@@ -110,6 +110,21 @@ func TestDurableOrder(t *testing.T) {
 	}
 }
 
+// A start may end between making the directory and syncing its name. The next one finds
+// the directory, and must not take it for durable.
+func TestDirectoryIsSyncedAfterAFailedStart(t *testing.T) {
+	strace := findStrace(t)
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	data := filepath.Join(dir, "new")
+	if got := runChild(t, data, childStarts, strace, "-f", "-qq", "-o", "/dev/null", "-e", "trace=fsync", "-e", "inject=fsync:error=EIO"); got != childRefused {
+		t.Fatalf("the first start has ended with %d", got)
+	}
+	if got := syncCalls(t, strace, data); !slices.Contains(got, "fsync ..") {
+		t.Errorf("the name of the directory is never synced:\n%s", strings.Join(got, "\n"))
+	}
+}
+
 // syncCalls returns what start makes durable in a directory.
 func syncCalls(t *testing.T, strace, dir string) (calls []string) {
 	t.Helper()

@@ -120,7 +120,7 @@ func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (
 		answer.LockInfo = s.lockInfo(info)
 		return err
 	})
-	if full := s.unread.refuse(); full != nil && req.GetIncludeWaiters() {
+	if full := s.unread.admit(ctx); full != nil && req.GetIncludeWaiters() {
 		return nil, full
 	}
 	answer.Error, err = settle(err)
@@ -163,7 +163,7 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 		answer.Revision, answer.Since = result.Revision, result.Since
 		return nil
 	})
-	if full := s.unread.refuse(); full != nil {
+	if full := s.unread.admit(ctx); full != nil {
 		return nil, full
 	}
 	return answer, err

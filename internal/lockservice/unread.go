@@ -1,10 +1,12 @@
 package lockservice
 
 import (
+	"context"
 	"fmt"
 	"runtime"
 	"sync/atomic"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	encodingproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
@@ -50,9 +52,11 @@ func (u *unread) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&b, token)}, nil
 }
 
-// refuse returns an error when there is no room for another listing.
-func (u *unread) refuse() error {
+// admit returns an error when there is no room for the listing of a call. Otherwise it turns
+// compression off for the answer: gRPC would free the counted bytes, and keep a compressed copy.
+func (u *unread) admit(ctx context.Context) error {
 	if u.bytes.Load() < maxUnread {
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // it fails when the caller is gone
 		return nil
 	}
 	return statusOf(&pb.ErrorDetail{

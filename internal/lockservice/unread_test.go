@@ -2,6 +2,7 @@ package lockservice_test
 
 import (
 	"context"
+	"io"
 	"runtime"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
@@ -25,7 +27,25 @@ func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetL
 
 // Who asks for listings and does not read them cannot fill the memory. When he has gone,
 // others are served again.
-func TestListingsThatNobodyReads(t *testing.T) {
+func TestListingsThatNobodyReads(t *testing.T) { leaveListingsUnread(t) }
+
+// gRPC would compress the answer to a compressed request, and keep a copy that is not counted.
+func TestCompressedListingsThatNobodyReads(t *testing.T) {
+	leaveListingsUnread(t, grpc.UseCompressor(copier{}.Name()))
+}
+
+// copier is a compressor that saves nothing.
+type copier struct{ io.Writer }
+
+func init() { encoding.RegisterCompressor(copier{}) }
+
+func (copier) Name() string                                 { return "copier" }
+func (copier) Close() error                                 { return nil }
+func (copier) Compress(w io.Writer) (io.WriteCloser, error) { return copier{w}, nil }
+func (copier) Decompress(r io.Reader) (io.Reader, error)    { return r, nil }
+
+func leaveListingsUnread(t *testing.T, options ...grpc.CallOption) {
+	t.Helper()
 	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	// These calls have no deadline. The server would keep a timer for each. Even a stopped
@@ -34,7 +54,7 @@ func TestListingsThatNobodyReads(t *testing.T) {
 	defer time.AfterFunc(patience, cancel).Stop()
 	var streams []grpc.ClientStream
 	for range 100 {
-		stream, err := hostile.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.RaftLock_GetLocks_FullMethodName)
+		stream, err := hostile.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.RaftLock_GetLocks_FullMethodName, options...)
 		if err != nil {
 			t.Fatal(err)
 		}

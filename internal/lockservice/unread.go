@@ -27,22 +27,18 @@ type unread struct {
 
 func newUnread() *unread { return &unread{CodecV2: encoding.GetCodecV2(encodingproto.Name)} }
 
-// Marshal implements encoding.CodecV2.
+// Marshal implements encoding.CodecV2. It does not use gRPC's pool: a buffer from there can be
+// 32 times as large as the answer that waits in it.
 func (u *unread) Marshal(v any) (mem.BufferSlice, error) {
-	var listing proto.Message
-	switch v := v.(type) {
-	case *pb.GetLocksResponse:
-		listing = v
-	case *pb.GetLockInfoResponse:
-		listing = v
-	default:
+	answer, ok := v.(proto.Message)
+	if !ok {
 		return u.CodecV2.Marshal(v)
 	}
-	b, err := proto.Marshal(listing)
+	b, err := proto.Marshal(answer)
 	if err != nil {
-		return nil, fmt.Errorf("encode a listing: %w", err)
+		return nil, fmt.Errorf("encode an answer: %w", err)
 	}
-	if mem.IsBelowBufferPoolingThreshold(cap(b)) {
+	if !isListing(answer) || mem.IsBelowBufferPoolingThreshold(cap(b)) {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
 	u.bytes.Add(int64(len(b)))
@@ -50,6 +46,14 @@ func (u *unread) Marshal(v any) (mem.BufferSlice, error) {
 	token := &ticket{load: l}
 	runtime.AddCleanup(token, (*load).leave, l) // gRPC forgets to free some when a connection breaks
 	return mem.BufferSlice{mem.NewBuffer(&b, token)}, nil
+}
+
+func isListing(answer proto.Message) bool {
+	switch answer.(type) {
+	case *pb.GetLocksResponse, *pb.GetLockInfoResponse:
+		return true
+	}
+	return false
 }
 
 // admit returns an error when there is no room for the listing of a call. Otherwise it turns

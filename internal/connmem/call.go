@@ -19,6 +19,8 @@ const (
 	itemCost = 64
 	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.
 	unpooled, pooled = 1 << 10, 16 << 10
+	// maxPadding is how much padding counts for a call. gRPC merges about 1 000 tiny frames into one.
+	maxPadding = 256 << 10
 	// inflated is how much a compressed message can grow. That is the limit of gzip.
 	inflated = 1 << 10
 	// measured is up to what size a compressed message is unpacked, to learn its real size.
@@ -31,6 +33,7 @@ type call struct {
 	headers int64
 	largest int64 // the cost of the largest message: the handler may still have it
 	backlog int64 // bytes that have arrived, less those that the server has taken
+	padding int64 // gRPC gives its window back at once, but keeps it with the frame
 
 	// The message that is arriving.
 	prefix  [5]byte
@@ -40,7 +43,7 @@ type call struct {
 }
 
 func (c *call) cost() int64 {
-	return callCost + c.headers + c.largest + c.buffers + max(0, c.backlog-c.arrived)
+	return callCost + c.headers + c.largest + c.padding + c.buffers + max(0, c.backlog-c.arrived)
 }
 
 func (c *call) header(name, value string) {
@@ -53,6 +56,7 @@ func (c *call) header(name, value string) {
 // data counts the start of a DATA frame.
 func (c *call) data(f frame) {
 	c.backlog += int64(f.Length)
+	c.padding = min(c.padding+int64(f.Length)-int64(f.body), maxPadding)
 	size := int64(f.Length)
 	if size > unpooled {
 		size = max(size, pooled)

@@ -215,3 +215,20 @@ func TestCompressedRequestsCostTheirRealSize(t *testing.T) {
 		}
 	}
 }
+
+// gRPC keeps the padding of frames that nobody takes, although it gives their window back.
+func TestPaddingIsCounted(t *testing.T) {
+	for _, frames := range []int{770, 5000} {
+		budget := newBudget(maxBudget, nil)
+		_, c := watch(budget, "", written(func(f *http2.Framer) {
+			open(f, 1)
+			for range frames {
+				_ = f.WriteDataPadded(1, false, []byte{0}, make([]byte, 255))
+			}
+		}), 512)
+		_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteWindowUpdate(1, uint32(256*frames)) }))
+		if got := budget.used.Load(); got < 190<<10 || got > 300<<10 {
+			t.Errorf("%d padded frames cost %d KiB, want 190 to 300", frames, got>>10)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -15,6 +16,8 @@ import (
 const (
 	// fullWrite is the size of gRPC's write buffer.
 	fullWrite = 32 << 10
+	// catchUp is how long a writer that is not busy may take to empty its queue.
+	catchUp = time.Second
 	// headerTable is the size of the table with which HTTP/2 compresses headers.
 	headerTable = 4 << 10
 
@@ -36,8 +39,9 @@ type conn struct {
 	// queued is the cost of cancelled calls, and of frames that belong to no call. gRPC may keep
 	// it in the queue of its writer, which a client blocks by not reading. It counts only
 	// while the writer is busy: an idle one empties its queue without a write.
-	queued atomic.Int64
-	busy   atomic.Bool
+	// So while the writer is idle, queued becomes older after catchUp, and ends after another.
+	queued, older atomic.Int64
+	busy          atomic.Bool
 
 	mu      sync.Mutex
 	closed  bool
@@ -48,14 +52,19 @@ type conn struct {
 	open  int64 // their cost
 	// fresh is like queued, but from the last read. gRPC may not have queued it yet.
 	fresh  int64
-	latest uint32 // the stream whose headers are arriving
-	block  int    // the bytes of these headers
+	aged   time.Time // when queued last became older
+	latest uint32    // the stream whose headers are arriving
+	block  int       // the bytes of these headers
 
 	mostCalls, largestBlock int
 }
 
 func (c *conn) Read(p []byte) (int, error) {
 	c.mu.Lock()
+	if !c.busy.Load() && c.queued.Load() > 0 && time.Since(c.aged) >= catchUp {
+		c.older.Store(c.queued.Swap(0))
+		c.aged = time.Now()
+	}
 	c.queued.Add(c.fresh)
 	c.fresh = 0
 	c.mu.Unlock()
@@ -69,6 +78,7 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) Write(p []byte) (int, error) {
 	if len(p) < fullWrite { // the writer's queue is empty; after a wait for mu it may not be
 		c.queued.Store(0)
+		c.older.Store(0)
 		defer c.busy.Store(false)
 	}
 	c.busy.Store(true)
@@ -104,7 +114,7 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 func (c *conn) cost() int64 {
 	cost := c.open + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
 	if c.busy.Load() {
-		cost += c.queued.Load() + c.fresh
+		cost += c.older.Load() + c.queued.Load() + c.fresh
 	}
 	return cost
 }

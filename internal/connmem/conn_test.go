@@ -6,7 +6,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/net/http2"
 )
@@ -230,5 +233,27 @@ func TestPaddingIsCounted(t *testing.T) {
 		if got := budget.used.Load(); got < 190<<10 || got > 300<<10 {
 			t.Errorf("%d padded frames cost %d KiB, want 190 to 300", frames, got>>10)
 		}
+	}
+}
+
+// An idle writer has long dealt with these calls when a large answer makes it busy.
+// A blocked writer has not.
+func TestCallsThatWereCancelledLongAgo(t *testing.T) {
+	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, fullWrite)) })
+	for _, blocked := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, c := watch(newBudget(100*callCost, nil), "", nil, 512)
+			if blocked {
+				_, _ = c.Write(full)
+			}
+			for batch := range slices.Chunk(cancelled(1000), len(cancelled(20))) {
+				s.bytes.Write(batch)
+				_, _ = c.Read(make([]byte, fullWrite))
+				time.Sleep(time.Second)
+			}
+			if _, _ = c.Write(full); s.closed != blocked {
+				t.Errorf("the writer is blocked: %v; the connection is closed: %v", blocked, s.closed)
+			}
+		})
 	}
 }

@@ -3,6 +3,7 @@ package peerwire
 import (
 	"io"
 	"net"
+	"strconv"
 	"testing"
 )
 
@@ -77,6 +78,28 @@ func floodWithStreams(t *testing.T, from *Transport, addr string, streams int) {
 	for range streams {
 		if _, err := dial(t, from, addr); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+// The flood is spread evenly, so no host has many connections.
+func TestFloodFromSomeHostsDoesNotDisplaceAHandshake(t *testing.T) {
+	for _, hosts := range []int{16, 32, 100} {
+		stranger := func(host string, heard bool) *link {
+			l := &link{host: host}
+			l.heard.Store(heard)
+			return l
+		}
+		member := stranger("member", true)
+		strangers := []*link{member}
+		for i := range 2 * defaultLimits.accepted {
+			if len(strangers) == defaultLimits.accepted {
+				strangers = without(strangers, oldestOfFlood(strangers))
+			}
+			strangers = append(strangers, stranger(strconv.Itoa(i%hosts), i/hosts%2 == 0))
+		}
+		if strangers[0] != member {
+			t.Errorf("%d hosts have displaced the member", hosts)
 		}
 	}
 }

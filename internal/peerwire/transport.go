@@ -298,12 +298,8 @@ func (t *Transport) makeRoom() {
 	}
 }
 
-// maxHandshakes is how many connections a member opens at a time, with some to spare.
-const maxHandshakes = 8
-
-// oldestOfFlood returns the oldest of the largest group of similar strangers, or the oldest
-// of all if no group is large. The oldest of all is often a member: a flood fills the port
-// faster than a distant member shakes hands.
+// oldestOfFlood returns the oldest of the largest group of similar strangers. The oldest of
+// all is often a member: a flood fills the port faster than a distant member shakes hands.
 func oldestOfFlood(strangers []*link) *link {
 	type key struct {
 		host  string
@@ -313,7 +309,7 @@ func oldestOfFlood(strangers []*link) *link {
 		oldest *link
 		size   int
 	}
-	groups, largest := map[key]group{}, group{strangers[0], maxHandshakes}
+	groups, largest := map[key]group{}, group{}
 	for _, l := range strangers {
 		k := key{l.host, l.heard.Load()}
 		g := group{cmp.Or(groups[k].oldest, l), groups[k].size + 1}

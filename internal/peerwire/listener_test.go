@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -183,5 +184,22 @@ func TestRefusalIsLogged(t *testing.T) {
 	waitUntil(t, "the refusal is logged", func() bool { return strings.Contains(log.String(), "unknown authority") })
 	if lines := strings.Count(log.String(), "\n"); lines > 2 {
 		t.Errorf("%d lines for three refusals:\n%s", lines, log.String())
+	}
+}
+
+// The error of a TLS handshake repeats the protocols that a stranger has offered.
+func TestStrangerCannotMakeALogLineLong(t *testing.T) {
+	var log lockedBuffer
+	source := sourceOf(t, certtest.NewCA(t, "test CA").Mutual(t, "member"))
+	server, addr := open(t, "", Config{TLS: source, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
+	serve(t, server, echoAll)
+	offered := slices.Repeat([]string{strings.Repeat("\x01", 255)}, 240)
+	if conn, err := tls.Dial("tcp", addr, &tls.Config{NextProtos: offered}); err == nil {
+		_ = conn.Close()
+		t.Fatal("the stranger got in")
+	}
+	waitUntil(t, "the refusal is logged", func() bool { return strings.Contains(log.String(), "application protocols") })
+	if n := len(log.String()); n > 4<<10 {
+		t.Errorf("one refusal has put %d bytes into the log", n)
 	}
 }

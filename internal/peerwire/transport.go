@@ -355,5 +355,6 @@ func (t *Transport) warn(what string, remote net.Addr, err error) {
 	muted := t.mu.muted
 	t.mu.warned, t.mu.muted = now, 0
 	t.mu.Unlock()
-	t.log.Warn("peer listener: "+what, "remote", remote, "error", err, "not_logged_before", muted)
+	why := fmt.Sprintf("%.300v", err) // it can repeat what the stranger has sent
+	t.log.Warn("peer listener: "+what, "remote", remote, "error", why, "not_logged_before", muted)
 }

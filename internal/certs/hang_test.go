@@ -3,6 +3,7 @@ package certs_test
 import (
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +33,32 @@ func TestFilesThatHangChangeNothing(t *testing.T) {
 		synctest.Wait()
 		if source.Config() == before {
 			t.Error("the new CA is not in use")
+		}
+	})
+}
+
+// Anybody can begin handshakes faster than a network file system answers.
+func TestFloodOfHandshakesDoesNotQueueForTheFiles(t *testing.T) {
+	files := certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})
+	synctest.Test(t, func(t *testing.T) {
+		const reading = 20 * time.Millisecond
+		source, log := open(t, files)
+		source.SlowCAs(reading)
+		var handshakes sync.WaitGroup
+		for range 300 {
+			handshakes.Go(func() { source.Config() })
+			time.Sleep(reading / 4)
+		}
+		begun := time.Now()
+		source.Expiry()
+		if waited := time.Since(begun); waited > 2*reading {
+			t.Errorf("a health check has waited %v", waited)
+		}
+		handshakes.Wait()
+		time.Sleep(reading) // for a reading that nobody waits for
+		synctest.Wait()
+		if n := strings.Count(log.String(), "cannot be read in time"); n > 0 {
+			t.Errorf("the log says %d times that the files hang", n)
 		}
 	})
 }

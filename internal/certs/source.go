@@ -26,6 +26,7 @@ type Source struct {
 	failures atomic.Uint64
 	reading  chan struct{}             // holds a token while the files are read; nil without files
 	began    atomic.Pointer[time.Time] // when that reading began; nil if there is none
+	readings atomic.Uint64             // how many have begun
 
 	mu struct {
 		sync.Mutex
@@ -90,11 +91,15 @@ func (s *Source) refresh() {
 	if began := s.began.Load(); s.reading == nil || began != nil && time.Since(*began) >= readLimit {
 		return
 	}
-	limit := time.NewTimer(readLimit)
+	earlier, limit := s.readings.Load(), time.NewTimer(readLimit)
 	defer limit.Stop()
 	select {
 	case s.reading <- struct{}{}:
 	case <-limit.C:
+		return
+	}
+	if !s.readings.CompareAndSwap(earlier, earlier+1) {
+		<-s.reading // a whole reading has run since this call began, so callers need not queue
 		return
 	}
 	s.began.Store(new(time.Now()))

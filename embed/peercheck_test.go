@@ -2,12 +2,14 @@ package embed_test
 
 import (
 	"crypto/tls"
+	"errors"
 	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testport"
 )
 
 // n2 has the certificate of n3, which is valid for the same host.
@@ -62,5 +64,27 @@ func TestLargeHelloIsCutOff(t *testing.T) {
 	eventually(t, "the member refuses it", func() bool { return s.log.says("was refused") })
 	if !s.log.says("was refused", "before it was accepted") {
 		t.Error("the member has read the whole frame")
+	}
+}
+
+// The old machine of n3 comes back. Its certificate is not valid for the new host of n3.
+func TestRemovedMemberEndsAlsoIfItsNameHasMoved(t *testing.T) {
+	t.Parallel()
+	ca, s := certtest.NewCA(t, "ca"), newSite(t, names(3)...)
+	s.adjust = func(cfg *embed.Config) { cfg.PeerTLSFiles = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: cfg.Name})) }
+	members := s.start(names(3)...)
+	if err := members["n3"].Close(); err != nil {
+		t.Fatal(err)
+	}
+	node, moved := members["n1"].Node(), strings.Replace(testport.Reserve(t), "127.0.0.1", "localhost", 1)
+	eventually(t, "n3 is removed", func() bool { return errors.Is(node.RemoveMember(t.Context(), "n3"), raftlock.ErrNoSuchMember) })
+	eventually(t, "n3 is added", func() bool { return node.AddMember(t.Context(), "n3", moved) == nil })
+	acquire(t, members["n2"], "a", "c")
+	lockInfo(t, members["n2"], "a")
+
+	old := s.open("n3")
+	awaitDone(t, old)
+	if err := old.Err(); !errors.Is(err, raftlock.ErrRemoved) {
+		t.Errorf("the old member has ended with %v", err)
 	}
 }

@@ -173,7 +173,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		p.observe(&theirs, &answer, refused)
 	} else {
 		p.cfg.Recorder.PeerRefused(observe.Certificate)
-		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
+		answer.Refusal = p.refuseCertificate(&theirs, refused)
 	}
 	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {
 		limited.Trust() // before the peer has the answer, and begins to send
@@ -229,6 +229,17 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 		return bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)
 	}
 	return nil
+}
+
+// refuseCertificate tells a peer why its certificate is refused, or that it was removed.
+// The name of a removed member may be at another host by now, which its certificate lacks.
+func (p *Peers) refuseCertificate(theirs *bootstrap.Hello, why error) *bootstrap.Refusal {
+	loading := p.bootstrap.Loading()                                           // first: until it ends, the hello has old members
+	answer, _ := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs) // only its refusal is used
+	if r := answer.Refusal; r != nil && r.Removed && !loading {
+		return r
+	}
+	return &bootstrap.Refusal{Text: why.Error()}
 }
 
 // reply is the answer to a peer's hello, and the error that its refusal says.

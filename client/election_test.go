@@ -66,3 +66,19 @@ func TestHoldWaitsOnAfterLongElections(t *testing.T) {
 		is(t, "the error", err, context.Canceled)
 	})
 }
+
+// A program may close its client and exit as soon as Hold has failed, as raftlock lock does.
+func TestSetLeavesNothingBehindAfterAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithGRPC())
+		holdForAnHour(t, c)
+		cl := c.Dial(c.ClientConfig())
+		withoutALeader(c, time.Second)
+		_, err := client.Hold(t.Context(), cl, "a", client.And("0"), client.WithTTL(time.Hour), client.WithWait(8*time.Second))
+		if err := cl.Close(); err != nil {
+			t.Error(err)
+		}
+		is(t, "the error", err, client.ErrTimeout, client.ErrLockHeld)
+		isFree(t, c.Client(), "0")
+	})
+}

@@ -77,7 +77,8 @@ func (o *holdOptions) about(lockID string) *holdOptions {
 
 // giveUp releases a set that is not complete, and returns why it is not.
 func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, err error) error {
-	silent := !errors.Is(err, context.Canceled) && !waitIsOver(err) && (mayPass(err) || errors.Is(err, ErrTimeout))
+	answered := errors.Is(err, ErrLockHeld) // the cluster has ended the wait, or has just named the holder
+	silent := !errors.Is(err, context.Canceled) && !answered && (mayPass(err) || errors.Is(err, ErrTimeout))
 	for _, l := range set {
 		if loss := l.loss(); loss != nil {
 			silent = silent || errors.Is(loss, errExpired)

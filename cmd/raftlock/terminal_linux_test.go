@@ -268,7 +268,19 @@ echo code=$?; read x; echo got=$x`)
 // Somebody stops the command of a background script, and continues it, as cpulimit does.
 func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
 	t.Parallel()
-	term, dir := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'trap : USR1 USR2; echo $PPID >parent; echo $$ >pid; kill -STOP $$; :'; echo code=$?`)
+	pauseCommand(t, "$RAFTLOCK lock a")
+}
+
+// The inner raftlock leads a process group, but its parent is no shell.
+func TestNestedLockGoesOnWithItsPausedCommand(t *testing.T) {
+	t.Parallel()
+	pauseCommand(t, "$RAFTLOCK lock a -- $RAFTLOCK lock b")
+}
+
+// pauseCommand runs a command behind locks in a background script, and pauses it.
+func pauseCommand(t *testing.T, locks string) {
+	t.Helper()
+	term, dir := atPrompt(t, locks+` -- sh -c 'trap : USR1 USR2; echo $PPID >parent; echo $$ >pid; kill -STOP $$; :'; echo code=$?`)
 	term.types("sh script &\n")
 	pid := stoppedIn(t, filepath.Join(dir, "pid"))
 	parent := pidIn(filepath.Join(dir, "parent"))
@@ -354,4 +366,22 @@ func TestCommandReadsThoughSIGTTINIsIgnored(t *testing.T) {
 	term.types("sh script\nword\n")
 	term.sees("got=word")
 	term.sees("code=0")
+}
+
+// In $(...), bash would not notice that raftlock stops with its command.
+func TestLockDoesNotStopIfSIGTSTPIsIgnored(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `trap '' TSTP; $RAFTLOCK lock a -- sh -c 'kill -STOP $$; :'; echo code=$?`)
+	term.types("sh script\n")
+	term.sees("code=0")
+}
+
+// A shell shows that its job has stopped, and can continue it.
+func TestBackgroundJobStopsWithItsPausedCommand(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `echo $PPID >parent; kill -STOP $$; echo went on`)
+	term.types("$RAFTLOCK lock a -- sh script &\n")
+	stoppedIn(t, filepath.Join(dir, "parent"))
+	term.types("fg\n")
+	term.sees("went on")
 }

@@ -370,14 +370,15 @@ func (s *supervisor) stopped(by unix.Signal) {
 		s.resume()
 		return
 	}
-	if !mine && by == unix.SIGSTOP && s.tty.own != os.Getpid() {
+	if !mine && by == unix.SIGSTOP && !s.tty.startedByShell() {
 		return // no shell would see us stop, and whoever continues the command would not continue us
 	}
 	if foreground == s.child.pid && s.tty.give(s.tty.own) != nil {
 		return
 	}
 	table, err := processes()
-	if err != nil || orphaned(table) {
+	unnoticed := !forTerminal && ignores(os.Getpid(), unix.SIGTSTP) // as in bash's $(...)
+	if err != nil || orphaned(table) || unnoticed {
 		// Nobody could continue us. A command that wants the terminal would stop again at once.
 		if s.queued = forTerminal; !s.queued {
 			s.resume()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -38,6 +39,24 @@ func openTerminal() *terminal {
 // pipeline.
 func (t *terminal) ours(in, out *os.File) bool {
 	return t != nil && t.own == os.Getpid() && isTerminal(in) && isTerminal(out)
+}
+
+// startedByShell reports whether this process leads a job of an interactive shell. Such a
+// shell ignores SIGTTOU. Other parents make groups too, as an outer supervisor does.
+func (t *terminal) startedByShell() bool {
+	return t.own == os.Getpid() && ignores(os.Getppid(), unix.SIGTTOU)
+}
+
+// ignores reports whether a process ignores a signal below 32. It is false if nobody can tell.
+func ignores(pid int, sig unix.Signal) bool {
+	const sigignore = 30                                      // counted from the state
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // it may have ended
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if len(fields) <= sigignore {
+		return false
+	}
+	mask, err := strconv.ParseUint(string(fields[sigignore]), 10, 64)
+	return err == nil && mask&(1<<(sig-1)) != 0
 }
 
 func isTerminal(f *os.File) bool {

@@ -184,3 +184,26 @@ func TestLeaderWithoutASnapshotAndASuccessorStepsDown(t *testing.T) {
 		c.requireServes(t, c.names[3], 5*time.Minute) // it may win an election again
 	})
 }
+
+// cutOff cuts a member off from others, and brings back those that were left behind.
+func (c *fiveMembers) cutOff(member string, from, behind []string) {
+	for _, name := range behind {
+		c.network.Rejoin(name)
+	}
+	for _, far := range from {
+		c.network.Cut(member, far)
+		c.network.Cut(far, member)
+	}
+}
+
+// The leader reaches only members that wait for the snapshot that it reads for ever.
+func TestLeaderThatCannotReadItsSnapshotStepsDown(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind := c.names[0], c.names[1:3]
+		c.disks[leader].readsHang.Store(true)
+		c.leaveBehind(t, behind...)
+		c.cutOff(leader, c.names[3:], behind)
+		c.requireServes(t, behind[0], 15*time.Minute) // it may win an election again
+	})
+}

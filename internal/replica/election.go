@@ -177,7 +177,7 @@ func (r *Replica) watchCommits() {
 		return
 	}
 	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
-	if to := r.successor(); to != 0 && r.log.withholds(r.raw.Status().Progress[to].Next) {
+	if to := r.successor(); to != 0 && r.raw.Status().Progress[to].Match <= r.commit {
 		r.resign(to) // it would never catch up, and must be free to vote for another
 	} else if to != 0 {
 		r.raw.TransferLeader(to)

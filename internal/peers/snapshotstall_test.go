@@ -20,8 +20,8 @@ import (
 // badFiles is a disk whose log works, and whose snapshots may not.
 type badFiles struct {
 	*raftlock.MemoryStorage
-	mended                      chan struct{}
-	full, writesHang, readsHang atomic.Bool
+	mended                                 chan struct{}
+	full, writesHang, readsHang, readsFail atomic.Bool
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -37,6 +37,9 @@ func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.Snaps
 func (d *badFiles) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
 	if d.readsHang.Load() {
 		<-d.mended
+	}
+	if d.readsFail.Load() {
+		return nil, errors.New("input/output error")
 	}
 	return d.MemoryStorage.OpenSnapshot(index)
 }
@@ -182,6 +185,20 @@ func TestLeaderWithoutASnapshotAndASuccessorStepsDown(t *testing.T) {
 			c.network.Cut(far, leader)
 		}
 		c.requireServes(t, c.names[3], 5*time.Minute) // it may win an election again
+	})
+}
+
+// Each read of the leader fails at once, also that of a new snapshot.
+func TestLeaderWhoseSnapshotsFailHandsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
+		c.disks[leader].readsFail.Store(true)
+		c.leaveBehind(t, behind...)
+		c.network.Isolate(lost)
+		c.network.Rejoin(behind[0])
+		c.network.Rejoin(behind[1])
+		c.requireServes(t, healthy, 35*time.Second)
 	})
 }
 

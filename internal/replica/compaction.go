@@ -104,11 +104,10 @@ func (s *logStore) Snapshot() (*raftpb.Snapshot, error) {
 	return snap, nil
 }
 
-// withholds reports whether a peer that lacks the entry next needs a snapshot, and there is
-// none to give.
-func (s *logStore) withholds(next uint64) bool {
+// lacks reports whether an entry is cut off, so that a peer needs a snapshot in its place.
+func (s *logStore) lacks(index uint64) bool {
 	first, _ := s.FirstIndex() // a log in memory has no error
-	return s.wanted && next < first
+	return index < first
 }
 
 // snapshot describes the snapshot that the log begins after.

@@ -193,13 +193,14 @@ func (r *Replica) resign(peer uint64) {
 }
 
 // othersMayCommit reports whether a majority is left without this leader, and without the
-// followers that answer but do not write. One that gets no snapshot here may get one elsewhere.
+// followers that answer but do not write. It is asked while no snapshot moves. So a follower
+// that needs one gets none here, and may get one elsewhere.
 func (r *Replica) othersMayCommit() bool {
 	voters, left := 0, 0
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if kind == raft.ProgressTypePeer {
 			voters++
-			unserved := r.log.withholds(pr.Next) || r.snapshots.sending[id].stuck(r.cfg.ElectionTicks)
+			unserved := pr.State == tracker.StateSnapshot || r.log.lacks(pr.Next)
 			if id != r.cfg.Self && (pr.Match > r.commit || !r.links.active(id, r.ticks) || unserved) {
 				left++
 			}

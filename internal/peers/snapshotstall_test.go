@@ -224,3 +224,17 @@ func TestLeaderThatCannotReadItsSnapshotStepsDown(t *testing.T) {
 		c.requireServes(t, behind[0], 15*time.Minute) // it may win an election again
 	})
 }
+
+// Two members cannot read their snapshots. Neither reaches the third one that has the whole log.
+func TestLeadershipDoesNotGoBackAndForth(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		bad, behind, healthy := c.names[:2], c.names[2:4], c.names[4]
+		c.leaveBehind(t, behind...)
+		for _, name := range bad {
+			c.disks[name].readsHang.Store(true)
+		}
+		c.cutOff(healthy, bad, behind)
+		c.requireServes(t, behind[0], 15*time.Minute) // one of the two may win an election again
+	})
+}

@@ -167,7 +167,7 @@ func (r *Replica) watchCommits() {
 	l := &r.leader
 	waits := !l.serving() || len(r.proposals.flight) > 0 || r.changes.flight != nil
 	if !r.leads() || !waits || r.commit != l.commit {
-		l.commit, l.stalled = r.commit, 0
+		l.commit, l.stalled, l.offered = r.commit, 0, false
 		return
 	}
 	if r.snapshots.moving(r.cfg.ElectionTicks) {
@@ -177,11 +177,20 @@ func (r *Replica) watchCommits() {
 		return
 	}
 	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
-	if to := r.successor(); to != 0 && r.raw.Status().Progress[to].Match <= r.commit {
-		r.resign(to) // it would never catch up, and must be free to vote for another
+	if to := r.successor(); to != 0 && r.offerIsInVain(to) {
+		r.resign(to) // the followers must be free to vote for another
 	} else if to != 0 {
+		l.offered = true
 		r.raw.TransferLeader(to)
 	}
+}
+
+// offerIsInVain reports whether it is of no use that a stalled leader hands over. The successor
+// may not catch up, or may have let an offer pass. Or this leader was a successor itself, and
+// has not served: the two would take turns for ever.
+func (r *Replica) offerIsInVain(to uint64) bool {
+	return r.raw.Status().Progress[to].Match <= r.commit || r.leader.offered ||
+		r.handedTerm == r.term && r.stampTerm != r.term
 }
 
 // resign ends this leadership without a successor. raft has no call for that, so it is told

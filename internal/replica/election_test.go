@@ -195,3 +195,20 @@ func TestRule10RenewalSurvivesAnOfferThatNobodyHearsOf(t *testing.T) {
 	}
 	t.Error("the renewal is not answered")
 }
+
+// Node 2 has the entry that waits, but does not take over, as when its disk hangs since. Node 3
+// takes no entries from this leader, and votes for nobody while it hears it.
+func TestLeaderWhoseOfferIsNotTakenStepsDown(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(3).refuses = raftpb.MsgApp
+	l.node(4).cutFrom, l.node(5).cutFrom = old.id, old.id
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	l.settle()
+	l.node(2).refuses = raftpb.MsgTimeoutNow
+	term := old.r.term
+	l.pass((2*stallTimeouts + 1) * testElection)
+	if old.r.term == term {
+		t.Error("the leader has kept the leadership")
+	}
+}

@@ -25,6 +25,7 @@ type leadership struct {
 
 	commit  uint64 // the commit index at the last tick
 	stalled int    // for how many ticks an entry has waited, and none was committed
+	offered bool   // the leadership was offered because of that
 }
 
 type leaderStage uint8

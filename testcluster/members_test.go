@@ -520,3 +520,29 @@ func TestRemovalThatTimesOutHalfwayIsUnknown(t *testing.T) {
 		}
 	})
 }
+
+// A removal that is given up halfway leaves a learner. It lacks few entries, but its disk
+// hangs. With a vote, it would stop the cluster.
+func TestLearnerWhoseDiskHangsGetsNoVote(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.HangDisk(2)
+		c.Pause(2)
+		time.Sleep(time.Second)
+		c.DelayDisk(1, 50*time.Millisecond, 0)
+		n := c.Node(0)
+		err := n.RemoveMember(limit(t, 75*time.Millisecond), name(2))
+		time.Sleep(time.Second)
+		if names, voters := memberList(t, n); len(names) != 3 || voters != 2 {
+			t.Fatalf("%d of %v vote after the removal: %v", voters, names, err)
+		}
+		if err := n.RemoveMember(limit(t, time.Minute), name(1)); err != nil {
+			t.Fatal(err)
+		}
+		c.Resume(2)
+		time.Sleep(time.Second)
+		hold(t, n.Client(), "lock", "owner")
+		c.MendDisk(2)
+		votes(t, c, 2)
+	})
+}

@@ -115,10 +115,14 @@ func (r *Replica) proposeChange(next *membership.Change, asker *Call) bool {
 }
 
 // promoteLearner makes a voter of a learner that has caught up. Nobody has to ask for it.
+//
+// A learner whose disk hangs may lack only a few entries, and its vote could stop the cluster.
+// So it must have written the last change of the members, and what was committed long ago.
 func (r *Replica) promoteLearner() {
 	var ready uint64
+	needed := max(r.roster.Index, r.changes.older)
 	r.raw.WithProgress(func(node uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if kind == raft.ProgressTypeLearner && pr.State == tracker.StateReplicate && pr.Match > 0 &&
+		if kind == raft.ProgressTypeLearner && pr.State == tracker.StateReplicate && pr.Match >= needed &&
 			pr.Match+promoteBehind >= r.commit && r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) {
 			ready = node
 		}

@@ -164,3 +164,46 @@ func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
 		reaches(t, c, 1, 2, addr)
 	})
 }
+
+// A member was replaced and has moved. One that missed both starts with the right address.
+// A peer with the old one is the first and the last to talk to it.
+func TestOutdatedPeerDoesNotOverruleTheConfiguration(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const away, moved, outdated = 1, 2, 4
+		c.TransferLeadership(0)
+		c.Crash(away)
+		c.LoseDisk(moved)
+		replace(t, c, 0, moved)
+		c.Move(moved)
+		c.Restart(moved)
+		for _, i := range []int{0, 3} {
+			c.Crash(i)
+			c.Configure(i, 0, 1, 2, 3, 4)
+			c.Restart(i)
+			<-c.Node(i).Ready()
+		}
+		c.TransferLeadership(0)
+		votes(t, c, 5)
+		c.TransferLeadership(moved)
+
+		c.Configure(away, 0, 1, 2, 3, 4)
+		c.Partition([]int{away, outdated}, []int{0, moved, 3})
+		c.Restart(away)
+		time.Sleep(3 * time.Second)
+		c.Heal()
+		for _, i := range []int{0, moved, 3} {
+			c.Delay(i, away, time.Millisecond, 0)
+		}
+		for range 70 {
+			c.Crash(outdated)
+			c.Restart(outdated)
+			time.Sleep(30 * time.Millisecond)
+		}
+		c.Crash(outdated)
+		select {
+		case <-c.Node(away).Ready():
+		case <-time.After(10 * time.Second):
+			t.Fatal("it does not find the leader")
+		}
+	})
+}

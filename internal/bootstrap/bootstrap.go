@@ -42,6 +42,7 @@ type Bootstrap struct {
 		identity storage.Identity
 		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
 		told     map[string]string  // peer addresses, as other members have told them
+		said     map[uint64]string  // by node: the peer address that a member has told of itself
 		empty    map[string]bool    // initial members that had no cluster when last heard
 		servedIn uint64             // the cluster id with which a started peer has dialed, see NoteStarted
 	}
@@ -129,11 +130,14 @@ func (a *Bootstrap) NoteAddresses(theirs *Hello) {
 	if a.mu.roster == nil || theirs.MembersAt < a.mu.roster.Index || !isOfPeer(&a.mu.identity, theirs) {
 		return
 	}
-	told := map[string]string{}
-	for name := range theirs.Members {
-		told[name] = cmp.Or(theirs.Addresses[name], a.mu.told[name])
+	told, said := map[string]string{}, map[uint64]string{}
+	for name, m := range theirs.Members {
+		told[name], said[m.NodeID] = cmp.Or(theirs.Addresses[name], a.mu.told[name]), a.mu.said[m.NodeID]
 	}
-	a.mu.told = told
+	if addr := theirs.Addresses[theirs.Name]; addr != "" {
+		said[theirs.Members[theirs.Name].NodeID] = addr
+	}
+	a.mu.told, a.mu.said = told, said
 }
 
 // NoteStarted notes a peer that has started in this member's cluster. A member that missed
@@ -165,6 +169,13 @@ func (a *Bootstrap) ToldAddress(name string) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.told[name]
+}
+
+// SaidAddress is where a member has said that it is reached itself; "" if it has not.
+func (a *Bootstrap) SaidAddress(node uint64) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.said[node]
 }
 
 // memberIDs are the members as a hello says them; a place that waits has no numbers.

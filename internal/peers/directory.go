@@ -38,8 +38,9 @@ func (d *directory) addedSinceStart(m *membership.Member) bool {
 
 // cameBackUnseen reports whether a name was added again while this member was down or not
 // ready. The configuration may be older or newer than that. So a peer must confirm the address.
+// That peer may be outdated, so it counts less than the member that confirms the configuration.
 func (p *Peers) cameBackUnseen(m *membership.Member) bool {
-	if p.cfg.Stored == nil {
+	if p.cfg.Stored == nil || p.bootstrap.SaidAddress(m.Node) == p.cfg.Boot.InitialCluster[m.Name] {
 		return false
 	}
 	was := p.cfg.Stored.Find(m.Name)

@@ -546,3 +546,43 @@ func TestLearnerWhoseDiskHangsGetsNoVote(t *testing.T) {
 		votes(t, c, 2)
 	})
 }
+
+// The same for a command: it must not undo what its caller has done after the repeat.
+func TestLateCommandUndoesNothing(t *testing.T) {
+	enqueue := func(ctx context.Context, cl client.Client) error {
+		_, err := cl.EnqueueWaiter(ctx, &client.EnqueueWaiterRequest{LockID: "a", ClientID: "you", Timeout: time.Minute})
+		return err
+	}
+	cancel := func(ctx context.Context, cl client.Client) error {
+		_, err := cl.CancelWait(ctx, &client.CancelWaitRequest{LockID: "a", ClientID: "you"})
+		return err
+	}
+	for name, tc := range map[string]struct {
+		late, then func(context.Context, client.Client) error
+		waiters    int32
+	}{"EnqueueWaiter": {enqueue, cancel, 0}, "CancelWait": {cancel, enqueue, 1}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				c.TransferLeadership(0)
+				time.Sleep(time.Second)
+				ctx, cl, done := limit(t, time.Minute), c.Node(1).Client(), make(chan error, 1)
+				_, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Minute})
+				if err := errors.Join(err, enqueue(ctx, cl)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(10 * time.Millisecond)
+				c.Reorder(1, 0, 1, 5*time.Second)
+				go func() { done <- tc.late(ctx, cl) }()
+				time.Sleep(time.Millisecond)
+				c.Heal()
+				if err := errors.Join(<-done, tc.then(ctx, cl)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(6 * time.Second)
+				if info, err := cl.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"}); err != nil || info.WaiterCount != tc.waiters {
+					t.Errorf("want %d waiters: %+v, %v", tc.waiters, info, err)
+				}
+			}, testcluster.WithSeed(5))
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/pb"
@@ -26,6 +27,10 @@ func (r *Replica) forwardCalls() {
 // Receive takes a message about a call. It came from a member, over the stream session, and
 // has waited for this turn since arrived.
 func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forward) {
+	if undoesIfLate(&m) && session != r.links.calls[from].in { // it was held up on a stream that is replaced
+		r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})
+		return
+	}
 	switch m.Kind {
 	case frame.Call:
 		c := &Call{Cmd: m.Cmd, from: from, session: session, id: m.ID, Patience: HoldLimit}
@@ -37,10 +42,6 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	case frame.Read:
 		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit}, arrived)
 	case frame.Change:
-		if session != r.links.calls[from].in { // it was held up, and may undo what came after its repeat
-			r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})
-			return
-		}
 		r.admitForwarded(&Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}, arrived)
 	case frame.Leave:
 		if c := r.waiters.forwarded[forwardedID{from, m.ID}]; c != nil {
@@ -53,6 +54,11 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	default:
 		r.receiveAnswer(from, &m)
 	}
+}
+
+// undoesIfLate reports whether a call may undo what its caller has done after its repeat.
+func undoesIfLate(m *frame.Forward) bool {
+	return m.Kind == frame.Change || m.Kind == frame.Call && (m.Cmd.Kind == command.Enqueue || m.Cmd.Kind == command.Cancel)
 }
 
 // admitForwarded submits a call of another member, and reports whether it is still open.

@@ -179,21 +179,66 @@ func TestRule10RenewalSurvivesAnOfferThatNobodyHearsOf(t *testing.T) {
 	old.diskHung = true
 	l.pass(testElection)
 	renewal := command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: grant.Version, TTL: command.Span(time.Hour)}
-	c := l.submit(old, renewal)
 	successor.diskHung = true
+	requireRenewed(l, old, renewal)
+}
+
+// The same, but the successor's disk began to hang soon after the leader's. It tells the leader
+// its new term during the offer. So the renewal must have left before.
+func TestRule10RenewalSurvivesAnOfferThatEndsTheTerm(t *testing.T) {
+	l := newHarness(t, 5)
+	old, successor := l.leader(), l.node(2)
+	grant := l.acquire(old, "a", "me", testElection).Result.Lock
+	l.pass(2 * testTick)
+	old.diskHung = true
+	old.r.HandOver()
+	l.pass(3 * testTick)
+	successor.diskHung = true
+	successor.appends = append(successor.appends, &raftpb.Message{}) // any write
+	requireRenewed(l, old, command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: grant.Version, TTL: command.Span(time.Hour)})
+}
+
+// requireRenewed makes a renewal at a member, and repeats it as a client does.
+func requireRenewed(l *harness, n *testNode, renewal command.Command) {
+	l.t.Helper()
+	c := l.submit(n, renewal)
 	for range 20 * testElectionTicks {
 		l.pass(testTick)
 		switch rep, ok := repliedTo(c); {
 		case !ok:
-		case rep.Failure != nil: // a client repeats it
-			c = l.submit(old, renewal)
+		case rep.Failure != nil:
+			c = l.submit(n, renewal)
 		case rep.Result.Code != pb.ErrorCode_OK:
-			t.Fatalf("the renewal came in time, and gets %v", rep.Result.Code)
+			l.t.Fatalf("the renewal came in time, and gets %v", rep.Result.Code)
 		default:
 			return
 		}
 	}
-	t.Error("the renewal is not answered")
+	l.t.Error("the renewal is not answered")
+}
+
+// The same at a leader whose disk hangs at the first entry of its term. The others have
+// applied that entry, and count time.
+func TestRule10RenewalSurvivesALeaderThatNeverServes(t *testing.T) {
+	l := newHarness(t, 5)
+	successor, n := l.leader(), l.node(2)
+	grant := l.acquire(successor, "a", "me", 2*testElection).Result.Lock
+	successor.r.HandOver()
+	for i := 0; i < 100 && len(n.appends) == 0; i++ {
+		last, _ := n.log.LastIndex()
+		term, _ := n.log.Term(last)
+		n.diskHung = n.r.leads() && term == n.r.term // its no-op is written
+		for _, m := range l.nodes {
+			l.turn(m, 0)
+		}
+	}
+	l.pass(testElection)
+	if n.r.leader.stage != leaderStarting || successor.r.stampTerm != n.r.term {
+		t.Fatal("the leader does not wait for an entry that the others have applied")
+	}
+	renewal := command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: grant.Version, TTL: command.Span(time.Hour)}
+	successor.diskHung = true
+	requireRenewed(l, n, renewal)
 }
 
 // Node 2 has the entry that waits, but does not take over, as when its disk hangs since. Node 3

@@ -70,7 +70,7 @@ func (l *leadership) paused() bool {
 // label writes into a batch what it means for the leadership.
 func (l *leadership) label(b *batch) {
 	b.handsOver, b.settles = l.handingOver, l.promoted
-	if l.stage == leaderStarting {
+	if l.mustPropose() {
 		b.starts, b.entry.First = l.start.number, l.start.ofTerm
 	}
 }

@@ -140,7 +140,7 @@ func (h healthService) Watch(req *healthpb.HealthCheckRequest, stream healthpb.H
 		select {
 		case <-changed:
 		case watch.guard <- struct{}{}:
-			watch.stand(ctx, h)
+			watch.stand(ctx, h, changed)
 			<-watch.guard // before it sends, which may block
 		case <-leaving.Done():
 		case <-ctx.Done():
@@ -172,32 +172,32 @@ func (w *healthWatch) seen() (healthpb.HealthCheckResponse_ServingStatus, <-chan
 	return w.mu.status, w.mu.changed
 }
 
-// see looks at the member, and reports whether its status has changed.
-func (w *healthWatch) see(ctx context.Context, h healthService) bool {
+// see looks at the member, and tells all who watch if its status has changed.
+func (w *healthWatch) see(ctx context.Context, h healthService) {
 	now := h.serving(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ctx.Err() != nil || now == w.mu.status { // who has gone has seen nothing
-		return false
+		return
 	}
 	close(w.mu.changed)
 	w.mu.status, w.mu.changed = now, make(chan struct{})
-	return true
 }
 
-// stand looks at the member until its status changes, or ctx ends.
-func (w *healthWatch) stand(ctx context.Context, h healthService) {
+// stand looks at the member until changed is closed, or ctx ends. A new watcher may be the
+// first to see the change.
+func (w *healthWatch) stand(ctx context.Context, h healthService, changed <-chan struct{}) {
 	ticker := h.service.clock.NewTicker(healthInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
+			w.see(ctx, h)
+		case <-changed:
+			return
 		case <-h.service.leaving.Done():
 			return
 		case <-ctx.Done():
-			return
-		}
-		if w.see(ctx, h) {
 			return
 		}
 	}

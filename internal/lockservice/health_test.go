@@ -111,6 +111,33 @@ func TestWatchersShareOneLook(t *testing.T) {
 	})
 }
 
+// A new watcher looks at the member at once, and may be the first to see a change. The one who
+// looks for all must be told, too.
+func TestWatcherHearsOfAChangeThatAnotherSawFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sick atomic.Bool
+		problem := func() (string, bool) { return "", sick.Load() }
+		d := openDesk(t, lockservice.Config{Client: &countedHealth{}, Cluster: none, Leader: nobody, Problem: problem})
+		var watchers []healthpb.Health_WatchClient
+		for _, want := range []healthpb.HealthCheckResponse_ServingStatus{
+			healthpb.HealthCheckResponse_SERVING, healthpb.HealthCheckResponse_NOT_SERVING, healthpb.HealthCheckResponse_SERVING,
+		} {
+			sick.Store(want == healthpb.HealthCheckResponse_NOT_SERVING)
+			stream, err := healthpb.NewHealthClient(d.conn).Watch(within(t), &healthpb.HealthCheckRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			watchers = append(watchers, stream)
+			for i, watcher := range watchers {
+				if got, err := watcher.Recv(); err != nil || got.GetStatus() != want {
+					t.Fatalf("watcher %d is told %v, %v, want %v", i, got, err, want)
+				}
+			}
+			synctest.Wait()
+		}
+	})
+}
+
 // Tools can ask what is served.
 func TestReflection(t *testing.T) {
 	d := openDesk(t, at(testcluster.New(t, 1), 0))

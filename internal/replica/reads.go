@@ -158,6 +158,8 @@ func (rd *reads) expire(m moment, electionTicks int, mayRepeat bool) (repeat []u
 			return overdue
 		})
 	}
+	// A member that does not catch up would keep these for ever.
+	rd.rounds = slices.DeleteFunc(rd.rounds, func(round *readRound) bool { return round.confirmed && len(round.calls) == 0 })
 	if stale {
 		exits = append(exits, rd.takeAll()...)
 	}

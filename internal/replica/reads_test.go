@@ -132,6 +132,29 @@ func TestRoundEndsWithItsLastRead(t *testing.T) {
 	}
 }
 
+// A follower may reach its leader, and not catch up for days, as when it has no room for a
+// snapshot. Its rounds are confirmed and never served. They must not pile up.
+func TestFollowerThatStaysBehindKeepsNoRoundsWithoutReads(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	behind := l.nodes[n.id%3]
+	behind.refuses, behind.r.requestTimeout = raftpb.MsgApp, testElection
+	l.acquire(n, "a", "me", time.Hour)
+	var last *Call
+	for range 10 * testElectionTicks {
+		last = submitRead(l, behind)
+		l.pass(testTick)
+	}
+	if got := len(behind.r.reads.rounds); got > testElectionTicks+1 {
+		t.Errorf("it keeps %d rounds for %d reads", got, behind.r.intake.pending())
+	}
+	behind.refuses = 0
+	l.pass(2 * testTick)
+	if rep, ok := repliedTo(last); !ok || rep.Failure != nil || rep.Result.Lock.Owner != "me" {
+		t.Errorf("after catching up: answered: %t, failure: %v", ok, rep.Failure)
+	}
+}
+
 // raft confirms a read at once if there is one voter. After a crash, that voter may not know
 // yet what it had committed. It must not give a learner the older index.
 func TestLearnerReadsWhatTheOnlyVoterCommittedBeforeACrash(t *testing.T) {

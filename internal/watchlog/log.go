@@ -125,13 +125,21 @@ func (l *Log) matchPatterns() {
 			return
 		}
 		for _, pattern := range patterns {
-			if l.life.Ctx.Err() == nil && slices.ContainsFunc(ids, func(id string) bool { return l.match(pattern, id) }) {
+			if l.isAwaited(pattern) && slices.ContainsFunc(ids, func(id string) bool { return l.match(pattern, id) }) {
 				l.mu.Lock()
 				ring(l.mu.patterns, pattern)
 				l.mu.Unlock()
 			}
 		}
 	}
+}
+
+// isAwaited reports whether a watch still waits with a pattern. One that comes later looks at
+// the changes itself.
+func (l *Log) isAwaited(pattern string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.patterns[pattern] != nil && l.life.Ctx.Err() == nil
 }
 
 func ring(alarms map[string]*alarm, pattern string) {

@@ -6,6 +6,7 @@ import (
 	"path"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/lifetime"
@@ -137,6 +138,36 @@ func TestSlowPatternsDoNotHoldUpTheReplica(t *testing.T) {
 			t.Errorf("the watch sleeps, or %d changes wait to be matched", len(l.mu.unmatched))
 		}
 		close(slow)
+	})
+}
+
+// Matching thousands of patterns with thousands of changes can take hours. It must not keep
+// other watches asleep when those who asked for it have gone.
+func TestPatternsOfWatchesThatHaveEndedAreNotMatched(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const patterns, cost = 1000, time.Second
+		l := newLog(t, patterns, func(pattern, id string) bool {
+			if pattern != "a*" {
+				time.Sleep(cost)
+			}
+			return glob(pattern, id)
+		})
+		var gone []*Watch
+		for i := range patterns {
+			gone = append(gone, start(t, l, fmt.Sprint("*", i)))
+			gone[i].Next(0)
+		}
+		l.Record(1, []string{"b"})
+		synctest.Wait()
+		for _, w := range gone {
+			w.End()
+		}
+		next := start(t, l, "a*").Next(1)
+		l.Record(2, []string{"a"})
+		begun := time.Now()
+		if <-next; time.Since(begun) > cost {
+			t.Errorf("the watch is woken after %v", time.Since(begun))
+		}
 	})
 }
 

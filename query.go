@@ -280,6 +280,9 @@ type scan struct {
 
 // visit takes one lock, in the order of ids, and reports whether to go on.
 func (s *scan) visit(l *lockRecord) bool {
+	if s.q.GivenUp != nil && s.q.GivenUp() {
+		return false
+	}
 	view := s.v.shares.read(l, s.v.at)
 	if !matches(&s.filter, &view) && !(view.Holders > 1 && s.matchesAShare(l)) {
 		return true

@@ -14,6 +14,10 @@ type Query struct {
 	MaxBytes   int      // bytes of the page, estimated; 0 is pageBytes
 	Waiters    bool     // list the queues and the holders too
 	Uncounted  bool     // total is not asked for: the scan ends with the page
+
+	// GivenUp, unless it is nil, is asked before each lock. True ends the scan, and the
+	// page is of no use.
+	GivenUp func() bool
 }
 
 // Filter says which locks are listed: those that meet all of it. The zero

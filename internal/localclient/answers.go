@@ -242,12 +242,16 @@ func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 	query := fsm.Query{
 		Filter: filterOf(req.Filter, rep), Only: only, StartAfter: req.StartAfter,
 		Offset: int(req.Offset), Limit: int(req.Limit), Waiters: req.IncludeWaiters,
+		GivenUp: func() bool { return ctx.Err() != nil },
 	}
 	view := callctx.ViewOf(ctx)
 	query.Filter.Visible, query.Filter.OwnerName = view.Lock, view.Owner
 	result := &client.GetLocksResult{Revision: rep.Table.Revision()}
 	for first := true; ; first = false {
 		page := rep.Table.List(&query)
+		if err := ctx.Err(); err != nil {
+			return &client.GetLocksResult{}, ErrorOf(op, failure.EndedBy(err, failure.OutcomeNotProposed), err)
+		}
 		for i := range page.Locks {
 			result.Locks = append(result.Locks, infoOf(&page.Locks[i], rep))
 		}
@@ -257,9 +261,6 @@ func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 		result.HasMore = page.More
 		if req.Limit > 0 || !page.More || len(page.Locks) == 0 {
 			return result, nil
-		}
-		if err := ctx.Err(); err != nil {
-			return &client.GetLocksResult{}, ErrorOf(op, failure.EndedBy(err, failure.OutcomeNotProposed), err)
 		}
 		query.StartAfter, query.Offset, query.Uncounted = page.Locks[len(page.Locks)-1].ID, 0, true
 	}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
@@ -116,6 +117,27 @@ func TestListingsAreBounded(t *testing.T) {
 	if got := len(n.listings); got != maxListings-1 {
 		t.Errorf("%d places are taken, want %d", got, maxListings-1)
 	}
+}
+
+// Costly patterns can make a scan take minutes. When its caller has gone, it must not keep its
+// place among the listings, or keep the member from closing.
+func TestListingEndsWithItsCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := startAlone(t, 100).NewClient()
+		for i := range 20 {
+			if _, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		visited := 0
+		view := callctx.View{Lock: func(string) bool { visited++; cancel(); return true }}
+		res, err := locks.GetLocks(callctx.WithView(ctx, view), &client.GetLocksRequest{Limit: 1})
+		if visited != 1 || !errors.Is(err, context.Canceled) || len(res.Locks) > 0 {
+			t.Errorf("after %d locks: %+v, %v", visited, res, err)
+		}
+	})
 }
 
 // infoCounter counts the calls of Info, which may visit all holders of a lock.

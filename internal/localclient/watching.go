@@ -20,7 +20,7 @@ func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.G
 	if req.Filter != nil {
 		pattern = req.Filter.LockIDPattern
 	}
-	watch, admitted := c.member.cfg.Watchers.Start(pattern)
+	watch, admitted := c.member.cfg.Watchers.Start(ctx, pattern)
 	if !admitted {
 		return &client.GetLocksResult{}, ErrorOf(op, failure.Overloaded, nil)
 	}

@@ -1,6 +1,7 @@
 package watchlog
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"path"
@@ -28,7 +29,7 @@ func newLog(t *testing.T, limit int, match func(pattern, id string) bool) *Log {
 
 func start(t *testing.T, l *Log, pattern string) *Watch {
 	t.Helper()
-	w, ok := l.Start(pattern)
+	w, ok := l.Start(t.Context(), pattern)
 	if !ok {
 		t.Fatal("the log is full")
 	}
@@ -171,10 +172,25 @@ func TestPatternsOfWatchesThatHaveEndedAreNotMatched(t *testing.T) {
 	})
 }
 
+func TestWatchStopsMatchingWhenItsCallEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		matched := 0
+		l := newLog(t, 1, func(string, string) bool { matched++; cancel(); return false })
+		w, _ := l.Start(ctx, "a*")
+		l.Record(1, []string{"b", "c", "d"})
+		between(t, w, 0, 1, "[] false")
+		if !isClosed(w.Next(0)) || matched != 1 {
+			t.Errorf("the watch sleeps, or has matched %d changes", matched)
+		}
+	})
+}
+
 func TestWatchesAreBounded(t *testing.T) {
 	l := newLog(t, 1, glob)
 	w := start(t, l, "")
-	if _, ok := l.Start(""); ok {
+	if _, ok := l.Start(t.Context(), ""); ok {
 		t.Error("a second watch is admitted")
 	}
 	w.End()

@@ -2,6 +2,7 @@ package watchlog
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strings"
 )
@@ -9,14 +10,15 @@ import (
 // Watch is one call that asks for changes. Only that call's goroutine may use it.
 type Watch struct {
 	log     *Log
+	ctx     context.Context // of the call
 	pattern string
 	alarm   *alarm // at which it waits; nil if at none
 }
 
 // Start begins a watch of the locks that match a pattern; "" matches all. From now on the log
 // records. It reports false if the log has as many watches as it may. Otherwise the caller must
-// call End.
-func (l *Log) Start(pattern string) (*Watch, bool) {
+// call End. When ctx has ended, the watch matches no more: any lock may have changed.
+func (l *Log) Start(ctx context.Context, pattern string) (*Watch, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.watches >= l.limit {
@@ -24,7 +26,7 @@ func (l *Log) Start(pattern string) (*Watch, bool) {
 	}
 	l.mu.watches++
 	l.mu.credit = kept + 1
-	return &Watch{log: l, pattern: cmp.Or(pattern, "*")}, true
+	return &Watch{log: l, ctx: ctx, pattern: cmp.Or(pattern, "*")}, true
 }
 
 // Between returns the locks that have changed after one revision and up to another, sorted,
@@ -39,6 +41,9 @@ func (w *Watch) Between(after, upTo int64) (ids []string, known bool) {
 		return nil, false
 	}
 	for _, c := range changes {
+		if w.ctx.Err() != nil {
+			return nil, false
+		}
 		if c.revision <= upTo && l.match(w.pattern, c.id) {
 			ids = append(ids, c.id)
 		}
@@ -60,7 +65,7 @@ func (w *Watch) Next(after int64) <-chan struct{} {
 	w.alarm.waiting++
 	missed, known := l.after(after)
 	l.mu.Unlock()
-	if known && !slices.ContainsFunc(missed, func(c change) bool { return l.match(w.pattern, c.id) }) {
+	if known && !slices.ContainsFunc(missed, func(c change) bool { return w.ctx.Err() != nil || l.match(w.pattern, c.id) }) {
 		return w.alarm.rung
 	}
 	now := make(chan struct{})

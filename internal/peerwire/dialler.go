@@ -21,6 +21,10 @@ type dialFunc = func(context.Context, string) (net.Conn, error)
 // alpn is what both ends must agree on inside TLS.
 const alpn = "h2"
 
+// maxDialError is how many characters of a failed dial's cause are kept. The cause can repeat
+// what a stranger at the address has sent.
+const maxDialError = 1000
+
 // Dial connects, encrypts, and opens the stream; it returns when the acceptor
 // has answered. The connection is made here and not by gRPC, which would wrap
 // the cause of a failure in text, and wait and try again on its own.
@@ -44,6 +48,9 @@ func (t *Transport) Dial(ctx context.Context, addr string) (raftlock.PeerStream,
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
+	}
+	if len(err.Error()) > maxDialError {
+		err = fmt.Errorf("%.*v", maxDialError, err) // not %w, which would keep all of it
 	}
 	return nil, fmt.Errorf("peerwire: dial %s: %w", addr, err)
 }

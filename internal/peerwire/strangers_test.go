@@ -1,10 +1,19 @@
 package peerwire
 
 import (
+	"crypto"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"io"
 	"net"
+	"net/url"
 	"strconv"
+	"strings"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/certtest"
 )
 
 // twoHosts is a listener at which all connections but the first come from another host.
@@ -100,6 +109,27 @@ func TestFloodFromSomeHostsDoesNotDisplaceAHandshake(t *testing.T) {
 		}
 		if strangers[0] != member {
 			t.Errorf("%d hosts have displaced the member", hosts)
+		}
+	}
+}
+
+// A stranger listens at the address of a member that is down. The error of TLS repeats
+// what is wrong in its certificate, and each member logs that error once a second.
+func TestStrangerCannotMakeADialErrorLong(t *testing.T) {
+	ca := certtest.NewCA(t, "test CA")
+	shown := certtest.NewCA(t, "its own CA").Certificate(t, certtest.Leaf{Name: "stranger"})
+	key := shown.PrivateKey.(crypto.Signer)
+	broken := &x509.Certificate{URIs: []*url.URL{{Opaque: strings.Repeat("\x01", 100_000)}}}
+	var err error
+	if shown.Certificate[0], err = x509.CreateCertificate(rand.Reader, broken, broken, key.Public(), key); err != nil {
+		t.Fatal(err)
+	}
+	stranger, addr := open(t, "", Config{TLS: sourceOf(t, &tls.Config{Certificates: []tls.Certificate{shown}})}, defaultLimits)
+	serve(t, stranger, echoAll)
+	member, _ := open(t, "", Config{TLS: sourceOf(t, ca.Mutual(t, "member"))}, defaultLimits)
+	for err := refused(t, member, addr, "TLS handshake"); err != nil; err = errors.Unwrap(err) { // the log has the innermost
+		if n := len(err.Error()); n > 4<<10 {
+			t.Fatalf("the error has %d bytes: %.200v", n, err)
 		}
 	}
 }

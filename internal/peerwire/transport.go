@@ -181,7 +181,8 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 		return status.Error(codes.Unavailable, "peerwire: the stream is gone")
 	}
 	info.link.expireIn(0)
-	s := &stream{call: call, link: info.link, peer: from.Addr.String(), cancel: func() {}, trust: trust}
+	host := cmp.Or(info.link.host, from.Addr.String()) // with the port, each error would be new to the log
+	s := &stream{call: call, link: info.link, peer: host, cancel: func() {}, trust: trust}
 	if shown, ok := info.AuthInfo.(credentials.TLSInfo); ok {
 		s.speaksFor = func(name, addr string) error { return t.speaksFor(&shown.State, name, addr) }
 	}

@@ -103,8 +103,8 @@
 // why the newest is of no use. A file of a newer format is refused, never passed
 // over. The older snapshot's file is only read when it is needed.
 //
-// What unfinished calls have left is removed when all this is accepted: files that
-// were being written, snapshots that no record names, segments that nobody needs.
+// What unfinished calls have left is removed when all this is accepted and durable: files
+// that were being written, snapshots that no record names, segments that nobody needs.
 //
 // A power cut can also lose a sector that ends with a record's length, and keep the
 // record. If its checksum is right and no later write was begun, Load writes the length

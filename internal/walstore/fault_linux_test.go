@@ -86,6 +86,7 @@ func TestDurableOrder(t *testing.T) {
 		"fsync wal.new", "fdatasync wal.new/segment", // close
 		"rename wal.new wal", "fsync .",
 		"fsync member.json.tmp", "rename member.json.tmp member.json", "fsync .",
+		"fdatasync wal/segment",                         // before anything is removed
 		"fdatasync wal/segment", "fsync wal", "fsync .", // what was read is durable
 
 		"fdatasync wal/segment", "fdatasync wal/segment", // Append: a new term, its entry

@@ -28,6 +28,9 @@ func (s *Store) openWAL() (raftlock.Recovered, error) {
 	if err := s.repairLastWrite(found); err != nil {
 		return raftlock.Recovered{}, err
 	}
+	if err := found.tail.makeDurable(); err != nil { // before anything is removed because of it
+		return raftlock.Recovered{}, err
+	}
 	if err := errors.Join(s.removeAllocated(), s.removeUnnamed(found)); err != nil {
 		return raftlock.Recovered{}, err
 	}

@@ -35,6 +35,7 @@ type scan struct {
 	top     uint64 // the highest index so far, which may be higher than the last one's
 	pending *mark  // the record before this one, if it is a snapshot that is not of the log yet
 
+	tail    tail         // the newest segment
 	lengths []lostLength // that the last write lacks
 	torn    *tear        // nil: the log ends cleanly
 }
@@ -82,7 +83,7 @@ func scanLog(dir string) (*scan, error) {
 			return nil, corruptFile(seg.path, "begins with entry %d by its name, the highest before it is %d", seg.index, s.top)
 		}
 		s.first = min(s.first, seg.index)
-		s.seq, s.begins = seg.seq, i == 0
+		s.seq, s.begins, s.tail = seg.seq, i == 0, tail{path: seg.path}
 		if err := s.segment(seg.path, buf, i == len(segments)-1); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,52 @@
+package walstore
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/storagetest"
+)
+
+// A process dies before the state that commits an installed snapshot is synced. The next
+// one reads that state from the page cache. If the power fails before its first sync, the
+// log stands on the older snapshot again, so that file must still be there.
+func TestLoadRemovesNoSnapshotBeforeTheLogIsDurable(t *testing.T) {
+	dir := startedDir(t)
+	s := open(t, dir)
+	_, err := s.Load()
+	must(t, err)
+	storagetest.Commit(t, s, storagetest.Meta(10, 2), "older")
+	must(t, s.InstallSnapshot(storagetest.Meta(10, 2), storagetest.Hard(2, 7, 10)))
+	storagetest.Commit(t, s, storagetest.Meta(20, 2), "newer")
+	path, died := filepath.Join(dir, walName, firstSegment), errors.New("died")
+	var durable []byte
+	s.fault = func(step string) (err error) {
+		if step == "sync state" {
+			durable, err = os.ReadFile(path) // Close writes the state
+			return errors.Join(died, err)
+		}
+		return nil
+	}
+	if err := s.InstallSnapshot(storagetest.Meta(20, 2), storagetest.Hard(2, 7, 20)); !errors.Is(err, died) {
+		t.Fatalf("InstallSnapshot: %v, want %v", err, died)
+	}
+	must(t, s.Close())
+
+	loadUntilSync(t, dir)
+	must(t, os.WriteFile(path, durable, 0o600))
+	if found, err := tryLoad(t, dir); err != nil || found.Snapshot.GetIndex() != 10 {
+		t.Errorf("after the power cut the log stands on {%v}: %v", found.Snapshot, err)
+	}
+}
+
+// loadUntilSync runs a Load that ends at its first sync of the log.
+func loadUntilSync(t *testing.T, dir string) {
+	t.Helper()
+	got := runChild(t, dir, "a system call", findStrace(t), "-f", "-qq", "-o", "/dev/null",
+		"-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO")
+	if got != childRefused {
+		t.Fatalf("the start has ended with %d", got)
+	}
+}

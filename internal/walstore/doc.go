@@ -118,7 +118,8 @@
 // # Errors beside the log
 //
 // A failed write or fsync of the log is final, for what the file holds is unknown
-// then. A snapshot that cannot be written aside, on a full disk for one, is not:
+// then. The next Load writes the newest segment again, as it may have read what is only
+// in memory. A snapshot that cannot be written aside, on a full disk for one, is not final:
 // its file is removed, nothing has relied on it, and the caller of Storage decides
 // whether to try again. The log has room that was allocated ahead for as long as a
 // segment lasts. Naming a snapshot and letting go are the log's business again, and

@@ -4,6 +4,9 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/storagetest"
@@ -41,12 +44,40 @@ func TestLoadRemovesNoSnapshotBeforeTheLogIsDurable(t *testing.T) {
 	}
 }
 
-// loadUntilSync runs a Load that ends at its first sync of the log.
-func loadUntilSync(t *testing.T, dir string) {
+// After a failed fsync Linux keeps the pages, and takes them for written. A start without
+// a reboot reads them, and its own fsync skips them. So it must write them again.
+func TestLoadWritesAgainWhatAFailedSyncHasLeft(t *testing.T) {
+	dir := startedDir(t)
+	path := filepath.Join(dir, walName, firstSegment)
+	at := endOf(t, path)
+	s, _ := storagetest.Load(t, diskAt(dir)) // Load cannot tell whether the sync of this entry has failed
+	must(t, s.Append(nil, storagetest.Entries(2, 2, childData(0))))
+	must(t, s.Close())
+	end := endOf(t, path)
+
+	before, _, _ := strings.Cut(loadUntilSync(t, dir), "fdatasync(")
+	for _, write := range regexp.MustCompile(`pwrite64\(.*, (\d+), (\d+)[) ]`).FindAllStringSubmatch(before, -1) {
+		size, _ := strconv.Atoi(write[1])
+		if from, _ := strconv.Atoi(write[2]); from <= at {
+			at = max(at, from+size)
+		}
+	}
+	if at < end {
+		t.Errorf("the bytes %d to %d are not written before the sync:\n%s", at, end, before)
+	}
+}
+
+// loadUntilSync runs a Load that ends at its first sync of the log. It returns the writes
+// to the first segment, and that sync.
+func loadUntilSync(t *testing.T, dir string) (calls string) {
 	t.Helper()
-	got := runChild(t, dir, "a system call", findStrace(t), "-f", "-qq", "-o", "/dev/null",
-		"-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO")
+	out := filepath.Join(t.TempDir(), "strace")
+	got := runChild(t, dir, "a system call", findStrace(t), "-f", "-qq", "-o", out, "-P", filepath.Join(dir, walName, firstSegment),
+		"-e", "trace=pwrite64,fdatasync", "-e", "inject=fdatasync:error=EIO")
 	if got != childRefused {
 		t.Fatalf("the start has ended with %d", got)
 	}
+	trace, err := os.ReadFile(out)
+	must(t, err)
+	return string(trace)
 }

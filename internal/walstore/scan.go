@@ -163,6 +163,7 @@ func (s *scan) records(path string, buf []byte, off int, last bool) error {
 			return corruptAt(path, off, err)
 		}
 		off = rec.end
+		s.tail.records = buf[:off]
 		s.seen++
 	}
 	return s.stop(path, buf, off, last, errCut)

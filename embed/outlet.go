@@ -2,6 +2,7 @@ package embed
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -72,7 +73,7 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 	go func() {
 		err := o.server.Serve(o.listener)
 		close(o.served)
-		if err != nil {
+		if err != nil && !errors.Is(err, grpc.ErrServerStopped) { // close may come before Serve
 			fail(fmt.Errorf("serve clients: %w", err))
 		}
 	}()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // A client that connects and says nothing, as some health checks do, does not keep
@@ -29,5 +31,30 @@ func TestCloseWithASilentClient(t *testing.T) {
 	}
 	if err := m.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+// Close can come before the server for clients has begun to serve. That is no failure.
+func TestCloseRightAfterOpenIsNoFailure(t *testing.T) {
+	t.Parallel()
+	cfg := embed.Config{
+		Name: "n1", DataDir: testsize.MemoryDir(t), ListenClient: "127.0.0.1:0", TickInterval: tick,
+		InitialCluster: map[string]string{"n1": testport.Reserve(t), "n2": testport.Reserve(t)},
+	}
+	var closed []*embed.Member
+	for range 100 {
+		m, err := embed.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+		closed = append(closed, m)
+	}
+	for _, m := range closed {
+		if err := m.Err(); err != nil {
+			t.Fatalf("Err after Close: %v", err)
+		}
 	}
 }

@@ -93,6 +93,7 @@ var arrows = map[string][]string{
 	"internal/connlimit":     {},
 	"tests/deploy":           {}, // nothing but tests
 	"tests/e2e":              {}, // nothing but tests
+	"tests/hostile":          {}, // nothing but tests
 	"internal/supervise":     {},
 	"cmd/raftlock":           {"", "internal/recovery", "client", "embed", "history", "prommetrics", "internal/overview", "internal/supervise", "internal/connlimit"},
 	"examples/":              {"", "client", "embed", "fence"}, // each of them
@@ -134,7 +135,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 		for _, dep := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "tests/e2e", "tests/deploy", "internal/recovery"}, place)
+			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "tests/e2e", "tests/deploy", "tests/hostile", "internal/recovery"}, place)
 			if dep == module+"/embed" && !user {
 				t.Errorf("package %q, or a test of it, imports embed: only programs and tests of whole processes do", p.name)
 			}

@@ -14,13 +14,16 @@ import (
 )
 
 // outage is a time in which the network drops all packets, and says nothing.
-type outage struct{ from, until time.Time }
+type outage struct {
+	from, until time.Time
+	sleep       func(time.Duration) // in virtual time
+}
 
 // deliver returns when TCP gets a packet through that is sent now. As on Linux, it resends
 // after 200 ms, and doubles the pause each time.
 func (o outage) deliver() {
 	for pause := 200 * time.Millisecond; !time.Now().Before(o.from) && time.Now().Before(o.until); pause *= 2 {
-		time.Sleep(pause)
+		o.sleep(pause)
 	}
 }
 
@@ -79,7 +82,7 @@ func TestHolderOutlastsAnOutageOfAQuarterOfItsTTL(t *testing.T) {
 			for _, addresses := range [][]string{{n1}, {n1, n2, n3}} {
 				synctest.Test(t, func(t *testing.T) {
 					from := time.Now().Add(after)
-					c := behind(t, outage{from, from.Add(ttl / 4)}, write, addresses)
+					c := behind(t, outage{from, from.Add(ttl / 4), time.Sleep}, write, addresses)
 					err := Do(t.Context(), c, "l", func(context.Context, int64) error {
 						time.Sleep(2 * ttl)
 						return nil

@@ -3,7 +3,6 @@ package certs
 import (
 	"crypto/x509"
 	"errors"
-	"time"
 )
 
 // HoldCAs makes the reading of a changed CA file hang until release is closed.
@@ -14,11 +13,11 @@ func (s *Source) HoldCAs(release <-chan struct{}) {
 	}
 }
 
-// SlowCAs makes each reading take d, and then fail.
-func (s *Source) SlowCAs(d time.Duration) {
+// SlowCAs makes each reading call wait, and then fail.
+func (s *Source) SlowCAs(wait func()) {
 	s.mu.cas.contents = nil // so they seem changed
 	s.mu.cas.parse = func([][]byte) ([]*x509.Certificate, error) {
-		time.Sleep(d)
+		wait()
 		return nil, errors.New("too slow")
 	}
 }

@@ -43,7 +43,7 @@ func TestFloodOfHandshakesDoesNotQueueForTheFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const reading = 20 * time.Millisecond
 		source, log := open(t, files)
-		source.SlowCAs(reading)
+		source.SlowCAs(func() { time.Sleep(reading) })
 		var handshakes sync.WaitGroup
 		for range 300 {
 			handshakes.Go(func() { source.Config() })

@@ -2,6 +2,7 @@ package connmem
 
 import (
 	"cmp"
+	"compress/gzip"
 	"io"
 	"log/slog"
 	"net"
@@ -28,6 +29,8 @@ type Budget struct {
 	log   *slog.Logger
 	used  atomic.Int64
 
+	unpackers sync.Pool // of *gzip.Reader
+
 	mu     sync.Mutex // comes before the mutex of a conn
 	conns  map[*conn]struct{}
 	logged time.Time
@@ -41,7 +44,10 @@ func New(logger *slog.Logger) *Budget {
 }
 
 func newBudget(limit int64, logger *slog.Logger) *Budget {
-	return &Budget{limit: limit, log: cmp.Or(logger, slog.New(slog.DiscardHandler)), conns: map[*conn]struct{}{}}
+	return &Budget{
+		limit: limit, log: cmp.Or(logger, slog.New(slog.DiscardHandler)), conns: map[*conn]struct{}{},
+		unpackers: sync.Pool{New: func() any { return new(gzip.Reader) }},
+	}
 }
 
 // Watch returns plain, counted against the budget. plain carries HTTP/2 from its first byte.

@@ -65,7 +65,7 @@ func (c *call) data(f frame) {
 }
 
 // follow finds the ends of the messages in the body of a DATA frame.
-func (c *call) follow(p []byte) {
+func (c *call) follow(p []byte, unpackers *sync.Pool) {
 	const prefix = int64(len(c.prefix))
 	for len(p) > 0 {
 		if c.arrived < prefix {
@@ -84,16 +84,14 @@ func (c *call) follow(p []byte) {
 			return
 		}
 		if compressed {
-			size, c.packed = unpackedSize(c.packed, size*inflated), nil
+			size, c.packed = unpackedSize(unpackers, c.packed, size*inflated), nil
 		}
 		c.largest, c.arrived, c.buffers = max(c.largest, c.buffers, size), 0, 0
 	}
 }
 
-var unpackers = sync.Pool{New: func() any { return new(gzip.Reader) }}
-
 // unpackedSize returns worst for a message that is large, or is not gzip.
-func unpackedSize(packed []byte, worst int64) int64 {
+func unpackedSize(unpackers *sync.Pool, packed []byte, worst int64) int64 {
 	r := unpackers.Get().(*gzip.Reader)
 	defer unpackers.Put(r)
 	if r.Reset(bytes.NewReader(packed)) != nil {

@@ -187,7 +187,7 @@ func (r *requests) body(f frame, p []byte) error {
 	c := (*conn)(r)
 	switch f.Type {
 	case http2.FrameData:
-		c.change(f.StreamID, func(call *call) { call.follow(p) })
+		c.change(f.StreamID, func(call *call) { call.follow(p, &c.budget.unpackers) })
 	case http2.FrameHeaders, http2.FrameContinuation:
 		c.block += len(p)
 		c.largestBlock = max(c.largestBlock, c.block)

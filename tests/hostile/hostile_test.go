@@ -1,4 +1,4 @@
-package connmem_test
+package hostile
 
 import (
 	"bytes"

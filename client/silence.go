@@ -24,8 +24,8 @@ const (
 	pingInterval = time.Second
 	// pingPatience is how long a member may take to answer before others are asked.
 	pingPatience = time.Second
-	// maxLeaves is how often a call that does not wait leaves a silent member. The call may
-	// be the cause itself: on a slow link, the pings queue behind its large answer.
+	// maxLeaves is how often a call without a place in a queue leaves a silent member. The call
+	// may be the cause itself: on a slow link, the pings queue behind its large answer.
 	maxLeaves = 2
 )
 
@@ -47,13 +47,16 @@ func (s silence) failure(sent bool) *failure {
 	return f
 }
 
-// leavesSilence reports whether the call leaves a silent member. A wait always does, to
-// keep its place. Another call does if the policy repeats it, with two exceptions. Health
-// and GetStatus ask about that very member. EnqueueWaiter and CancelWait could undo a later
-// call when the member runs again.
+// leavesSilence reports whether the call leaves a silent member. A wait for a lock always
+// does, to keep its place. So does a wait for changes, up to maxLeaves. Another call does if
+// the policy repeats it, with two exceptions. Health and GetStatus ask about that very member.
+// EnqueueWaiter and CancelWait could undo a later call when the member runs again.
 func (x *exchange) leavesSilence(s *course) bool {
+	if x.wait {
+		return !x.reads || s.leaves < maxLeaves
+	}
 	repeatable := x.lock != "" || x.reads && !x.itself
-	return x.wait || repeatable && s.leaves < maxLeaves && s.policy.MaxRetries > 0 && s.policy.repeats(pb.ErrorCode_UNAVAILABLE)
+	return repeatable && s.leaves < maxLeaves && s.policy.MaxRetries > 0 && s.policy.repeats(pb.ErrorCode_UNAVAILABLE)
 }
 
 // pinger is for the attempts that wait at one endpoint. Its context ends when the

@@ -264,6 +264,16 @@ func TestCallThatLeavesUnsentIsNoRepeat(t *testing.T) {
 // A large answer fills a slow link, and the pings queue behind it. So whichever member has
 // the call seems silent, and the others seem better. The call must stay somewhere.
 func TestCallThatSilencesEachMemberIsAnswered(t *testing.T) {
+	listOverSlowLinks(t, &GetLocksRequest{Limit: 1})
+}
+
+// So must a listing that waits for changes. It has no place in a queue to keep.
+func TestLookThatSilencesEachMemberIsAnswered(t *testing.T) {
+	listOverSlowLinks(t, &GetLocksRequest{Limit: 1, After: 1, Wait: time.Second})
+}
+
+func listOverSlowLinks(t *testing.T, req *GetLocksRequest) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f, links := newFleet(t), map[string]*slowLink{n1: {}, n2: {}}
 		page := &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: strings.Repeat("x", 3<<20)}}}
@@ -280,7 +290,7 @@ func TestCallThatSilencesEachMemberIsAnswered(t *testing.T) {
 			})}
 		}, n1, n2)
 		begun := time.Now()
-		if _, err := c.GetLocks(t.Context(), &GetLocksRequest{Limit: 1}); err != nil {
+		if _, err := c.GetLocks(t.Context(), req); err != nil {
 			t.Errorf("after %v: %v", time.Since(begun), err)
 		}
 	})

@@ -31,6 +31,9 @@ type exchange struct {
 	lock, owner string
 	streamed    *streamed
 
+	// only is the one endpoint that each pass begins with; nil for all, in their order.
+	only *endpoint
+
 	// ask makes the message of an attempt; left is what is left of the wait.
 	ask func(attempt int32, left time.Duration) proto.Message
 	// first is the number of the first attempt; 0 is 1.
@@ -131,6 +134,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 		if stopped || f.unfit {
 			c.endpoints.suspect(e)
 		}
+		noteTimeout(ctx, e, f)
 		return f
 	}
 	return x.takeAnswer()

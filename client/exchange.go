@@ -228,6 +228,9 @@ func (c *remote) cutShort(x *exchange, s *course) bool {
 
 // targets are the endpoints of a pass, in their order.
 func (c *remote) targets(ctx context.Context, x *exchange, s *course) []*endpoint {
+	if x.only != nil {
+		return []*endpoint{x.only}
+	}
 	if x.streamed != nil {
 		return c.endpoints.beginningWith(x.streamed.at, x.lane)
 	}

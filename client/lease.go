@@ -73,6 +73,7 @@ type lease struct {
 		over    error        // why it is not held any more
 		failure error        // of the last renewal; nil if it succeeded
 		cancels []context.CancelCauseFunc
+		patient map[*endpoint]context.CancelFunc // the patient renewals that are under way
 	}
 }
 
@@ -443,7 +444,7 @@ func (l *lease) keep(ttl time.Duration) {
 		l.expire() // if the machine has slept, the alarm is late by that much
 		begun := l.clock.Now()
 		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval, ttl))
-		err := l.renew(ctx, ttl)
+		err := l.renew(context.WithValue(ctx, timeoutKey{}, func(e *endpoint) { l.renewPatiently(e, ttl) }), ttl)
 		cancel()
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -452,6 +453,7 @@ func (l *lease) keep(ttl time.Duration) {
 		case err != nil: // an attempt that timed out has paused enough
 			l.mu.renewal.Set(retryPause(interval) - l.clock.Now().Sub(begun))
 		default:
+			l.endPatienceLocked()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
 			l.mu.renewal.Set(interval)
 		}

@@ -163,8 +163,9 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 		return &RenewResult{Error: detail}, err
 	}
 	fault := faulty(checkIDs(req.LockID, req.ClientID))
+	only, _ := ctx.Value(onlyKey{}).(*endpoint)
 	var t streamed
-	if fault == nil {
+	if fault == nil && only == nil {
 		t = c.tryStream(ctx, laneUrgent, &callstream.Request{
 			Kind: callstream.Renew, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, TTL: req.NewTTL,
 		})
@@ -176,7 +177,7 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	}
 	answer := new(pb.RenewResponse)
 	x := &exchange{
-		op: op, method: pb.RaftLock_Renew_FullMethodName, lane: laneUrgent,
+		op: op, method: pb.RaftLock_Renew_FullMethodName, lane: laneUrgent, only: only, quiet: only != nil,
 		fault: fault, lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		ask: always(&pb.RenewRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: askDuration(req.NewTTL),

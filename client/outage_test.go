@@ -3,12 +3,14 @@ package client
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/pb"
 )
@@ -94,4 +96,65 @@ func TestHolderOutlastsAnOutageOfAQuarterOfItsTTL(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The time of a renewal is divided among the members, and gets shorter with each failure.
+// After an outage, no part of it is long enough for a slow write.
+func TestHolderWithSlowWritesOutlastsAnOutage(t *testing.T) {
+	const ttl = 3 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		from := time.Now().Add(ttl / 3)
+		c := behind(t, outage{from, from.Add(ttl / 4), time.Sleep}, ttl/10, []string{n1, n2, n3})
+		held, err := Hold(t.Context(), c, "l", WithTTL(ttl))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * ttl)
+		if err := held.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(ttl) // the members end their writes
+	})
+}
+
+// The same happens during an election, in which all members keep the renewals. The leader
+// that hangs is asked first each time. What waits for it ends when another has answered.
+func TestHolderWithSlowWritesOutlastsAnElection(t *testing.T) {
+	const ttl = 3 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		f, elected := newFleet(t), time.Now().Add(ttl/3+2*ttl/5)
+		var hanging atomic.Int32
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method == "Acquire" {
+				answer := granted(req.(*pb.AcquireRequest), 7)
+				answer.Lock.Remaining = durationpb.New(ttl)
+				return answer, nil
+			}
+			hanging.Add(1)
+			defer hanging.Add(-1)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		for _, address := range []string{n2, n3} {
+			f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				time.Sleep(max(time.Until(elected), 0) + ttl/20)
+				return yes(ctx, method, req)
+			})
+		}
+		c := f.client(nil, n1, n2, n3)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // all are connected, and the first comes first
+		held, err := Hold(t.Context(), c, "l", WithTTL(ttl))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * ttl)
+		if n := hanging.Load(); n != 0 {
+			t.Errorf("%d renewals still wait at the member that hangs", n)
+		}
+		if err := held.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(ttl) // the members end their writes
+	})
 }

@@ -385,3 +385,38 @@ func TestBackgroundJobStopsWithItsPausedCommand(t *testing.T) {
 	term.types("fg\n")
 	term.sees("went on")
 }
+
+// raftlock wakes up with a signal and with the news that its command has stopped. It must
+// not stop for that news: nobody sends the signal again.
+func TestLockThatWasContinuedDoesNotStopAgain(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		stop unix.Signal
+		wake []unix.Signal
+	}{
+		"continued":  {unix.SIGSTOP, []unix.Signal{unix.SIGCONT}},
+		"terminated": {unix.SIGTTIN, []unix.Signal{unix.SIGTERM, unix.SIGCONT}}, // as kill %1 and timeout do
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			term, dir := atPrompt(t, `mkfifo hold; exec 3<>hold; echo $PPID >parent; echo $$ >pid; echo runs; read x <&3`)
+			term.types("$RAFTLOCK lock a -- sh script &\n")
+			term.sees("runs")
+			parent, pid := filepath.Join(dir, "parent"), filepath.Join(dir, "pid")
+			send(t, pidIn(parent), unix.SIGSTOP)
+			stoppedIn(t, parent)
+			send(t, pidIn(pid), c.stop)
+			stoppedIn(t, pid)
+			if err := os.WriteFile(filepath.Join(dir, "hold"), []byte("\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			for _, sig := range c.wake {
+				send(t, pidIn(parent), sig)
+			}
+			eventually(t, "raftlock ends", func() bool {
+				stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pidIn(parent)))
+				return err != nil || bytes.Contains(stat, []byte(") Z "))
+			})
+		})
+	}
+}

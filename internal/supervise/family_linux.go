@@ -25,6 +25,12 @@ type process struct {
 // whose first thread has ended, and others have not, looks like that and runs.
 func (p process) ended() bool { return (p.state == 'Z' || p.state == 'X') && p.threads <= 1 }
 
+// mayBeStopped is false if it surely is not stopped. Under a tracer, the state of a stop
+// is t. If only the first thread has ended, the state says nothing about the others.
+func (p process) mayBeStopped() bool {
+	return p.state == 'T' || p.state == 't' || p.state == 'Z' && !p.ended()
+}
+
 // processes reads the table. It is not of one moment: what is born while it is
 // read may be missing, so whoever must not miss any reads again.
 func processes() (map[int]process, error) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"slices"
 	"time"
 
@@ -373,10 +374,13 @@ func (s *supervisor) stopped(by unix.Signal) {
 	if !mine && by == unix.SIGSTOP && !s.tty.startedByShell() {
 		return // no shell would see us stop, and whoever continues the command would not continue us
 	}
+	table, err := processes()
+	if s.continued(table) {
+		return // the SIGCONT has come already, and nobody would send another
+	}
 	if foreground == s.child.pid && s.tty.give(s.tty.own) != nil {
 		return
 	}
-	table, err := processes()
 	unnoticed := !forTerminal && ignores(os.Getpid(), unix.SIGTSTP) // as in bash's $(...)
 	if err != nil || orphaned(table) || unnoticed {
 		// Nobody could continue us. A command that wants the terminal would stop again at once.
@@ -395,6 +399,28 @@ func (s *supervisor) stopped(by unix.Signal) {
 		// whole, and an outer supervisor hands over the terminal only for these signals.
 		_ = unix.Kill(0, by)
 	}
+}
+
+// continued reports whether a stop of the command is over: the table shows that, or a
+// signal ends it now. A supervisor that was stopped itself hears of the stop and the signal
+// at the same time.
+func (s *supervisor) continued(table map[int]process) (over bool) {
+	_, over = table[s.child.pid] // /proc may hide it
+	for _, p := range table {
+		if (p.group == s.family.group || p.pid == s.child.pid) && p.mayBeStopped() {
+			over = false
+		}
+	}
+	// Stop returns only when no signal is on its way to a channel.
+	flush := make(chan os.Signal, 1)
+	signal.Notify(flush, unix.SIGCONT)
+	signal.Stop(flush)
+	for range len(s.Signals) {
+		sig := <-s.Signals
+		s.signal(sig)
+		over = over || sig == unix.SIGCONT || sig == unix.SIGTERM || sig == unix.SIGHUP
+	}
+	return over
 }
 
 // offerTerminal serves a command that waits for the terminal without an event: one that is

@@ -268,19 +268,36 @@ echo code=$?; read x; echo got=$x`)
 // Somebody stops the command of a background script, and continues it, as cpulimit does.
 func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
 	t.Parallel()
-	pauseCommand(t, "$RAFTLOCK lock a")
+	pauseCommand(t, "STOP", "$RAFTLOCK lock a")
 }
 
 // The inner raftlock leads a process group, but its parent is no shell.
 func TestNestedLockGoesOnWithItsPausedCommand(t *testing.T) {
 	t.Parallel()
-	pauseCommand(t, "$RAFTLOCK lock a -- $RAFTLOCK lock b")
+	pauseCommand(t, "STOP", "$RAFTLOCK lock a -- $RAFTLOCK lock b")
+}
+
+// Only the command gets the SIGTSTP, so only the command will get the SIGCONT.
+func TestLockGoesOnWithItsSuspendedCommand(t *testing.T) {
+	t.Parallel()
+	pauseCommand(t, "TSTP", "$RAFTLOCK lock a")
+}
+
+// raftlock gets the ^Z of a script too. It stops, so that a forgotten job loses its lock.
+func TestLockStopsWithItsScript(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'echo $PPID >parent; echo runs; exec sleep 600'; :`)
+	term.types("sh script\n")
+	term.sees("runs")
+	term.types(ctrlZ)
+	parent := stoppedIn(t, filepath.Join(dir, "parent"))
+	send(t, parent, unix.SIGKILL) // the watchdog ends the command
 }
 
 // pauseCommand runs a command behind locks in a background script, and pauses it.
-func pauseCommand(t *testing.T, locks string) {
+func pauseCommand(t *testing.T, by, locks string) {
 	t.Helper()
-	term, dir := atPrompt(t, locks+` -- sh -c 'trap : USR1 USR2; echo $PPID >parent; echo $$ >pid; kill -STOP $$; :'; echo code=$?`)
+	term, dir := atPrompt(t, locks+` -- sh -c 'trap : USR1 USR2; echo $PPID >parent; echo $$ >pid; kill -`+by+` $$; :'; echo code=$?`)
 	term.types("sh script &\n")
 	pid := stoppedIn(t, filepath.Join(dir, "pid"))
 	parent := pidIn(filepath.Join(dir, "parent"))

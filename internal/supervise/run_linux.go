@@ -43,6 +43,7 @@ type supervisor struct {
 	tty    *terminal
 	handed bool // the command is to have the terminal when we have it
 	queued bool // the command is stopped because it wants the terminal, and we cannot stop with it
+	asked  bool // we have got a SIGTSTP, and no SIGCONT since
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	stopping bool
@@ -339,7 +340,11 @@ func (s *supervisor) signal(sig os.Signal) {
 	number, ok := sig.(unix.Signal)
 	switch {
 	case !ok:
+	case number == unix.SIGTSTP:
+		s.asked = true
+		s.pass(number)
 	case number == unix.SIGCONT:
+		s.asked = false
 		s.resume()
 	case number == unix.SIGTERM || number == unix.SIGHUP:
 		s.pass(number)
@@ -371,7 +376,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 		s.resume()
 		return
 	}
-	if !mine && by == unix.SIGSTOP && !s.tty.startedByShell() {
+	if !mine && s.pausedAlone(by) && !s.tty.startedByShell() {
 		return // no shell would see us stop, and whoever continues the command would not continue us
 	}
 	table, err := processes()
@@ -399,6 +404,11 @@ func (s *supervisor) stopped(by unix.Signal) {
 		// whole, and an outer supervisor hands over the terminal only for these signals.
 		_ = unix.Kill(0, by)
 	}
+}
+
+// pausedAlone reports whether a stop was meant for the command, and not for its supervisor.
+func (s *supervisor) pausedAlone(by unix.Signal) bool {
+	return by == unix.SIGSTOP || by == unix.SIGTSTP && !s.asked
 }
 
 // continued reports whether a stop of the command is over: the table shows that, or a

@@ -22,6 +22,7 @@ type badFiles struct {
 	*raftlock.MemoryStorage
 	mended                                 chan struct{}
 	full, writesHang, readsHang, readsFail atomic.Bool
+	commitTakes                            atomic.Int64 // nanoseconds
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -31,7 +32,8 @@ func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.Snaps
 	if d.full.Load() {
 		return nil, errors.New("no space left on device")
 	}
-	return d.MemoryStorage.CreateSnapshot(meta)
+	sink, err := d.MemoryStorage.CreateSnapshot(meta)
+	return slowSink{sink, d}, err
 }
 
 func (d *badFiles) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {

@@ -109,9 +109,24 @@ func (r *Replica) ReportSnapshot(to uint64, err error) {
 // nil if this member's log has all of it.
 func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 	r.snapshots.offer = state
-	if err := r.Step(m); err != nil {
+	step := r.Step
+	if m.GetTerm() < r.term && r.lead != 0 && !r.leads() {
+		step = r.stepLate
+	}
+	if err := step(m); err != nil {
 		r.cfg.Logger.Error("snapshot of the leader is not taken", "error", err)
 	}
+}
+
+// stepLate gives raft a snapshot of an earlier term, as if the present leader had sent it. That
+// is safe: a snapshot is committed, so every later leader has its entries. raft would drop it,
+// and a snapshot that takes longer than a stalled leader waits would never be installed.
+// It is no sign that the present leader lives, so cluster time does not count it.
+func (r *Replica) stepLate(m *raftpb.Message) error {
+	if r.disk.drops(m) {
+		return nil
+	}
+	return r.raw.Step(&raftpb.Message{Type: m.Type, From: new(r.lead), To: m.To, Term: new(r.term), Snapshot: m.Snapshot})
 }
 
 // install replaces the table by the leader's snapshot. The log on disk begins there now.

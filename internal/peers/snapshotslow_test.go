@@ -1,0 +1,47 @@
+package peers_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock"
+)
+
+// slowSink is a snapshot on a disk that may be slow.
+type slowSink struct {
+	raftlock.SnapshotSink
+	disk *badFiles
+}
+
+func (s slowSink) Commit(ctx context.Context) error {
+	s.disk.take(s.disk.commitTakes.Load())
+	return s.SnapshotSink.Commit(ctx)
+}
+
+// take lets some nanoseconds pass, unless the disk is mended.
+func (d *badFiles) take(nanoseconds int64) {
+	select {
+	case <-time.After(time.Duration(nanoseconds)):
+	case <-d.mended:
+	}
+}
+
+// needSnapshot leaves a majority that needs a snapshot for one of its members. slow gets its disk.
+func (c *fiveMembers) needSnapshot(t *testing.T, slow func(*badFiles)) {
+	behind := c.names[1]
+	c.leaveBehind(t, behind)
+	slow(c.disks[behind])
+	c.network.Isolate(c.names[3])
+	c.network.Isolate(c.names[4])
+	c.network.Rejoin(behind)
+}
+
+// Each leader gives up before the member has synced its snapshot and read it back.
+func TestSnapshotOutlivesTheTermOfItsSender(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		c.needSnapshot(t, func(d *badFiles) { d.commitTakes.Store(int64(90 * time.Second)) })
+		c.requireServes(t, c.names[0], time.Hour) // it may arrive during an election
+	})
+}

@@ -38,7 +38,7 @@ const (
 	snapshotWindow = 16 // chunks that may be unanswered
 
 	// snapshotPatience is how long a transfer may be without progress.
-	snapshotPatience = time.Minute
+	snapshotPatience = replica.TransferPatience
 	// resendPause is how many election time-outs pass before a peer is offered a
 	// snapshot again after a failure; twice as many after each further one, and
 	// no longer than maxResendPause.

@@ -45,3 +45,12 @@ func TestSnapshotOutlivesTheTermOfItsSender(t *testing.T) {
 		c.requireServes(t, c.names[0], time.Hour) // it may arrive during an election
 	})
 }
+
+// Each transfer stands still for half a minute, and the offer of a successor breaks it off.
+func TestSlowSnapshotIsNotBrokenOffForEver(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		c.needSnapshot(t, func(d *badFiles) { d.createTakes.Store(int64(30 * time.Second)) })
+		c.requireServes(t, c.names[0], 15*time.Minute)
+	})
+}

@@ -22,7 +22,7 @@ type badFiles struct {
 	*raftlock.MemoryStorage
 	mended                                 chan struct{}
 	full, writesHang, readsHang, readsFail atomic.Bool
-	commitTakes                            atomic.Int64 // nanoseconds
+	createTakes, commitTakes               atomic.Int64 // nanoseconds
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -32,6 +32,7 @@ func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.Snaps
 	if d.full.Load() {
 		return nil, errors.New("no space left on device")
 	}
+	d.take(d.createTakes.Load())
 	sink, err := d.MemoryStorage.CreateSnapshot(meta)
 	return slowSink{sink, d}, err
 }

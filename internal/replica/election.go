@@ -170,11 +170,14 @@ func (r *Replica) watchCommits() {
 		l.commit, l.stalled, l.offered = r.commit, 0, false
 		return
 	}
-	if r.snapshots.moving(r.cfg.ElectionTicks) {
+	if r.snapshots.moving(r.stuckTicks()) {
 		return // the majority may need that snapshot, and a successor would begin it anew
 	}
 	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks || !r.othersMayCommit() {
 		return
+	}
+	if len(r.snapshots.sending) > 0 {
+		r.snapshots.gaveUpAt = r.commit
 	}
 	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
 	if to := r.successor(); to != 0 && r.offerIsInVain(to) {
@@ -183,6 +186,17 @@ func (r *Replica) watchCommits() {
 		l.offered = true
 		r.raw.TransferLeader(to)
 	}
+}
+
+// stuckTicks is for how long a stalled leader lets a transfer stand still. If it has given up
+// once and no successor has committed either, it waits as long as the transfer itself does.
+// Otherwise leaders could break off each other's transfers for ever.
+func (r *Replica) stuckTicks() int {
+	ticks := stuckTimeouts * r.cfg.ElectionTicks
+	if r.snapshots.gaveUpAt == r.commit {
+		return max(ticks, int(TransferPatience/r.cfg.Tick))
+	}
+	return ticks
 }
 
 // offerIsInVain reports whether it is of no use that a stalled leader hands over. The successor

@@ -157,10 +157,10 @@ func TestTransferIsStuckOnlyAfterALongSilence(t *testing.T) {
 		for range max(limit, moves) {
 			s.tick()
 		}
-		if !s.moving(testElectionTicks) {
+		if !s.moving(limit) {
 			t.Errorf("after %d ticks of progress, it is stuck too early", moves)
 		}
-		if s.tick(); s.moving(testElectionTicks) {
+		if s.tick(); s.moving(limit) {
 			t.Errorf("after %d ticks of progress, it is never stuck", moves)
 		}
 	}

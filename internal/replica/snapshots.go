@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -19,6 +20,7 @@ type snapshots struct {
 
 	sending  map[uint64]transfer // by peer
 	failures map[uint64]int      // of transfers in a row, by peer
+	gaveUpAt uint64              // the commit index at which this member last gave up leading during a transfer
 
 	offer    *fsm.Loaded   // the leader's snapshot that raft is offered in this turn
 	arriving []*fsm.Loaded // those that raft has taken, and that are not installed yet
@@ -36,10 +38,13 @@ type transfer struct {
 // stuckTimeouts is for how many election timeouts a transfer may stand still before it is stuck.
 const stuckTimeouts = 40
 
-// stuck reports whether a transfer has stood still for long. A long transfer gets more time:
-// at its end, the peer reads all of it back.
-func (t transfer) stuck(electionTicks int) bool {
-	return t.ticks-t.moved > max(stuckTimeouts*electionTicks, t.moved)
+// TransferPatience is how long a transfer may stand still before it is broken off.
+const TransferPatience = time.Minute
+
+// stuck reports whether a transfer has stood still for more than limit ticks. A long transfer
+// gets more time: at its end, the peer reads all of it back.
+func (t transfer) stuck(limit int) bool {
+	return t.ticks-t.moved > max(limit, t.moved)
 }
 
 // SendOrder is a snapshot that is to be sent to a peer.
@@ -93,9 +98,9 @@ func (s *snapshots) moved(to uint64) {
 }
 
 // moving reports whether a transfer is under way that is not stuck.
-func (s *snapshots) moving(electionTicks int) bool {
+func (s *snapshots) moving(limit int) bool {
 	for _, t := range s.sending {
-		if !t.stuck(electionTicks) {
+		if !t.stuck(limit) {
 			return true
 		}
 	}

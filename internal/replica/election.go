@@ -170,7 +170,7 @@ func (r *Replica) watchCommits() {
 		l.commit, l.stalled, l.offered = r.commit, 0, false
 		return
 	}
-	if r.snapshots.moving(r.stuckTicks()) {
+	if r.snapshots.moving(r.conf.GetVoters(), r.stuckTicks()) {
 		return // the majority may need that snapshot, and a successor would begin it anew
 	}
 	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks || !r.othersMayCommit() {

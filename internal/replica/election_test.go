@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"strconv"
 	"testing"
 	"time"
@@ -157,10 +158,10 @@ func TestTransferIsStuckOnlyAfterALongSilence(t *testing.T) {
 		for range max(limit, moves) {
 			s.tick()
 		}
-		if !s.moving(limit) {
+		if !s.moving([]uint64{2}, limit) {
 			t.Errorf("after %d ticks of progress, it is stuck too early", moves)
 		}
-		if s.tick(); s.moving(limit) {
+		if s.tick(); s.moving([]uint64{2}, limit) {
 			t.Errorf("after %d ticks of progress, it is never stuck", moves)
 		}
 	}
@@ -256,4 +257,28 @@ func TestLeaderWhoseOfferIsNotTakenStepsDown(t *testing.T) {
 	if old.r.term == term {
 		t.Error("the leader has kept the leadership")
 	}
+}
+
+// The leader cannot commit, and three other voters can. A learner's snapshot is of no help.
+func TestSnapshotForALearnerDoesNotKeepALeader(t *testing.T) {
+	l := harnessWithLearner(t, 5)
+	old, learner := l.node(1), l.node(6)
+	l.elect(old)
+	learner.cut = true
+	l.acquire(old, "a", "me", time.Hour)
+	l.acquire(old, "b", "me", time.Hour)
+	l.pass(testElection)
+	_, err := old.log.CreateSnapshot(old.r.applied, old.r.conf, nil)
+	if err := errors.Join(err, old.log.Compact(old.r.applied)); err != nil {
+		t.Fatal(err)
+	}
+	learner.cut = false
+	l.pass(testElection)
+	if _, sends := old.r.snapshots.sending[learner.id]; !sends {
+		t.Fatal("no snapshot is under way")
+	}
+	l.node(2).diskHung = true
+	l.node(4).cutFrom, l.node(5).cutFrom = old.id, old.id
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "c", Client: "me", Attempt: 1})
+	otherLeader(l, old, (stallTimeouts+1)*testElection)
 }

@@ -97,10 +97,10 @@ func (s *snapshots) moved(to uint64) {
 	}
 }
 
-// moving reports whether a transfer is under way that is not stuck.
-func (s *snapshots) moving(limit int) bool {
-	for _, t := range s.sending {
-		if !t.stuck(limit) {
+// moving reports whether a transfer to a voter is under way that is not stuck.
+func (s *snapshots) moving(voters []uint64, limit int) bool {
+	for _, to := range voters {
+		if t, underWay := s.sending[to]; underWay && !t.stuck(limit) {
 			return true
 		}
 	}

@@ -207,3 +207,64 @@ func TestOutdatedPeerDoesNotOverruleTheConfiguration(t *testing.T) {
 		}
 	})
 }
+
+// addAndMove adds a fourth member and moves it. All members restart with its new address.
+func addAndMove(t *testing.T, c *testcluster.Cluster) (moved int, addr string) {
+	t.Helper()
+	moved = c.Add()
+	votes(t, c, 4)
+	for i := range 4 {
+		c.Crash(i)
+	}
+	addr = c.Move(moved)
+	for i := range 4 {
+		c.Configure(i, 0, 1, 2, moved)
+		c.Restart(i)
+	}
+	c.TransferLeadership(0)
+	time.Sleep(time.Second)
+	return moved, addr
+}
+
+// A member becomes ready while a peer has told it of more changes than it has read. A peer
+// tells where a moved member is now, the log where it was added. That is no new address.
+func TestMemberThatStartsDuringAChangeFindsAMovedMember(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const slow = 1
+		moved, addr := addAndMove(t, c)
+		c.Crash(slow)
+		c.DelayDisk(slow, 150*time.Millisecond, 0)
+		c.Restart(slow)
+		until(t, "it meets the leader", func() bool {
+			leader, _ := c.Node(slow).Leader()
+			return leader != ""
+		})
+		time.Sleep(50 * time.Millisecond)
+		c.Add()
+		<-c.Node(slow).Ready()
+		c.MendDisk(slow)
+		votes(t, c, 5)
+
+		c.LoseDisk(moved)
+		replace(t, c, 0, moved)
+		c.Restart(moved)
+		reaches(t, c, slow, moved, addr)
+	})
+}
+
+// A new member does not tell of empty places. That must not look like a removal, after which
+// the address in the log would count.
+func TestNewcomerDoesNotHideThePlaceOfAMovedMember(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const slow = 1
+		moved, addr := addAndMove(t, c)
+		c.LoseDisk(moved)
+		replace(t, c, 0, moved)
+		c.DelayDisk(slow, 50*time.Millisecond, 0) // the new member is faster than its log
+		<-c.Node(c.Add()).Ready()
+		c.MendDisk(slow)
+		c.Restart(moved)
+		votes(t, c, 5)
+		reaches(t, c, slow, moved, addr)
+	})
+}

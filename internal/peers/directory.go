@@ -26,6 +26,22 @@ type directory struct {
 	// atStart are the members at the moment when this one became ready, without those that
 	// were removed since. The configuration can be right only about them.
 	atStart membership.Roster
+	// startTold: atStart is from a peer, and holds only until the log has come as far.
+	startTold bool
+}
+
+// noteStart sets atStart of a new directory. Only the log decides it: a roster from a peer
+// has other addresses, and that of a new member lacks the empty places.
+func (d *directory) noteStart(old *directory, ready bool) {
+	told := d.roster.Voters() == 0 // a peer does not tell who votes
+	switch {
+	case !ready || old.startTold: // this member reads changes that may be older than its configuration
+		d.atStart, d.startTold = *d.roster, told
+	case told:
+		d.atStart = old.atStart
+	default:
+		d.atStart.Members = slices.DeleteFunc(slices.Clone(old.atStart.Members), func(m membership.Member) bool { return d.roster.Find(m.Name) == nil })
+	}
 }
 
 // addedSinceStart reports whether a member was added after the configuration was read. A
@@ -66,10 +82,7 @@ func (p *Peers) AddPeers(now *membership.Roster) {
 	old, self := p.directory.Load(), p.bootstrap.Identity().NodeID()
 	next := &directory{roster: now, byName: map[string]*outbox{}, byNode: map[uint64]*outbox{}, vacant: p.dialVacant(old.vacant, now)}
 	maps.Copy(next.byNode, old.byNode)
-	next.atStart = *now
-	if p.loop.IsReady() { // before, this member reads changes that may be older than its configuration
-		next.atStart.Members = slices.DeleteFunc(slices.Clone(old.atStart.Members), func(m membership.Member) bool { return now.Find(m.Name) == nil })
-	}
+	next.noteStart(old, p.loop.IsReady())
 	for i := range now.Members {
 		m := &now.Members[i]
 		if m.Node == 0 || m.Node == self {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
@@ -86,10 +87,18 @@ func makeDir(dir string) error {
 			return err
 		}
 	}
-	// Without LOCK, a start may have ended before its sync. Or the operator has made the
-	// directory, in a parent that this process cannot sync: so an error is no reason to end.
 	if opened, _ := exists(filepath.Join(dir, lockName)); !opened && len(parents) == 0 {
-		_ = syncDir(filepath.Dir(dir))
+		return syncFoundName(dir)
+	}
+	return nil
+}
+
+// syncFoundName syncs the name of a directory that was there already: a start may have ended
+// before its sync. Or the operator has made the directory, in a parent that this process
+// cannot sync. So it returns only the errors of a disk that fails.
+func syncFoundName(dir string) error {
+	if err := syncDir(filepath.Dir(dir)); errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC) {
+		return err
 	}
 	return nil
 }

@@ -126,6 +126,31 @@ func TestDirectoryIsSyncedAfterAFailedStart(t *testing.T) {
 	}
 }
 
+// A supervisor starts the member again while the disk still fails. That start must not
+// make the later ones take the directory for durable.
+func TestDirectoryIsSyncedAfterTwoFailedStarts(t *testing.T) {
+	strace := findStrace(t)
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	data := filepath.Join(dir, "new")
+	for range 2 {
+		failSyncOf(t, strace, dir, data)
+	}
+	if got := syncCalls(t, strace, data); !slices.Contains(got, "fsync ..") {
+		t.Errorf("the name of the directory is never synced:\n%s", strings.Join(got, "\n"))
+	}
+}
+
+// failSyncOf runs a start in data that cannot sync the directory above, nor a new identity.
+func failSyncOf(t *testing.T, strace, above, data string) {
+	t.Helper()
+	got := runChild(t, data, childStarts, strace, "-f", "-qq", "-o", "/dev/null",
+		"-P", above, "-P", filepath.Join(data, identityName+tmpSuffix), "-e", "trace=fsync", "-e", "inject=fsync:error=EIO")
+	if got != childRefused {
+		t.Fatalf("the start has ended with %d", got)
+	}
+}
+
 // syncCalls returns what start makes durable in a directory.
 func syncCalls(t *testing.T, strace, dir string) (calls []string) {
 	t.Helper()

@@ -72,25 +72,29 @@ func makeDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	var parents []string
-	for at := dir; ; at = filepath.Dir(at) {
-		if _, err := os.Stat(at); !errors.Is(err, fs.ErrNotExist) || at == filepath.Dir(at) {
-			break
-		}
-		parents = append(parents, filepath.Dir(at))
+	if opened, _ := exists(filepath.Join(dir, lockName)); opened {
+		return nil
 	}
-	if err := os.MkdirAll(dir, fileutil.PrivateDirMode); err != nil {
-		return err
-	}
-	for _, parent := range parents {
-		if err := syncDir(parent); err != nil {
+	return makeEach(dir)
+}
+
+// makeEach syncs each name before it makes the next. So a start that ends here leaves
+// only the last name in doubt.
+func makeEach(dir string) error {
+	parent := filepath.Dir(dir)
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || dir == parent {
+		if err := os.MkdirAll(dir, fileutil.PrivateDirMode); err != nil { // it says why this is no directory
 			return err
 		}
-	}
-	if opened, _ := exists(filepath.Join(dir, lockName)); !opened && len(parents) == 0 {
 		return syncFoundName(dir)
 	}
-	return nil
+	if err := makeEach(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, fileutil.PrivateDirMode); err != nil { // another member may make it, too
+		return err
+	}
+	return syncDir(parent)
 }
 
 // syncFoundName syncs the name of a directory that was there already: a start may have ended

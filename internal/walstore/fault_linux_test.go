@@ -95,7 +95,7 @@ func TestDurableOrder(t *testing.T) {
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
 	data := filepath.Join(dir, "new")
-	want := append([]string{"fsync .."}, start...) // the directory's own name
+	want := append([]string{"fsync " + filepath.Dir(dir), "fsync .."}, start...) // the parent's name, and its own
 	if got := syncCalls(t, strace, data); !slices.Equal(got, want) {
 		t.Errorf("calls\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
@@ -138,6 +138,18 @@ func TestDirectoryIsSyncedAfterTwoFailedStarts(t *testing.T) {
 	}
 	if got := syncCalls(t, strace, data); !slices.Contains(got, "fsync ..") {
 		t.Errorf("the name of the directory is never synced:\n%s", strings.Join(got, "\n"))
+	}
+}
+
+// A start that has ended may also have made parents of the directory.
+func TestParentIsSyncedAfterAFailedStart(t *testing.T) {
+	strace := findStrace(t)
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	data := filepath.Join(dir, "parent", "new")
+	failSyncOf(t, strace, dir, data)
+	if got := syncCalls(t, strace, data); !slices.Contains(got, "fsync "+dir) {
+		t.Errorf("the name of the parent is never synced:\n%s", strings.Join(got, "\n"))
 	}
 }
 

@@ -106,6 +106,25 @@ func TestLeaderThatCannotCommitHandsOverAfterACutOfOneWay(t *testing.T) {
 	otherLeader(l, old, 2*testElection)
 }
 
+// The same, but node 4 asks once in every election timeout. raft does that for ever if it has
+// drawn its shortest timeout: it draws no new one for a pre-vote.
+func TestLeaderThatCannotCommitHandsOverAlthoughItHearsPreVotes(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(2).diskHung = true
+	l.node(4).cutFrom, l.node(5).cutFrom = old.id, old.id
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	for range 3 * stallTimeouts {
+		old.inbox = append(old.inbox, &raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(4)), To: new(old.id), Term: new(old.r.term + 1)})
+		l.pass(testElection)
+		if !old.r.leads() {
+			l.acquire(l.leader(), "b", "me", time.Second)
+			return
+		}
+	}
+	t.Error("the leader has kept the leadership")
+}
+
 // The hand-over waits for its entry, and its target could not take over anyway.
 func TestLeaderThatCannotCommitPassesOverItsTarget(t *testing.T) {
 	l := newHarness(t, 5)

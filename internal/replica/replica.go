@@ -254,7 +254,9 @@ func (r *Replica) Step(m *raftpb.Message) error {
 			r.refresh()
 		}
 	}
-	r.hearFrom(m.GetFrom())
+	if !r.leads() || m.GetType() != raftpb.MsgPreVote { // who asks for votes does not hear this leader
+		r.hearFrom(m.GetFrom())
+	}
 	return nil
 }
 

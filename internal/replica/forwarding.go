@@ -104,6 +104,7 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 
 // receiveStray takes an answer that belongs to no open call.
 func (r *Replica) receiveStray(from uint64, m *frame.Forward) {
+	r.forwards.forget(m.ID)
 	switch m.Kind {
 	case frame.Queued: // the call has ended here meanwhile
 		r.tell(from, frame.Forward{Kind: frame.Leave, ID: m.ID, How: frame.Disconnected})
@@ -129,6 +130,7 @@ func (r *Replica) forwardRefused(c *Call, f *failure.Failure) {
 // Unsent takes back calls, by their numbers, that never left this member.
 func (r *Replica) Unsent(ids ...uint64) {
 	for _, id := range ids {
+		r.forwards.forget(id)
 		if c := r.forwards.calls[id]; c != nil && c.stage == stageForwarded {
 			r.forwardRefused(c, failure.Elsewhere)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -115,10 +116,7 @@ func TestLeaderIsSentWhatItHasRoomFor(t *testing.T) {
 	n := l.leader()
 	from := l.nodes[n.id%3]
 	kept := l.acquire(from, "kept", "me", time.Minute).Result.Lock.Version
-	var full command.Metadata
-	for i := range input.MaxEntries {
-		full = append(full, command.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("v", input.MaxValue)})
-	}
+	full := fullMetadata()
 	var calls []*Call
 	for i := range 2 * maxSentBytes / 10_000 {
 		take := acquireOf(fmt.Sprint(i), "me")
@@ -148,4 +146,62 @@ func TestLeaderIsSentWhatItHasRoomFor(t *testing.T) {
 	if left := from.r.forwards.sent; left != ([lanes]load{}) {
 		t.Errorf("when all is answered, %+v counts as sent", left)
 	}
+}
+
+// A call that was sent stays on its way when its caller leaves. If that made room, callers
+// with short deadlines would fill a slow link, and renewals would wait behind their calls.
+func TestCallsThatWereGivenUpKeepTheirRoom(t *testing.T) {
+	for name, end := range map[string]func(l *harness, n, from *testNode){
+		"answered": func(l *harness, n, _ *testNode) {
+			n.stopped = false
+			l.settle()
+		},
+		"not sent": func(_ *harness, n, from *testNode) {
+			for _, c := range n.calls {
+				from.r.Unsent(c.msg.ID)
+			}
+		},
+		"stream lost": func(_ *harness, n, from *testNode) { from.r.OutboundDown(n.id, Cargo{Calls: true}) },
+		"overdue": func(l *harness, _, from *testNode) {
+			l.jump(2 * from.r.requestTimeout)
+			l.turn(from, 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			n := l.leader()
+			from := l.nodes[n.id%3]
+			n.stopped = true
+			full := fullMetadata()
+			for i := range 2 * maxSentBytes / 10_000 {
+				take := acquireOf(fmt.Sprint(i%10), fmt.Sprint(i))
+				take.Wait, take.Metadata = i%3 > 0, full
+				c := l.submit(from, take)
+				l.turn(from, 0)
+				if c.Cancel() {
+					from.r.Leave(c, frame.Cancelled)
+				}
+			}
+			l.turn(from, 0)
+			size := 0
+			for _, c := range n.calls {
+				size += c.msg.Size()
+			}
+			if size > maxSentBytes+maxSentBytes/10 {
+				t.Errorf("the leader is sent %d bytes before it answers, want about %d", size, maxSentBytes)
+			}
+			end(l, n, from)
+			if left := from.r.forwards.sent; left != ([lanes]load{}) {
+				t.Errorf("in the end, %+v counts as sent", left)
+			}
+		})
+	}
+}
+
+// fullMetadata is the most that a call may carry: about 10 kB.
+func fullMetadata() (full command.Metadata) {
+	for i := range input.MaxEntries {
+		full = append(full, command.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("v", input.MaxValue)})
+	}
+	return full
 }

@@ -15,6 +15,9 @@ type forwards struct {
 	queue [lanes][]*Call   // until the leader has room for them
 	calls map[uint64]*Call // those that were sent, by number
 	sent  [lanes]load      // what the leader has neither answered nor queued
+	// left are the calls in sent whose callers have gone. They are still on their way, and
+	// renewals wait behind them. So they keep their room until the leader answers.
+	left map[uint64]*Call
 
 	// last is the last number given. It begins at random, so that an answer to a call
 	// from before a restart is not taken for the answer to a new one.
@@ -28,7 +31,9 @@ const (
 	maxSentBytes = 2 * maxInflight * maxBatchBytes
 )
 
-func newForwards(seed uint64) forwards { return forwards{calls: map[uint64]*Call{}, last: seed} }
+func newForwards(seed uint64) forwards {
+	return forwards{calls: map[uint64]*Call{}, left: map[uint64]*Call{}, last: seed}
+}
 
 // nextNumber numbers a call or a round of reads. The leader keeps both in one map.
 func (f *forwards) nextNumber() uint64 {
@@ -80,6 +85,22 @@ func (f *forwards) remove(c *Call) {
 	}
 }
 
+// leave drops a call that was sent, and for which nobody waits any more.
+func (f *forwards) leave(c *Call) {
+	delete(f.calls, c.id)
+	if c.stage == stageForwarded {
+		f.left[c.id] = c
+	}
+}
+
+// forget frees the room of a call in left: it has its answer, or will get none.
+func (f *forwards) forget(id uint64) {
+	if c := f.left[id]; c != nil {
+		delete(f.left, id)
+		f.sent[c.lane].add(c, -1)
+	}
+}
+
 // takeQueued returns the calls that were not sent, to be routed again.
 func (f *forwards) takeQueued() (exits []exit) {
 	for lane, queue := range f.queue {
@@ -92,6 +113,9 @@ func (f *forwards) takeQueued() (exits []exit) {
 // lose ends all calls that were sent. Those that waited come back to claim their places.
 // Of the others, nobody knows whether they were proposed.
 func (f *forwards) lose() (exits []exit) {
+	for id := range f.left {
+		f.forget(id)
+	}
 	for _, id := range slices.Sorted(maps.Keys(f.calls)) { // sorted: a simulation must repeat
 		c, why := f.calls[id], failure.LeaderLost
 		if c.stage == stageAway {
@@ -105,6 +129,11 @@ func (f *forwards) lose() (exits []exit) {
 
 // expire ends the calls whose time is up. They may still be applied.
 func (f *forwards) expire(m moment) (exits []exit) {
+	for id, c := range f.left {
+		if m.overdue(c) {
+			f.forget(id)
+		}
+	}
 	for _, c := range f.calls {
 		if c.stage == stageForwarded && m.overdue(c) {
 			f.remove(c)

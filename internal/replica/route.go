@@ -132,7 +132,7 @@ func (r *Replica) Leave(c *Call, how frame.Departure) {
 		r.unattach(c, how)
 	case stageForwarded, stageAway:
 		r.intake.uncount(c)
-		r.forwards.remove(c)
+		r.forwards.leave(c)
 		c.stage = stageNone
 		r.tell(r.lead, frame.Forward{Kind: frame.Leave, ID: c.id, How: how})
 	}

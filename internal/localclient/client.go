@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -53,6 +54,9 @@ func (c *localClient) Clock() clock.Clock { return c.member.life.Clock }
 
 // Logger is the member's, for client.Lead.
 func (c *localClient) Logger() *slog.Logger { return c.member.life.Logger }
+
+// DefaultWait is the member's, for a server that ends waits before their callers' deadlines.
+func (c *localClient) DefaultWait() time.Duration { return c.member.cfg.Limits.DefaultWait }
 
 // BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
 func (c *localClient) BeginBurst() { c.member.loop.BeginBurst() }

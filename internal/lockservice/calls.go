@@ -50,7 +50,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 }
 
 const (
-	// usualWait is how long a cluster lets a call wait that does not say for how long.
+	// usualWait is the default wait of a cluster, unless its client knows better.
 	usualWait = time.Minute
 	// inTime is how long before the deadline of a call its wait ends at least, or a tenth
 	// of what is left: the answer has to arrive.
@@ -67,10 +67,18 @@ func (s *Service) waitWithin(ctx context.Context, wait time.Duration) time.Durat
 	}
 	left := deadline.Sub(s.clock.Now())
 	left -= min(left/10, inTime)
-	if left <= 0 || left >= cmp.Or(wait, usualWait) {
+	if left <= 0 || left >= cmp.Or(wait, s.defaultWait()) {
 		return wait
 	}
 	return left
+}
+
+// defaultWait is how long a call waits that does not say for how long.
+func (s *Service) defaultWait() time.Duration {
+	if member, ok := s.cfg.Client.(interface{ DefaultWait() time.Duration }); ok {
+		return member.DefaultWait()
+	}
+	return usualWait
 }
 
 // Release gives a lock back.

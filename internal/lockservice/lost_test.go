@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -258,4 +259,31 @@ func TestOtherClientsAreToldInTime(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A wait of zero is the cluster's default, also where that is not a minute.
+func TestOtherClientsGetTheDefaultWait(t *testing.T) {
+	for _, tc := range []struct {
+		limits         raftlock.Limits
+		deadline, want time.Duration
+	}{
+		{raftlock.Limits{DefaultWait: 5 * time.Second}, 30 * time.Second, 5 * time.Second},
+		{raftlock.Limits{DefaultWait: 5 * time.Second, MaxWait: 10 * time.Second}, 30 * time.Second, 5 * time.Second},
+		{raftlock.Limits{DefaultWait: 5 * time.Minute}, 70 * time.Second, 70 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithLimits(tc.limits))
+			cfg := at(c, 0)
+			cfg.Client = c.Node(0).Client()
+			d := openDesk(t, cfg)
+			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
+			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), tc.deadline)
+			defer cancel()
+			begun := time.Now()
+			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "other", Wait: true})
+			if took := time.Since(begun); answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || took.Round(time.Second) != tc.want {
+				t.Errorf("with %+v, the wait ends after %v with %v, %v", tc.limits, took, answer.GetError().GetCode(), err)
+			}
+		})
+	}
 }

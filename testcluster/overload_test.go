@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
@@ -243,4 +244,24 @@ func TestManyWaitsThatAreCancelledTogetherEnd(t *testing.T) {
 			t.Errorf("%d cancelled waits are still in the queue", len(left))
 		}
 	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
+}
+
+// A member that repeats a call counts its attempts on. An overflow would make it a first
+// attempt, whose refusal is not remembered.
+func TestRepeatOfTheLargestAttemptIsRemembered(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		first := hold(t, c.Client(), "a", "first")
+		leader, at := c.Leader(), follower(c)
+		cl := c.Node(at).Client()
+		req := client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Attempt: math.MaxInt32}
+		c.Delay(at, leader, 5*tick, 0)
+		defer time.AfterFunc(tick, func() { c.Crash(leader) }).Stop()
+		if _, err := cl.Acquire(t.Context(), &req); !errors.Is(err, client.ErrLockHeld) {
+			t.Fatalf("the try: %v", err)
+		}
+		give(t, cl, first)
+		if _, err := cl.Acquire(t.Context(), &req); !errors.Is(err, client.ErrLockHeld) {
+			t.Errorf("a late attempt of the refused try: %v", err)
+		}
+	})
 }

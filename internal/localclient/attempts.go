@@ -20,6 +20,9 @@ import (
 // detachWindow.
 const claimWithin = time.Second
 
+// maxAttempt bounds a caller's number of an attempt, so that repeats cannot overflow it.
+const maxAttempt = 1 << 30
+
 // run proposes a command and repeats it as far as the policy allows. It returns
 // the attempt that was answered, to be released by the caller, or the error and
 // the outcome that its details tell.

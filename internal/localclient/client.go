@@ -105,7 +105,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 	}
 	cmd := command.Command{
 		Kind: command.Acquire, Lock: req.LockID, Client: req.ClientID, Request: req.RequestID,
-		Wait: req.Wait, Attempt: max(req.Attempt, 1), Priority: req.Priority,
+		Wait: req.Wait, Attempt: min(max(req.Attempt, 1), maxAttempt), Priority: req.Priority,
 		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
 		Quota: command.Quota(callctx.QuotaOf(ctx)),
 		Share: command.Share{Weight: req.Weight, Limit: req.Limit}.Normal(),

@@ -386,9 +386,11 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()
 	from := l.clock.Mark()
 	lock, err := l.askToRenew(ctx, ttl)
-	l.mu.Lock()
-	l.mu.failure = err
-	l.mu.Unlock()
+	if !errors.Is(err, context.Canceled) { // that would not explain a loss
+		l.mu.Lock()
+		l.mu.failure = err
+		l.mu.Unlock()
+	}
 	if err == nil {
 		err = l.raise(lock, from, ttl)
 	} else if isRefusal(err) || errors.Is(err, ErrClientClosed) {

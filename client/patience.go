@@ -40,10 +40,7 @@ func (l *lease) renewPatiently(e *endpoint, ttl time.Duration) {
 	running[e] = cancel
 	go func() {
 		defer cancel()
-		from := l.clock.Mark()
-		if lock, err := l.askToRenew(ctx, ttl); err == nil { // the ordinary renewals report failures
-			_ = l.raise(lock, from, ttl) // it fails only if the lease is over
-		}
+		_ = l.renew(ctx, ttl) // the lease takes the outcome in
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		delete(running, e)

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// slowTTL and the times after it leave each part of an ordinary renewal too short for a write.
+const (
+	slowTTL      = 3 * time.Second
+	slowElection = slowTTL/3 + 2*slowTTL/5 // when it is over
+	slowWrite    = slowTTL / 10
+)
+
+// electing returns a client of three members that keep all renewals during an election. They
+// answer by the script after a slow write. waiting counts the renewals that they have.
+func electing(t *testing.T, then script) (c *remote, waiting *atomic.Int32) {
+	f, elected, waiting := newFleet(t), time.Now().Add(slowElection), new(atomic.Int32)
+	for _, address := range []string{n1, n2, n3} {
+		f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			switch req := req.(type) {
+			case *pb.AcquireRequest:
+				answer := granted(req, 7)
+				answer.Lock.Remaining = durationpb.New(slowTTL)
+				return answer, nil
+			case *pb.RenewRequest:
+				waiting.Add(1)
+				defer waiting.Add(-1)
+				select {
+				case <-time.After(max(time.Until(elected), 0) + slowWrite):
+					return then(ctx, method, req)
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}
+			return yes(ctx, method, req)
+		})
+	}
+	return f.client(nil, n1, n2, n3), waiting
+}
+
+// The lock was released by force, and only the patient renewals hear of it.
+func TestRefusalOfAPatientRenewalEndsAHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, waiting := electing(t, func(context.Context, string, proto.Message) (proto.Message, error) {
+			return &pb.RenewResponse{Error: &pb.ErrorDetail{Code: pb.ErrorCode_NOT_LOCK_OWNER}}, nil
+		})
+		held, err := Hold(t.Context(), c, "l", WithTTL(slowTTL))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(slowElection + slowWrite)
+		synctest.Wait()
+		if err := held.Err(); !is(err, ErrLockLost, ErrNotLockOwner) {
+			t.Errorf("after the refusal, the hold says %v", err)
+		}
+		if n := waiting.Load(); n != 0 {
+			t.Errorf("%d renewals go on", n)
+		}
+	})
+}

@@ -98,7 +98,7 @@
 //	stream.go      the stream that Acquire, Release and Renew share
 //	streamed.go    an attempt on that stream
 //	silence.go     leaving a member that does not answer while calls wait there
-//	patience.go    renewals of a hold that wait at a member for as long as the hold lasts
+//	patience.go    renewals that wait at a member for as long as the lock is held
 //	failure.go     why an attempt or a call failed, and the error that says so
 //	checks.go      what is refused before anything is sent
 //	convert.go     from and to the messages of package pb

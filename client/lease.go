@@ -63,6 +63,8 @@ type lease struct {
 	outcome   error // of the release that settled it
 	settled   atomic.Bool
 
+	patient patientRenewals // of keep
+
 	mu struct {
 		sync.Mutex
 		lock    *Lock      // as last granted
@@ -73,7 +75,6 @@ type lease struct {
 		over    error        // why it is not held any more
 		failure error        // of the last renewal; nil if it succeeded
 		cancels []context.CancelCauseFunc
-		patient map[*endpoint]context.CancelFunc // the patient renewals that are under way
 	}
 }
 
@@ -446,7 +447,8 @@ func (l *lease) keep(ttl time.Duration) {
 		l.expire() // if the machine has slept, the alarm is late by that much
 		begun := l.clock.Now()
 		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval, ttl))
-		err := l.renew(context.WithValue(ctx, timeoutKey{}, func(e *endpoint) { l.renewPatiently(e, ttl) }), ttl)
+		renew := func(ctx context.Context) error { return l.renew(ctx, ttl) }
+		err := renew(l.patient.during(ctx, l.life, renew))
 		cancel()
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -455,7 +457,7 @@ func (l *lease) keep(ttl time.Duration) {
 		case err != nil: // an attempt that timed out has paused enough
 			l.mu.renewal.Set(retryPause(interval) - l.clock.Now().Sub(begun))
 		default:
-			l.endPatienceLocked()
+			l.patient.end()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
 			l.mu.renewal.Set(interval)
 		}

@@ -2,12 +2,12 @@ package client
 
 import (
 	"context"
-	"time"
+	"sync"
 
 	"github.com/raftlock/raftlock/pb"
 )
 
-// A hold divides the time of a renewal among the members, because some may hang. The parts
+// A holder divides the time of a renewal among the members, because some may hang. The parts
 // get shorter with each failure. After an outage or an election, they may all be shorter than
 // a write. So a member at which a part has run out also gets a patient renewal, which waits
 // for as long as the lease lasts. A second renewal does no harm: none shortens a grant.
@@ -18,39 +18,54 @@ type timeoutKey struct{}
 // onlyKey finds the endpoint of a patient renewal in its context.
 type onlyKey struct{}
 
-// noteTimeout tells the lease of a renewal if an attempt at e has failed by a timeout.
+// noteTimeout tells the holder if an attempt at e has failed by a timeout.
 func noteTimeout(ctx context.Context, e *endpoint, f *failure) {
 	if tell, ok := ctx.Value(timeoutKey{}).(func(*endpoint)); ok && f.code == pb.ErrorCode_TIMEOUT {
 		tell(e)
 	}
 }
 
-// renewPatiently starts a patient renewal at e, unless one is under way there.
-func (l *lease) renewPatiently(e *endpoint, ttl time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.mu.over != nil || l.mu.patient[e] != nil {
-		return
-	}
-	if l.mu.patient == nil {
-		l.mu.patient = map[*endpoint]context.CancelFunc{}
-	}
-	ctx, cancel := context.WithCancel(context.WithValue(l.life, onlyKey{}, e))
-	running := l.mu.patient // endPatienceLocked may replace it
-	running[e] = cancel
-	go func() {
-		defer cancel()
-		_ = l.renew(ctx, ttl) // the lease takes the outcome in
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		delete(running, e)
-	}()
+// patientRenewals are those of one holder. The zero value is ready.
+type patientRenewals struct {
+	mu      sync.Mutex
+	cancels map[*endpoint]context.CancelFunc
+	running sync.WaitGroup
 }
 
-// endPatienceLocked ends the patient renewals, after an ordinary one has succeeded.
-func (l *lease) endPatienceLocked() {
-	for _, cancel := range l.mu.patient {
+// during returns the context for an ordinary renewal. Each timeout in it starts a patient
+// one, which ends with life at the latest. renew must tell the lease its outcome.
+func (p *patientRenewals) during(ctx, life context.Context, renew func(context.Context) error) context.Context {
+	return context.WithValue(ctx, timeoutKey{}, func(e *endpoint) { p.start(life, e, renew) })
+}
+
+// start starts a patient renewal at e, unless one is under way there.
+func (p *patientRenewals) start(life context.Context, e *endpoint, renew func(context.Context) error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if life.Err() != nil || p.cancels[e] != nil {
+		return
+	}
+	if p.cancels == nil {
+		p.cancels = map[*endpoint]context.CancelFunc{}
+	}
+	ctx, cancel := context.WithCancel(context.WithValue(life, onlyKey{}, e))
+	cancels := p.cancels // end may replace it
+	cancels[e] = cancel
+	p.running.Go(func() {
+		defer cancel()
+		_ = renew(ctx) // the ordinary renewals go on, and find a loss in the lease
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(cancels, e)
+	})
+}
+
+// end cancels those that are under way. It does not wait.
+func (p *patientRenewals) end() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, cancel := range p.cancels {
 		cancel()
 	}
-	l.mu.patient = nil
+	p.cancels = nil
 }

@@ -67,3 +67,42 @@ func TestRefusalOfAPatientRenewalEndsAHold(t *testing.T) {
 		}
 	})
 }
+
+func TestRunWithLockWithSlowWritesOutlastsAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := electing(t, yes)
+		err := RunWithLock(t.Context(), c, "l", "me", slowTTL, slowTTL/3, func(context.Context) error {
+			time.Sleep(2 * slowTTL)
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestStopEndsPatientRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, waiting := electing(t, yes)
+		handle, err := NewLockHandle(c, "l", "me")
+		if err != nil {
+			t.Fatal(err)
+		}
+		renewer, err := NewAutoRenewer(handle, slowTTL/3, slowTTL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := handle.Acquire(t.Context(), slowTTL, false); err != nil {
+			t.Fatal(err)
+		}
+		renewer.Start(t.Context())
+		time.Sleep(slowElection)
+		if err := renewer.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+		synctest.Wait()
+		if n := waiting.Load(); n != 0 || !handle.IsHeld() {
+			t.Errorf("%d renewals go on, and IsHeld is %v", n, handle.IsHeld())
+		}
+	})
+}

@@ -90,8 +90,9 @@ type autoRenewer struct {
 	clock         clock.Clock     // in which the handle's lock ends
 	horizon       horizon         // for run alone
 	held          bool            // likewise: the lock was held at the last look
+	patient       patientRenewals
 
-	done chan struct{} // closed by run, or by a Stop that comes before Start
+	done chan struct{} // closed after run, or by a Stop that comes before Start
 
 	mu struct {
 		sync.Mutex
@@ -111,6 +112,8 @@ func (r *autoRenewer) Start(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	r.mu.cancel = cancel
 	go func() {
+		defer close(r.done)
+		defer r.patient.running.Wait()
 		defer cancel()
 		r.run(ctx)
 	}()
@@ -147,7 +150,6 @@ func (r *autoRenewer) Err() error {
 }
 
 func (r *autoRenewer) run(ctx context.Context) {
-	defer close(r.done)
 	interval := r.due()
 	wait := interval
 	for r.sleep(ctx, wait) {
@@ -155,6 +157,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 		err := r.renew(ctx, interval)
 		switch {
 		case err == nil:
+			r.patient.end()
 			interval = r.due()
 			wait = interval
 		case errors.Is(err, errReleased):
@@ -193,12 +196,14 @@ func asLoss(err error) error {
 
 // renew makes one attempt, which leaves time for another one.
 func (r *autoRenewer) renew(ctx context.Context, interval time.Duration) error {
+	renew := func(ctx context.Context) error { return r.handle.Renew(ctx, r.ttl) }
+	ctx = r.patient.during(ctx, ctx, renew)
 	if left, ok := r.horizon.left(r.handle, r.clock.Now()); ok {
 		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval, r.ttl))
 		defer cancel()
 		ctx = limited
 	}
-	return r.handle.Renew(ctx, r.ttl)
+	return renew(ctx)
 }
 
 // sleep waits for the next renewal, or until the lock's end if that is earlier,

@@ -126,7 +126,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 	}
 	over := c.ranOut(ctx)
 	if err == nil || !over {
-		e.suspectUntil.Store(0)
+		e.trust()
 	}
 	if err != nil {
 		f := failureOfStatus(err, sent)

@@ -40,6 +40,7 @@ type endpoint struct {
 	retired bool
 
 	suspectUntil atomic.Int64 // by the pool's clock since its start; last choice until then
+	silentUntil  atomic.Int64 // likewise; it was silent while another served, and comes after other suspects
 	alien        atomic.Bool  // its last answer came from another cluster
 	woken        atomic.Int64 // when its reconnecting was last hurried, likewise
 
@@ -51,6 +52,12 @@ type endpoint struct {
 }
 
 func (e *endpoint) conn(l lane) *grpc.ClientConn { return e.conns[l] }
+
+// trust ends all suspicion.
+func (e *endpoint) trust() {
+	e.suspectUntil.Store(0)
+	e.silentUntil.Store(0)
+}
 
 // connect starts connecting, if it has not begun. It does not wait.
 func (e *endpoint) connect() {

@@ -160,8 +160,11 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 		if now < e.suspectUntil.Load() {
 			rank += 10
 		}
+		if now < e.silentUntil.Load() {
+			rank += 10
+		}
 		if e.alien.Load() {
-			rank += 20
+			rank += 30
 		}
 		ranks[e] = rank
 	}
@@ -187,6 +190,13 @@ func (p *endpoints) hurry() {
 
 // suspect has an endpoint come last for a while.
 func (p *endpoints) suspect(e *endpoint) { e.suspectUntil.Store(p.since() + int64(suspicion)) }
+
+// foundSilent has an endpoint come after the other suspects for a while. One call that is
+// too short for any member makes all of them suspect.
+func (p *endpoints) foundSilent(e *endpoint) {
+	p.suspect(e)
+	e.silentUntil.Store(p.since() + int64(suspicion))
+}
 
 // since is the time since the client was made, never 0.
 func (p *endpoints) since() int64 { return p.sinceAt(p.clock.Now()) }
@@ -281,7 +291,7 @@ func (p *endpoints) follow(leader string) {
 	for _, e := range p.mu.list {
 		if e.name == leader {
 			known = true
-			e.suspectUntil.Store(0) // whatever it was, it leads now
+			e.trust() // whatever it was, it leads now
 		}
 		if e.name == leader || p.hosts.configured(e.name) {
 			kept = append(kept, e)

@@ -107,3 +107,35 @@ func TestHoldWithoutRetriesOutlastsAnOutage(t *testing.T) {
 		})
 	}
 }
+
+// A call that is too short for any member makes all of them suspect. A leader that was found
+// silent must still come last.
+func TestAVeryShortCallDoesNotBringBackASilentLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const write = 10 * time.Millisecond
+		f, stop := newFleet(t), make(chan struct{})
+		for _, address := range []string{n1, n2, n3} {
+			f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				time.Sleep(write)
+				return yes(ctx, method, req)
+			}).leader = n1
+		}
+		c := f.client(silencing(f, stop, n1), n1, n2, n3)
+		work := func(context.Context, int64) error { return nil }
+		for i := range 2 { // the first hears who leads, the second finds it silent
+			if err := Do(t.Context(), c, "l", work); err != nil {
+				t.Fatal(err)
+			}
+			if i == 0 {
+				synctest.Wait() // all are connected
+				close(stop)
+			}
+		}
+		if err := renewWithin(t, c, write-time.Millisecond); !is(err, ErrTimeout) {
+			t.Errorf("the short call ended with %v", err)
+		}
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -133,7 +133,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
 		if better := c.betterThan(e.pingContext(p), e, &alone); better != nil {
-			c.endpoints.suspect(e)
+			c.endpoints.foundSilent(e)
 			e.pingMu.Lock()
 			e.endPings(p, silence{better})
 			e.pingMu.Unlock()

@@ -294,6 +294,17 @@ func TestLockStopsWithItsScript(t *testing.T) {
 	send(t, parent, unix.SIGKILL) // the watchdog ends the command
 }
 
+// The inner raftlock answers the ^Z with SIGSTOP. The outer one must stop all the same.
+func TestNestedLocksStopWithTheirScript(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'echo $PPID >outer; exec $RAFTLOCK lock b -- sh -c "echo runs; exec sleep 600"'; :`)
+	term.types("sh script\n")
+	term.sees("runs")
+	term.types(ctrlZ)
+	outer := stoppedIn(t, filepath.Join(dir, "outer"))
+	send(t, outer, unix.SIGKILL) // the watchdog ends the command
+}
+
 // pauseCommand runs a command behind locks in a background script, and pauses it.
 func pauseCommand(t *testing.T, by, locks string) {
 	t.Helper()

@@ -407,8 +407,9 @@ func (s *supervisor) stopped(by unix.Signal) {
 }
 
 // pausedAlone reports whether a stop was meant for the command, and not for its supervisor.
+// A command may answer SIGTSTP with SIGSTOP, as an inner supervisor does.
 func (s *supervisor) pausedAlone(by unix.Signal) bool {
-	return by == unix.SIGSTOP || by == unix.SIGTSTP && !s.asked
+	return !s.asked && (by == unix.SIGSTOP || by == unix.SIGTSTP)
 }
 
 // continued reports whether a stop of the command is over: the table shows that, or a

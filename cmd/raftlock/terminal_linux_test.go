@@ -254,6 +254,14 @@ func TestNestedLocksInAScriptGetTheTerminal(t *testing.T) {
 	term.sees("code=0")
 }
 
+// The first process of a pipeline leads the job's group. It may end long before the others.
+func TestNestedLocksInAPipelineGetTheTerminal(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `while kill -0 $(cat first) 2>/dev/null; do sleep 0.02; done; read x </dev/tty; echo got=$x`)
+	term.types("sh -c 'echo $$ >first' | { cat; exec $RAFTLOCK lock a -- $RAFTLOCK lock b -- sh script; }\nword\n")
+	term.sees("got=word")
+}
+
 // The command has given the terminal to a job, and dies before it takes it back.
 func TestLockTakesTheTerminalBackFromAJob(t *testing.T) {
 	t.Parallel()

@@ -90,12 +90,23 @@ func (t *terminal) foreground() int {
 // lent reports whether the foreground group descends from this process's group, as the
 // command of another supervisor in the same script does. It may have ended just now.
 func (t *terminal) lent(foreground int, table map[int]process) bool {
-	p, ok := table[foreground]
-	if !ok {
-		return true
+	empty := true
+	for _, p := range table { // its leader may have ended, as the first process of a pipeline does
+		if p.group != foreground {
+			continue
+		}
+		empty = false
+		if descends(p, t.own, table) {
+			return true
+		}
 	}
+	return empty
+}
+
+// descends reports whether an ancestor of a process is in a group.
+func descends(p process, group int, table map[int]process) (ok bool) {
 	for range len(table) { // a reused pid can make a circle
-		if p, ok = table[p.parent]; !ok || p.group == t.own {
+		if p, ok = table[p.parent]; !ok || p.group == group {
 			return ok
 		}
 	}

@@ -356,6 +356,23 @@ $RAFTLOCK lock b -- sh -c ': <asked; echo $$ >pid; read x; echo b=$x'; wait; ech
 	term.sees("code=0")
 }
 
+// The inner raftlock must not stop while its command waits for its turn: it would lose its lock.
+// A shell in its group hears the SIGCONT that would follow such a stop.
+func TestNestedLockWaitsForTheTerminalWithoutStopping(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `mkfifo asked
+$RAFTLOCK lock a -- sh -c 'exec </dev/tty; read x; : >asked; read x; echo a=$x' &
+$RAFTLOCK lock b -- sh -c 'trap ": >stopped" CONT; "$@"; :' - $RAFTLOCK lock c -- sh -c ': <asked; trap "exit 0" CONT; read x'
+echo code=$?; wait`)
+	term.types("sh script\nfirst\n")
+	term.sees("code=0")
+	if exists(filepath.Join(dir, "stopped")) {
+		t.Error("the inner raftlock has stopped")
+	}
+	term.types("second\n")
+	term.sees("a=second")
+}
+
 // Only the command gets the ^C, because it has the terminal. The script must end all the same.
 func TestInterruptAtTheTerminalEndsTheScript(t *testing.T) {
 	t.Parallel()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
@@ -87,26 +88,53 @@ func (t *terminal) foreground() int {
 	return group
 }
 
-// lent reports whether the foreground group descends from this process's group, as the
+// lent reports whether the foreground group descends from this process's job, as the
 // command of another supervisor in the same script does. It may have ended just now.
 func (t *terminal) lent(foreground int, table map[int]process) bool {
+	job := t.job(table)
+	if slices.Contains(job, foreground) {
+		return false // an outer supervisor can hand it over
+	}
 	empty := true
 	for _, p := range table { // its leader may have ended, as the first process of a pipeline does
 		if p.group != foreground {
 			continue
 		}
 		empty = false
-		if descends(p, t.own, table) {
+		if descends(p, job, table) {
 			return true
 		}
 	}
 	return empty
 }
 
-// descends reports whether an ancestor of a process is in a group.
-func descends(p process, group int, table map[int]process) (ok bool) {
+// job lists this process's group, and those of the supervisors that it runs under.
+func (t *terminal) job(table map[int]process) []int {
+	groups := []int{t.own}
+	for {
+		leader, led := table[groups[len(groups)-1]]
+		outer := table[leader.parent]
+		if !led || outer.session != leader.session || slices.Contains(groups, outer.group) || !runsThisProgram(outer.pid) {
+			return groups
+		}
+		groups = append(groups, outer.group)
+	}
+}
+
+// runsThisProgram is false if nobody can tell.
+func runsThisProgram(pid int) bool {
+	ours, err := os.Stat(self)
+	if err != nil {
+		return false
+	}
+	theirs, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
+	return err == nil && os.SameFile(ours, theirs)
+}
+
+// descends reports whether an ancestor of a process is in one of some groups.
+func descends(p process, groups []int, table map[int]process) (ok bool) {
 	for range len(table) { // a reused pid can make a circle
-		if p, ok = table[p.parent]; !ok || p.group == group {
+		if p, ok = table[p.parent]; !ok || slices.Contains(groups, p.group) {
 			return ok
 		}
 	}

@@ -21,12 +21,20 @@ import (
 // jobEnv holds a job; who finds it is a supervisor.
 const jobEnv = "RAFTLOCK_SUPERVISE_JOB"
 
+// stopGateEnv makes a gate write its pid into the file gate, and stop.
+const stopGateEnv = "RAFTLOCK_SUPERVISE_STOP_GATE"
+
 // headless is the argument that makes a program whose first thread has ended.
 const headless = "headless"
 
 func init() { // which runs on the first thread
 	if len(os.Args) > 1 && os.Args[1] == gateMode { // on another thread, as the scheduler sometimes does
 		runtime.LockOSThread()
+		if os.Getenv(stopGateEnv) == "true" {
+			_ = os.WriteFile("gate.tmp", fmt.Append(nil, os.Getpid()), 0o600)
+			_ = os.Rename("gate.tmp", "gate")
+			_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGSTOP)
+		}
 		go func() { os.Exit(passGate(os.Args[2:], os.Stderr)) }()
 		select {}
 	}
@@ -94,6 +102,7 @@ type job struct {
 	LostBefore   bool // the lock is lost before the script starts
 	LostLater    bool // the lock is lost when the script has said "ready"
 	NoTerminal   bool // also if the tests have one
+	StopGate     bool // the gate stops before it becomes the script
 	Grace, Guard time.Duration
 }
 
@@ -122,7 +131,7 @@ func work(text string) error {
 	signal.Notify(children, unix.SIGCHLD)
 	ends, lost := make(chan Instant), make(chan struct{})
 	spec := Spec{
-		Path: "/bin/sh", Args: []string{"sh", "-c", j.Script}, Env: append(os.Environ(), jobEnv+"="),
+		Path: "/bin/sh", Args: []string{"sh", "-c", j.Script}, Env: append(os.Environ(), jobEnv+"=", fmt.Sprint(stopGateEnv, "=", j.StopGate)),
 		Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr,
 		Name: "jobs", End: Now().Add(j.TTL), Ends: ends, Lost: lost,
 		Grace: j.Grace, Guard: j.Guard, Signals: signals, Children: children, Adopt: true,

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -44,6 +45,10 @@ type supervisor struct {
 	handed bool // the command is to have the terminal when we have it
 	queued bool // the command is stopped because it wants the terminal, and we cannot stop with it
 	asked  bool // we have got a SIGTSTP, and no SIGCONT since
+
+	// These are set only if the child has stopped before the gate's answer came.
+	opened    <-chan error
+	stoppedBy unix.Signal
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	stopping bool
@@ -134,6 +139,23 @@ func (s *supervisor) release() error {
 		return ErrLate
 	default:
 	}
+	opened := make(chan error, 1)
+	go func() { opened <- s.openGate() }()
+	select {
+	case err := <-opened:
+		return err
+	case by, stopped := <-s.child.events:
+		if !stopped {
+			return <-opened
+		}
+		// A stopped gate does not answer, and only we can have it continued.
+		s.opened, s.stoppedBy = opened, by
+		return nil
+	}
+}
+
+// openGate returns when the gate has become the command, or has ended.
+func (s *supervisor) openGate() error {
 	err := s.child.gate.open()
 	if errno, ok := errors.AsType[unix.Errno](err); ok {
 		return &os.PathError{Op: "execute", Path: s.Path, Err: errno}
@@ -154,6 +176,9 @@ func (s *supervisor) abandon() {
 
 func (s *supervisor) run() (Result, error) {
 	defer s.alarm.close()
+	if s.stoppedBy != 0 {
+		s.stopped(s.stoppedBy)
+	}
 	s.attend()
 	// The watchdog goes first: until the command is reaped, the number of its group
 	// belongs to nobody else.
@@ -311,11 +336,15 @@ func (s *supervisor) dismissWatchdog() (ending bool) {
 
 // finish reaps the command, and takes the terminal back.
 func (s *supervisor) finish() (Result, error) {
+	var refused error
+	if s.opened != nil {
+		refused = <-s.opened
+	}
 	state, err := s.child.reap()
 	killed := err == nil && !state.Exited()
 	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
-	return Result{State: state, Reason: s.reason, HadTerminal: had}, err
+	return Result{State: state, Reason: s.reason, HadTerminal: had}, cmp.Or(refused, err)
 }
 
 // leaveTerminal takes the terminal back from the command, and its settings too

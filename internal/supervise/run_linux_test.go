@@ -320,6 +320,24 @@ func TestNotRun(t *testing.T) {
 	}
 }
 
+// A ^Z may stop the gate before it has become the command. The supervisor must go on with its work.
+func TestStoppedGateIsContinued(t *testing.T) {
+	t.Parallel()
+	for path, want := range map[string]outcome{
+		"/bin/sh":  {Code: 5},
+		"/no/such": {Error: "execute /no/such: no such file or directory"},
+	} {
+		r := start(t, job{Path: path, Script: "exit 5", TTL: long, StopGate: true, NoTerminal: true})
+		r.hears("gate")
+		gate := r.pidIn("gate")
+		eventually(t, "the gate is stopped", func() bool { return r.child(gate).state == 'T' })
+		r.kill(unix.SIGCONT)
+		if o := r.result(); o.Code != want.Code || o.Error != want.Error {
+			t.Errorf("%s: %+v", path, o)
+		}
+	}
+}
+
 // Where /proc tells of others, nobody could say who is left of a command.
 func TestForeignProcessTable(t *testing.T) {
 	t.Parallel()

@@ -54,3 +54,20 @@ func TestSlowSnapshotIsNotBrokenOffForEver(t *testing.T) {
 		c.requireServes(t, c.names[0], 15*time.Minute)
 	})
 }
+
+// Each read of the leader fails after a while. The transfers to two members overlap, so one
+// of them has always just begun.
+func TestLeaderWhoseSnapshotsFailInTurnHandsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
+		c.leaveBehind(t, behind...)
+		c.disks[leader].readsFail.Store(true)
+		c.disks[leader].openTakes.Store(int64(15 * time.Second))
+		c.network.Rejoin(behind[0])
+		time.Sleep(10 * time.Second)
+		c.network.Isolate(lost)
+		c.network.Rejoin(behind[1])
+		c.requireServes(t, healthy, 2*time.Minute)
+	})
+}

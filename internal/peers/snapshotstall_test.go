@@ -22,7 +22,7 @@ type badFiles struct {
 	*raftlock.MemoryStorage
 	mended                                 chan struct{}
 	full, writesHang, readsHang, readsFail atomic.Bool
-	createTakes, commitTakes               atomic.Int64 // nanoseconds
+	createTakes, commitTakes, openTakes    atomic.Int64 // nanoseconds
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -41,6 +41,7 @@ func (d *badFiles) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
 	if d.readsHang.Load() {
 		<-d.mended
 	}
+	d.take(d.openTakes.Load())
 	if d.readsFail.Load() {
 		return nil, errors.New("input/output error")
 	}

@@ -24,6 +24,7 @@ func (r *Replica) refresh() {
 	}
 	if !old.leads() && r.leads() {
 		r.beat = r.ticks
+		clear(r.snapshots.failures)
 	}
 	if old.lead != 0 && old.lead != r.cfg.Self && old.lead != r.lead {
 		r.failForwards(old.lead)

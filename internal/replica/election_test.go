@@ -301,3 +301,21 @@ func TestSnapshotForALearnerDoesNotKeepALeader(t *testing.T) {
 	l.submit(old, command.Command{Kind: command.Acquire, Lock: "c", Client: "me", Attempt: 1})
 	otherLeader(l, old, (stallTimeouts+1)*testElection)
 }
+
+// Otherwise leaders that have all failed before would break off each other's transfers for ever.
+func TestFailedTransfersOfAnEarlierTermDoNotCount(t *testing.T) {
+	l := newHarness(t, 3)
+	n, peer := l.leader(), uint64(3)
+	for range maxFailures {
+		n.r.SnapshotSent(peer, errors.New("broken off"))
+	}
+	n.r.snapshots.send(&raftpb.Message{To: &peer})
+	if n.r.snapshots.moving(n.r.conf.GetVoters(), n.r.stuckTicks()) {
+		t.Error("a leader relies on a transfer that has failed again and again")
+	}
+	l.elect(l.node(2))
+	l.elect(n)
+	if !n.r.snapshots.moving(n.r.conf.GetVoters(), n.r.stuckTicks()) {
+		t.Error("a new leader does not wait for its transfer")
+	}
+}

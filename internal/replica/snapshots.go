@@ -19,7 +19,7 @@ type snapshots struct {
 	taking bool
 
 	sending  map[uint64]transfer // by peer
-	failures map[uint64]int      // of transfers in a row, by peer
+	failures map[uint64]int      // of transfers in a row, by peer, since this member was elected
 	gaveUpAt uint64              // the commit index at which this member last gave up leading during a transfer
 
 	offer    *fsm.Loaded   // the leader's snapshot that raft is offered in this turn
@@ -37,6 +37,9 @@ type transfer struct {
 
 // stuckTimeouts is for how many election timeouts a transfer may stand still before it is stuck.
 const stuckTimeouts = 40
+
+// maxFailures is after how many failed transfers in a row a leader expects the next one to fail.
+const maxFailures = 3
 
 // TransferPatience is how long a transfer may stand still before it is broken off.
 const TransferPatience = time.Minute
@@ -97,10 +100,11 @@ func (s *snapshots) moved(to uint64) {
 	}
 }
 
-// moving reports whether a transfer to a voter is under way that is not stuck.
+// moving reports whether a transfer to a voter is under way that is not stuck, and is not
+// expected to fail. Transfers that fail may overlap, so that one is always under way.
 func (s *snapshots) moving(voters []uint64, limit int) bool {
 	for _, to := range voters {
-		if t, underWay := s.sending[to]; underWay && !t.stuck(limit) {
+		if t, underWay := s.sending[to]; underWay && !t.stuck(limit) && s.failures[to] < maxFailures {
 			return true
 		}
 	}

@@ -268,3 +268,50 @@ func TestNewcomerDoesNotHideThePlaceOfAMovedMember(t *testing.T) {
 		reaches(t, c, slow, moved, addr)
 	})
 }
+
+// A moved member was replaced, and leads. One that has the right address was cut off meanwhile.
+// A peer with the old address talks to it last.
+func TestOutdatedPeerDoesNotMisleadAMemberThatWasCutOff(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const away, moved, outdated = 1, 2, 4
+		c.Crash(moved)
+		addr := c.Move(moved)
+		for _, i := range []int{moved, 0, 3, away} {
+			if i != moved {
+				c.Crash(i)
+			}
+			c.Configure(i, 0, 1, 2, 3, 4)
+			c.Restart(i)
+		}
+		c.TransferLeadership(0)
+		reaches(t, c, away, moved, addr)
+		c.Isolate(away)
+		c.LoseDisk(moved)
+		replace(t, c, 0, moved)
+		c.Restart(moved)
+		votes(t, c, 5)
+		c.TransferLeadership(moved)
+
+		greet := func() {
+			c.Crash(outdated)
+			c.Restart(outdated)
+		}
+		c.Heal()
+		c.Cut(away, moved)
+		c.Cut(moved, away)
+		time.Sleep(1500 * time.Millisecond) // the others have greeted it
+		greet()
+		time.Sleep(5500 * time.Millisecond) // its dial to the right address has timed out
+		c.Heal()
+		until(t, "it hears the leader", func() bool {
+			leader, _ := c.Node(away).Leader()
+			return leader == name(moved)
+		})
+		greet()
+		time.Sleep(100 * time.Millisecond)
+		c.Crash(outdated)
+		if _, err := c.Node(away).Members(limit(t, 3*time.Second)); err != nil {
+			t.Fatalf("it does not find the leader: %v", err)
+		}
+	})
+}

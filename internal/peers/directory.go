@@ -129,10 +129,13 @@ func (p *Peers) RemovePeers() {
 func (p *Peers) Address(name string) (string, error) {
 	d, configured := p.directory.Load(), p.cfg.Boot.InitialCluster[name]
 	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m) || p.cameBackUnseen(m)) {
-		if m.Since <= snapshot.FirstIndex { // not from the log but from a peer, whose word may be outdated
+		if m.Since > snapshot.FirstIndex {
+			return m.Address, nil
+		}
+		// Not from the log but from a peer, whose word may be outdated. The member's own counts more.
+		if configured == "" || p.bootstrap.SaidAddress(m.Node) != configured {
 			return cmp.Or(p.bootstrap.ToldAddress(name), m.Address), nil
 		}
-		return m.Address, nil
 	}
 	if configured != "" {
 		return configured, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,8 +51,10 @@ type conn struct {
 	// A call is open until its end is written, or until the client cancels it.
 	calls map[uint32]*call
 	open  int64 // their cost
-	// fresh is like queued, but from the last read. gRPC may not have queued it yet.
+	// fresh is like queued, but from the last read. gRPC may not have queued it yet. It always
+	// counts: a cancelled call keeps its headers and its request until its goroutine has run.
 	fresh  int64
+	reset  int64     // the same for calls that the write under way resets
 	aged   time.Time // when queued last became older
 	latest uint32    // the stream whose headers are arriving
 	block  int       // the bytes of these headers
@@ -61,12 +64,14 @@ type conn struct {
 
 func (c *conn) Read(p []byte) (int, error) {
 	c.mu.Lock()
+	c.letCallsEnd(c.fresh)
 	if !c.busy.Load() && c.queued.Load() > 0 && time.Since(c.aged) >= catchUp {
 		c.older.Store(c.queued.Swap(0))
 		c.aged = time.Now()
 	}
 	c.queued.Add(c.fresh)
 	c.fresh = 0
+	c.lower()
 	c.mu.Unlock()
 	n, err := c.Conn.Read(p)
 	if err := c.follow(&c.in, p[:n], (*requests)(c)); err != nil {
@@ -76,6 +81,7 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 func (c *conn) Write(p []byte) (int, error) {
+	defer c.endResets()
 	if len(p) < fullWrite { // the writer's queue is empty; after a wait for mu it may not be
 		c.queued.Store(0)
 		c.older.Store(0)
@@ -87,6 +93,29 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 	return c.Conn.Write(p)
 }
+
+func (c *conn) endResets() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.reset > 0 {
+		c.letCallsEnd(c.reset)
+		c.reset = 0
+		c.lower()
+	}
+}
+
+// letCallsEnd yields the processor before a cost ends that may be a call's. So the goroutines
+// of such calls run first, and cannot pile up uncounted. The caller has mu, which is unlocked meanwhile.
+func (c *conn) letCallsEnd(cost int64) {
+	if cost >= callCost {
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+	}
+}
+
+// lower books the cost if it has fallen. The caller has mu.
+func (c *conn) lower() { c.book(min(c.cost(), c.booked.Load())) }
 
 func (c *conn) Close() error {
 	c.forget()
@@ -104,17 +133,23 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 	err := direction.feed(p, to)
 	over := c.book(c.cost())
 	c.mu.Unlock()
-	if over {
-		c.budget.makeRoom()
+	if !over {
+		return err
+	}
+	c.budget.makeRoom()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed { // nothing counts these bytes any more
+		return net.ErrClosed
 	}
 	return err
 }
 
 // cost is what gRPC may keep for the connection. The caller has mu.
 func (c *conn) cost() int64 {
-	cost := c.open + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
+	cost := c.open + c.fresh + c.reset + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
 	if c.busy.Load() {
-		cost += c.older.Load() + c.queued.Load() + c.fresh
+		cost += c.older.Load() + c.queued.Load()
 	}
 	return cost
 }
@@ -210,7 +245,9 @@ type answers conn
 func (a *answers) begin(f frame) error {
 	c := (*conn)(a)
 	switch {
-	case f.Type == http2.FrameRSTStream, f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):
+	case f.Type == http2.FrameRSTStream:
+		c.reset += c.end(f.StreamID)
+	case f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):
 		c.end(f.StreamID)
 	case f.Type == http2.FrameWindowUpdate:
 		c.change(f.StreamID, func(call *call) { call.backlog -= int64(f.increment) })

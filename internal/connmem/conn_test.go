@@ -257,3 +257,37 @@ func TestCallsThatWereCancelledLongAgo(t *testing.T) {
 		})
 	}
 }
+
+// gRPC starts a goroutine for each call, which keeps the call's headers until it has run.
+func TestCallsThatAreCancelledAtOnceAreCounted(t *testing.T) {
+	s, c := watch(newBudget(100*callCost, nil), "", nil, 512)
+	s.bytes.Write(cancelled(1000))
+	if n, err := c.Read(make([]byte, fullWrite)); !s.closed || n > 0 || err == nil {
+		t.Errorf("the connection is closed: %v; gRPC gets %d bytes and %v", s.closed, n, err)
+	}
+}
+
+// observed is a socket that notes what a budget has booked when gRPC's bytes arrive.
+type observed struct {
+	script
+	budget *Budget
+	used   int64
+}
+
+func (o *observed) Write(p []byte) (int, error) {
+	o.used = o.budget.used.Load()
+	return len(p), nil
+}
+
+// A client can also make gRPC reset its calls. Their cost ends only after the write.
+func TestCallsThatTheServerResetsAreCounted(t *testing.T) {
+	o := &observed{budget: newBudget(maxBudget, nil)}
+	o.bytes.WriteString(http2.ClientPreface)
+	o.bytes.Write(calls(1))
+	c := o.budget.Watch(o, o, "")
+	_, _ = c.Read(make([]byte, fullWrite))
+	_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteRSTStream(1, http2.ErrCodeProtocol) }))
+	if after := o.budget.used.Load(); o.used < callCost || after >= callCost {
+		t.Errorf("the call costs %d during the write, and %d after it", o.used, after)
+	}
+}

@@ -101,6 +101,7 @@ func endedLook(ctx context.Context, op string) error {
 // peerAddress. It may be started then, with an empty storage and with the other
 // members in its InitialCluster; it is a learner at first, and the leader lets it
 // vote when it has caught up. Until it is there it counts for nothing.
+// With package embed, an address off the loopback interface needs TLS or Insecure.
 //
 // The name must be one that no member has; to add it once more with the same
 // address is no error. Errors: ErrMemberExists, ErrChangeRefused if the cluster has
@@ -121,6 +122,11 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	}
 	if n.cfg.Transport == nil {
 		return fmt.Errorf("%w: %w: this member was opened without a Transport and reaches nobody", ErrChangeRefused, client.ErrUnavailable)
+	}
+	if limited, ok := n.cfg.Transport.(interface{ BadAddress(string) string }); ok {
+		if why := limited.BadAddress(peerAddress); why != "" {
+			return changeFault(op, "peer_address", peerAddress, why)
+		}
 	}
 	return n.askCurrent(ctx, op, &membership.Request{Change: membership.Change{Kind: membership.Add, Name: name, Address: peerAddress}})
 }

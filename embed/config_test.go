@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certtest"
 )
 
 // faultsOf lists the fields that an error of Open names.
@@ -222,4 +224,26 @@ func FuzzParseCluster(f *testing.F) {
 			t.Fatalf("%q reads as %v, that as %v, %v", text, cluster, again, err)
 		}
 	})
+}
+
+// Members would dial the address in plain text. Whoever answers there could end all of them.
+func TestAddMemberNeedsTLSAsTheConfigurationDoes(t *testing.T) {
+	t.Parallel()
+	const wildcard = "0.0.0.0:1" // it is no loopback address, and a dial stays on this machine
+	for name, test := range map[string]struct {
+		adjust func(*embed.Config)
+		want   error
+	}{
+		"plain":    {nil, client.ErrInvalidArgument},
+		"Insecure": {func(c *embed.Config) { c.Insecure = true }, nil},
+		"TLS":      {func(c *embed.Config) { c.PeerTLS = certtest.NewCA(t, "ca").Mutual(t, "n1") }, nil},
+	} {
+		s := newSite(t, "n1")
+		s.adjust = test.adjust
+		if err := s.start("n1")["n1"].Node().AddMember(t.Context(), "n2", wildcard); !errors.Is(err, test.want) {
+			t.Errorf("%s: got %v, want %v", name, err, test.want)
+		} else if err != nil && !strings.Contains(err.Error(), "without TLS only loopback addresses are allowed") {
+			t.Errorf("%s: %q does not say why", name, err)
+		}
+	}
 }

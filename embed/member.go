@@ -96,6 +96,9 @@ func Open(cfg Config) (*Member, error) {
 	logStart(&cfg, addr)
 	nodeConfig := cfg.node(storage, transport)
 	nodeConfig.Warnings = certs.warnings
+	if cfg.peersNeedTLS() {
+		nodeConfig.Transport = loopbackOnly{transport}
+	}
 	node, err := raftlock.Open(nodeConfig)
 	if err != nil {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
@@ -133,6 +136,17 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, string, erro
 		return nil, "", errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}
 	return transport, addr, nil
+}
+
+// loopbackOnly is the transport of a member that has neither TLS nor Insecure.
+type loopbackOnly struct{ raftlock.Transport }
+
+// BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
+func (loopbackOnly) BadAddress(addr string) string {
+	if isLoopback(addr) {
+		return ""
+	}
+	return "needs PeerTLS: without TLS only loopback addresses are allowed (or set Insecure)"
 }
 
 // closeListeners lets go of what the member had been given, or has opened for

@@ -245,9 +245,10 @@ func (p *Peers) refuseCertificate(theirs *bootstrap.Hello, why error) *bootstrap
 // reply is the answer to a peer's hello, and the error that its refusal says.
 func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	p.learn(theirs)
+	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
 	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)
-	if p.bootstrap.Loading() || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
+	if loading || p.bootstrap.Loading() || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
 		refused = errNotStarted
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 		return answer, refused

@@ -1,7 +1,9 @@
 package peers
 
 import (
+	"errors"
 	"log/slog"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,4 +41,37 @@ func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
 			t.Errorf("the refusal is %+v, although no majority was asked", r)
 		}
 	})
+}
+
+// The founder of a grown cluster restarts, and another cluster dials it by mistake. Until the
+// founder has read its members, its hello says that it is alone. That hello must not end it,
+// even if the members are read while it answers.
+func TestStartingFounderIsNoSecondCluster(t *testing.T) {
+	boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+	founder := storage.Identity{
+		Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
+		Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
+	}
+	grown := &membership.Roster{Index: 9, Members: []membership.Member{
+		{Name: "n1", Node: 1, Incarnation: 1, Voter: true}, {Name: "n2", Node: 2, Incarnation: 2, Voter: true},
+	}}
+	foreign := bootstrap.New(boot, storage.Identity{
+		Name: "n2", ClusterName: "c", ClusterID: 8, Incarnation: 4, Started: true, Joined: true, JoinedAt: 5,
+		Members: map[string]storage.MemberID{"n1": {NodeID: 3, Incarnation: 3}, "n2": {NodeID: 4, Incarnation: 4}},
+	}).Hello("n1", bootstrap.SendsRaft)
+	life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
+	defer life.End(lifetime.ErrClosed)
+	idle := loop.New(loop.Config{Life: life})
+	for range 200 {
+		start := bootstrap.New(boot, founder)
+		p := New(Config{Life: life, Loop: idle, Bootstrap: start, Boot: boot})
+		var reading sync.WaitGroup
+		reading.Go(func() { start.SetMembers(grown) })
+		for i := 0; i < 50 && start.Loading(); i++ {
+			if _, err := p.reply(&foreign); errors.Is(err, bootstrap.ErrSplit) {
+				t.Fatalf("the founder ends: %v", err)
+			}
+		}
+		reading.Wait()
+	}
 }

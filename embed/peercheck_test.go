@@ -3,11 +3,14 @@ package embed_test
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/bootstrap"
+	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/testport"
 )
@@ -86,5 +89,43 @@ func TestRemovedMemberEndsAlsoIfItsNameHasMoved(t *testing.T) {
 	awaitDone(t, old)
 	if err := old.Err(); !errors.Is(err, raftlock.ErrRemoved) {
 		t.Errorf("the old member has ended with %v", err)
+	}
+}
+
+// Any server certificate of the CA can end a cluster of one. At its next start, the member
+// does not know yet which host the certificate of an added member must name. It must not tell
+// its incarnation: with that, the stranger could act as a member.
+func TestStrangerLearnsNothingFromAMemberThatItHasEnded(t *testing.T) {
+	t.Parallel()
+	ca, s := certtest.NewCA(t, "ca"), newSite(t, "n1")
+	s.adjust = func(cfg *embed.Config) { cfg.PeerTLSFiles = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: cfg.Name})) }
+	n1, elsewhere := s.start("n1")["n1"], strings.Replace(testport.Reserve(t), "127.0.0.1", "localhost", 1)
+	eventually(t, "n2 is added", func() bool { return n1.Node().AddMember(t.Context(), "n2", elsewhere) == nil })
+	acquire(t, n1, "a", "c") // the disk now says that the change is committed
+
+	source, err := certs.Open(nil, ca.Files(t, certtest.Leaf{Name: "eve"}), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	eve := peerTransport(t, source)
+	say := func(name, more string) (answer []byte) {
+		if stream, err := eve.Dial(t.Context(), s.addrs["n1"]); err == nil {
+			defer stream.Close()
+			_ = stream.Send(fmt.Appendf(nil, `{"protocol":2,"entries":2,"cluster_name":"raftlock","target":"n1","incarnation":"9",`+
+				`"name":%q,"addresses":{%[1]q:"127.0.0.1:1"}%s}`, name, more))
+			answer, _ = stream.Recv() // it is asked again
+		}
+		return answer
+	}
+	eventually(t, "n1 ends", func() bool {
+		say("eve", `,"cluster_id":"9","members_at":"9","members":{"n1":{"node_id":"8","incarnation":"8"}}`)
+		return isClosed(n1.Done())
+	})
+
+	s.open("n1")
+	var answer []byte
+	eventually(t, "n1 answers", func() bool { answer = say("n2", ""); return answer != nil })
+	if heard, err := bootstrap.DecodeHello(answer); err != nil || heard.Incarnation != 0 || heard.Members != nil {
+		t.Errorf("the stranger has heard %s: %v", answer, err)
 	}
 }

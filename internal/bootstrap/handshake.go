@@ -285,11 +285,13 @@ func (h Hello) Answer(theirs *Hello) (Hello, error) {
 // For returns as much of an answer as the dialer may hear. The numbers of members are for
 // members: a stranger only hears the refusal. A dialer with an incarnation that this member
 // knows is no stranger. It needs the numbers to end its first start: see isServedBy and isVoid.
-// For the same reason, a member that is not Started hides nothing from the names in its
-// InitialCluster. Only of those does it know what their certificates must say.
+// For the same reason, a member in its first start hides nothing from the other names in its
+// InitialCluster. Only of those does it know what their certificates must say. A doubted
+// member is not Started either, but its Initial also has the names that were added.
 func (h Hello) For(theirs *Hello) Hello {
 	known := theirs.Incarnation != 0 && h.Members[theirs.Name].Incarnation == theirs.Incarnation
-	expected := !h.Started && slices.Contains(h.Initial, theirs.Name)
+	firstStart := !h.Started && h.MembersAt <= snapshot.FirstIndex
+	expected := firstStart && theirs.Name != h.Name && slices.Contains(h.Initial, theirs.Name)
 	if h.Refusal != nil && !known && !expected {
 		return Hello{Refusal: h.Refusal}
 	}

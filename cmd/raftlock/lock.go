@@ -388,7 +388,7 @@ func (l *locking) spec(path string, held holding, w *witness, signals, children 
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
-		Grace: l.grace, Guard: l.guard(), Signals: signals, Children: children, Adopt: true,
+		Grace: l.grace, Guard: l.guard(), Signals: signals, FlushSignals: flushSignals, Children: children, Adopt: true,
 		Notice: func(sentence string) { fmt.Fprintln(l.log); l.say("%s", sentence) }, // ^Z stands in its line
 	}
 }

@@ -15,4 +15,6 @@ func letCommandAskForTerminal() {}
 
 func ofChildren() []os.Signal { return nil }
 
+func flushSignals() {}
+
 func interruptJob() {}

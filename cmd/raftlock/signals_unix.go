@@ -57,5 +57,12 @@ func letCommandAskForTerminal() {
 // ofChildren is the signal that a child has ended.
 func ofChildren() []os.Signal { return []os.Signal{unix.SIGCHLD} }
 
+// flushSignals relies on signal.Stop, which returns only when no signal is on its way to a channel.
+func flushSignals() {
+	flush := make(chan os.Signal, 1)
+	signal.Notify(flush, unix.SIGCONT) // it is taken already, so nothing else changes
+	signal.Stop(flush)
+}
+
 // interruptJob sends SIGINT to this process's group.
 func interruptJob() { _ = unix.Kill(0, unix.SIGINT) } // it cannot fail: this process is in the group

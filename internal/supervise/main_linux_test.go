@@ -135,6 +135,11 @@ func work(text string) error {
 		Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr,
 		Name: "jobs", End: Now().Add(j.TTL), Ends: ends, Lost: lost,
 		Grace: j.Grace, Guard: j.Guard, Signals: signals, Children: children, Adopt: true,
+		FlushSignals: func() {
+			flush := make(chan os.Signal, 1)
+			signal.Notify(flush, unix.SIGCONT)
+			signal.Stop(flush)
+		},
 	}
 	if j.Path != "" {
 		spec.Path = j.Path

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"time"
 
@@ -451,10 +450,9 @@ func (s *supervisor) continued(table map[int]process) (over bool) {
 			over = false
 		}
 	}
-	// Stop returns only when no signal is on its way to a channel.
-	flush := make(chan os.Signal, 1)
-	signal.Notify(flush, unix.SIGCONT)
-	signal.Stop(flush)
+	if s.FlushSignals != nil {
+		s.FlushSignals()
+	}
 	for range len(s.Signals) {
 		sig := <-s.Signals
 		s.signal(sig)

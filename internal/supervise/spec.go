@@ -56,6 +56,8 @@ type Spec struct {
 	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
 	// the supervisor's own work needs.
 	Signals <-chan os.Signal
+	// FlushSignals returns when no signal is on its way to Signals. It may be nil.
+	FlushSignals func()
 	// Children gets SIGCHLD. It is apart because there may be so many of these
 	// that they would leave no room for other signals.
 	Children <-chan os.Signal

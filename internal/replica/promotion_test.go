@@ -120,3 +120,40 @@ func TestLongerLogLearnsOfAPromotion(t *testing.T) {
 		})
 	}
 }
+
+// The same, but the one that knows is the old leader, which has lost a write. The new voter still
+// believes in it, and hears it ask for pre-votes. raft may ask once in every election timeout, for ever.
+func TestNewVoterTakesNoPreVoteForASignOfItsLeader(t *testing.T) {
+	l := newHarness(t, 3)
+	old, other, unaware := l.leader(), l.node(2), l.node(3)
+	l.pass(testElection)
+	old.r.proposeChange(&membership.Change{Kind: membership.Demote, Name: "n3", Since: snapshot.FirstIndex, Node: 3}, nil)
+	for range 20 { // the leader promotes it again by itself
+		l.turn(old, 0)
+		unaware.diskHung = unaware.diskHung || !old.r.roster.Find("n3").Voter && old.r.changes.flight != nil
+		l.turn(other, 0)
+		l.turn(unaware, 0)
+	}
+	other.cut, old.diskHung = true, true
+	l.submit(old, acquireOf("a", "me"))
+	l.settle()
+	unaware.refuses = raftpb.MsgApp
+	l.cutPower(unaware)
+	l.pass(testElection / 2)
+	unaware.refuses = 0
+	l.loseWrites(old)
+	unaware.r.InboundUp(old.id, 2, Cargo{Raft: true}, old.newest())
+	if unaware.r.lead != old.id || unaware.r.roster.Find("n3").Voter || !old.r.roster.Find("n3").Voter {
+		t.Fatal("the new voter does not believe in the old leader, or both know the same")
+	}
+	for range 10 {
+		if old.r.lead == 0 {
+			l.campaign(old)
+		}
+		l.pass(testElection)
+	}
+	if !unaware.r.roster.Find("n3").Voter {
+		t.Fatal("the new voter has not learned of its promotion")
+	}
+	l.acquire(l.leader(), "b", "me", time.Hour)
+}

@@ -79,9 +79,10 @@ func (r *Replica) learnCommit(m *raftpb.Message) error {
 }
 
 // hearsLeader reports whether a leader is there to say what is committed. A learner never
-// campaigns, so raft lets it believe in a dead leader for ever.
+// campaigns, so raft lets it believe in a dead leader for ever. Not every message is a sign of
+// a leader: one that has lost its leadership may ask for pre-votes for ever.
 func (r *Replica) hearsLeader(lead uint64) bool {
-	return lead == r.cfg.Self || lead != 0 && r.links.silence(lead, r.ticks) <= r.cfg.ElectionTicks
+	return lead == r.cfg.Self || lead != 0 && r.ticks-r.beat <= r.cfg.ElectionTicks
 }
 
 // holdVoteRequests lets a candidate's requests for votes leave only when its term and its log

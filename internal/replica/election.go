@@ -62,6 +62,15 @@ func (r *Replica) stepDown() {
 	r.dispatch(r.changes.stepDown())
 }
 
+// forgetLostLeader ends a follower's belief in a leader after the longest election timeout. A
+// voter has campaigned by then. A learner never does, and would name that leader for ever.
+func (r *Replica) forgetLostLeader() {
+	if r.lead != 0 && !r.leads() && r.ticks-r.beat > 2*r.cfg.ElectionTicks {
+		_ = r.raw.ForgetLeader() // never fails on a follower
+		r.refresh()
+	}
+}
+
 // campaignFirst spares a new cluster its first election timeout.
 func (r *Replica) campaignFirst() {
 	if !r.cfg.Smallest || r.applied > snapshot.FirstIndex || r.term > 1 || r.lead != 0 || r.role != raft.StateFollower {

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
@@ -79,4 +80,29 @@ func TestLearnerIsNoSuccessorAndIsPromotedWhenItHasTheLog(t *testing.T) {
 	if tend(); n.r.changes.flight == nil && !n.r.roster.Find("n4").Voter {
 		t.Error("a member that has the log is not let vote")
 	}
+}
+
+// The leader loses its majority, and stays connected to a learner. That one never campaigns, and
+// must find out all the same: its health and its answers depend on it.
+func TestLearnerKnowsThatThereIsNoLeader(t *testing.T) {
+	l := harnessWithLearner(t, 3)
+	old, learner := l.node(1), l.node(4)
+	l.elect(old)
+	if l.pass(3 * testElection); learner.r.lead != old.id {
+		t.Fatal("the learner does not know its leader")
+	}
+	l.node(2).cut, l.node(3).cut = true, true
+	l.pass(5 * testElection)
+	if lead := learner.r.Status().Lead; lead != 0 {
+		t.Errorf("the learner says that node %d leads", lead)
+	}
+	c := l.submit(learner, acquireOf("a", "me"))
+	l.pass(HoldLimit + testElection)
+	if rep, _ := repliedTo(c); rep.Failure != failure.NoLeader {
+		t.Errorf("the answer is %+v", rep.Failure)
+	}
+	l.node(2).cut = false
+	l.leader()
+	l.pass(testElection)
+	l.acquire(learner, "a", "me", time.Hour)
 }

@@ -193,6 +193,7 @@ func (r *Replica) Tick(given, done uint64) {
 		r.raw.Tick()
 	}
 	r.refresh()
+	r.forgetLostLeader()
 	if r.leads() && r.ticks-r.beat >= heartbeatTicks(r.cfg.ElectionTicks) {
 		r.beat = r.ticks // raft counts alike
 	}

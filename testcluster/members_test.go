@@ -586,3 +586,36 @@ func TestLateCommandUndoesNothing(t *testing.T) {
 		})
 	}
 }
+
+// A CancelWait is held up on a stream that never breaks, until its leader leads again.
+func TestLateCommandAtALeaderThatLeadsAgain(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		time.Sleep(time.Second)
+		ctx, cl, done := limit(t, time.Minute), c.Node(1).Client(), make(chan error, 1)
+		enqueue := func() error {
+			_, err := cl.EnqueueWaiter(ctx, &client.EnqueueWaiterRequest{LockID: "a", ClientID: "you", Timeout: time.Minute})
+			return err
+		}
+		_, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Minute})
+		if err := errors.Join(err, enqueue()); err != nil {
+			t.Fatal(err)
+		}
+		c.Delay(1, 0, 2*time.Second, 0)
+		go func() {
+			_, err := cl.CancelWait(ctx, &client.CancelWaitRequest{LockID: "a", ClientID: "you"})
+			done <- err
+		}()
+		time.Sleep(time.Millisecond)
+		c.TransferLeadership(2)
+		if err := errors.Join(<-done, enqueue()); err != nil {
+			t.Fatal(err)
+		}
+		c.TransferLeadership(0)
+		c.Heal()
+		time.Sleep(5 * time.Second)
+		if info, err := cl.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"}); err != nil || info.WaiterCount != 1 {
+			t.Errorf("want 1 waiter: %+v, %v", info, err)
+		}
+	})
+}

@@ -45,6 +45,7 @@ type Forward struct {
 
 	Cmd       command.Command     // Call
 	Change    *membership.Request // Change
+	Term      uint64              // Call, Change: the sender's, if the call must not arrive late; else 0
 	How       Departure           // Leave
 	Result    command.Result      // Result
 	Remaining command.Span        // Result: of the grant, by the leader's clock
@@ -65,6 +66,9 @@ func (m *Forward) IsCall() bool { return m.Kind == Call || m.Kind == Change }
 func appendForward(b []byte, m *Forward, v command.Format) []byte {
 	b = codec.PutUint(b, 1, uint64(m.Kind))
 	b = codec.PutUint(b, 2, m.ID)
+	if m.Term != 0 {
+		b = codec.PutUint(b, 8, m.Term) // older members read it as an index, and ignore it
+	}
 	switch m.Kind {
 	case Call:
 		b = codec.PutBytes(b, 3, v.AppendCommand(nil, &m.Cmd))
@@ -127,6 +131,9 @@ func decodeForward(b []byte, v command.Format) (Forward, error) {
 	})
 	if err != nil {
 		return Forward{}, err
+	}
+	if m.IsCall() {
+		m.Term, m.Index = m.Index, 0
 	}
 	return m, m.check()
 }

@@ -21,7 +21,8 @@ import (
 //
 //	1 bytes  a raftpb.Message
 //	2 bytes  a forward:  1 kind  2 id  3 command  4 how  5 result
-//	                     6 remaining  7 timed  8 index  9 now  10 failure
+//	                     6 remaining  7 timed  8 index, or the term of a call
+//	                     9 now  10 failure
 //	                     11 change, or 12 the member that is to lead
 //	         a failure:  1 code  2 message  3 detail (1 key, 2 value)
 //	                     4 again  5 interrupted

@@ -46,6 +46,7 @@ func sampleFrames() map[string]Frame {
 		"read":   one(Forward{Kind: Read, ID: 2}),
 		"change": one(Forward{Kind: Change, ID: 8, Change: &membership.Request{Change: membership.Change{Kind: membership.Remove, Name: "n2", Since: 3}}}),
 		"lead":   one(Forward{Kind: Change, ID: 9, Change: &membership.Request{Transfer: "n2"}}),
+		"term":   one(Forward{Kind: Change, ID: 10, Term: 7, Change: &membership.Request{Transfer: "n2"}}),
 		"leave":  one(Forward{Kind: Leave, ID: 3, How: Disconnected}),
 		"queued": one(Forward{Kind: Queued, ID: 4}),
 		"result": one(Forward{Kind: Result, ID: 5, Result: full, Remaining: 6, Timed: true}),

@@ -21,13 +21,14 @@ func (r *Replica) forwardCalls() {
 		r.dispatch(r.forwards.takeQueued())
 		return
 	}
-	r.dispatch(r.forwards.send(r.lead, r.now, &r.out))
+	r.dispatch(r.forwards.send(r.lead, r.term, r.now, &r.out))
 }
 
 // Receive takes a message about a call. It came from a member, over the stream session, and
 // has waited for this turn since arrived.
 func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forward) {
-	if undoesIfLate(&m) && session != r.links.calls[from].in { // it was held up on a stream that is replaced
+	// Its sender repeats a call when the stream is replaced, or the leader. Older members send no term.
+	if undoesIfLate(&m) && (session != r.links.calls[from].in || m.Term != 0 && m.Term < r.term) {
 		r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})
 		return
 	}

@@ -47,7 +47,7 @@ func (f *forwards) add(c *Call) {
 }
 
 // send puts as many calls into out as the leader has room for.
-func (f *forwards) send(leader uint64, now time.Time, out *Output) (exits []exit) {
+func (f *forwards) send(leader, term uint64, now time.Time, out *Output) (exits []exit) {
 	for lane, queue := range f.queue {
 		taken, sent := 0, &f.sent[lane]
 		for ; taken < len(queue) && sent.calls < maxSentCalls && sent.bytes < maxSentBytes; taken++ {
@@ -63,6 +63,9 @@ func (f *forwards) send(leader uint64, now time.Time, out *Output) (exits []exit
 			m := frame.Forward{Kind: frame.Call, ID: c.id, Cmd: c.Cmd}
 			if c.Change != nil {
 				m = frame.Forward{Kind: frame.Change, ID: c.id, Change: c.Change}
+			}
+			if undoesIfLate(&m) {
+				m.Term = term
 			}
 			out.Forwards = append(out.Forwards, Outgoing{leader, m})
 		}

@@ -127,7 +127,7 @@ func TestForwardsThatAreLost(t *testing.T) {
 	f.add(sent)
 	f.add(queued)
 	var out Output
-	if requireExits(t, f.send(2, begun, &out)); len(out.Forwards) != 2 {
+	if requireExits(t, f.send(2, 1, begun, &out)); len(out.Forwards) != 2 {
 		t.Fatalf("%d calls are sent", len(out.Forwards))
 	}
 	f.queued(queued)

@@ -101,7 +101,7 @@ func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	call.SetTLS(&secured.State)
 	caller := cmp.Or(call.Name(), "with TLS from "+accepted.Host())
 	accepted.Group(caller)
-	return c.memory.Watch(conn, raw, caller), info, nil
+	return c.memory.WatchTLS(conn, raw, caller, &secured.State), info, nil
 }
 
 func (c counting) Clone() credentials.TransportCredentials {

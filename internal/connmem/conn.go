@@ -34,6 +34,7 @@ type conn struct {
 	net.Conn
 	socket io.Closer
 	caller string
+	chain  int64 // the cost of the client's certificates
 	budget *Budget
 	booked atomic.Int64 // in the budget; written under mu
 
@@ -147,7 +148,7 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 
 // cost is what gRPC may keep for the connection. The caller has mu.
 func (c *conn) cost() int64 {
-	cost := c.open + c.fresh + c.reset + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
+	cost := c.chain + c.open + c.fresh + c.reset + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
 	if c.busy.Load() {
 		cost += c.older.Load() + c.queued.Load()
 	}

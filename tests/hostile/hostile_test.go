@@ -3,6 +3,7 @@ package hostile
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -58,11 +59,17 @@ func (m *member) mustHaveClosed(t *testing.T, want bool) {
 
 func openMember(t *testing.T) *member {
 	t.Helper()
+	return openMemberWith(t, nil)
+}
+
+func openMemberWith(t *testing.T, clientTLS *tls.Config) *member {
+	t.Helper()
 	m := new(member)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(4 * budget))
 	var err error
 	m.Member, err = embed.Start(t.Context(), embed.Config{
 		Name: "n1", Standalone: true, DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(m, nil)),
+		ClientTLS: clientTLS,
 	})
 	if err != nil {
 		t.Fatal(err)

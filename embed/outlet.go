@@ -88,7 +88,9 @@ type counting struct {
 }
 
 func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
+	socket := c.memory.Handshake(raw)
+	conn, info, err := c.TransportCredentials.ServerHandshake(socket)
+	socket.End()
 	accepted, limited := raw.(*connlimit.Conn)
 	if err != nil || !limited {
 		return conn, info, err

@@ -29,6 +29,8 @@ type Budget struct {
 	log   *slog.Logger
 	used  atomic.Int64
 
+	handshakes atomic.Int64 // what large handshakes take: up to half of limit, besides used
+
 	unpackers sync.Pool // of *gzip.Reader
 
 	mu     sync.Mutex // comes before the mutex of a conn

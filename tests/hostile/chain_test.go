@@ -68,3 +68,45 @@ func TestJunkInAChainIsCounted(t *testing.T) {
 		m.mustHaveClosed(t, hostile)
 	}
 }
+
+// stalling never sends the end of a large handshake.
+type stalling struct {
+	net.Conn
+	stalled bool
+}
+
+func (s *stalling) Write(p []byte) (int, error) {
+	if s.stalled {
+		return len(p), nil
+	}
+	if s.stalled = len(p) > 10_000; !s.stalled {
+		return s.Conn.Write(p)
+	}
+	_, err := s.Conn.Write(p[:len(p)-1])
+	return len(p), err
+}
+
+// TLS parses a chain before it knows who has sent it.
+func TestLargeHandshakesAreBounded(t *testing.T) {
+	ca := certtest.NewCA(t, "CA")
+	m := openMemberWith(t, ca.Mutual(t, "n1"))
+	usual := ca.Certificate(t, certtest.Leaf{Name: "billing"})
+	large := withJunk(t, usual)
+	for range 2 {
+		if err := greet(dial(t, m), ca, large); err != nil {
+			t.Fatalf("a lone large handshake fails: %v", err)
+		}
+	}
+	for range 4 {
+		socket := &stalling{Conn: dial(t, m)}
+		go func() { _ = greet(socket, ca, large) }() // it ends with its socket
+	}
+	select {
+	case <-m.refused:
+	case <-time.After(20 * time.Second):
+		t.Error("no handshake is refused")
+	}
+	if err := greet(dial(t, m), ca, usual); err != nil {
+		t.Errorf("a usual handshake fails: %v", err)
+	}
+}

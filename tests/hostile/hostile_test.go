@@ -40,12 +40,19 @@ const (
 // member is a member whose clients have the small budget.
 type member struct {
 	*embed.Member
-	closed atomic.Bool // it has logged that it closes connections
+	closed  atomic.Bool   // it has logged that it closes connections
+	refused chan struct{} // has a token when it has logged that it has no room for a handshake
 }
 
 func (m *member) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("take too much memory")) {
 		m.closed.Store(true)
+	}
+	if bytes.Contains(line, []byte("large handshakes")) {
+		select {
+		case m.refused <- struct{}{}:
+		default:
+		}
 	}
 	return len(line), nil
 }
@@ -64,7 +71,7 @@ func openMember(t *testing.T) *member {
 
 func openMemberWith(t *testing.T, clientTLS *tls.Config) *member {
 	t.Helper()
-	m := new(member)
+	m := &member{refused: make(chan struct{}, 1)}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(4 * budget))
 	var err error
 	m.Member, err = embed.Start(t.Context(), embed.Config{

@@ -34,15 +34,22 @@ type linkInfo struct {
 	link *link
 }
 
+// handshakeBytes is what a stranger may send until TLS has checked its certificate. A chain
+// can take 80 times its size when it is parsed.
+const handshakeBytes = 32 << 10
+
 func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
-	if err != nil {
-		return nil, nil, err
-	}
 	accepted, ok := raw.(*link)
 	if !ok {
 		return nil, nil, errForeignConn
 	}
+	allowed := accepted.allowance.Load()
+	accepted.allowance.Store(min(allowed, handshakeBytes))
+	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	accepted.allowance.Store(allowed)
 	return conn, linkInfo{info, accepted}, nil
 }
 

@@ -203,3 +203,23 @@ func TestStrangerCannotMakeALogLineLong(t *testing.T) {
 		t.Errorf("one refusal has put %d bytes into the log", n)
 	}
 }
+
+// TLS parses a chain before it checks it, and that can take 80 times its size.
+func TestLargeHandshakeIsRefused(t *testing.T) {
+	var log lockedBuffer
+	config := certtest.NewCA(t, "test CA").Mutual(t, "member")
+	server, addr := open(t, "", Config{
+		TLS: sourceOf(t, config), UntrustedBytes: 128 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	}, defaultLimits)
+	serve(t, server, echoAll)
+	large := tls.Certificate{PrivateKey: config.Certificates[0].PrivateKey, Certificate: [][]byte{make([]byte, 2*handshakeBytes)}}
+	if conn, err := tls.Dial("tcp", addr, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{alpn},
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &large, nil },
+	}); err == nil {
+		defer conn.Close()
+	}
+	waitUntil(t, "the refusal is logged", func() bool { return log.String() != "" })
+	if !strings.Contains(log.String(), "the peer sent more than") {
+		t.Errorf("the chain was read: %s", log.String())
+	}
+}

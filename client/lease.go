@@ -479,8 +479,9 @@ func renewalDue(left, interval, ttl time.Duration) time.Duration {
 // attemptLimit bounds one renewal: half of what is left, so that another can
 // follow over another connection, and not so little that none can succeed. A grant
 // with little left has a short interval, but its write takes as long as any other.
+// It is never more than what is left: the client divides it among the members.
 func attemptLimit(left, interval, ttl time.Duration) time.Duration {
-	return max(left/2, interval/4, min(left, ttl/12))
+	return min(left, max(left/2, interval/4, ttl/12))
 }
 
 // retryPause is how long to wait after a renewal that failed.

@@ -106,3 +106,34 @@ func TestStopEndsPatientRenewals(t *testing.T) {
 		}
 	})
 }
+
+// A long interval leaves little time for a renewal. A leader that hangs must not get all of it.
+func TestRenewerWithALongIntervalLeavesAHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		f, stop := newFleet(t), make(chan struct{})
+		for _, address := range []string{n1, n2, n3} {
+			f.member(address, grantsAsAsked).leader = n1
+		}
+		c := f.client(silencing(f, stop, n1), n1, n2, n3)
+		err := RunWithLock(t.Context(), c, "l", "me", ttl, ttl*9/10, func(context.Context) error {
+			synctest.Wait() // all are connected
+			close(stop)
+			time.Sleep(2 * ttl)
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// grantsAsAsked is yes with the TTL of the request.
+func grantsAsAsked(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+	if req, ok := req.(*pb.AcquireRequest); ok {
+		answer := granted(req, 7)
+		answer.Lock.Remaining = req.GetTtl()
+		return answer, nil
+	}
+	return yes(ctx, method, req)
+}

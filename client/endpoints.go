@@ -142,33 +142,42 @@ func (p *endpoints) settle(ctx context.Context, list []*endpoint, l lane) {
 }
 
 // rank sorts the list: who is connected before who is not, the leader first
-// among equals, then as configured.
+// among equals, then as configured. Suspects come last and take turns: a call without
+// retries may get no further than the first of them.
 func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 	now := p.since()
-	ranks := make(map[*endpoint]int, len(list))
+	ranks := make(map[*endpoint]standing, len(list))
 	for _, e := range list {
-		rank := 2
+		s := standing{rank: 1}
 		switch e.conn(l).GetState() {
 		case connectivity.Ready:
-			rank = 0
+			s.rank = 0
 		case connectivity.TransientFailure, connectivity.Shutdown:
-			rank = 4
+			s.rank = 2
 		}
 		if e.name != leader {
-			rank++
+			s.follower = 1
 		}
-		if now < e.suspectUntil.Load() {
-			rank += 10
+		if until := e.suspectUntil.Load(); now < until {
+			s.suspectUntil = until
+			s.rank += 10
 		}
 		if now < e.silentUntil.Load() {
-			rank += 10
+			s.rank += 10
 		}
 		if e.alien.Load() {
-			rank += 30
+			s.rank += 30
 		}
-		ranks[e] = rank
+		ranks[e] = s
 	}
-	slices.SortStableFunc(list, func(a, b *endpoint) int { return cmp.Compare(ranks[a], ranks[b]) })
+	slices.SortStableFunc(list, func(a, b *endpoint) int { return ranks[a].compare(ranks[b]) })
+}
+
+// standing is what endpoints are sorted by, field by field. Less comes first.
+type standing struct{ rank, suspectUntil, follower int64 }
+
+func (s standing) compare(other standing) int {
+	return cmp.Or(cmp.Compare(s.rank, other.rank), cmp.Compare(s.suspectUntil, other.suspectUntil), cmp.Compare(s.follower, other.follower))
 }
 
 // hurry has endpoints that are down try again to connect, instead of waiting for

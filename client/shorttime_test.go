@@ -139,3 +139,35 @@ func TestAVeryShortCallDoesNotBringBackASilentLeader(t *testing.T) {
 		}
 	})
 }
+
+// Without retries, a call ends at the first member that keeps it. If all members are suspect,
+// they must take turns, or each renewal goes to the leader that hangs.
+func TestHoldWithoutRetriesLeavesAHungLeaderAmongSuspects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl, write = 3 * time.Second, 10 * time.Millisecond
+		f, stop := newFleet(t), make(chan struct{})
+		for _, address := range []string{n1, n2, n3} {
+			f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				time.Sleep(write)
+				return grantsAsAsked(ctx, method, req)
+			}).leader = n1
+		}
+		c := f.client(func(cfg *Config) {
+			silencing(f, stop, n1)(cfg)
+			fewRetries(0)(cfg)
+		}, n1, n2, n3)
+		err := Do(t.Context(), c, "l", func(context.Context, int64) error {
+			for range 3 { // one for each member
+				if err := renewWithin(t, c, write/2); !is(err, ErrTimeout) {
+					t.Errorf("a short call ended with %v", err)
+				}
+			}
+			close(stop)
+			time.Sleep(2 * ttl)
+			return nil
+		}, WithTTL(ttl), NoWait())
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -52,7 +52,7 @@ func startChild(spec Spec) (*child, error) {
 func (c *child) keep(started chan<- error) {
 	runtime.LockOSThread()
 	defer close(c.events)
-	err := c.cmd.Start()
+	err := c.fork()
 	started <- err
 	if err != nil {
 		return
@@ -73,6 +73,28 @@ func (c *child) keep(started chan<- error) {
 			c.events <- stopSignal(&info)
 		}
 	}
+}
+
+// fork starts the gate. For a moment it is in this process's group, and may get a ^Z. If that
+// stopped it before its exec, Start would never return. So it starts with such signals blocked.
+func (c *child) fork() error {
+	var before unix.Sigset_t
+	if err := unix.PthreadSigmask(unix.SIG_BLOCK, jobStops(), &before); err != nil {
+		return fmt.Errorf("block signals: %w", err)
+	}
+	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil) }() // the same call has just worked
+	if err := c.cmd.Start(); err != nil {
+		return err
+	}
+	_ = unix.Kill(c.cmd.Process.Pid, unix.SIGCONT) // drops a pending stop: this process has got it too
+	return nil
+}
+
+// jobStops are the signals with which a terminal stops a job.
+func jobStops() *unix.Sigset_t {
+	var set unix.Sigset_t
+	set.Val[0] = 1<<(unix.SIGTSTP-1) | 1<<(unix.SIGTTIN-1) | 1<<(unix.SIGTTOU-1)
+	return &set
 }
 
 // cldStopped is CLD_STOPPED, which package unix does not have.

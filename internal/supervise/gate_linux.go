@@ -96,7 +96,10 @@ func passGate(args []string, log io.Writer) int {
 	if n, err := end.Read(word[:]); n == 0 || err != nil {
 		return 1 // the supervisor has gone, or thought better of it
 	}
-	err := unix.Exec(args[1], args[2:], os.Environ())
+	err := unix.PthreadSigmask(unix.SIG_UNBLOCK, jobStops(), nil) // see child.fork
+	if err == nil {
+		err = unix.Exec(args[1], args[2:], os.Environ())
+	}
 	errno, ok := errors.AsType[unix.Errno](err)
 	if !ok {
 		errno = unix.EINVAL

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ func init() { // which runs on the first thread
 	if len(os.Args) > 1 && os.Args[1] == gateMode { // on another thread, as the scheduler sometimes does
 		runtime.LockOSThread()
 		if os.Getenv(stopGateEnv) == "true" {
+			awaitWord()
 			_ = os.WriteFile("gate.tmp", fmt.Append(nil, os.Getpid()), 0o600)
 			_ = os.Rename("gate.tmp", "gate")
 			_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGSTOP)
@@ -54,6 +56,16 @@ func init() { // which runs on the first thread
 		os.Exit(0)
 	}()
 	_, _, _ = unix.Syscall(unix.SYS_EXIT, 0, 0, 0) // the thread, not the process
+}
+
+// awaitWord returns when a gate may go on. The SIGCONT that follows its start has come by then.
+func awaitWord() {
+	fd, _ := strconv.Atoi(os.Args[2])
+	for {
+		if _, _, err := unix.Recvfrom(fd, make([]byte, 1), unix.MSG_PEEK); !errors.Is(err, unix.EINTR) {
+			return
+		}
+	}
 }
 
 // mover is the argument that makes a program which joins its parent's group.

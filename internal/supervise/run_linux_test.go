@@ -338,6 +338,52 @@ func TestStoppedGateIsContinued(t *testing.T) {
 	}
 }
 
+// Just after the fork, the gate is still in the supervisor's group, and gets its signals.
+// It must not stop for them: the SIGCONT for that group would come when it has left.
+func TestStopOfTheJobDuringTheFork(t *testing.T) {
+	t.Parallel()
+	for round := range testsize.Pick(2, 60) { // few rounds hit the moment
+		// In a session of its own, the supervisor does not stop for these. It would pass SIGTSTP on.
+		sig := []unix.Signal{unix.SIGTTIN, unix.SIGTTOU}[round%2]
+		r := start(t, job{Script: "say run", TTL: long, NoTerminal: true})
+		for limit := Now().Add(patience); !r.has("run"); {
+			if Now() > limit {
+				t.Fatalf("%v: the command does not start", sig)
+			}
+			_ = unix.Kill(-r.cmd.Process.Pid, sig) // it may have ended
+		}
+		if o := r.result(); o.Code != 0 || o.Error != "" {
+			t.Errorf("%v: %+v", sig, o)
+		}
+	}
+}
+
+// This is the same promise without a race. The command must not inherit the blocked signals.
+func TestOnlyTheGateBlocksStops(t *testing.T) {
+	t.Parallel()
+	blocked := func(file string) uint64 {
+		status, _ := os.ReadFile(file)
+		_, rest, _ := strings.Cut(string(status), "SigBlk:")
+		var mask uint64
+		if _, err := fmt.Sscanf(rest, "%x", &mask); err != nil {
+			t.Fatalf("%s: %v", file, err)
+		}
+		return mask >> (unix.SIGTSTP - 1) & 0b111 // and SIGTTIN and SIGTTOU
+	}
+	r := start(t, job{Script: "exec cat /proc/self/status >status", TTL: long, StopGate: true, NoTerminal: true})
+	r.hears("gate")
+	gate := r.pidIn("gate")
+	eventually(t, "the gate is stopped", func() bool { return r.child(gate).state == 'T' })
+	if mask := blocked(fmt.Sprintf("/proc/%d/status", gate)); mask != 0b111 {
+		t.Errorf("the gate blocks %03b", mask)
+	}
+	r.kill(unix.SIGCONT)
+	r.result()
+	if mask := blocked(filepath.Join(r.dir, "status")); mask != 0 {
+		t.Errorf("the command blocks %03b", mask)
+	}
+}
+
 // Where /proc tells of others, nobody could say who is left of a command.
 func TestForeignProcessTable(t *testing.T) {
 	t.Parallel()

@@ -181,6 +181,18 @@ func TestLockWithoutShell(t *testing.T) {
 	}
 }
 
+// After ^Z, an inner raftlock stops its script first, and then itself. Without a shell, the
+// outer one continues the script at once. So the inner one may stop after that SIGCONT.
+func TestLockWithoutShellContinuesALateInnerLock(t *testing.T) {
+	t.Parallel()
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c",
+		`kill -TSTP $$; $RAFTLOCK lock b -- sh -c 'kill -STOP $PPID'; exit 5`)
+	p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
+	if code := newTerminal(t).run(p).end(); code != 5 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
 // Somebody at a terminal is told what is waited for.
 func TestLockTellsHolder(t *testing.T) {
 	t.Parallel()

@@ -44,6 +44,7 @@ type supervisor struct {
 	handed bool // the command is to have the terminal when we have it
 	queued bool // the command is stopped because it wants the terminal, and we cannot stop with it
 	asked  bool // we have got a SIGTSTP, and no SIGCONT since
+	undone bool // we have continued the command because we could not stop with it
 
 	// These are set only if the child has stopped before the gate's answer came.
 	opened    <-chan error
@@ -223,6 +224,7 @@ func (s *supervisor) attend() {
 			s.heard(word, ok)
 		case <-ticks:
 			s.offerTerminal()
+			s.continueInner()
 		case <-s.alarm.c:
 		}
 		s.look()
@@ -418,6 +420,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 	if err != nil || orphaned(table) || unnoticed {
 		// Nobody could continue us. A command that wants the terminal would stop again at once.
 		if s.queued = forTerminal; !s.queued {
+			s.undone = true
 			s.resume()
 		}
 		return
@@ -470,6 +473,21 @@ func (s *supervisor) offerTerminal() {
 	} else if s.tty.foreground() != s.child.pid {
 		if by := waitingForTerminal(s.child.pid); by != 0 {
 			s.stopped(by)
+		}
+	}
+}
+
+// continueInner continues an inner supervisor that has stopped later than its script. It
+// has missed our SIGCONT, and no event tells of its stop.
+func (s *supervisor) continueInner() {
+	if !s.undone {
+		return
+	}
+	table, _ := processes() // after an error it is empty, and the next look may succeed
+	for _, p := range table {
+		if p.group == s.family.group && p.state == 'T' && runsThisProgram(p.pid) {
+			s.resume()
+			return
 		}
 	}
 }

@@ -24,6 +24,16 @@ func (f *simFaults) unlucky() bool { return f.breaks > 0 && f.s.one(f.breaks) }
 
 func (f *simFaults) unluckySnapshot() bool { return f.breaks > 0 && f.s.one(3) }
 
+// offerDelay is how long a member takes to sync a snapshot that has come. That may outlast
+// the term of its sender.
+func (f *simFaults) offerDelay() time.Duration {
+	if f.s.calm || !f.s.one(3) {
+		return 0
+	}
+	f.note("late snapshot")
+	return f.s.draw(10 * simElectionTicks * simTick)
+}
+
 func (f *simFaults) begin() {
 	f.blocked = map[[2]int]bool{}
 	f.s.after(f.s.draw(300*time.Millisecond), f.step)

@@ -347,7 +347,7 @@ type simTransfer struct {
 	from, to *simMember
 	message  *raftpb.Message
 	failures int
-	lives    [2]int
+	lives    [2]int // of from and to
 	bytes    []byte
 	over     bool
 }
@@ -355,6 +355,7 @@ type simTransfer struct {
 // sendSnapshot sends a snapshot to a peer on a stream of its own.
 func (m *simMember) sendSnapshot(o replica.SendOrder) {
 	t := &simTransfer{s: m.s, from: m, to: m.s.byNode(o.Message.GetTo()), message: o.Message, failures: o.Failures}
+	t.lives[0] = m.life
 	m.after(2*m.s.delay(), t.begin)
 }
 
@@ -371,6 +372,10 @@ func (t *simTransfer) begin() {
 	}
 	if b.links[a.node] == nil || t.message.GetTerm() < b.r.Status().Term {
 		t.end(errors.New("refused"))
+		return
+	}
+	if b.syncing { // the receiver waits for the end of that one
+		a.after(simTick, t.begin)
 		return
 	}
 	file, err := a.disk.hold.OpenSnapshot(meta.GetIndex())
@@ -390,7 +395,7 @@ func (t *simTransfer) begin() {
 	if old := b.coming; old != nil {
 		old.end(errors.New("in favour of a newer one"))
 	}
-	b.coming, t.lives = t, [2]int{a.life, b.life}
+	b.coming, t.lives[1] = t, b.life
 	b.inOrder(func(r *replica.Replica) error {
 		if meta.GetIndex() <= r.Status().Commit {
 			t.offer(nil)
@@ -431,7 +436,17 @@ func (t *simTransfer) received() {
 		return
 	}
 	s.tally.Installs++
-	b.inOrder(func(*replica.Replica) error { t.offer(state); return nil })
+	b.syncing = true
+	b.after(s.faults.offerDelay(), func() {
+		b.inOrder(func(r *replica.Replica) error {
+			if st := r.Status(); t.message.GetTerm() < st.Term && st.Lead != 0 && !st.Leads() {
+				s.faults.note("snapshot of an earlier term")
+			}
+			b.syncing = false
+			t.offer(state)
+			return nil
+		})
+	})
 }
 
 // offer gives the message to raft, in the loop of the receiver.
@@ -458,6 +473,9 @@ func (t *simTransfer) end(err error) {
 	if err != nil {
 		t.s.tally.Faults["broken snapshot"]++
 		pause = 2 * simElectionTicks * simTick << min(t.failures, 4)
+	}
+	if a.life != t.lives[0] {
+		return // it was started again, and knows nothing of this transfer
 	}
 	a.after(t.s.delay(), func() { a.request(func(r *replica.Replica) { r.SnapshotSent(to, err) }) })
 	a.after(t.s.delay()+pause, func() { a.request(func(r *replica.Replica) { r.ReportSnapshot(to, err) }) })

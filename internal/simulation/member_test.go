@@ -55,6 +55,7 @@ type simMember struct {
 	applies  []*raftpb.Message // one entry each
 	open     []*simCall
 	coming   *simTransfer // the snapshot that is coming
+	syncing  bool         // it has come, and is not offered to raft yet
 }
 
 func (m *simMember) String() string {
@@ -200,7 +201,7 @@ func (m *simMember) start(id storage.Identity, found *bootstrap.Recovered) {
 	m.r, m.alive, m.stopped = r, true, false
 	m.known, m.links, m.late = nil, map[uint64]*simLink{}, nil
 	m.ticks = replica.NewTicker(simTick, m.local())
-	m.turnDue, m.compared = false, 0
+	m.turnDue, m.compared, m.syncing = false, 0, false
 	m.calls, m.answers, m.frames, m.requests, m.applies, m.open = nil, nil, nil, nil, nil, nil
 	m.disk.begin(m)
 }

@@ -8,5 +8,6 @@
 //
 // The estimate knows two things about gRPC: how it pools buffers, and that it writes
 // less than a full buffer only if it has nothing more to write. TestHostileClients
-// compares the estimate with the real heap.
+// compares the estimate with the real heap. Other attacks have taken up to 20 times a
+// budget of 4 MiB. What every connection needs is not counted: package connlimit bounds that.
 package connmem

@@ -41,6 +41,11 @@
 // new end and has lost its parent is found only by its group. That fails if the group is
 // a daemon's, or was made after the last new end.
 //
+// At a terminal, a command that reads can stall with its lock: inside unshare --pid, or in
+// $(...) while another command has the terminal. A pager in the same pipeline can stop the
+// supervisor, and so can SIGTSTP and SIGCONT within a millisecond. A watchdog that was paused
+// for a TTL ends the command, although the lock was renewed.
+//
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns
 // ErrUnsupported. With Spec.Adopt it changes one attribute of the process.

@@ -93,6 +93,9 @@
 // else is refused with raftlock.ErrCorrupt, or raftlock.ErrUnknownFormat if only
 // a newer version can have written it, and nothing is changed.
 //
+// One torn write is refused, too: if a client's metadata looks like records, and the sector
+// with the entry's length is lost. Then the member must be replaced.
+//
 // A snapshot's record is a write of its own and durable before the next one, as
 // entries with their state are, so that a record behind it is such a later write.
 //

@@ -69,3 +69,35 @@ func TestLateFounderWhoseOthersWereAllRemoved(t *testing.T) {
 		becomesReady(t, c.Node(2))
 	})
 }
+
+// One member crashes in the last step of the first start, so no leader gets a stream to
+// it. A removal must still take two steps. Otherwise a power cut takes it back, and the members
+// that stay wait for the vote of one that has gone.
+func TestPowerCutAfterARemovalWhileAFounderNeverRan(t *testing.T) {
+	bubble(t, 4, func(t *testing.T, c *testcluster.Cluster) {
+		const gone, never = 2, 3
+		for i := range 4 {
+			c.Crash(i)
+			c.Unstart(i)
+		}
+		c.Delay(never, testcluster.Everyone, 100*time.Millisecond, 0)
+		for i := range 4 {
+			c.Restart(i)
+		}
+		time.Sleep(250 * time.Millisecond) // it has answered all, and still asks them in turn
+		c.Crash(never)
+		c.TransferLeadership(0)
+		for i := range 3 {
+			c.DelayDisk(i, 20*time.Millisecond, 0)
+		}
+		if err := c.Node(0).RemoveMember(limit(t, time.Minute), name(gone)); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 3 {
+			c.Crash(i)
+		}
+		c.Restart(0)
+		c.Restart(1)
+		becomesReady(t, c.Node(0))
+	})
+}

@@ -40,11 +40,11 @@ type Bootstrap struct {
 	mu struct {
 		sync.Mutex
 		identity storage.Identity
-		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
-		told     map[string]string  // peer addresses, as other members have told them
-		said     map[uint64]string  // by node: the peer address that a member has told of itself
-		empty    map[string]bool    // initial members that had no cluster when last heard
-		servedIn uint64             // the cluster id with which a started peer has dialed, see NoteStarted
+		roster   *membership.Roster   // who belongs to the cluster by now; nil before the member runs
+		told     map[string]string    // peer addresses, as other members have told them
+		said     map[uint64]string    // by node: the peer address that a member has told of itself
+		heard    map[string]lastHello // by the name of an initial member
+		servedIn uint64               // the cluster id with which a started peer has dialed, see NoteStarted
 	}
 }
 

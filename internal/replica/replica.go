@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -28,6 +29,9 @@ type Config struct {
 	Table  fsm.Machine         // an empty table, used if state is nil
 	State  *fsm.Loaded         // the snapshot that log begins after; nil if there is none
 	Roster *membership.Roster  // the members when log begins
+	// Met is what the members read that were met before raft runs, by node. Without it, one
+	// that crashes at the end of the first start would keep the log in the oldest format.
+	Met map[uint64]command.Format
 
 	Tick           time.Duration
 	ElectionTicks  int
@@ -134,6 +138,7 @@ func New(cfg Config) (*Replica, error) {
 		notices:   newCommitNotices(),
 	}
 	r.cfg.Table, r.cfg.State = nil, nil // a table that is replaced must not stay in memory
+	maps.Copy(r.formats.announced, cfg.Met)
 	if cfg.State != nil {
 		r.restore(cfg.State)
 	}

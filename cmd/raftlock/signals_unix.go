@@ -5,10 +5,10 @@ package main
 import (
 	"os"
 	"os/signal"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftlock/raftlock/internal/supervise"
 )
 
 // endings are the signals that end the wait for a lock. Once there is a command
@@ -20,27 +20,17 @@ func endings() []os.Signal {
 // passedOn are the other signals that the supervisor of a command takes.
 func passedOn() []os.Signal {
 	signals := []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGWINCH, unix.SIGCONT}
-	if ignored(unix.SIGTSTP) { // as in bash's $(...), where nobody would continue a stopped process
+	if supervise.Ignores(os.Getpid(), unix.SIGTSTP) { // as in bash's $(...), where nobody would continue a stopped process
 		return signals
 	}
 	return append(signals, unix.SIGTSTP)
-}
-
-// ignored reports whether this process ignores a signal of job control. signal.Ignored
-// does not know that of inherited ones. Without /proc, the answer is false.
-func ignored(sig unix.Signal) bool {
-	status, _ := os.ReadFile("/proc/self/status")
-	_, rest, _ := strings.Cut(string(status), "\nSigIgn:\t")
-	mask, _, _ := strings.Cut(rest, "\n")
-	low, _ := strconv.ParseUint(mask[max(0, len(mask)-8):], 16, 32) // signals 1 to 32
-	return low&(1<<(sig-1)) != 0
 }
 
 // letCommandAskForTerminal keeps a command from inheriting an ignored SIGTTIN, as in bash's
 // $(...). The command starts in the background. It asks for the terminal by stopping at
 // that signal. If it ignores the signal, its reads fail.
 func letCommandAskForTerminal() {
-	if !ignored(unix.SIGTTIN) {
+	if !supervise.Ignores(os.Getpid(), unix.SIGTTIN) {
 		return
 	}
 	tty, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_CLOEXEC, 0)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"syscall"
 )
 
 // Supported says whether Run can work here.
@@ -16,6 +17,9 @@ func Now() Instant { return math.MaxInt64 }
 
 // Run returns ErrUnsupported.
 func Run(Spec) (Result, error) { return Result{}, ErrUnsupported }
+
+// Ignores is always false: nobody can tell here.
+func Ignores(int, syscall.Signal) bool { return false }
 
 func deaf() []os.Signal { return nil }
 

@@ -416,7 +416,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 	if foreground == s.child.pid && s.tty.give(s.tty.own) != nil {
 		return
 	}
-	unnoticed := !forTerminal && ignores(os.Getpid(), unix.SIGTSTP) // as in bash's $(...)
+	unnoticed := !forTerminal && Ignores(os.Getpid(), unix.SIGTSTP) // as in bash's $(...)
 	if err != nil || orphaned(table) || unnoticed {
 		// Nobody could continue us. A command that wants the terminal would stop again at once.
 		if s.queued = forTerminal; !s.queued {

@@ -45,11 +45,12 @@ func (t *terminal) ours(in, out *os.File) bool {
 // startedByShell reports whether this process leads a job of an interactive shell. Such a
 // shell ignores SIGTTOU. Other parents make groups too, as an outer supervisor does.
 func (t *terminal) startedByShell() bool {
-	return t.own == os.Getpid() && ignores(os.Getppid(), unix.SIGTTOU)
+	return t.own == os.Getpid() && Ignores(os.Getppid(), unix.SIGTTOU)
 }
 
-// ignores reports whether a process ignores a signal below 32. It is false if nobody can tell.
-func ignores(pid int, sig unix.Signal) bool {
+// Ignores reports whether a process ignores a signal below 32. It is false if nobody can tell.
+// Unlike signal.Ignored, it also knows about inherited signals of job control.
+func Ignores(pid int, sig unix.Signal) bool {
 	const sigignore = 30                                      // counted from the state
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // it may have ended
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])

@@ -69,7 +69,7 @@ func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 	ctx, cancel := context.WithCancel(o.ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = stream.Close() })()
-	patience := p.life.Clock.AfterFunc(snapshotPatience, cancel)
+	patience := p.life.Clock.AfterFunc(replica.TransferPatience, cancel)
 	defer patience.Stop()
 	b, err := stream.Recv()
 	if err != nil {
@@ -89,7 +89,7 @@ func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 		return err
 	}
 	defer p.incoming.release()
-	receiver := &snapshotReceiver{stream: stream, offer: &offer, progress: func() { patience.Reset(snapshotPatience) }}
+	receiver := &snapshotReceiver{stream: stream, offer: &offer, progress: func() { patience.Reset(replica.TransferPatience) }}
 	err = p.takeOffer(receiver)
 	receiver.end(err)
 	if err != nil {

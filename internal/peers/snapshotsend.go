@@ -37,8 +37,6 @@ const (
 	snapshotChunk  = 256 << 10
 	snapshotWindow = 16 // chunks that may be unanswered
 
-	// snapshotPatience is how long a transfer may be without progress.
-	snapshotPatience = replica.TransferPatience
 	// resendPause is how many election time-outs pass before a peer is offered a
 	// snapshot again after a failure; twice as many after each further one, and
 	// no longer than maxResendPause.
@@ -120,10 +118,10 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 	defer func() { _ = stream.Close() }() // it has no more to say
 	defer context.AfterFunc(ctx, func() { _ = stream.Close() })()
 	send := &snapshotSender{stream: stream}
-	patience := p.life.Clock.AfterFunc(snapshotPatience, func() { _ = stream.Close() })
+	patience := p.life.Clock.AfterFunc(replica.TransferPatience, func() { _ = stream.Close() })
 	defer patience.Stop()
 	send.progress = func() {
-		patience.Reset(snapshotPatience)
+		patience.Reset(replica.TransferPatience)
 		p.loop.Do(func(r *replica.Replica) { r.SnapshotMoved(o.Message.GetTo()) })
 	}
 	b, err := o.Encode()

@@ -8,11 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
-
-	"github.com/raftlock/raftlock/pb"
 )
 
 // outage is a time in which the network drops all packets, and says nothing.
@@ -50,26 +46,13 @@ func behind(t *testing.T, o outage, write time.Duration, addresses []string) *re
 	f := newFleet(t)
 	for _, address := range addresses {
 		f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			switch req := req.(type) {
-			case *pb.AcquireRequest:
-				answer := granted(req, 7)
-				answer.Lock.Remaining = req.GetTtl()
-				return answer, nil
-			case *pb.RenewRequest:
+			if method == "Renew" {
 				time.Sleep(write)
 			}
-			return yes(ctx, method, req)
+			return grantsAsAsked(ctx, method, req)
 		})
 	}
-	return f.client(func(cfg *Config) {
-		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
-			conn, err := f.dial(ctx, to)
-			if err != nil {
-				return nil, err
-			}
-			return resending{conn, o}, nil
-		})}
-	}, addresses...)
+	return f.client(f.wrapping(func(conn net.Conn, _ string) net.Conn { return resending{conn, o} }), addresses...)
 }
 
 // The promise of WithTTL. The TTLs with a fraction are the worst: a quarter of each ends
@@ -126,9 +109,7 @@ func TestHolderWithSlowWritesOutlastsAnElection(t *testing.T) {
 		var hanging atomic.Int32
 		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
 			if method == "Acquire" {
-				answer := granted(req.(*pb.AcquireRequest), 7)
-				answer.Lock.Remaining = durationpb.New(ttl)
-				return answer, nil
+				return grantsAsAsked(ctx, method, req)
 			}
 			hanging.Add(1)
 			defer hanging.Add(-1)

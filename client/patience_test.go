@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/pb"
 )
@@ -26,22 +25,17 @@ func electing(t *testing.T, then script) (c *remote, waiting *atomic.Int32) {
 	f, elected, waiting := newFleet(t), time.Now().Add(slowElection), new(atomic.Int32)
 	for _, address := range []string{n1, n2, n3} {
 		f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			switch req := req.(type) {
-			case *pb.AcquireRequest:
-				answer := granted(req, 7)
-				answer.Lock.Remaining = durationpb.New(slowTTL)
-				return answer, nil
-			case *pb.RenewRequest:
-				waiting.Add(1)
-				defer waiting.Add(-1)
-				select {
-				case <-time.After(max(time.Until(elected), 0) + slowWrite):
-					return then(ctx, method, req)
-				case <-ctx.Done():
-					return nil, ctx.Err()
-				}
+			if method != "Renew" {
+				return grantsAsAsked(ctx, method, req)
 			}
-			return yes(ctx, method, req)
+			waiting.Add(1)
+			defer waiting.Add(-1)
+			select {
+			case <-time.After(max(time.Until(elected), 0) + slowWrite):
+				return then(ctx, method, req)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
 		})
 	}
 	return f.client(nil, n1, n2, n3), waiting

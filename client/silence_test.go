@@ -21,13 +21,23 @@ import (
 
 // silencing has the connections to some addresses fall silent once stop is closed.
 func silencing(f *fleet, stop chan struct{}, addresses ...string) func(*Config) {
+	return f.wrapping(func(conn net.Conn, to string) net.Conn {
+		if !slices.Contains(addresses, to) {
+			return conn
+		}
+		return &frozen{Conn: conn, stop: stop, end: make(chan struct{})}
+	})
+}
+
+// wrapping has a client pass each new connection through wrap.
+func (f *fleet) wrapping(wrap func(conn net.Conn, to string) net.Conn) func(*Config) {
 	return func(cfg *Config) {
 		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
 			conn, err := f.dial(ctx, to)
-			if err != nil || !slices.Contains(addresses, to) {
-				return conn, err
+			if err != nil {
+				return nil, err
 			}
-			return &frozen{Conn: conn, stop: stop, end: make(chan struct{})}, nil
+			return wrap(conn, to), nil
 		})}
 	}
 }
@@ -280,15 +290,7 @@ func listOverSlowLinks(t *testing.T, req *GetLocksRequest) {
 		for address := range links {
 			f.member(address, func(context.Context, string, proto.Message) (proto.Message, error) { return page, nil })
 		}
-		c := f.client(func(cfg *Config) {
-			cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
-				conn, err := f.dial(ctx, to)
-				if err != nil {
-					return nil, err
-				}
-				return links[to].carry(conn), nil
-			})}
-		}, n1, n2)
+		c := f.client(f.wrapping(func(conn net.Conn, to string) net.Conn { return links[to].carry(conn) }), n1, n2)
 		begun := time.Now()
 		if _, err := c.GetLocks(t.Context(), req); err != nil {
 			t.Errorf("after %v: %v", time.Since(begun), err)

@@ -40,16 +40,15 @@ func watch(budget *Budget, caller string, b []byte, piece int) (*script, net.Con
 
 // calls are n calls, each with a request and a half.
 func calls(n int) []byte {
-	var b bytes.Buffer
-	f := http2.NewFramer(&b, nil)
-	for i := range n {
-		id := uint32(2*i + 1)
-		_ = f.WriteHeaders(http2.HeadersFrameParam{
-			StreamID: id, BlockFragment: []byte{0x83}, EndHeaders: true, PadLength: 7, Priority: http2.PriorityParam{Weight: 1},
-		})
-		_ = f.WriteDataPadded(id, false, []byte{0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 2, 'b'}, make([]byte, 9))
-	}
-	return b.Bytes()
+	return written(func(f *http2.Framer) {
+		for i := range n {
+			id := uint32(2*i + 1)
+			_ = f.WriteHeaders(http2.HeadersFrameParam{
+				StreamID: id, BlockFragment: []byte{0x83}, EndHeaders: true, PadLength: 7, Priority: http2.PriorityParam{Weight: 1},
+			})
+			_ = f.WriteDataPadded(id, false, []byte{0, 0, 0, 0, 1, 'a', 0, 0, 0, 0, 2, 'b'}, make([]byte, 9))
+		}
+	})
 }
 
 // The caller who takes most loses connections, although another has the largest one.

@@ -163,10 +163,7 @@ func TestSnapshotThatHangsDoesNotKeepALeader(t *testing.T) {
 		c.disks[behind].writesHang.Store(true)
 		c.network.Rejoin(behind)
 		time.Sleep(2 * time.Second)
-		for _, far := range c.names[3:] {
-			c.network.Cut(leader, far)
-			c.network.Cut(far, leader)
-		}
+		c.cutOff(leader, c.names[3:], nil)
 		c.requireServes(t, healthy, 35*time.Second)
 	})
 }
@@ -182,12 +179,7 @@ func TestLeaderWithoutASnapshotAndASuccessorStepsDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		c.network.Rejoin(behind[0])
-		c.network.Rejoin(behind[1])
-		for _, far := range c.names[3:] {
-			c.network.Cut(leader, far)
-			c.network.Cut(far, leader)
-		}
+		c.cutOff(leader, c.names[3:], behind)
 		c.requireServes(t, c.names[3], 5*time.Minute) // it may win an election again
 	})
 }

@@ -56,7 +56,7 @@ func greet(socket net.Conn, ca *certtest.CA, chain tls.Certificate) error {
 // TLS keeps all certificates that a client has sent, also those that prove nothing.
 func TestJunkInAChainIsCounted(t *testing.T) {
 	ca := certtest.NewCA(t, "CA")
-	m := openMemberWith(t, ca.Mutual(t, "n1"))
+	m := openMember(t, ca.Mutual(t, "n1"))
 	chain := ca.ViaIntermediate(t, certtest.Leaf{Name: "billing"}, true)
 	for _, hostile := range []bool{false, true} {
 		if hostile {
@@ -89,7 +89,7 @@ func (s *stalling) Write(p []byte) (int, error) {
 // TLS parses a chain before it knows who has sent it.
 func TestLargeHandshakesAreBounded(t *testing.T) {
 	ca := certtest.NewCA(t, "CA")
-	m := openMemberWith(t, ca.Mutual(t, "n1"))
+	m := openMember(t, ca.Mutual(t, "n1"))
 	usual := ca.Certificate(t, certtest.Leaf{Name: "billing"})
 	large := withJunk(t, usual)
 	for range 2 {

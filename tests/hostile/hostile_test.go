@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -64,12 +63,7 @@ func (m *member) mustHaveClosed(t *testing.T, want bool) {
 	}
 }
 
-func openMember(t *testing.T) *member {
-	t.Helper()
-	return openMemberWith(t, nil)
-}
-
-func openMemberWith(t *testing.T, clientTLS *tls.Config) *member {
+func openMember(t *testing.T, clientTLS *tls.Config) *member {
 	t.Helper()
 	m := &member{refused: make(chan struct{}, 1)}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(4 * budget))
@@ -88,22 +82,16 @@ func openMemberWith(t *testing.T, clientTLS *tls.Config) *member {
 // attacker speaks HTTP/2 by hand. It ignores errors: its connection is meant to be closed.
 type attacker struct {
 	*http2.Framer
-	conn   net.Conn
 	block  bytes.Buffer
 	fields *hpack.Encoder
 	stream uint32
 }
 
 // connect never lets the server send a message.
-func connect(t *testing.T, addr string) *attacker {
+func connect(t *testing.T, m *member) *attacker {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
-	a := &attacker{Framer: http2.NewFramer(conn, conn), conn: conn, stream: ^uint32(0)}
+	conn := dial(t, m)
+	a := &attacker{Framer: http2.NewFramer(conn, conn), stream: ^uint32(0)}
 	a.fields = hpack.NewEncoder(&a.block)
 	_, _ = io.WriteString(conn, http2.ClientPreface)
 	_ = a.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
@@ -190,9 +178,9 @@ func TestHostileClients(t *testing.T) {
 		"requests that nobody takes": {2, func(a *attacker) { a.call(reflection); a.send(bytes.Repeat(describe, 8000), 16<<10) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := openMember(t)
+			m := openMember(t, nil)
 			before, most := inUse(), int64(0)
-			for a := connect(t, m.ClientAddr()); a.settle(); {
+			for a := connect(t, m); a.settle(); {
 				if most = max(most, inUse()-before); most > worst*budget {
 					t.Fatalf("the attack has taken %d MiB, and goes on", most>>20)
 				}
@@ -209,8 +197,8 @@ func TestHostileClients(t *testing.T) {
 // A client that does not read blocks gRPC's writer. Answers then wait in the writer's
 // queue, also those of calls that are cancelled.
 func TestClientThatBlocksTheWriter(t *testing.T) {
-	m := openMember(t)
-	a := connect(t, m.ClientAddr())
+	m := openMember(t, nil)
+	a := connect(t, m)
 	for range 10_000 {
 		a.call("/" + strings.Repeat("#", 10_000) + "/Method") // the error repeats it
 		if a.stream > 100 && a.WriteRSTStream(a.stream-100, http2.ErrCodeCancel) != nil {
@@ -222,7 +210,7 @@ func TestClientThatBlocksTheWriter(t *testing.T) {
 
 // What has been answered costs nothing: a client can send many times the budget.
 func TestHonestClientKeepsItsConnection(t *testing.T) {
-	m := openMember(t)
+	m := openMember(t, nil)
 	metadata := map[string]string{}
 	for i := range 32 {
 		metadata[fmt.Sprint(i)] = strings.Repeat("x", 256)

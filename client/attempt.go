@@ -31,7 +31,7 @@ type exchange struct {
 	lock, owner string
 	streamed    *streamed
 
-	// only is the one endpoint that each pass begins with; nil for all, in their order.
+	// only is the endpoint of a patient renewal: each pass begins with it alone. Otherwise it is nil.
 	only *endpoint
 
 	// ask makes the message of an attempt; left is what is left of the wait.

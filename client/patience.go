@@ -25,7 +25,7 @@ func noteTimeout(ctx context.Context, e *endpoint, f *failure) {
 	}
 }
 
-// patientRenewals are those of one holder. The zero value is ready.
+// patientRenewals are the patient renewals of one holder. The zero value is ready.
 type patientRenewals struct {
 	mu      sync.Mutex
 	cancels map[*endpoint]context.CancelFunc
@@ -60,7 +60,7 @@ func (p *patientRenewals) start(life context.Context, e *endpoint, renew func(co
 	})
 }
 
-// end cancels those that are under way. It does not wait.
+// end cancels the patient renewals that are under way. It does not wait.
 func (p *patientRenewals) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

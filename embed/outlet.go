@@ -80,8 +80,8 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 	return o
 }
 
-// counting finds out whose a connection is, once its handshake is done. So a flood of
-// connections, or of calls, displaces only its own.
+// counting assigns each connection to its caller after the handshake. So a caller that floods
+// the member with connections or calls loses only its own connections.
 type counting struct {
 	credentials.TransportCredentials
 	memory *connmem.Budget

@@ -547,7 +547,7 @@ func TestLearnerWhoseDiskHangsGetsNoVote(t *testing.T) {
 	})
 }
 
-// The same for a command: it must not undo what its caller has done after the repeat.
+// A command that arrives long after its repeat must not undo what its caller has done since.
 func TestLateCommandUndoesNothing(t *testing.T) {
 	enqueue := func(ctx context.Context, cl client.Client) error {
 		_, err := cl.EnqueueWaiter(ctx, &client.EnqueueWaiterRequest{LockID: "a", ClientID: "you", Timeout: time.Minute})

@@ -41,7 +41,7 @@ type conn struct {
 	// queued is the cost of cancelled calls, and of frames that belong to no call. gRPC may keep
 	// it in the queue of its writer, which a client blocks by not reading. It counts only
 	// while the writer is busy: an idle one empties its queue without a write.
-	// So while the writer is idle, queued becomes older after catchUp, and ends after another.
+	// While the writer is idle, Read moves queued to older once per catchUp, and drops what was there.
 	queued, older atomic.Int64
 	busy          atomic.Bool
 

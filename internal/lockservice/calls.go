@@ -50,7 +50,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 }
 
 const (
-	// usualWait is the default wait of a cluster, unless its client knows better.
+	// usualWait is the default wait if Config.Client does not tell the cluster's own.
 	usualWait = time.Minute
 	// inTime is how long before the deadline of a call its wait ends at least, or a tenth
 	// of what is left: the answer has to arrive.

@@ -54,7 +54,7 @@ func (d *directory) addedSinceStart(m *membership.Member) bool {
 
 // cameBackUnseen reports whether a name was added again while this member was down or not
 // ready. The configuration may be older or newer than that. So a peer must confirm the address.
-// That peer may be outdated, so it counts less than the member that confirms the configuration.
+// That peer may be outdated. If the member itself confirms the configured address, that wins.
 func (p *Peers) cameBackUnseen(m *membership.Member) bool {
 	if p.cfg.Stored == nil || p.bootstrap.SaidAddress(m.Node) == p.cfg.Boot.InitialCluster[m.Name] {
 		return false

@@ -209,9 +209,10 @@ func (r *Replica) stuckTicks() int {
 	return ticks
 }
 
-// offerIsInVain reports whether it is of no use that a stalled leader hands over. The successor
-// may not catch up, or may have let an offer pass. Or this leader was a successor itself, and
-// has not served: the two would take turns for ever.
+// offerIsInVain reports whether a stalled leader should resign, and not hand over:
+//   - The successor has none of the entries that wait.
+//   - An earlier offer was not taken.
+//   - This leader was a successor itself, and has not served. The two would take turns for ever.
 func (r *Replica) offerIsInVain(to uint64) bool {
 	return r.raw.Status().Progress[to].Match <= r.commit || r.leader.offered ||
 		r.handedTerm == r.term && r.stampTerm != r.term

@@ -237,8 +237,8 @@ func requireRenewed(l *harness, n *testNode, renewal command.Command) {
 	l.t.Error("the renewal is not answered")
 }
 
-// The same at a leader whose disk hangs at the first entry of its term. The others have
-// applied that entry, and count time.
+// A renewal must also count at a leader whose disk hangs at the first entry of its term. The
+// others have applied that entry, and count time.
 func TestRule10RenewalSurvivesALeaderThatNeverServes(t *testing.T) {
 	l := newHarness(t, 5)
 	successor, n := l.leader(), l.node(2)

@@ -27,7 +27,7 @@ func (r *Replica) forwardCalls() {
 // Receive takes a message about a call. It came from a member, over the stream session, and
 // has waited for this turn since arrived.
 func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forward) {
-	// Its sender repeats a call when the stream is replaced, or the leader. Older members send no term.
+	// A call from an old stream or term is late: its sender repeats it. Older members send no term.
 	if undoesIfLate(&m) && (session != r.links.calls[from].in || m.Term != 0 && m.Term < r.term) {
 		r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})
 		return

@@ -260,7 +260,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 			r.refresh()
 		}
 	}
-	if !r.leads() || m.GetType() != raftpb.MsgPreVote { // who asks for votes does not hear this leader
+	if !r.leads() || m.GetType() != raftpb.MsgPreVote { // a member that asks for votes does not hear this leader
 		r.hearFrom(m.GetFrom())
 	}
 	return nil

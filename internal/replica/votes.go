@@ -78,8 +78,8 @@ func (r *Replica) learnCommit(m *raftpb.Message) error {
 	return nil
 }
 
-// hearsLeader reports whether a leader is there to say what is committed. Not every message is
-// a sign of one: a member that has lost the leadership may ask for pre-votes for ever.
+// hearsLeader reports whether a leader is there to say what is committed. It does not use
+// links.silence: a member that has lost the leadership may ask for pre-votes for ever.
 func (r *Replica) hearsLeader(lead uint64) bool {
 	return lead == r.cfg.Self || lead != 0 && r.ticks-r.beat <= r.cfg.ElectionTicks
 }

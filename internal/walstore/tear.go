@@ -42,8 +42,8 @@ func tornAt(buf []byte, off int, crc uint32) bool {
 	return !laterWrite(buf, behind(buf, off), rest[frameSize:])
 }
 
-// behind is where a record can begin after the damaged one at an offset. If that says its
-// length twice, its data is left out: clients choose it, and it may look like records.
+// behind returns where a record can begin after the damaged one at off. If the frame and the body
+// agree on the length, it skips the data. Clients choose that data, and it may look like records.
 func behind(buf []byte, off int) int {
 	start := off + frameSize
 	size, padded, err := readFrame(buf[off:])

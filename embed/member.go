@@ -113,7 +113,8 @@ func Open(cfg Config) (*Member, error) {
 	m.openPage(&cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(node.Done()) })
 	if cfg.ClientListener != nil {
-		m.outlet = openOutlet(&cfg, m.service, certs, m.fail)
+		m.outlet = newOutlet(&cfg, m.service, certs)
+		go m.outlet.serve(m.fail) // last: it may close the member at once
 	}
 	return m, nil
 }

@@ -52,8 +52,8 @@ func listenClient(cfg *Config) error {
 	return nil
 }
 
-// openOutlet begins to serve. fail is called when that ends before close.
-func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, fail func(error)) *outlet {
+// newOutlet makes the server. Call serve next.
+func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *outlet {
 	creds := counting{insecure.NewCredentials(), connmem.New(cfg.Logger)}
 	if certs.client != nil {
 		creds.TransportCredentials = certs.client.Credentials(certs.handshakeFailed)
@@ -70,14 +70,16 @@ func openOutlet(cfg *Config, service *lockservice.Service, certs *certificates, 
 	if certs.client != nil { // without TLS, a flood looks like the idle connections of clients
 		o.listener.GroupByHost()
 	}
-	go func() {
-		err := o.server.Serve(o.listener)
-		close(o.served)
-		if err != nil && !errors.Is(err, grpc.ErrServerStopped) { // close may come before Serve
-			fail(fmt.Errorf("serve clients: %w", err))
-		}
-	}()
 	return o
+}
+
+// serve runs the server. It calls fail if that ends before close.
+func (o *outlet) serve(fail func(error)) {
+	err := o.server.Serve(o.listener)
+	close(o.served)
+	if err != nil && !errors.Is(err, grpc.ErrServerStopped) { // close may come before Serve
+		fail(fmt.Errorf("serve clients: %w", err))
+	}
 }
 
 // counting assigns each connection to its caller after the handshake. So a caller that floods

@@ -1,6 +1,7 @@
 package embed_test
 
 import (
+	"errors"
 	"net"
 	"testing"
 	"time"
@@ -56,5 +57,28 @@ func TestCloseRightAfterOpenIsNoFailure(t *testing.T) {
 		if err := m.Err(); err != nil {
 			t.Fatalf("Err after Close: %v", err)
 		}
+	}
+}
+
+// A listener for clients can fail before Open has returned. The member ends and says why.
+func TestClientListenerThatFailsAtOnce(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := listener.Close(); err != nil {
+		t.Fatal(err)
+	}
+	m, err := embed.Open(embed.Config{Name: "n1", DataDir: testsize.MemoryDir(t), Standalone: true, ClientListener: listener, TickInterval: tick})
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-m.Done()
+	if err := m.Close(); err != nil {
+		t.Error(err)
+	}
+	if err := m.Err(); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("Err: %v, want %v", err, net.ErrClosed)
 	}
 }

@@ -19,7 +19,7 @@ import (
 type sink struct {
 	store *Store
 	mark  mark
-	path  string   // of the file that is written to
+	path  string   // of the file that is written to; "" once it is renamed
 	file  *os.File // nil once it is committed or discarded
 	dirty int      // bytes since the last sync
 }
@@ -131,12 +131,12 @@ func (k *sink) commit(ctx context.Context) error {
 	if err := s.do("rename "+filepath.Base(path), func() error { return os.Rename(k.path, path) }); err != nil {
 		return err
 	}
-	k.path = path
+	k.path = "" // when Discard has the lock, the name may be that of another sink's file
 	if err := s.syncDir(s.snapshotDir()); err != nil {
 		if s.mu.files[k.mark.index].same(k.mark) {
-			k.path = "" // which replaced one that may be needed, and is as good
+			return err // it has replaced one that may be needed, and is as good
 		}
-		return err
+		return errors.Join(err, s.remove(path))
 	}
 	s.mu.files[k.mark.index] = k.mark
 	file := k.file

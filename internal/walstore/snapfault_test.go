@@ -141,3 +141,30 @@ func TestSnapshotDirectoryIsSyncedAfterAFailure(t *testing.T) {
 		t.Error("a snapshot is committed, and the name of its directory was never synced")
 	}
 }
+
+// Two sinks can have the same index. One that has failed must not remove the file of the other.
+func TestFailedSinkLeavesTheFileOfAnother(t *testing.T) {
+	dir, meta := testsize.MemoryDir(t), storagetest.Meta(50, 2)
+	s := storagetest.Started(t, diskAt(dir)).(*Store)
+	failing, err := s.CreateSnapshot(meta)
+	must(t, err)
+	storagetest.WriteSnapshot(t, failing, meta, "state")
+	broken := errors.New("broken")
+	s.fault = func(step string) error {
+		if step == "sync "+snapshotsName {
+			return broken
+		}
+		return nil
+	}
+	if err := failing.(*sink).commit(t.Context()); !errors.Is(err, broken) { // the first half of Commit
+		t.Fatalf("commit: %v, want %v", err, broken)
+	}
+	s.fault = nil
+	storagetest.Commit(t, s, meta, "state")
+	must(t, failing.Discard()) // the second half
+	must(t, s.InstallSnapshot(meta, storagetest.Hard(2, 7, 50)))
+	must(t, s.Close())
+	if found, err := tryLoad(t, dir); err != nil || found.Snapshot.GetIndex() != 50 {
+		t.Errorf("the log stands on snapshot %d, want 50: %v", found.Snapshot.GetIndex(), err)
+	}
+}

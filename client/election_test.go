@@ -82,3 +82,27 @@ func TestSetLeavesNothingBehindAfterAnElection(t *testing.T) {
 		isFree(t, c.Client(), "0")
 	})
 }
+
+// The holder is named just before the deadline. Then the leader's disk is too slow for the release.
+func TestSetIsGivenUpInTimeWithSlowDisks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const wait = 4 * time.Second
+		c := testcluster.New(t, 3, testcluster.WithGRPC())
+		holdForAnHour(t, c)
+		delayDisks := func(d time.Duration) {
+			for i := range 3 {
+				c.DelayDisk(i, d, 0)
+			}
+		}
+		time.AfterFunc(wait-300*time.Millisecond, func() { delayDisks(2 * time.Second) })
+		begun := time.Now()
+		_, err := client.Hold(t.Context(), c.Dial(c.ClientConfig()), "a", client.And("0"), client.WithTTL(time.Hour), client.WithWait(wait))
+		if took := time.Since(begun); took > wait+500*time.Millisecond {
+			t.Errorf("Hold took %v", took)
+		}
+		is(t, "the error", err, client.ErrTimeout, client.ErrLockHeld)
+		delayDisks(0)
+		time.Sleep(5 * time.Second)
+		isFree(t, c.Client(), "0")
+	})
+}

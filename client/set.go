@@ -19,6 +19,7 @@ import (
 // ErrInvalidArgument.
 //
 // The other options apply to each lock. The time of WithWait is for all of them together.
+// After a timeout, Hold waits up to 500 ms more to release those that it got.
 // If one lock is lost, the work's context ends. The others are kept until Release.
 func And(lockIDs ...string) HoldOption {
 	return func(o *holdOptions) { o.and = append(o.and, lockIDs...) }
@@ -75,23 +76,35 @@ func (o *holdOptions) about(lockID string) *holdOptions {
 	return &other
 }
 
+// releaseGrace is how long a wait that has timed out goes on, to see its other locks released.
+const releaseGrace = 500 * time.Millisecond
+
 // giveUp releases a set that is not complete, and returns why it is not.
 func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, err error) error {
-	answered := errors.Is(err, ErrLockHeld) // the cluster has ended the wait, or has just named the holder
-	silent := !errors.Is(err, context.Canceled) && !answered && (mayPass(err) || errors.Is(err, ErrTimeout))
-	for _, l := range set {
-		if loss := l.loss(); loss != nil {
-			silent = silent || errors.Is(loss, errExpired)
-			err = o.about(l.lockID).explain(loss, 0)
-		}
-	}
-	if len(set) > 0 && !silent {
-		_ = afterWork(ctx, set[0].clock, set.release) // what is not released ends with its TTL
+	if len(set) == 0 {
 		return err
 	}
-	for _, l := range set { // the caller does not wait for a cluster that does not answer
+	answered := errors.Is(err, ErrLockHeld) // the cluster has ended the wait, or has just named the holder
+	late := !errors.Is(err, context.Canceled) && (mayPass(err) || errors.Is(err, ErrTimeout))
+	for _, l := range set {
+		if loss := l.loss(); loss != nil {
+			late = late || errors.Is(loss, errExpired)
+			err = o.about(l.lockID).explain(loss, 0)
+		}
 		l.end(errReleased)
-		l.releaseBehind()
+	}
+	releasing, done := context.WithCancel(context.Background())
+	release := func() {
+		defer done()
+		_ = afterWork(ctx, set[0].clock, set.release) // what is not released ends with its TTL
+	}
+	if !late {
+		release()
+		return err
+	}
+	go release()  // the caller does not wait for a cluster that does not answer
+	if answered { // the caller may close its client next
+		pause(releasing, set[0].clock, releaseGrace)
 	}
 	return err
 }

@@ -58,8 +58,11 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 }
 
 // undoesIfLate reports whether a call may undo what its caller has done after its repeat.
+// An Acquire with a request cannot: the table remembers how its repeat has ended.
 func undoesIfLate(m *frame.Forward) bool {
-	return m.Kind == frame.Change || m.Kind == frame.Call && (m.Cmd.Kind == command.Enqueue || m.Cmd.Kind == command.Cancel)
+	kind := m.Cmd.Kind
+	undoes := kind == command.Enqueue || kind == command.Cancel || kind == command.Acquire && m.Cmd.Request == ""
+	return m.Kind == frame.Change || m.Kind == frame.Call && undoes
 }
 
 // admitForwarded submits a call of another member, and reports whether it is still open.

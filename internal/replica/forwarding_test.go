@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
@@ -204,4 +205,32 @@ func fullMetadata() (full command.Metadata) {
 		full = append(full, command.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("v", input.MaxValue)})
 	}
 	return full
+}
+
+// A plain Acquire is held up until its leader leads again. Its repeat is refused meanwhile. The
+// table does not remember a plain call, so the leader must not propose it.
+func TestRefusedPlainAcquireIsNotGrantedLater(t *testing.T) {
+	l := newHarness(t, 3)
+	first, follower := l.leader(), l.node(2)
+	grant := l.acquire(first, "a", "me", time.Hour).Result.Lock
+	try := acquireOf("a", "you")
+	c := l.submit(follower, try)
+	l.turn(follower, 0)
+	late := first.calls
+	first.calls = nil
+	l.elect(l.node(3))
+	if rep, _ := repliedTo(c); len(late) != 1 || rep.Failure != failure.LeaderLost {
+		t.Fatalf("%d calls are held up, and the answer is %+v", len(late), rep.Failure)
+	}
+	try.Attempt++
+	if code := l.do(follower, try).Result.Code; code != pb.ErrorCode_LOCK_HELD {
+		t.Fatalf("the repeat gets %v", code)
+	}
+	l.do(follower, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: grant.Version})
+	l.elect(first)
+	first.calls = late
+	l.settle()
+	if owner := first.owner("a"); owner != "" {
+		t.Errorf("%s holds the lock, although the call was refused", owner)
+	}
 }

@@ -234,3 +234,33 @@ func TestLeadershipDoesNotGoBackAndForth(t *testing.T) {
 		c.requireServes(t, behind[0], 15*time.Minute) // one of the two may win an election again
 	})
 }
+
+// The majority does not need the member that lacks a snapshot. Its own reads do.
+func TestLeaderWithABadDiskDoesNotKeepAMemberBehind(t *testing.T) {
+	for name, fault := range map[string]func(*badFiles){
+		"its disk is full": func(d *badFiles) { d.full.Store(true) },
+		"its reads fail":   func(d *badFiles) { d.readsFail.Store(true) },
+		"its read hangs":   func(d *badFiles) { d.readsHang.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newFiveMembers(t)
+				leader, behind := c.names[0], c.names[1]
+				c.leaveBehind(t, behind)
+				fault(c.disks[leader])
+				if c.disks[leader].full.Load() {
+					if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil { // the last snapshot is of no use now
+						t.Fatal(err)
+					}
+				}
+				c.network.Rejoin(behind)
+				for begun := time.Now(); time.Since(begun) < 3*time.Minute; time.Sleep(time.Second) {
+					if _, err := c.nodes[behind].Members(t.Context()); err == nil {
+						return
+					}
+				}
+				t.Error("a healthy member answers no read")
+			})
+		})
+	}
+}

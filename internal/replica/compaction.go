@@ -97,11 +97,16 @@ func (s *logStore) Snapshot() (*raftpb.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if index := snap.GetMetadata().GetIndex(); index <= max(snapshot.FirstIndex, s.corrupt) || index < s.floor {
+	if s.withholds(snap.GetMetadata().GetIndex()) {
 		s.wanted = true
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return snap, nil
+}
+
+// withholds reports whether the snapshot of an index must not be sent.
+func (s *logStore) withholds(index uint64) bool {
+	return index <= max(snapshot.FirstIndex, s.corrupt) || index < s.floor
 }
 
 // lacks reports whether an entry is cut off, so that a peer needs a snapshot in its place.

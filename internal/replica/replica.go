@@ -211,6 +211,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.retryHeld()
 	r.watchHandOver()
 	r.watchCommits()
+	r.watchOwnSnapshots()
 }
 
 // keepsFromRaft reports whether raft must not get a message. It sends the answer, if one is due.

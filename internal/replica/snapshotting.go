@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
@@ -90,10 +91,47 @@ func (r *Replica) SnapshotSent(to uint64, err error) {
 	index := r.snapshots.sent(to, err != nil && isMember)
 	if errors.Is(err, ErrCorruptSnapshot) {
 		r.log.corrupt = max(r.log.corrupt, index)
+		r.snapshots.unreadable++
+	} else {
+		r.snapshots.unreadable = 0
 	}
 	if err == nil {
 		r.leader.wantStamp() // the peer's cluster time lacks the time of the transfer
 	}
+}
+
+// watchOwnSnapshots hands over if this leader's disk keeps a snapshot from a peer for long. The
+// majority may not need that peer. But it answers no read, and only a leader can help it.
+func (r *Replica) watchOwnSnapshots() {
+	s, patience := &r.snapshots, int(TransferPatience/r.cfg.Tick)
+	if !r.leader.serving() || r.leader.handingOver || !r.failsAPeer(patience) {
+		s.withheld = 0
+		return
+	}
+	if s.withheld++; s.withheld < patience {
+		return
+	}
+	if to := r.successor(); to != 0 && r.raw.Status().Progress[to].Match >= r.commit {
+		r.cfg.Logger.Warn("this leader cannot send a snapshot, and hands over: check its disk")
+		s.withheld = 0
+		r.HandOver()
+	}
+}
+
+// failsAPeer reports whether a peer needs a snapshot that this member cannot write or read. A
+// transfer that waits for its receiver is broken off after patience ticks. One that stands
+// still for longer waits for this member's disk.
+func (r *Replica) failsAPeer(patience int) (fails bool) {
+	s := &r.snapshots
+	r.raw.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if !r.links.active(id, r.ticks) || pr.State != tracker.StateSnapshot && !r.log.lacks(pr.Next) {
+			return
+		}
+		t, underWay := s.sending[id]
+		hasNone := !underWay && r.log.withholds(r.log.snapshot().GetIndex())
+		fails = fails || hasNone || t.stuck(patience) || s.unreadable >= maxFailures
+	})
+	return fails
 }
 
 // ReportSnapshot tells raft how a transfer ended. raft sends that peer nothing until then.

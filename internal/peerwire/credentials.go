@@ -18,14 +18,15 @@ import (
 // which link it came.
 type acceptorCreds struct {
 	credentials.TransportCredentials
+	computing turn
 }
 
 // newAcceptorCreds tells refused why a handshake has failed: gRPC tells nobody.
 func newAcceptorCreds(source *certs.Source, refused func(net.Addr, error)) acceptorCreds {
 	if source == nil {
-		return acceptorCreds{insecure.NewCredentials()}
+		return acceptorCreds{insecure.NewCredentials(), nil}
 	}
-	return acceptorCreds{source.Credentials(refused)}
+	return acceptorCreds{source.Credentials(refused), make(turn, maxComputing)}
 }
 
 // linkInfo is the identity that gRPC attaches to a call, and the link.
@@ -45,7 +46,9 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 	}
 	allowed := accepted.allowance.Load()
 	accepted.allowance.Store(min(allowed, handshakeBytes))
-	conn, info, err := c.TransportCredentials.ServerHandshake(raw)
+	socket := &inTurns{link: accepted, all: c.computing}
+	conn, info, err := c.TransportCredentials.ServerHandshake(socket)
+	socket.end()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -54,7 +57,7 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 }
 
 func (c acceptorCreds) Clone() credentials.TransportCredentials {
-	return acceptorCreds{c.TransportCredentials.Clone()}
+	return acceptorCreds{c.TransportCredentials.Clone(), c.computing}
 }
 
 // Check says what a peer's certificate must name. Without TLS nothing is checked.

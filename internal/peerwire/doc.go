@@ -54,5 +54,6 @@
 // not opened their stream within 10 s, or stay 1 s after its end. Headers above
 // 8 KiB, a second call on a connection, other methods, compression. Proxies
 // from the environment are not used. Who may connect is decided by the TLS
-// config alone; what a peer may say, by the node.
+// config alone; what a peer may say, by the node. TLS computes for one
+// handshake of each host at a time, and for 32 in all.
 package peerwire

@@ -25,6 +25,10 @@ type link struct {
 	forget func(*link)
 	// host is where an accepted link comes from.
 	host string
+	// turn is shared by the handshakes of that host.
+	turn turn
+	// gone is closed with the link.
+	gone chan struct{}
 
 	closeOnce sync.Once
 	// cause is the first error of the network, if any came before Close.
@@ -49,7 +53,7 @@ type link struct {
 }
 
 func newLink(tcp net.Conn, forget func(*link)) *link {
-	return &link{Conn: tcp, tcp: tcp, forget: forget}
+	return &link{Conn: tcp, tcp: tcp, forget: forget, gone: make(chan struct{})}
 }
 
 func (l *link) Read(p []byte) (int, error) {
@@ -127,6 +131,7 @@ func (l *link) Close() error {
 		l.mu.Lock()
 		l.mu.closed = true
 		l.mu.Unlock()
+		close(l.gone)
 		l.expireIn(0)
 		err = l.tcp.Close()
 		l.forget(l)

@@ -1,0 +1,80 @@
+package peerwire
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+)
+
+// pipes is a listener in memory.
+type pipes struct {
+	conns chan net.Conn
+	end   func()
+}
+
+func (l pipes) Accept() (net.Conn, error) {
+	if conn, ok := <-l.conns; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l pipes) Close() error   { l.end(); return nil }
+func (l pipes) Addr() net.Addr { return &net.TCPAddr{} }
+
+type connFrom struct {
+	net.Conn
+	host byte
+}
+
+func (c connFrom) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.host)} }
+
+// A stranger's chain of 3 kB makes TLS check 100 signatures, also after its connection is
+// closed. Hundreds of such handshakes at a time leave no processor time to the member.
+func TestFewHandshakesComputeAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var begun atomic.Int32
+		computed := make(chan struct{})
+		slow := &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			begun.Add(1)
+			<-computed
+			return nil, errors.New("refused")
+		}}
+		conns := make(chan net.Conn)
+		few := defaultLimits
+		few.accepted = 50
+		server, err := newTransport(Config{Listener: pipes{conns, sync.OnceFunc(func() { close(conns) })}, TLS: sourceOf(t, slow)}, few)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		defer close(computed)
+		serve(t, server, echoAll)
+		connect := func(host byte) {
+			near, far := net.Pipe()
+			conns <- connFrom{far, host}
+			config := &tls.Config{ServerName: "member", CurvePreferences: []tls.CurveID{tls.X25519}}
+			go func() { _ = tls.Client(near, config).Handshake() }() // it is refused
+			synctest.Wait()
+		}
+		for range 2 * few.accepted {
+			connect(1)
+		}
+		if n := begun.Load(); n != 1 {
+			t.Fatalf("%d handshakes of one host compute at a time", n)
+		}
+		if connect(2); begun.Load() != 2 {
+			t.Fatal("the handshake of another host has to wait")
+		}
+		for host := range byte(40) {
+			connect(3 + host)
+		}
+		if n := begun.Load(); n > 32 {
+			t.Fatalf("%d handshakes compute at a time", n)
+		}
+	})
+}

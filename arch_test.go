@@ -81,7 +81,7 @@ var arrows = map[string][]string{
 	"history":             {"client", "pb", "internal/clock"},
 
 	"internal/walstore":      {""},
-	"internal/peerwire":      {""},
+	"internal/peerwire":      {"", "internal/connlimit"},
 	"internal/recovery":      {"internal/walstore"},
 	"internal/locate":        {""},
 	"internal/memnet":        {""},

@@ -54,7 +54,7 @@ func listenClient(cfg *Config) error {
 
 // newOutlet makes the server. Call serve next.
 func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *outlet {
-	creds := counting{insecure.NewCredentials(), connmem.New(cfg.Logger)}
+	creds := counting{insecure.NewCredentials(), connmem.New(cfg.Logger), connlimit.NewTurns()}
 	if certs.client != nil {
 		creds.TransportCredentials = certs.client.Credentials(certs.handshakeFailed)
 	}
@@ -87,15 +87,21 @@ func (o *outlet) serve(fail func(error)) {
 type counting struct {
 	credentials.TransportCredentials
 	memory *connmem.Budget
+	turns  *connlimit.Turns
 }
 
 func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	socket := c.memory.Handshake(raw)
+	accepted, limited := raw.(*connlimit.Conn)
+	if !limited {
+		return nil, nil, errors.New("the connection is not from the member's listener")
+	}
+	inTurns := c.turns.Begin(raw, accepted.Gone())
+	socket := c.memory.Handshake(inTurns)
 	conn, info, err := c.TransportCredentials.ServerHandshake(socket)
 	socket.End()
-	accepted, limited := raw.(*connlimit.Conn)
-	if err != nil || !limited {
-		return conn, info, err
+	inTurns.End()
+	if err != nil {
+		return nil, nil, err
 	}
 	secured, ok := info.(credentials.TLSInfo)
 	if !ok { // interceptors see no AuthInfo, as on any server without TLS
@@ -109,7 +115,7 @@ func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 }
 
 func (c counting) Clone() credentials.TransportCredentials {
-	return counting{c.TransportCredentials.Clone(), c.memory}
+	return counting{c.TransportCredentials.Clone(), c.memory, c.turns}
 }
 
 // close ends the server. The service is drained: what still runs are answers on

@@ -22,6 +22,8 @@ type Conn struct {
 	net.Conn
 	listener *Listener
 	claimed  atomic.Bool
+	gone     chan struct{}
+	markGone func()
 
 	// These belong to the listener's mutex.
 	group  string
@@ -111,6 +113,9 @@ func (c *Conn) Claim(count func() (closed func(), ok bool)) bool {
 	return ok
 }
 
+// Gone is closed with the connection.
+func (c *Conn) Gone() <-chan struct{} { return c.gone }
+
 // Close implements net.Conn.
 func (c *Conn) Close() error {
 	c.listener.mu.Lock()
@@ -122,6 +127,7 @@ func (c *Conn) Close() error {
 // forget needs the listener's mutex.
 func (c *Conn) forget() {
 	delete(c.listener.mu.open, c)
+	c.markGone()
 	c.leaveGroup()
 	if c.closed != nil {
 		c.closed()

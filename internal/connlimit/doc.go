@@ -15,5 +15,7 @@
 // An accept that fails, for want of memory for example, does not end the server either:
 // see Retry.
 //
+// Turns bounds the processor time that TLS handshakes can take.
+//
 // The package reads the limit of the process (ulimit -n) and never changes it.
 package connlimit

@@ -77,6 +77,7 @@ func (l *Listener) CloseConns() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for c := range l.mu.open {
+		c.markGone()
 		_ = c.Conn.Close() // its user may have closed it
 	}
 }
@@ -96,7 +97,8 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 	case open >= l.max:
 		l.refuse(accepted, "too many are open: look for clients that open too many", "open_connections", open)
 	default:
-		c := &Conn{Conn: accepted, listener: l}
+		c := &Conn{Conn: accepted, listener: l, gone: make(chan struct{})}
+		c.markGone = sync.OnceFunc(func() { close(c.gone) })
 		l.mu.open[c] = struct{}{}
 		if l.byHost {
 			c.join("from " + c.Host())

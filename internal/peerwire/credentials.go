@@ -12,21 +12,22 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/connlimit"
 )
 
 // acceptorCreds are the accepting end's credentials; they tell the call on
 // which link it came.
 type acceptorCreds struct {
 	credentials.TransportCredentials
-	computing turn
+	turns *connlimit.Turns
 }
 
 // newAcceptorCreds tells refused why a handshake has failed: gRPC tells nobody.
 func newAcceptorCreds(source *certs.Source, refused func(net.Addr, error)) acceptorCreds {
 	if source == nil {
-		return acceptorCreds{insecure.NewCredentials(), nil}
+		return acceptorCreds{insecure.NewCredentials(), connlimit.NewTurns()}
 	}
-	return acceptorCreds{source.Credentials(refused), make(turn, maxComputing)}
+	return acceptorCreds{source.Credentials(refused), connlimit.NewTurns()}
 }
 
 // linkInfo is the identity that gRPC attaches to a call, and the link.
@@ -46,9 +47,9 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 	}
 	allowed := accepted.allowance.Load()
 	accepted.allowance.Store(min(allowed, handshakeBytes))
-	socket := &inTurns{link: accepted, all: c.computing}
+	socket := c.turns.Begin(accepted, accepted.gone)
 	conn, info, err := c.TransportCredentials.ServerHandshake(socket)
-	socket.end()
+	socket.End()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -57,7 +58,7 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 }
 
 func (c acceptorCreds) Clone() credentials.TransportCredentials {
-	return acceptorCreds{c.TransportCredentials.Clone(), c.computing}
+	return acceptorCreds{c.TransportCredentials.Clone(), c.turns}
 }
 
 // Check says what a peer's certificate must name. Without TLS nothing is checked.

@@ -25,8 +25,6 @@ type link struct {
 	forget func(*link)
 	// host is where an accepted link comes from.
 	host string
-	// turn is shared by the handshakes of that host.
-	turn turn
 	// gone is closed with the link.
 	gone chan struct{}
 

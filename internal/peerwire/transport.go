@@ -273,7 +273,6 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 	t.mu.links[link] = accepted
 	if accepted {
 		link.host, _, _ = net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
-		link.turn = turnOf(link.host, t.mu.strangers)
 		link.allowance.Store(t.limits.untrusted)
 		t.mu.accepted++
 		t.mu.strangers = append(t.mu.strangers, link)

@@ -1,0 +1,118 @@
+package connlimit
+
+import (
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+const (
+	// maxComputing is how many handshakes may compute at a time, each of another host.
+	maxComputing = 32
+	// maxQueueing is how long a handshake waits for a turn. By then its time is over anyway.
+	maxQueueing = 10 * time.Second
+)
+
+// Turns lets TLS compute for only one handshake of each host at a time.
+//
+// A stranger's chain of 3 kB can make TLS check 100 signatures, which takes over 100 ms.
+// Closing the connection does not stop that. Without turns, such handshakes pile up and starve the member.
+type Turns struct {
+	all chan struct{} // has a token for each turn that is taken
+
+	mu    sync.Mutex
+	hosts map[string]*hostTurn
+}
+
+type hostTurn struct {
+	token      chan struct{}
+	handshakes int // the mutex of Turns guards it
+}
+
+// NewTurns returns the turns of one port.
+func NewTurns() *Turns {
+	return &Turns{all: make(chan struct{}, maxComputing), hosts: map[string]*hostTurn{}}
+}
+
+// Handshake is a connection during its TLS handshake. TLS gets what has arrived only when it
+// is the connection's turn. The turn lasts until TLS reads again.
+type Handshake struct {
+	net.Conn
+	turns      *Turns
+	host       string
+	turn       *hostTurn
+	gone       <-chan struct{}
+	held, over bool
+}
+
+// Begin returns conn for its handshake. gone is closed with conn. The caller must call End.
+func (t *Turns) Begin(conn net.Conn, gone <-chan struct{}) *Handshake {
+	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.hosts[host] == nil {
+		t.hosts[host] = &hostTurn{token: make(chan struct{}, 1)}
+	}
+	t.hosts[host].handshakes++
+	return &Handshake{Conn: conn, turns: t, host: host, turn: t.hosts[host], gone: gone}
+}
+
+// Read implements net.Conn.
+func (h *Handshake) Read(p []byte) (int, error) {
+	if h.over {
+		return h.Conn.Read(p)
+	}
+	h.release()
+	n, err := h.Conn.Read(p)
+	if n == 0 {
+		return 0, err
+	}
+	if failed := h.take(); failed != nil {
+		return 0, &net.OpError{Op: "read", Net: "tcp", Err: failed}
+	}
+	return n, err
+}
+
+func (h *Handshake) take() error {
+	limit := time.NewTimer(maxQueueing)
+	defer limit.Stop()
+	wait := func(turn chan<- struct{}) error {
+		select {
+		case turn <- struct{}{}:
+			return nil
+		case <-h.gone:
+			return net.ErrClosed
+		case <-limit.C:
+			return os.ErrDeadlineExceeded
+		}
+	}
+	if err := wait(h.turn.token); err != nil {
+		return err
+	}
+	if err := wait(h.turns.all); err != nil {
+		<-h.turn.token
+		return err
+	}
+	h.held = true
+	return nil
+}
+
+func (h *Handshake) release() {
+	if h.held {
+		h.held = false
+		<-h.turns.all
+		<-h.turn.token
+	}
+}
+
+// End is for the goroutine of the handshake, when that is over.
+func (h *Handshake) End() {
+	h.release()
+	h.over = true
+	h.turns.mu.Lock()
+	defer h.turns.mu.Unlock()
+	if h.turn.handshakes--; h.turn.handshakes == 0 {
+		delete(h.turns.hosts, h.host)
+	}
+}

@@ -71,14 +71,25 @@ func TestLargestCallerLosesConnections(t *testing.T) {
 	}
 }
 
-// What a connection costs does not depend on how its bytes arrive, and ends with it.
+// What a connection with a busy writer costs does not depend on how its bytes arrive, and ends with it.
 func FuzzFrames(f *testing.F) {
 	f.Add(calls(3), uint8(0))
 	f.Add(calls(3), uint8(9))
 	f.Fuzz(func(t *testing.T, b []byte, piece uint8) {
 		whole, split := newBudget(1<<60, nil), newBudget(1<<60, nil)
-		watch(whole, "", b, len(b)+len(http2.ClientPreface))
-		_, c := watch(split, "", b, int(piece)+1)
+		arrive := func(budget *Budget, piece int) net.Conn {
+			s := new(script)
+			s.bytes.WriteString(http2.ClientPreface + string(b))
+			c := budget.Watch(s, s, "")
+			c.(*conn).busy.Store(true) // beside an idle writer, only the last read counts in full
+			for p := make([]byte, piece); ; {
+				if _, err := c.Read(p); err != nil {
+					return c
+				}
+			}
+		}
+		arrive(whole, len(b)+len(http2.ClientPreface))
+		c := arrive(split, int(piece)+1)
 		if got, want := split.used.Load(), whole.used.Load(); got != want || got < 0 {
 			t.Errorf("in pieces it costs %d, at once %d", got, want)
 		}

@@ -314,21 +314,22 @@ func (o *simOracle) noteLeft(k *simCall) {
 	o.left[k.ask()] = simLeft{k.run.begun, o.s.leader().r.Table().LastToken(), k}
 }
 
-// nobodyKnows reports whether a grant must keep its TTL, although its caller has gone. Its
-// entry was proposed while the caller still waited, and the caller's member has died since.
-// That member could as well have answered first, and no log or disk would differ. Then
+// nobodyKnows reports whether a grant must keep its TTL, although its caller has gone. The
+// caller's member has died, and the leader need not have heard from it before it proposed
+// the entry. That member could as well have answered, and no log or disk would differ. Then
 // the caller holds the lock, and a shorter grant would make two holders.
 func (o *simOracle) nobodyKnows(k *simCall, token int64) bool {
-	return (!k.m.alive || k.m.life != k.life) && o.entryOf(token).proposed < k.left
+	e := o.entryOf(token)
+	return (!k.m.alive || k.m.life != k.life) && (e.proposed < k.left || e.leader != k.m.node)
 }
 
 // hiddenByDisk reports whether a hanging disk hides a grant from the caller's member. That
-// member proposed the entry while the caller still waited, and cannot apply it. So it does
-// not know the token that a Detach must name. The others cannot tell whether it has answered,
-// so they must not shorten the grant. The check goes on when the disk answers again.
+// member proposed the entry, and cannot apply it. So it does not know the token that a Detach
+// must name. The others cannot tell whether it has answered, so they must not shorten the
+// grant. The check goes on when the disk answers again.
 func (o *simOracle) hiddenByDisk(k *simCall, token int64) bool {
-	e, m := o.entryOf(token), k.m
-	return m.alive && m.disk.hung && e.leader == m.node && e.proposed < k.left && m.r.Table().LastToken() < token
+	m := k.m
+	return m.alive && m.disk.hung && o.entryOf(token).leader == m.node && m.r.Table().LastToken() < token
 }
 
 // simKeeps is for how long a lock may be kept for a caller who has gone.

@@ -83,6 +83,9 @@ type share struct {
 
 // makeRoom closes connections until an eighth of the budget is free. With less, each
 // read would have to look at all connections.
+//
+// It makes no room for what is booked meanwhile. It does not know whose that is, and would
+// close the connections of others. The connection that books it calls makeRoom, too.
 func (b *Budget) makeRoom() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,21 +93,21 @@ func (b *Budget) makeRoom() {
 		return
 	}
 	shares, sums := map[string][]share{}, map[string]int64{}
+	var total int64
 	for c := range b.conns {
 		cost := c.booked.Load()
 		shares[c.caller] = append(shares[c.caller], share{c, cost})
 		sums[c.caller] += cost
+		total += cost
 	}
 	for _, of := range shares {
 		slices.SortFunc(of, func(a, b share) int { return cmp.Compare(b.cost, a.cost) })
 	}
-	for b.used.Load() > b.limit-b.limit/8 {
+	for min(total, b.used.Load()) > b.limit-b.limit/8 {
 		caller, sum := largest(sums)
-		if sum == 0 {
-			return
-		}
 		first := shares[caller][0]
 		shares[caller], sums[caller] = shares[caller][1:], sum-first.cost
+		total -= first.cost
 		b.warn(caller, sum)
 		first.conn.forget()
 		_ = first.conn.socket.Close() // gRPC may have closed it

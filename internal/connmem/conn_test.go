@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net"
+	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -299,5 +301,31 @@ func TestCallsThatTheServerResetsAreCounted(t *testing.T) {
 	_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteRSTStream(1, http2.ErrCodeProtocol) }))
 	if after := o.budget.used.Load(); o.used < callCost || after >= callCost {
 		t.Errorf("the call costs %d during the write, and %d after it", o.used, after)
+	}
+}
+
+// closer runs a function when its socket is closed.
+type closer func()
+
+func (c closer) Close() error { c(); return nil }
+
+// A flood does not pause while the budget closes its connections. Others must not pay for
+// what it takes meanwhile.
+func TestFloodThatGoesOnClosesNoConnectionOfOthers(t *testing.T) {
+	budget := newBudget(100*callCost, nil)
+	modest, _ := watch(budget, "modest", calls(1), 512)
+	second, secondConn := watch(budget, "flood", nil, 512)
+	second.bytes.Write(calls(200))
+	var reading sync.WaitGroup
+	first := new(script)
+	first.bytes.WriteString(http2.ClientPreface + string(calls(200)))
+	_, _ = budget.Watch(first, closer(func() {
+		reading.Go(func() { _, _ = secondConn.Read(make([]byte, fullWrite)) })
+		for budget.used.Load() <= budget.limit { // until that read is booked
+			runtime.Gosched()
+		}
+	}), "flood").Read(make([]byte, fullWrite))
+	if reading.Wait(); modest.closed || !second.closed {
+		t.Errorf("the modest connection is closed: %v; the second one of the flood: %v", modest.closed, second.closed)
 	}
 }

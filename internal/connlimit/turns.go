@@ -12,6 +12,8 @@ const (
 	maxComputing = 32
 	// maxQueueing is how long a handshake waits for a turn. By then its time is over anyway.
 	maxQueueing = 10 * time.Second
+	// maxWriting is how long a write may keep the turn. Few writes wait at all.
+	maxWriting = 20 * time.Millisecond
 )
 
 // Turns lets TLS compute for only one handshake of each host at a time.
@@ -36,7 +38,7 @@ func NewTurns() *Turns {
 }
 
 // Handshake is a connection during its TLS handshake. TLS gets what has arrived only when it
-// is the connection's turn. The turn lasts until TLS reads again.
+// is the connection's turn. The turn lasts until TLS reads again, or a write blocks.
 type Handshake struct {
 	net.Conn
 	turns      *Turns
@@ -72,6 +74,29 @@ func (h *Handshake) Read(p []byte) (int, error) {
 		return 0, &net.OpError{Op: "read", Net: "tcp", Err: failed}
 	}
 	return n, err
+}
+
+// Write implements net.Conn. A client that does not read must not keep the turn.
+func (h *Handshake) Write(p []byte) (int, error) {
+	if !h.held {
+		return h.Conn.Write(p)
+	}
+	released := make(chan struct{})
+	blocked := time.AfterFunc(maxWriting, func() {
+		h.release()
+		close(released)
+	})
+	n, err := h.Conn.Write(p)
+	if blocked.Stop() {
+		return n, err
+	}
+	if <-released; err != nil {
+		return n, err
+	}
+	if failed := h.take(); failed != nil { // TLS may have read ahead, and then computes without a Read
+		return n, &net.OpError{Op: "write", Net: "tcp", Err: failed}
+	}
+	return n, nil
 }
 
 func (h *Handshake) take() error {

@@ -12,6 +12,9 @@ const (
 	maxComputing = 32
 	// maxQueueing is how long a handshake waits for a turn. By then its time is over anyway.
 	maxQueueing = 10 * time.Second
+	// maxAdmission is how long a new handshake waits behind other new ones of its host. It is
+	// well below a client's DialTimeout. Otherwise a long queue has only clients that have given up.
+	maxAdmission = 2 * time.Second
 	// maxWriting is how long a write may keep the turn. Few writes wait at all.
 	maxWriting = 20 * time.Millisecond
 )
@@ -28,7 +31,10 @@ type Turns struct {
 }
 
 type hostTurn struct {
-	token      chan struct{}
+	token chan struct{}
+	// Only the new handshake that has newcomer waits for token. So those that have begun
+	// do not wait behind a crowd.
+	newcomer   chan struct{}
 	handshakes int // the mutex of Turns guards it
 }
 
@@ -45,6 +51,7 @@ type Handshake struct {
 	host       string
 	turn       *hostTurn
 	gone       <-chan struct{}
+	begun      bool // it has had a turn
 	held, over bool
 }
 
@@ -54,7 +61,7 @@ func (t *Turns) Begin(conn net.Conn, gone <-chan struct{}) *Handshake {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.hosts[host] == nil {
-		t.hosts[host] = &hostTurn{token: make(chan struct{}, 1)}
+		t.hosts[host] = &hostTurn{token: make(chan struct{}, 1), newcomer: make(chan struct{}, 1)}
 	}
 	t.hosts[host].handshakes++
 	return &Handshake{Conn: conn, turns: t, host: host, turn: t.hosts[host], gone: gone}
@@ -102,25 +109,32 @@ func (h *Handshake) Write(p []byte) (int, error) {
 func (h *Handshake) take() error {
 	limit := time.NewTimer(maxQueueing)
 	defer limit.Stop()
-	wait := func(turn chan<- struct{}) error {
-		select {
-		case turn <- struct{}{}:
-			return nil
-		case <-h.gone:
-			return net.ErrClosed
-		case <-limit.C:
-			return os.ErrDeadlineExceeded
+	if !h.begun {
+		if err := h.wait(h.turn.newcomer, time.After(maxAdmission)); err != nil {
+			return err
 		}
+		defer func() { <-h.turn.newcomer }()
 	}
-	if err := wait(h.turn.token); err != nil {
+	if err := h.wait(h.turn.token, limit.C); err != nil {
 		return err
 	}
-	if err := wait(h.turns.all); err != nil {
+	if err := h.wait(h.turns.all, limit.C); err != nil {
 		<-h.turn.token
 		return err
 	}
-	h.held = true
+	h.begun, h.held = true, true
 	return nil
+}
+
+func (h *Handshake) wait(turn chan<- struct{}, limit <-chan time.Time) error {
+	select {
+	case turn <- struct{}{}:
+		return nil
+	case <-h.gone:
+		return net.ErrClosed
+	case <-limit:
+		return os.ErrDeadlineExceeded
+	}
 }
 
 func (h *Handshake) release() {

@@ -1,7 +1,10 @@
 package connlimit
 
 import (
+	"math/rand/v2"
 	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,4 +45,54 @@ func TestHandshakeThatCannotWriteGivesUpItsTurn(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// After a restart, all clients behind a proxy connect at once. If each turn went to a handshake
+// whose client has given up, none would ever get through.
+func TestCrowdOfOneHostGetsThrough(t *testing.T) {
+	const clients, cost, dialTimeout, backoff = 200, 100 * time.Millisecond, 5 * time.Second, 3 * time.Second
+	const reads = 3 // TLS takes the hello in two parts, and then the client's answer
+	for costly := range reads {
+		synctest.Test(t, func(t *testing.T) {
+			turns, end := NewTurns(), time.Now().Add(3*clients*cost)
+			var all sync.WaitGroup
+			connect := func() bool {
+				h, near := greeted(turns, reads)
+				defer near.Close()
+				done := make(chan struct{})
+				all.Go(func() {
+					defer h.End()
+					for i := range reads {
+						if _, err := h.Read(make([]byte, 1)); err != nil {
+							return
+						}
+						if i == costly {
+							time.Sleep(cost)
+						}
+					}
+					close(done)
+				})
+				select {
+				case <-done:
+					return true
+				case <-time.After(dialTimeout):
+					return false
+				}
+			}
+			var connected atomic.Int32
+			for range clients {
+				all.Go(func() {
+					for ; time.Now().Before(end); time.Sleep(rand.N(backoff)) {
+						if connect() {
+							connected.Add(1)
+							return
+						}
+					}
+				})
+			}
+			if all.Wait(); connected.Load() < clients {
+				t.Errorf("read %d is costly: %d of %d clients have connected", costly+1, connected.Load(), clients)
+			}
+		})
+	}
 }

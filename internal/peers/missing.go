@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"unicode"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/membership"
@@ -39,9 +40,19 @@ func (m *missing) note(name, addr string, err error) string {
 	return "the first start waits for " + strings.Join(list, ", ")
 }
 
-// plainly is why a member could not be met, without the layers that the error came
-// through.
+// plainly is why a member could not be met, as one line of UTF-8. A stranger at its address
+// can choose that text, and the status repeats it.
 func plainly(err error) string {
+	return strings.Map(func(r rune) rune { // Map also replaces what is not UTF-8
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, fmt.Sprintf("%.*s", maxLine, causeOf(err)))
+}
+
+// causeOf is the text of an error without the layers that it came through.
+func causeOf(err error) string {
 	cause := err
 	for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
 		cause = next

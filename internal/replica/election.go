@@ -226,11 +226,13 @@ func (r *Replica) resign(peer uint64) {
 	r.refresh()
 }
 
-// othersMayCommit reports whether a majority is left without this leader, and without the
-// followers that answer but do not write. It is asked while no snapshot moves. So a follower
-// that needs one gets none here, and may get one elsewhere.
+// othersMayCommit reports whether a majority is left without the followers that answer but do
+// not write. This leader counts only if a follower writes: it could follow that one.
+//
+// It is asked while no snapshot moves. So a follower that needs one gets none here, and may get
+// one elsewhere.
 func (r *Replica) othersMayCommit() bool {
-	voters, left := 0, 0
+	voters, left, self := 0, 0, 0
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if kind == raft.ProgressTypePeer {
 			voters++
@@ -238,9 +240,12 @@ func (r *Replica) othersMayCommit() bool {
 			if id != r.cfg.Self && (pr.Match > r.commit || !r.links.active(id, r.ticks) || unserved) {
 				left++
 			}
+			if pr.Match > r.commit && r.links.active(id, r.ticks) { // no member is its own peer
+				self = 1
+			}
 		}
 	})
-	return left > voters/2
+	return left+self > voters/2
 }
 
 // watchDisk acts on a disk that hangs; see diskWatch. It runs before raft's tick.

@@ -319,3 +319,14 @@ func TestFailedTransfersOfAnEarlierTermDoNotCount(t *testing.T) {
 		t.Error("a new leader does not wait for its transfer")
 	}
 }
+
+// Of four voters, one has a disk that hangs, and one is cut off from the leader. The last one can
+// commit, but only with the old leader as its follower.
+func TestLeaderThatCannotCommitHandsOverAlthoughItIsNeeded(t *testing.T) {
+	l := newHarness(t, 4)
+	old := l.leader()
+	l.node(2).diskHung, l.node(4).cutFrom = true, old.id
+	l.submit(old, acquireOf("a", "me"))
+	next, _ := otherLeader(l, old, (stallTimeouts+1)*testElection)
+	l.acquire(next, "b", "me", time.Second)
+}

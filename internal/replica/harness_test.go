@@ -48,6 +48,7 @@ type testNode struct {
 	appends []*raftpb.Message
 	written uint64 // append messages that are durable
 	life    uint64 // counts the starts that are to be told apart
+	session uint64 // of its stream for calls; 0 is 1
 
 	cut      bool          // nothing from or to it arrives
 	cutFrom  uint64        // nothing from or to that node arrives
@@ -166,7 +167,7 @@ func (l *harness) turn(n *testNode, ticks int) {
 		}
 	}
 	for _, c := range calls {
-		n.r.Receive(n.r.now, c.from, 1, c.msg)
+		n.r.Receive(n.r.now, c.from, cmp.Or(l.node(c.from).session, 1), c.msg)
 	}
 	if err := n.r.Advance(func(out *Output) { l.carryOut(n, out) }); n.mayEnd && errors.Is(err, membership.ErrRemoved) {
 		n.stopped = true

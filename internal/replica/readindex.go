@@ -99,18 +99,26 @@ func (r *Replica) serve(c *Call, round *readRound, view fsm.View) {
 
 // asksFirst reports whether an Acquire that does not wait is likely to be refused. Then
 // it joins a round of reads, which costs no write.
+//
+// The table does not remember a plain call. So its repeat must not overtake an earlier attempt,
+// which may be in a round or in a batch. The repeat goes through both.
 func (r *Replica) asksFirst(c *Call) bool {
-	if c.asked || c.Cmd.Kind != command.Acquire || c.Cmd.Wait || !r.leader.serving() {
+	switch {
+	case c.asked || c.Cmd.Kind != command.Acquire || c.Cmd.Wait:
+		return false
+	case c.Cmd.Attempt > 1:
+		return c.Cmd.Request == ""
+	case !r.leader.serving():
 		return false
 	}
 	_, refused := r.table.Refuses(&c.Cmd, r.clock.now())
 	return refused
 }
 
-// serveAcquire refuses such an Acquire if the lock is still held. Otherwise it is
-// proposed after all.
+// serveAcquire refuses such an Acquire if the lock is still held, and it is no repeat.
+// Otherwise it is proposed after all.
 func (r *Replica) serveAcquire(c *Call) {
-	if held, refused := r.table.Refuses(&c.Cmd, r.clock.now()); refused {
+	if held, refused := r.table.Refuses(&c.Cmd, r.clock.now()); refused && c.Cmd.Attempt <= 1 {
 		r.answerWith(c, &command.Result{Code: pb.ErrorCode_LOCK_HELD, Lock: held})
 		return
 	}

@@ -4,7 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -87,5 +90,68 @@ func TestDeposedLeaderDoesNotRefuse(t *testing.T) {
 	l.pass(3 * testElection)
 	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
 		t.Errorf("after the mending: %+v, %t", rep, ok)
+	}
+}
+
+// repeatPlain makes a plain Acquire at node 2, whose stream for calls then breaks. It calls
+// between before the repeat, and returns the repeat.
+func repeatPlain(l *harness, try command.Command, between func()) *Call {
+	l.t.Helper()
+	leader, follower := l.leader(), l.node(2)
+	c := l.submit(follower, try)
+	l.settle()
+	follower.r.OutboundDown(leader.id, Cargo{Calls: true})
+	if rep, _ := repliedTo(c); rep.Failure != failure.LeaderLost {
+		l.t.Fatalf("the first attempt gets %+v", rep)
+	}
+	follower.r.OutboundUp(leader.id, Cargo{Calls: true}, command.NewestFormat)
+	follower.session = 2
+	leader.r.InboundUp(follower.id, follower.session, Cargo{Calls: true}, command.NewestFormat)
+	between()
+	try.Attempt++
+	c = l.submit(follower, try)
+	l.settle()
+	return c
+}
+
+// A plain Acquire waits for a round of reads whose heartbeats are lost. Its repeat finds the
+// lock free. The first attempt must not take the lock again after its caller has released it.
+func TestPlainAcquireIsNotOvertakenByItsRepeat(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	kept := l.acquire(n, "a", "me", time.Hour).Result.Lock
+	l.node(2).refuses, l.node(3).refuses = raftpb.MsgHeartbeat, raftpb.MsgHeartbeat
+	repeat := repeatPlain(l, acquireOf("a", "you"), func() {
+		l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: kept.Version})
+	})
+	l.node(2).refuses, l.node(3).refuses = 0, 0
+	for range testElectionTicks {
+		if rep, ok := repliedTo(repeat); ok {
+			l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "you", Version: rep.Result.Lock.Version})
+		}
+		l.pass(testTick)
+	}
+	if repeat.Reply.Result.Code != pb.ErrorCode_OK || n.owner("a") != "" {
+		t.Errorf("the repeat got %v; after its release, %q holds the lock", repeat.Reply.Result.Code, n.owner("a"))
+	}
+}
+
+// A plain Acquire waits for slow disks, behind the holder's release. No read may refuse its repeat.
+func TestPlainRepeatIsNotRefusedWhileItsFirstAttemptIsProposed(t *testing.T) {
+	l := newHarness(t, 3)
+	n, slow := l.leader(), l.node(2)
+	l.node(3).cut, slow.diskHung = true, true
+	held := l.submit(n, acquireOf("a", "me"))
+	l.settle()
+	repeat := repeatPlain(l, acquireOf("a", "you"), func() {
+		l.flush(slow)
+		l.turn(n, 0)
+		l.submit(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: waitFor(held).Result.Lock.Version})
+		l.settle()
+	})
+	slow.diskHung = false
+	l.pass(testTick)
+	if rep, _ := repliedTo(repeat); rep.Result.Code != pb.ErrorCode_OK || n.owner("a") != "you" {
+		t.Errorf("the repeat gets %v, and %q holds the lock", rep.Result.Code, n.owner("a"))
 	}
 }

@@ -169,6 +169,9 @@ func (c *simClient) acquire() {
 	if s.one(300) {
 		s.after(s.draw(200*time.Millisecond), func() { c.vanish(r) })
 	}
+	if cmd.TTL > simKeeps && s.one(10) { // while its entry is on its way
+		s.after(s.draw(3*time.Millisecond), func() { c.vanish(r) })
+	}
 }
 
 // hurry gives up a wait that could last until long after the faults.

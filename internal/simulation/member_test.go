@@ -333,6 +333,7 @@ func (m *simMember) carryOut(out *replica.Output) {
 		parted = m.addPeers(now)
 	}
 	m.s.oracle.proposes(m, out.Appends)
+	m.s.oracle.campaigns(m, out.Messages)
 	m.deliver(out.Messages)
 	m.disk.append(out.Appends)
 	byPeer := map[uint64][]frame.Forward{}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"hash/crc32"
+	"math"
 	"slices"
 	"time"
 
@@ -115,6 +116,30 @@ func (o *simOracle) leads(m *simMember) {
 		o.s.tally.Terms++
 	} else if node != m.node {
 		o.s.fail("two leaders in term %d: nodes %d and %d", m.r.Status().Term, node, m.node)
+	}
+}
+
+// campaigns holds that a member asks for votes with the voters of its log, or those of one
+// change before. A majority of older voters could elect it beside another leader.
+func (o *simOracle) campaigns(m *simMember, messages []*raftpb.Message) {
+	if !slices.ContainsFunc(messages, func(msg *raftpb.Message) bool { return msg.GetType() == raftpb.MsgPreVote }) {
+		return
+	}
+	next := m.r.Status().Applied + 1
+	last, _ := m.log.LastIndex() // a log in memory has no error
+	if last < next {
+		return
+	}
+	entries, err := m.log.Entries(next, last+1, math.MaxUint64)
+	m.check(err)
+	behind := 0
+	for _, e := range entries {
+		if e.GetType() == raftpb.EntryConfChangeV2 {
+			behind++
+		}
+	}
+	if behind > 1 {
+		o.s.fail("%s campaigns with the members of %d changes ago", m.name, behind)
 	}
 }
 

@@ -128,6 +128,47 @@ func TestOldHelloTakesNoPlace(t *testing.T) {
 	})
 }
 
+// A member that is behind knows of an empty place only from a peer. Its request to fill the
+// place arrives late, when the newcomer has come by another way and was replaced.
+func TestLateAdmissionTakesNoPlace(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.HangDisk(2)
+		fresh, _, addr := c.Enter()
+		if err := c.Node(0).AddMember(limit(t, time.Minute), name(fresh), addr); err != nil {
+			t.Fatal(err)
+		}
+		c.Cut(1, 2) // the next handshake tells of the place
+		time.Sleep(100 * time.Millisecond)
+		c.Mend(1, 2)
+		time.Sleep(2 * time.Second)
+
+		c.Delay(2, 0, 5*time.Second, 0)
+		c.Configure(fresh, 2) // at first it asks only the member that is behind
+		c.Restart(fresh)
+		time.Sleep(100 * time.Millisecond)
+		c.Crash(fresh)
+		c.Configure(fresh, 0, 1, 2)
+		c.Restart(fresh)
+		until(t, "that it has come", func() bool { return memberOf(t, c, fresh).Voter })
+		c.MendDisk(2)
+		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(fresh)); err != nil {
+			t.Fatal(err)
+		}
+		if err := over(t, c.Node(fresh)); !errors.Is(err, raftlock.ErrRemoved) {
+			t.Fatal(err)
+		}
+		time.Sleep(6 * time.Second)
+		if m := memberOf(t, c, fresh); m.NodeID != 0 {
+			t.Fatalf("the member that was replaced has the place again: %+v", m)
+		}
+		c.Heal()
+		c.LoseDisk(fresh)
+		c.Restart(fresh)
+		votes(t, c, 4)
+	})
+}
+
 // A power cut takes from all members that a replacement is committed. Until they have a
 // leader, none can say that the newcomer's disk is lost. They are a majority, so it waits.
 func TestNewcomerWaitsForAMajorityThatHasNoLeaderYet(t *testing.T) {

@@ -201,16 +201,17 @@ func (p *Peers) admit(theirs *bootstrap.Hello) error {
 
 // bind asks the leader to give a newcomer its place, if the newcomer still waits.
 func (p *Peers) bind(theirs *bootstrap.Hello) error {
-	var since uint64 // the place that it has come to, and not a later one of the name
-	if m := p.directory.Load().roster.Find(theirs.Name); m != nil && m.Since > snapshot.FirstIndex {
-		since = m.Since // a roster that a peer has told has no tenancies
+	// The request may arrive late. So it names the tenancy, which a roster from a peer lacks.
+	place := p.directory.Load().roster.Find(theirs.Name)
+	if place == nil || place.Since <= snapshot.FirstIndex {
+		return fmt.Errorf("admit %s: this member's log does not have its place yet", theirs.Name)
 	}
 	if err := p.stillWaits(p.life.Ctx, theirs); err != nil {
 		return fmt.Errorf("admit %s: %w", theirs.Name, err)
 	}
 	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
 	defer cancel()
-	bind := membership.Change{Kind: membership.Bind, Name: theirs.Name, Since: since, Node: theirs.Incarnation}
+	bind := membership.Change{Kind: membership.Bind, Name: theirs.Name, Since: place.Since, Node: theirs.Incarnation}
 	if f, _ := p.loop.ChangeMembers(ctx, &membership.Request{Change: bind}); f != nil { // f says why ctx has ended
 		return fmt.Errorf("admit %s: %s", theirs.Name, f.Message)
 	}

@@ -93,7 +93,31 @@ func (n *nemesis) vacate(i int) bool {
 		n.c.LoseDisk(i)
 		n.leaving, n.joined[i], n.lost = -1, false, i
 		n.restart(i)
+		if n.dice.IntN(2) == 0 {
+			n.loseAgain(i)
+		}
 	})
+}
+
+// loseAgain takes the disk of a newcomer while it is being admitted. So a second one asks for
+// the same place, perhaps at a member that is behind and believes that the place is empty.
+func (n *nemesis) loseAgain(i int) {
+	behind := n.member()
+	lag := func(d time.Duration) {
+		for _, from := range n.members {
+			if from != behind && from != i {
+				n.c.Delay(from, behind, d, 0)
+			}
+		}
+	}
+	lag(30 * time.Millisecond)
+	defer lag(0)
+	time.Sleep(time.Duration(n.dice.Int64N(int64(30 * time.Millisecond))))
+	n.c.LoseDisk(i)
+	n.contested = true
+	n.restart(i)
+	n.struck.add("disk lost again", 1)
+	time.Sleep(100 * time.Millisecond)
 }
 
 // silence stops one member while all else is well. Its connections stay open. The other

@@ -199,3 +199,32 @@ func TestRenewalOfAGrantWithLittleLeftHasTimeForAWrite(t *testing.T) {
 func TestRenewersRepeatAtOnceAfterATimeout(t *testing.T) {
 	outlasts(t, 0, 3400*time.Millisecond)
 }
+
+// The answer of a try comes late. However little is left of the grant, writes that take less
+// than an eighth of the TTL must not cost the lock.
+func TestLateGrantOutlastsSlowWrites(t *testing.T) {
+	const ttl = 3 * time.Second
+	for _, write := range []time.Duration{ttl / 20, ttl / 9} {
+		for left := ttl / 15; left < ttl/2; left += ttl / 15 {
+			for _, addresses := range [][]string{{n1}, {n1, n2, n3}} {
+				synctest.Test(t, func(t *testing.T) {
+					f := newFleet(t)
+					for _, address := range addresses {
+						f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+							time.Sleep(map[string]time.Duration{"Acquire": ttl - left, "Renew": write}[method])
+							return grantsAsAsked(ctx, method, req)
+						})
+					}
+					err := Do(t.Context(), f.client(nil, addresses...), "l", func(context.Context, int64) error {
+						time.Sleep(ttl)
+						return nil
+					}, WithTTL(ttl), NoWait())
+					if err != nil {
+						t.Errorf("%v left, writes of %v, %d members: %v", left, write, len(addresses), err)
+					}
+					time.Sleep(ttl) // the members end their writes
+				})
+			}
+		}
+	}
+}

@@ -182,8 +182,11 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 // the grant: a try has waited for a leader, or the end could not be read after a wait. An
 // overloaded member refuses that read, but takes renewals. It fails only with the loss of the
 // grant, or the end of ctx or the client.
+//
+// A first renewal in the background gets a third of what is left. A write may take an eighth
+// of the TTL. So a grant with less than three eighths is nearly over.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
-	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.Sub(l.clock.Now()) > margin(ttl)+ttl/10 {
+	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.Sub(l.clock.Now()) > margin(ttl)+ttl/8*3 {
 		return lock, from, nil
 	}
 	renewed, at, err := l.confirm(ctx, lock, ttl)

@@ -455,3 +455,25 @@ func TestAStoppedMemberIsLeftAlone(t *testing.T) {
 		}
 	})
 }
+
+// A member that hangs may apply the first attempt after the repeat was refused. Such a waiter
+// stays in the queue, and gets the lock.
+func TestRefusedRepeatOfEnqueueIsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var m *fakeMember
+		m = f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
+			if len(m.heardOf("EnqueueWaiter")) == 1 {
+				return nil, status.Error(codes.Unavailable, "the connection broke")
+			}
+			return &pb.EnqueueWaiterResponse{Error: &pb.ErrorDetail{Code: pb.ErrorCode_WAIT_QUEUE_FULL}}, nil
+		})
+		c := f.client(nil, n1)
+		for _, unknown := range []bool{true, false} {
+			_, err := c.EnqueueWaiter(t.Context(), &EnqueueWaiterRequest{LockID: "l", ClientID: "me"})
+			if !is(err, ErrWaitQueueFull) || is(err, ErrOutcomeUnknown) != unknown {
+				t.Errorf("after a lost attempt: %t; the error is %v", unknown, err)
+			}
+		}
+	})
+}

@@ -198,7 +198,7 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 		return &EnqueueResult{Error: detail}, err
 	}
 	answer := new(pb.EnqueueWaiterResponse)
-	f := c.run(ctx, &exchange{
+	x := &exchange{
 		op: op, method: pb.RaftLock_EnqueueWaiter_FullMethodName, lane: laneCalls,
 		fault: faulty(cmp.Or(checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority))),
 		ask: always(&pb.EnqueueWaiterRequest{
@@ -209,8 +209,11 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 		converged: func(f *failure) bool { // an earlier attempt had got the lock
 			return f.code == pb.ErrorCode_LOCK_HELD && f.details["owner_id"] == req.ClientID
 		},
-	})
-	if f != nil {
+	}
+	if f := c.run(ctx, x); f != nil {
+		if x.unsure { // the table does not remember this refusal: an earlier attempt may still join the queue
+			f = f.as(outcomeUnknown)
+		}
 		detail, err := f.refuse(op)
 		return &EnqueueResult{Error: detail}, err
 	}

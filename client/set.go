@@ -51,7 +51,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	for _, name := range slices.Compact(names) {
 		l, err := o.about(name).take(wait, c, begun)
 		if err != nil {
-			return nil, o.giveUp(ctx, set, err)
+			return nil, o.giveUp(ctx, set, begun, err)
 		}
 		l.onEnd(stop) // without this lock, the next one is of no use
 		l.keep(o.ttl)
@@ -64,7 +64,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
 	})
 	if err != nil {
-		return nil, o.giveUp(ctx, set, err)
+		return nil, o.giveUp(ctx, set, begun, err)
 	}
 	return set, nil
 }
@@ -80,7 +80,7 @@ func (o *holdOptions) about(lockID string) *holdOptions {
 const releaseGrace = 500 * time.Millisecond
 
 // giveUp releases a set that is not complete, and returns why it is not.
-func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, err error) error {
+func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, begun time.Time, err error) error {
 	if len(set) == 0 {
 		return err
 	}
@@ -94,17 +94,19 @@ func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, err error) error
 		l.end(errReleased)
 	}
 	releasing, done := context.WithCancel(context.Background())
-	release := func() {
+	go func() {
 		defer done()
 		_ = afterWork(ctx, set[0].clock, set.release) // what is not released ends with its TTL
-	}
-	if !late {
-		release()
-		return err
-	}
-	go release()  // the caller does not wait for a cluster that does not answer
-	if answered { // the caller may close its client next
-		pause(releasing, set[0].clock, releaseGrace)
+	}()
+	// The caller may close its client next. But it does not wait for a cluster that does not answer.
+	switch own, within := set[0].clock, o.req.WaitTimeout; {
+	case late && answered:
+		pause(releasing, own, releaseGrace)
+	case late:
+	case within != 0:
+		pause(releasing, own, within-own.Now().Sub(begun)+releaseGrace)
+	default:
+		<-releasing.Done()
 	}
 	return err
 }

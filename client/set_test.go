@@ -167,3 +167,19 @@ func TestHoldWaitsLongerThanOneCallMay(t *testing.T) {
 		}
 	})
 }
+
+// The set fails early, and not by a timeout. Then the release of its other locks gets no answer.
+func TestRefusedSetIsGivenUpInTime(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRelease(lostRelease)
+		begun := take(t, m, "c")
+		in := startSet(t, m, client.WithWait(shortTTL/2))
+		force(t, c.Client(), "a")
+		is(t, "the result", in.returns(), client.ErrLockLost)
+		if took := time.Since(begun); took > shortTTL/2+500*time.Millisecond {
+			t.Errorf("it took %v", took)
+		}
+		time.Sleep(5 * time.Second) // the release gives up
+	})
+}

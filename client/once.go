@@ -196,7 +196,7 @@ func (j *job) record(h *Held, start clock.Mark) error {
 		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.acquireDone(ctx, ttl) })
 		least, _ := time.ParseDuration(detailsOf(err)["min"]) // 0 unless the cluster names a bound
 		switch {
-		case err == nil, errors.Is(err, ErrLockHeld): // held: another instance has recorded its success
+		case err == nil:
 			return nil
 		case errors.Is(err, ErrInvalidTTL) && least > ttl:
 			shortest = least
@@ -220,5 +220,24 @@ func (j *job) acquireDone(ctx context.Context, ttl time.Duration) error {
 	if err == nil && res != nil && res.Acquired {
 		return nil
 	}
-	return refusalOr(err, res)
+	if err = refusalOr(err, res); errors.Is(err, ErrLockHeld) {
+		return j.renewDone(ctx, ttl)
+	}
+	return err
+}
+
+// renewDone renews the record of another instance. That instance may have given up before it
+// heard of the grant, and then the cluster would end the record after 2 s.
+func (j *job) renewDone(ctx context.Context, ttl time.Duration) error {
+	record, err := j.look(ctx)
+	if err == nil && record.OwnerID != "" {
+		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version, NewTTL: ttl})
+		if isRefusal(err) { // it has ended meanwhile, or it belongs to another identity
+			record, err = j.look(ctx)
+		}
+	}
+	if err == nil && record.OwnerID == "" {
+		return fmt.Errorf("the record of another instance has just ended: %w", ErrLockNotFound)
+	}
+	return err
 }

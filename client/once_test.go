@@ -365,3 +365,27 @@ func TestOnceBoundsTheReleaseOfAnOldRecord(t *testing.T) {
 		equal(t, "the time it took", time.Since(begun), 2*time.Second)
 	})
 }
+
+// An earlier run has given its record up, but the cluster gets it during this run. Nobody has
+// heard of that grant, so it ends after 2 s.
+func TestOnceMeetsARecordThatNobodyHeardOf(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		in := startOnce(t, cl)
+		run := in.works()
+		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+		c.DelayDisk(0, 50*time.Millisecond, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		_, err := c.Node(0).Client().Acquire(ctx, &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period})
+		is(t, "the earlier record", err, client.ErrOutcomeUnknown)
+		time.Sleep(500 * time.Millisecond)
+		equal(t, "who has the record", info(t, cl, "job:done").OwnerID, "earlier")
+		run.result <- nil
+		in.reports(true)
+		time.Sleep(period / 2)
+		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
+		equal(t, "whether the job ran again", ran, false)
+		equal(t, "the error", err, nil)
+	})
+}

@@ -160,8 +160,8 @@ func (r *autoRenewer) run(ctx context.Context) {
 			r.patient.end()
 			interval = r.due()
 			wait = interval
-		case errors.Is(err, errReleased):
-			return // its holder did not want it any more
+		case errors.Is(err, errReleased), wasEndedBy(ctx, err) && !errors.Is(err, ErrLockLost):
+			return // its holder did not want it any more, and may have released it since
 		case r.isLost(err):
 			r.mu.Lock()
 			r.mu.err = asLoss(err)

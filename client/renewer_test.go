@@ -356,3 +356,26 @@ func TestRenewalComesBeforeTheLocalEnd(t *testing.T) {
 		equal(t, "Do for 100 ms, with a disk that takes 10 ms", err, nil)
 	})
 }
+
+// releasing is a handle whose holder releases the lock just as a renewal has returned.
+type releasing struct{ client.LockHandle }
+
+func (h releasing) Renew(ctx context.Context, ttl time.Duration) error {
+	err := h.LockHandle.Renew(ctx, ttl)
+	return errors.Join(err, h.Release(ctx))
+}
+
+// A program ends the renewer's context during a renewal, and releases at once. That is no loss.
+func TestAutoRenewerEndsJustBeforeARelease(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRenew(lostRenewal)
+		r := newRenewer(t, releasing{acquired(t, m, "a", 10*time.Second)}, 3*time.Second, 10*time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		r.Start(ctx)
+		time.Sleep(4 * time.Second)
+		cancel()
+		<-r.Done()
+		equal(t, "Err", r.Err(), nil)
+	})
+}

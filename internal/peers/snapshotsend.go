@@ -128,8 +128,17 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 	if err != nil {
 		return err
 	}
-	return send.run(b, io.NewSectionReader(file, 0, file.Size()))
+	from := io.NewSectionReader(file, 0, file.Size())
+	return send.run(b, readerFunc(func(chunk []byte) (int, error) {
+		n, err := from.Read(chunk)
+		patience.Reset(replica.TransferPatience) // the sender looks at no answer until the window is full
+		return n, err
+	}))
 }
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
 // snapshotSender is one transfer.
 type snapshotSender struct {

@@ -2,6 +2,8 @@ package peers_test
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +19,17 @@ type slowSink struct {
 func (s slowSink) Commit(ctx context.Context) error {
 	s.disk.take(s.disk.commitTakes.Load())
 	return s.SnapshotSink.Commit(ctx)
+}
+
+// slowFile is the same for reading.
+type slowFile struct {
+	raftlock.SnapshotFile
+	disk *badFiles
+}
+
+func (f slowFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.disk.take(f.disk.readTakes.Load())
+	return f.SnapshotFile.ReadAt(p, offset)
 }
 
 // take lets some nanoseconds pass, unless the disk is mended.
@@ -69,5 +82,38 @@ func TestLeaderWhoseSnapshotsFailInTurnHandsOver(t *testing.T) {
 		c.network.Isolate(lost)
 		c.network.Rejoin(behind[1])
 		c.requireServes(t, healthy, 2*time.Minute)
+	})
+}
+
+// requireReads fails unless a member answers a read within limit.
+func (c *fiveMembers) requireReads(t *testing.T, at string, limit time.Duration) {
+	t.Helper()
+	for begun := time.Now(); time.Since(begun) < limit; time.Sleep(time.Second) {
+		if _, err := c.nodes[at].Members(t.Context()); err == nil {
+			return
+		}
+	}
+	t.Fatalf("%s is still behind after %v", at, limit)
+}
+
+// The sender reads several chunks before it looks at an answer. Together they take longer than
+// a transfer may stand still.
+func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind := c.names[0], c.names[1]
+		c.network.Isolate(behind)
+		for i := range 1100 { // for two chunks
+			if err := c.acquire(t.Context(), leader, fmt.Sprint(strings.Repeat("x", 250), i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil { // it needs a snapshot with all locks now
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		c.disks[leader].readTakes.Store(int64(35 * time.Second))
+		c.network.Rejoin(behind)
+		c.requireReads(t, behind, 5*time.Minute)
 	})
 }

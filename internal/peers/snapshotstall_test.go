@@ -23,6 +23,7 @@ type badFiles struct {
 	mended                                 chan struct{}
 	full, writesHang, readsHang, readsFail atomic.Bool
 	createTakes, commitTakes, openTakes    atomic.Int64 // nanoseconds
+	readTakes                              atomic.Int64 // likewise, for each chunk
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {
@@ -45,7 +46,8 @@ func (d *badFiles) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
 	if d.readsFail.Load() {
 		return nil, errors.New("input/output error")
 	}
-	return d.MemoryStorage.OpenSnapshot(index)
+	file, err := d.MemoryStorage.OpenSnapshot(index)
+	return slowFile{file, d}, err
 }
 
 // fiveMembers is a cluster whose first member leads at the start.

@@ -130,7 +130,11 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 	}
 	from := io.NewSectionReader(file, 0, file.Size())
 	return send.run(b, readerFunc(func(chunk []byte) (int, error) {
+		begun := p.life.Clock.Now()
 		n, err := from.Read(chunk)
+		if took := p.life.Clock.Now().Sub(begun); took >= replica.TransferPatience {
+			return 0, fmt.Errorf("the disk took %v for one chunk", took) // it has broken the stream, not the peer
+		}
 		patience.Reset(replica.TransferPatience) // the sender looks at no answer until the window is full
 		return n, err
 	}))

@@ -117,3 +117,15 @@ func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
 		c.requireReads(t, behind, 5*time.Minute)
 	})
 }
+
+// Each read ends, but only after the transfer was broken off.
+func TestLeaderWhoseReadsComeTooLateHandsOver(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind := c.names[0], c.names[1]
+		c.leaveBehind(t, behind)
+		c.disks[leader].readTakes.Store(int64(70 * time.Second))
+		c.network.Rejoin(behind)
+		c.requireReads(t, behind, 10*time.Minute)
+	})
+}

@@ -26,7 +26,7 @@ func (r *recovering) register(cmd *cobra.Command, dir string) {
 	f.StringVar(&r.dir, "data-dir", "", dir)
 	f.DurationVar(&r.pause, "pause", 0, "how long the new cluster grants nothing: give the longest TTL of your programs; default: 31 days")
 	f.Int64Var(&r.options.TokenAbove, "token-above", 0, "the greatest `token` that your databases have seen; needed only if a clock is wrong")
-	f.BoolVar(&r.options.DryRun, "dry-run", false, "say what is known and what would happen, and change nothing")
+	f.BoolVar(&r.options.DryRun, "dry-run", false, "only say what is known and what would happen")
 	fromEnvironment(cmd, "data-dir")
 }
 
@@ -151,7 +151,7 @@ func (r *recovering) print(out io.Writer, report *recovery.Report) error {
 	}
 	switch {
 	case r.options.DryRun:
-		line("Nothing was changed.")
+		line("This was a dry run: no new cluster was made.")
 	case len(report.Others) == 0:
 		line("Start %s as usual.", report.Name)
 	default:

@@ -39,7 +39,7 @@ type Options struct {
 	Pause *time.Duration
 	// TokenAbove is a token that is known to have been given, or 0.
 	TokenAbove int64
-	// DryRun changes nothing, and only reports.
+	// DryRun only reports. Reading a directory still repairs a torn log, as a start does.
 	DryRun bool
 }
 

@@ -21,7 +21,11 @@ type holdOptions struct {
 // By default, the cluster allows 100 ms to 31 days (ErrInvalidTTL).
 //
 // The lock is renewed at least every third of the TTL. With a TTL of 2 s or more, a holder
-// keeps the lock through a network outage of up to a quarter of the TTL.
+// keeps the lock through a network outage of up to a quarter of the TTL. That needs
+// retries, and disks that write in much less than an eighth of the TTL.
+//
+// With a shorter TTL, or without retries, a member that hangs can cost the lock. The holder is
+// still told first.
 func WithTTL(ttl time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if ttl <= 0 {

@@ -59,6 +59,7 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // must be shorter than ttl, a third of it is a good choice. A grant that has less
 // left than ttl is renewed sooner: when a third of that has passed. So is a grant
 // that its holder would give up before the interval is over, or within 50 ms after.
+// A longer interval leaves less time for retries: one member that hangs can then cost the lock.
 //
 // Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
 func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {

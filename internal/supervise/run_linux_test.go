@@ -224,6 +224,16 @@ func (r *rig) lastEnd() Instant {
 	}
 }
 
+// awaitRenewal waits until the watchdog has been told an end that was set after this call.
+func (r *rig) awaitRenewal() {
+	r.t.Helper()
+	// An end is said before it counts. The supervisor takes the second when it has passed on the first.
+	for range 3 {
+		end := r.lastEnd()
+		eventually(r.t, "there is a new end", func() bool { return r.lastEnd() > end })
+	}
+}
+
 func (r *rig) kill(sig unix.Signal) {
 	r.t.Helper()
 	if err := unix.Kill(r.cmd.Process.Pid, sig); err != nil {
@@ -271,6 +281,15 @@ func before(t *testing.T, first, second Instant, what string) {
 }
 
 const forever = "say ready\nwhile :; do sleep 1; done\n"
+
+// inJob is a script that starts a job in a process group of its own, and waits until the job
+// has done its setup. It exits with 99 if there is no such group: without a terminal, dash makes none.
+func inJob(setup, work string) string {
+	return "cat >job <<'END'\n" + setup + "\necho $$ >job.pid\n" + work + "\nEND\n" +
+		"bash -c 'set -m; sh job &'\n" +
+		"until test -s job.pid; do sleep 0.05; done\n" +
+		"kill -0 -$(cat job.pid) || exit 99\n"
+}
 
 // decapitated is a script that becomes a program without its first thread. It
 // takes no notice of SIGTERM.
@@ -422,7 +441,7 @@ func TestEndedInTime(t *testing.T) {
 		"stubborn": "trap '' TERM INT HUP\n" + forever,
 		"stopped":  "trap '' TERM\nsay ready\nwhile :; do kill -STOP $$; done\n",
 		"family":   "trap '' TERM\n(while :; do sleep 1; done) &\n(trap - TERM; sleep 60) &\n" + forever,
-		"jobs":     "set -m\n(trap '' TERM; while :; do sleep 1; done) &\n" + forever,
+		"jobs":     inJob("trap '' TERM", "while :; do sleep 1; done") + forever,
 		"headless": "exec " + decapitated(t),
 		"daemon":   "trap '' TERM\n(setsid sh -c 'trap \"\" TERM; say() { echo $1 >$1; }; say daemon; sleep 60' &)\nuntil test -e daemon; do sleep 0.1; done\n" + forever,
 	}
@@ -482,6 +501,9 @@ func TestEndedInTime(t *testing.T) {
 				t.Parallel()
 				r := start(t, job{Script: script, Renew: true})
 				r.hears("ready")
+				if name == "jobs" {
+					r.awaitRenewal() // a group that is younger than the last one is not found, as documented
+				}
 				r.kill(unix.SIGKILL)
 				before(t, r.died(), r.lastEnd(), "ended before the end")
 			})
@@ -584,7 +606,7 @@ func TestLeftBehind(t *testing.T) {
 	for name, script := range map[string]string{
 		"willing":  "sleep 60 &",
 		"stubborn": "(trap '' TERM; say ready; while :; do sleep 1; done) &\nuntil test -e ready; do sleep 0.1; done",
-		"job":      "set -m\nsleep 60 &",
+		"job":      inJob(":", "exec sleep 60"),
 		"orphan":   "(sh -c 'sleep 60 & sleep 60 &' &)\nsleep 0.2",
 		"headless": decapitated(t) + " &\nuntil test -e ready; do sleep 0.1; done",
 		// The last SIGKILL to the command's group misses this one. Without a terminal, dash makes no groups.

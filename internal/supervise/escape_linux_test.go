@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // The command dies of the watchdog's SIGTERM, and the supervisor sees that before it
@@ -68,6 +70,19 @@ func TestChainInAnotherGroupIsEnded(t *testing.T) {
 			r.died()
 		})
 	}
+}
+
+// Each process starts the next in a new group, and ends before the table is read to its end.
+// The supervisor is stopped, so the table grows by those who have ended.
+func TestChainOfGroupsIsEnded(t *testing.T) {
+	testsize.LongOnly(t) // it takes a TTL
+	t.Parallel()
+	// After a failure, the removal of the directory ends the chain.
+	const script = "echo 'trap \"\" TERM; sleep 0.005; set -m; bash chain &' >chain\nbash chain 2>/dev/null\n"
+	r := start(t, job{Script: script + forever, Renew: true})
+	r.hears("ready")
+	r.kill(unix.SIGSTOP)
+	r.died()
 }
 
 // A process that is born while the table is read may be missing in it. The watchdog

@@ -40,23 +40,35 @@ func processes() (map[int]process, error) {
 	} else if self != strconv.Itoa(os.Getpid()) {
 		return nil, errors.New("list the processes: /proc is that of another PID namespace; mount the own one, as unshare --mount-proc does")
 	}
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil, fmt.Errorf("list the processes: %w", err)
-	}
-	table := make(map[int]process, len(entries))
-	for _, entry := range entries {
-		if pid, err := strconv.Atoi(entry.Name()); err == nil {
-			stat, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "stat"))
-			if err != nil {
-				continue // it has ended meanwhile
-			}
-			if p, ok := parseStat(pid, stat); ok {
-				table[pid] = p
-			}
+	table := map[int]process{}
+	for range 2 { // the second pass is short, and finds who was born during the first
+		if err := addProcesses(table); err != nil {
+			return nil, err
 		}
 	}
 	return table, nil
+}
+
+// addProcesses adds those that a table lacks.
+func addProcesses(table map[int]process) error {
+	entries, err := os.ReadDir("/proc")
+	if err != nil {
+		return fmt.Errorf("list the processes: %w", err)
+	}
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
+		if _, has := table[pid]; err != nil || has {
+			continue
+		}
+		stat, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "stat"))
+		if err != nil {
+			continue // it has ended meanwhile
+		}
+		if p, ok := parseStat(pid, stat); ok {
+			table[pid] = p
+		}
+	}
+	return nil
 }
 
 // parseStat reads pid (name) state parent group session … threads … started …; a

@@ -318,6 +318,8 @@ func (w *watcher) gone() bool {
 			return false
 		}
 	}
+	before := maps.Clone(w.known)
 	w.family().kill(true)
-	return len(w.family().left(true)) == 0
+	// A new member that has ended already may have left a child in a new group.
+	return len(w.family().left(true)) == 0 && maps.Equal(before, w.known)
 }

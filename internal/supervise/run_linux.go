@@ -315,7 +315,8 @@ func (s *supervisor) gone(daemons bool) bool {
 		if len(s.family.left(daemons)) > 0 {
 			return false
 		}
-		if s.reapOrphans() == 0 {
+		// A daemon that is left alone may have new orphans at every look.
+		if members, ofDaemons := s.reapOrphans(); members == 0 && (ofDaemons == 0 || !daemons) {
 			// Of a group that /proc hides (hidepid), nobody can say who is left.
 			_ = unix.Kill(-s.family.group, unix.SIGKILL)
 			return true
@@ -515,25 +516,30 @@ func (s *supervisor) resume() {
 }
 
 // reapOrphans takes note of the end of those who have fallen to us, and returns
-// how many there were.
-func (s *supervisor) reapOrphans() (reaped int) {
+// how many there were: in this session, and in those of daemons.
+func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 	if s.family.adopter == 0 {
-		return 0
+		return 0, 0
 	}
 	table, err := processes()
 	if err != nil {
-		return 0 // another will come
+		return 0, 0 // another will come
 	}
 	known := map[int]bool{s.child.pid: true}
 	for _, pid := range s.family.others {
 		known[pid] = true
 	}
 	for _, p := range table {
-		if p.parent == s.family.adopter && p.ended() && !known[p.pid] {
-			if pid, err := unix.Wait4(p.pid, nil, unix.WNOHANG, nil); err == nil && pid == p.pid {
-				reaped++
-			}
+		if p.parent != s.family.adopter || !p.ended() || known[p.pid] {
+			continue
+		}
+		switch pid, err := unix.Wait4(p.pid, nil, unix.WNOHANG, nil); {
+		case err != nil || pid != p.pid:
+		case s.family.isDaemon(p, table):
+			ofDaemons++
+		default:
+			members++
 		}
 	}
-	return reaped
+	return members, ofDaemons
 }

@@ -647,6 +647,18 @@ func TestLeftBehind(t *testing.T) {
 	})
 }
 
+// A daemon is left alone, and so are its orphans. However many of them end, Run returns.
+//
+// It is not parallel: the orphans would slow down every look at the process table.
+func TestBusyDaemonIsNotWaitedFor(t *testing.T) {
+	// The removal of the directory ends the daemon.
+	const daemon = "for i in 1 2 3 4; do while test -e alive; do (true &); done & done; echo >ready"
+	r := start(t, job{Script: "setsid sh -c '" + daemon + "' >/dev/null 2>&1 &\nuntil test -e ready; do sleep 0.05; done", TTL: long})
+	if o := r.result(); o.Code != 0 || o.Reason != ByItself || !r.lives() {
+		t.Errorf("%+v, lives %t", o, r.lives())
+	}
+}
+
 func TestSignals(t *testing.T) {
 	t.Parallel()
 	for _, sig := range []unix.Signal{

@@ -285,6 +285,18 @@ echo code=$?; read x; echo got=$x`)
 	term.sees("got=second")
 }
 
+// While a job starts in the background, the terminal has the settings of a line editor.
+// Those are not the ones to restore when the command dies in the foreground.
+func TestLockRestoresTheSettingsOfTheForeground(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `echo $$ >pid; $RAFTLOCK lock a -- sh -c 'read x; stty -isig; kill -KILL $$'
+echo settings: $(stty -a | grep -ow -e '-\?isig' -e '-\?echo') end`)
+	term.types("stty -echo; sh script &\n")
+	stoppedIn(t, filepath.Join(dir, "pid"))
+	term.types("stty echo; fg\nword\n")
+	term.sees("settings: isig echo end")
+}
+
 // Somebody stops the command of a background script, and continues it, as cpulimit does.
 func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
 	t.Parallel()

@@ -19,8 +19,8 @@ const terminalPace = time.Second
 // one that is not there.
 type terminal struct {
 	fd  int
-	own int // this process's group
-	was *unix.Termios
+	own int           // this process's group
+	was *unix.Termios // its settings when this group first had it; nil before that
 }
 
 func openTerminal() *terminal {
@@ -28,11 +28,20 @@ func openTerminal() *terminal {
 	if err != nil {
 		return nil // the session has none
 	}
-	was, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	if err != nil {
-		was = nil // then nothing is restored
+	t := &terminal{fd: fd, own: unix.Getpgrp()}
+	t.remember()
+	return t
+}
+
+// remember notes the settings for restore. While this process is in the background,
+// they are those of another program, such as the shell's line editor.
+func (t *terminal) remember() {
+	if t.was != nil || t.foreground() != t.own {
+		return
 	}
-	return &terminal{fd: fd, own: unix.Getpgrp(), was: was}
+	if was, err := unix.IoctlGetTermios(t.fd, unix.TCGETS); err == nil { // otherwise nothing is restored
+		t.was = was
+	}
 }
 
 // ours reports whether this process is a job of its own on the terminal, with
@@ -163,6 +172,7 @@ func waitingForTerminal(group int) unix.Signal {
 // give hands the terminal to a group. Who does that from the background is
 // stopped by SIGTTOU, unless his thread blocks it.
 func (t *terminal) give(group int) error {
+	t.remember()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var ttou, before unix.Sigset_t

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -295,6 +296,20 @@ echo settings: $(stty -a | grep -ow -e '-\?isig' -e '-\?echo') end`)
 	stoppedIn(t, filepath.Join(dir, "pid"))
 	term.types("stty echo; fg\nword\n")
 	term.sees("settings: isig echo end")
+}
+
+// A command that ignores SIGTTOU can take the terminal without asking. The script needs it back.
+func TestLockTakesTheTerminalBackThatItHasNotGiven(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("perl"); err != nil {
+		t.Skip(err)
+	}
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE"; tcsetpgrp(0, getpgrp) or die'
+echo code=$?; read x; echo got=$x`)
+	term.types("sh script\n")
+	term.sees("code=0")
+	term.types("word\n")
+	term.sees("got=word")
 }
 
 // Somebody stops the command of a background script, and continues it, as cpulimit does.

@@ -358,7 +358,7 @@ func (s *supervisor) leaveTerminal(restore bool) {
 	defer s.tty.close()
 	// A job of the command may have died with the terminal: then its group is empty.
 	foreground := s.tty.foreground()
-	if s.handed && (foreground == s.child.pid || errors.Is(unix.Kill(-foreground, 0), unix.ESRCH)) {
+	if foreground == s.child.pid || s.handed && errors.Is(unix.Kill(-foreground, 0), unix.ESRCH) {
 		_ = s.tty.give(s.tty.own) // it is gone, then
 		if restore {
 			s.tty.restore()

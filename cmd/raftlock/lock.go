@@ -221,8 +221,11 @@ func (l *locking) runLocked(s *invocation) error {
 func (l *locking) supervise(s *invocation, held holding) (supervise.Result, error) {
 	children := hearForCommand(s.signals)
 	defer signal.Stop(children)
+	resizes := make(chan os.Signal, 1)
+	signal.Notify(resizes, ofWindow()...)
+	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
-	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, children))
+	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, children, resizes))
 }
 
 // find looks for a program as a shell does.
@@ -383,12 +386,12 @@ func isOutage(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable)
 }
 
-func (l *locking) spec(path string, held holding, w *witness, signals, children <-chan os.Signal) supervise.Spec {
+func (l *locking) spec(path string, held holding, w *witness, signals, children, resizes <-chan os.Signal) supervise.Spec {
 	return supervise.Spec{
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
-		Grace: l.grace, Guard: l.guard(), Signals: signals, FlushSignals: flushSignals, Children: children, Adopt: true,
+		Grace: l.grace, Guard: l.guard(), Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes, Adopt: true,
 		Notice: func(sentence string) { fmt.Fprintln(l.log); l.say("%s", sentence) }, // ^Z stands in its line
 	}
 }

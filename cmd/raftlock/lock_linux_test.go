@@ -289,6 +289,32 @@ func TestChildrenLeaveRoomForSignals(t *testing.T) {
 	}
 }
 
+// So does a window whose size changes many times while the supervisor is busy.
+func TestResizesLeaveRoomForSignals(t *testing.T) {
+	signals, sent := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	defer signal.Stop(hearForCommand(signals))
+	defer signal.Stop(signals)
+	signal.Notify(sent, unix.SIGWINCH)
+	defer signal.Stop(sent)
+	send(t, os.Getpid(), unix.SIGWINCH)
+	<-sent
+	send(t, os.Getpid(), unix.SIGUSR1)
+	if sig := <-signals; sig != unix.SIGUSR1 {
+		t.Errorf("%v took its place", sig)
+	}
+}
+
+func TestLockPassesOnAResize(t *testing.T) {
+	t.Parallel()
+	ready := filepath.Join(t.TempDir(), "ready")
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "trap 'exit 42' WINCH; touch "+ready+"; while :; do sleep 0.05; done").start()
+	eventually(t, "the command runs", func() bool { return exists(ready) })
+	send(t, p.Process.Pid, unix.SIGWINCH)
+	if code := p.end(); code != 42 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
 // A grant that was confirmed by a renewal lasts as that says: what the machine
 // slept while it waited is not known from the grant.
 func TestWitnessTakesTheConfirmedEnd(t *testing.T) {

@@ -15,6 +15,8 @@ func letCommandAskForTerminal() {}
 
 func ofChildren() []os.Signal { return nil }
 
+func ofWindow() []os.Signal { return nil }
+
 func flushSignals() {}
 
 func interruptJob() {}

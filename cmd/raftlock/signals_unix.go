@@ -19,7 +19,7 @@ func endings() []os.Signal {
 
 // passedOn are the other signals that the supervisor of a command takes.
 func passedOn() []os.Signal {
-	signals := []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGWINCH, unix.SIGCONT}
+	signals := []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGCONT}
 	if supervise.Ignores(os.Getpid(), unix.SIGTSTP) { // as in bash's $(...), where nobody would continue a stopped process
 		return signals
 	}
@@ -46,6 +46,9 @@ func letCommandAskForTerminal() {
 
 // ofChildren is the signal that a child has ended.
 func ofChildren() []os.Signal { return []os.Signal{unix.SIGCHLD} }
+
+// ofWindow is the signal that the terminal has a new size.
+func ofWindow() []os.Signal { return []os.Signal{unix.SIGWINCH} }
 
 // flushSignals relies on signal.Stop, which returns only when no signal is on its way to a channel.
 func flushSignals() {

@@ -212,6 +212,8 @@ func (s *supervisor) attend() {
 			s.begin(LockLost)
 		case sig := <-s.Signals:
 			s.signal(sig)
+		case <-s.Resizes:
+			s.pass(unix.SIGWINCH)
 		case <-s.Children:
 			s.reapOrphans()
 		case sig, ok := <-s.events:

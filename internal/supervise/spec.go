@@ -61,6 +61,8 @@ type Spec struct {
 	// Children gets SIGCHLD. It is apart because there may be so many of these
 	// that they would leave no room for other signals.
 	Children <-chan os.Signal
+	// Resizes gets SIGWINCH, which is passed on. It is apart for the same reason.
+	Resizes <-chan os.Signal
 
 	// Adopt makes this process the one that orphans among its descendants
 	// fall to (PR_SET_CHILD_SUBREAPER), and counts them to the command. It is

@@ -9,8 +9,7 @@ package replica
 type leadership struct {
 	stage leaderStage
 	start startEntry
-	since int    // the tick at which the no-op was applied
-	noOp  uint64 // its index
+	since int // the tick at which the no-op was applied
 
 	stampWanted bool // an entry is wanted, although no call waits
 

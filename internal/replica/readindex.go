@@ -12,9 +12,16 @@ import (
 
 // The way of reads: from a round to raft or the leader, and from the table to the callers.
 
+// mayStartReads reports whether a round may begin. A leader waits for its no-op. Until that is
+// committed, raft keeps every question, also those that are given up. And it would answer a single
+// voter at once, although a crash may have lowered its commit index.
+func (r *Replica) mayStartReads() bool {
+	return r.reads.mayStart() && (!r.leads() || r.leader.stage != leaderNone)
+}
+
 // startReads begins a round for the reads that wait.
 func (r *Replica) startReads() {
-	if !r.reads.mayStart() {
+	if !r.mayStartReads() {
 		return
 	}
 	round, late := r.reads.start(r.moment)
@@ -52,8 +59,6 @@ func (r *Replica) serveReads() {
 	for round := r.reads.next(r.applied); round != nil; round = r.reads.next(r.applied) {
 		if r.leads() {
 			round.now = r.clock.now()
-			// For a single voter, raft does not wait for the no-op. A crash may have lowered its commit index.
-			round.index = max(round.index, r.leader.noOp)
 		}
 		r.serveRound(round)
 		if len(round.calls) > 0 {

@@ -221,3 +221,40 @@ func TestReadWhileHeartbeatsAreAnsweredLate(t *testing.T) {
 		}
 	}
 }
+
+// raft keeps every question of a leader that has committed nothing in its term, and asks them
+// all at its first commit. They must not pile up while the followers' disks hang.
+func TestReadsDoNotPileUpBeforeTheFirstCommit(t *testing.T) {
+	l := newHarness(t, 3)
+	old, n, down := l.leader(), l.node(2), l.node(3)
+	down.cut = true
+	old.r.HandOver()
+	for i := 0; i < 100 && !n.r.leads(); i++ {
+		l.turn(old, 0)
+		l.turn(n, 0)
+	}
+	old.diskHung = true // it has voted, and does not write the no-op
+	probe := &Call{Read: ReadProbe, Done: make(chan struct{}, 1)}
+	probe.Arrive(l.now)
+	n.r.Submit(probe)
+	l.pass(100 * testElection)
+	if !n.r.leads() || n.r.leader.stage != leaderNone {
+		t.Fatal("node 2 does not wait for its first commit")
+	}
+	old.diskHung = false
+	l.flush(old)
+	l.turn(n, 0)
+	heartbeats := 0
+	for _, m := range old.inbox {
+		if m.GetType() == raftpb.MsgHeartbeat {
+			heartbeats++
+		}
+	}
+	if heartbeats > maxReadRounds {
+		t.Errorf("the first commit sets off %d heartbeats", heartbeats)
+	}
+	l.pass(testElection)
+	if rep, ok := repliedTo(probe); !ok || rep.Failure != nil {
+		t.Errorf("the read: %+v, %t", rep.Failure, ok)
+	}
+}

@@ -340,7 +340,7 @@ func (r *Replica) drain() error {
 // WantsTurn reports whether there is something to propose or to read already. Then
 // the next turn should not wait for input.
 func (r *Replica) WantsTurn() bool {
-	return r.mayPropose() || r.reads.mayStart() || r.reads.postponed || r.changes.dirty && r.leader.serving()
+	return r.mayPropose() || r.mayStartReads() || r.reads.postponed || r.changes.dirty && r.leader.serving()
 }
 
 // Close ends every call that is still here.

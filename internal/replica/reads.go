@@ -100,10 +100,14 @@ func (rd *reads) start(m moment) (round *readRound, late []*Call) {
 	return round, late
 }
 
-// confirm notes the answer to a round.
+// confirm notes the answer to a round. It also holds for older rounds: their reads came before
+// the question. So they are not overtaken if their own answers are lost.
 func (rd *reads) confirm(id, index uint64, now command.Time) {
-	if round := rd.unconfirmed(id); round != nil {
-		round.confirmed, round.index, round.now = true, index, now
+	last := slices.Index(rd.rounds, rd.unconfirmed(id))
+	for _, round := range rd.rounds[:last+1] {
+		if !round.confirmed {
+			round.confirmed, round.index, round.now = true, index, now
+		}
 	}
 }
 

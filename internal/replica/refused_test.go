@@ -8,6 +8,8 @@ import (
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -153,5 +155,29 @@ func TestPlainRepeatIsNotRefusedWhileItsFirstAttemptIsProposed(t *testing.T) {
 	l.pass(testTick)
 	if rep, _ := repliedTo(repeat); rep.Result.Code != pb.ErrorCode_OK || n.owner("a") != "you" {
 		t.Errorf("the repeat gets %v, and %q holds the lock", rep.Result.Code, n.owner("a"))
+	}
+}
+
+// The round of a plain Acquire is open when the other voter is removed. raft answers a single
+// voter's next round at once. The repeat in that round must still come second.
+func TestPlainAcquireIsNotOvertakenWhenOneVoterIsLeft(t *testing.T) {
+	l := newHarness(t, 2)
+	n, try := l.leader(), acquireOf("a", "you")
+	kept := l.acquire(n, "a", "me", time.Hour).Result.Lock
+	l.node(2).refuses, l.node(2).mayEnd = raftpb.MsgHeartbeat, true
+	l.submit(n, try)
+	l.settle()
+	l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: kept.Version})
+	change := membership.Change{Kind: membership.Remove, Name: "n2", Since: snapshot.FirstIndex}
+	removal := &Call{Change: &membership.Request{Change: change}, Patience: HoldLimit}
+	removal.Arrive(l.now)
+	n.r.Submit(removal)
+	l.settle()
+	try.Attempt++
+	grant := l.do(n, try).Result.Lock
+	l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "you", Version: grant.Version})
+	l.pass(2 * testElection)
+	if grant.Owner != "you" || n.owner("a") != "" {
+		t.Errorf("the repeat found %q as the holder; after its release, %q holds the lock", grant.Owner, n.owner("a"))
 	}
 }

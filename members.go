@@ -135,7 +135,8 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 // when it is called, under this name. If it runs it ends with ErrRemoved. A leader
 // that is to be removed hands the leadership over first. Errors: ErrNoSuchMember,
 // ErrChangeRefused if without it no majority could be reached, and those of
-// AddMember that are common to all changes.
+// AddMember that are common to all changes. If the name was replaced or added again
+// meanwhile, it keeps that place, and client.ErrOutcomeUnknown is in the error.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.vacate(ctx, "RemoveMember", membership.Remove, name)
 }

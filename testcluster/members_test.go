@@ -619,3 +619,26 @@ func TestLateCommandAtALeaderThatLeadsAgain(t *testing.T) {
 		}
 	})
 }
+
+// A replacement comes between the two steps of a removal, and keeps the place. The removal
+// must not say that the member is gone.
+func TestRemovalThatAReplacementOvertakesIsNoSuccess(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		for i := range 3 {
+			c.DelayDisk(i, 2*tick, 0)
+		}
+		n, removed := c.Node(0), make(chan error, 1)
+		go func() { removed <- n.RemoveMember(t.Context(), name(2)) }()
+		time.Sleep(time.Millisecond)
+		replace(t, c, 0, 2)
+		err := <-removed
+		if names, _ := memberList(t, n); len(names) != 3 || !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Fatalf("the removal returns %v, and the members are %v", err, names)
+		}
+		err = n.RemoveMember(t.Context(), name(2))
+		if names, _ := memberList(t, n); len(names) != 2 || err != nil {
+			t.Errorf("its repeat returns %v, and the members are %v", err, names)
+		}
+	})
+}

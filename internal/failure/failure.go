@@ -155,6 +155,7 @@ const (
 	ChangeUnknown = "unknown_member"
 	ChangeTaken   = "taken"
 	ChangeRefused = "refused"
+	ChangeRenewed = "renewed"
 )
 
 // RefusedChange refuses a membership request.
@@ -162,6 +163,12 @@ func RefusedChange(why string, code pb.ErrorCode, format string, args ...any) *F
 	f := New(code, OutcomeNotProposed, format, args...)
 	f.Details[DetailChange] = why
 	return f
+}
+
+// PlaceRenewed ends a removal whose member is gone, while its name has a newer place. A
+// replacement may have come first. Or the removal was made, and the name was added again.
+func PlaceRenewed(name string) *Failure {
+	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q was replaced or added again meanwhile, and has a place", name).StillUnknown()
 }
 
 // NoSuchMember refuses a membership request that names nobody.

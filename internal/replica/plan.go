@@ -101,6 +101,9 @@ func (p *planner) bind(c membership.Change, m *membership.Member) step {
 // proves to the members that stay that the first is committed, even if a power cut takes
 // their commit index. Otherwise they would wait for the removed member's vote for ever.
 func (p *planner) remove(c membership.Change, m *membership.Member) step {
+	if m != nil && m.Since != c.Since && c.Kind == membership.Remove {
+		return refuse(failure.PlaceRenewed(c.Name))
+	}
 	if m == nil || m.Since != c.Since {
 		return step{action: doNothing}
 	}

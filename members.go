@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/failure"
@@ -119,6 +120,9 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	}
 	if peerAddress == "" || len(peerAddress) > membership.MaxAddressBytes {
 		return changeFault(op, "peer_address", peerAddress, fmt.Sprintf("is required, of at most %d bytes", membership.MaxAddressBytes))
+	}
+	if !utf8.ValidString(peerAddress) {
+		return changeFault(op, "peer_address", peerAddress, "is not UTF-8")
 	}
 	if n.cfg.Transport == nil {
 		return fmt.Errorf("%w: %w: this member was opened without a Transport and reaches nobody", ErrChangeRefused, client.ErrUnavailable)

@@ -642,3 +642,12 @@ func TestRemovalThatAReplacementOvertakesIsNoSuccess(t *testing.T) {
 		}
 	})
 }
+
+// gRPC sends no text that is not UTF-8. With such an address, no client could list the members.
+func TestAddressThatIsNotUTF8IsRefused(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		if err := c.Node(0).AddMember(t.Context(), name(1), "host\xff:7101"); !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("AddMember returns %v", err)
+		}
+	})
+}

@@ -53,6 +53,9 @@ type Forward struct {
 	Index     uint64              // Index
 	Now       command.Time        // Index
 	Failure   *failure.Failure    // Failed
+
+	// Yields lets later forwards overtake this one. It is not sent.
+	Yields bool
 }
 
 // Size is about how many bytes a forward takes.

@@ -50,7 +50,10 @@ type outbox struct {
 		greeting bool
 		queue    frame.Frame
 		bytes    int // of queue.messages
-		room     int // bytes of queue.forwards
+		room     int // bytes of queue.forwards and of backlog
+		// backlog has the answers that yield, and came when a frame was full.
+		backlog      []frame.Forward
+		backlogBytes int
 		// overflowed: an answer was dropped, so the peer must see the stream end.
 		overflowed bool
 		end        context.CancelFunc // ends the stream that is up
@@ -142,12 +145,26 @@ func (o *outbox) forward(forwards []frame.Forward) (unsent []uint64) {
 		} else if o.mu.room > maxAnswerBytes {
 			o.overflow()
 		} else if o.mu.up || o.mu.greeting {
-			o.mu.room += f.Size()
-			o.mu.queue.Forwards = append(o.mu.queue.Forwards, *f)
+			o.add(f)
 		}
 	}
 	o.signal()
 	return unsent
+}
+
+// add queues a forward. mu is held.
+func (o *outbox) add(f *frame.Forward) {
+	size := f.Size()
+	if o.mu.room += size; f.Yields && o.mu.room > maxFrameFill {
+		o.mu.backlog, o.mu.backlogBytes = append(o.mu.backlog, *f), o.mu.backlogBytes+size
+		return
+	}
+	o.mu.queue.Forwards = append(o.mu.queue.Forwards, *f)
+}
+
+// dropForwards drops all forwards that are queued. mu is held.
+func (o *outbox) dropForwards() {
+	o.mu.queue.Forwards, o.mu.room, o.mu.backlog, o.mu.backlogBytes = nil, 0, nil, 0
 }
 
 // overflow ends the stream, so that the peer knows that answers are missing. mu is held.
@@ -230,7 +247,8 @@ func (o *outbox) empty(greeting bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.greeting, o.mu.overflowed = greeting, false
-	o.mu.queue, o.mu.bytes, o.mu.room = frame.Frame{}, 0, 0
+	o.mu.queue.Messages, o.mu.bytes = nil, 0
+	o.dropForwards()
 }
 
 // serve sends over one stream until it breaks, and says so.
@@ -286,7 +304,7 @@ func (o *outbox) markUp(end context.CancelFunc) {
 	o.mu.Lock()
 	o.mu.up, o.mu.greeting, o.mu.apart, o.mu.end = true, false, !calls, end
 	if !calls {
-		o.mu.queue.Forwards, o.mu.room = nil, 0 // the peer does not count on them
+		o.dropForwards() // the peer does not count on them
 	} else if o.mu.overflowed {
 		end()
 	}
@@ -308,6 +326,7 @@ func (o *outbox) markDown() {
 	}
 	calls := !o.mu.apart
 	o.mu.up, o.mu.apart, o.mu.end, o.mu.queue = false, false, nil, frame.Frame{}
+	o.dropForwards()
 	o.mu.Unlock()
 	o.peers.loop.DoInOrder(func(r *replica.Replica) { // behind the answers that have come
 		r.Unsent(unsent...)
@@ -315,9 +334,11 @@ func (o *outbox) markDown() {
 	})
 }
 
-// pump sends what gathers until the stream breaks.
+// pump sends what gathers until the stream breaks. After each frame of the backlog, the
+// queue comes first again.
 func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 	reads := min(o.peer.Newest(), o.peers.cfg.Boot.Newest)
+	var backlog frame.Frame
 	for {
 		select {
 		case <-gone:
@@ -325,9 +346,20 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 		case <-o.wake:
 		}
 		o.mu.Lock()
+		if backlog.Empty() {
+			backlog.Forwards, o.mu.backlog, o.mu.backlogBytes = o.mu.backlog, nil, 0
+		}
 		queue, closing := o.mu.queue, o.mu.closing
-		o.mu.queue, o.mu.bytes, o.mu.room = frame.Frame{}, 0, 0
+		o.mu.queue, o.mu.bytes, o.mu.room = frame.Frame{}, 0, o.mu.backlogBytes
 		o.mu.Unlock()
+		if !backlog.Empty() {
+			queue.Forwards = append(queue.Forwards, backlog.Cut(maxFrameFill).Forwards...)
+			if backlog.Empty() {
+				backlog = frame.Frame{} // frees its array
+			}
+			closing = false // more of the backlog may be left
+			o.signal()
+		}
 		for !queue.Empty() {
 			f := queue.Cut(maxFrameFill)
 			b, err := f.Encode(reads)

@@ -65,6 +65,49 @@ func TestAnswersThatNobodyReadsAreBounded(t *testing.T) {
 	}
 }
 
+// Thousands of waits can end in one entry, each with 10 kB of metadata. The answer to a
+// renewal must not wait until all of them have crossed a slow link.
+func TestAnswersOvertakeThoseThatYield(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grants, renewal = 1000, 5000
+		o := newOutbox(startMember(t, storage.NewMemoryStorage(), nil).peers, "n2", 2).calls
+		o.mu.up, o.peer.Entries = true, 255
+		grant := frame.Forward{Kind: frame.Result, ID: 1, Yields: true}
+		grant.Result.Lock.Metadata = command.Metadata{{Key: "k", Value: strings.Repeat("v", 10_000)}}
+		o.forward(slices.Repeat([]frame.Forward{grant}, grants))
+		link, gone := &slowStream{frames: make(chan []byte)}, make(chan struct{})
+		defer close(gone)
+		go func() { _ = o.pump(link, gone) }() // it ends as it is made to
+		synctest.Wait()
+		o.forward([]frame.Forward{{Kind: frame.Result, ID: renewal}})
+		o.closeAfterFlush()
+		var ids []uint64
+		for len(ids) < grants+1 {
+			f, err := frame.Decode(<-link.frames, command.NewestFormat)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i := range f.Forwards {
+				ids = append(ids, f.Forwards[i].ID)
+			}
+		}
+		if before := slices.Index(ids, renewal); before < 0 || before > grants/2 {
+			t.Errorf("the renewal is answered after %d of %d grants", before, grants)
+		}
+	})
+}
+
+// slowStream sends a frame only when the test takes it.
+type slowStream struct {
+	Stream
+	frames chan []byte
+}
+
+func (s *slowStream) Send(b []byte) error {
+	s.frames <- b
+	return nil
+}
+
 // A stream that is dialled again while the loop takes nothing in is up in the
 // end: the loop hears of the end of the stream before first.
 func TestStreamThatComesBackWhileTheLoopIsBusy(t *testing.T) {

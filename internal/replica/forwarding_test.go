@@ -109,6 +109,15 @@ func TestRefusalsTravelWithoutMetadata(t *testing.T) {
 	}
 }
 
+// The answers to renewals and releases may overtake those to acquires.
+func TestOnlyAnswersToAcquiresYield(t *testing.T) {
+	for kind, want := range map[command.Kind]bool{command.Acquire: true, command.Renew: false, command.Release: false} {
+		if got := answerTo(&Call{Cmd: command.Command{Kind: kind}}, &Reply{}).Yields; got != want {
+			t.Errorf("the answer to a command of kind %d yields: %t", kind, got)
+		}
+	}
+}
+
 // After an election a member may have thousands of calls for the new leader. It sends
 // what that can propose soon, and the rest as answers come; renewals do not wait behind
 // acquires.

@@ -2,6 +2,7 @@ package peers_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -29,6 +30,9 @@ type slowFile struct {
 
 func (f slowFile) ReadAt(p []byte, offset int64) (int, error) {
 	f.disk.take(f.disk.readTakes.Load())
+	if f.disk.chunksFail.Load() {
+		return 0, errors.New("input/output error")
+	}
 	return f.SnapshotFile.ReadAt(p, offset)
 }
 
@@ -127,5 +131,20 @@ func TestLeaderWhoseReadsComeTooLateHandsOver(t *testing.T) {
 		c.disks[leader].readTakes.Store(int64(70 * time.Second))
 		c.network.Rejoin(behind)
 		c.requireReads(t, behind, 10*time.Minute)
+	})
+}
+
+// The transfers to a member whose disk hangs fail before the leader reads anything. They do not
+// show that the leader's disk works.
+func TestMemberThatHangsDoesNotHideALeadersBadDisk(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind, hangs := c.names[0], c.names[1], c.names[2]
+		c.leaveBehind(t, behind, hangs)
+		c.disks[leader].chunksFail.Store(true)
+		c.disks[hangs].writesHang.Store(true)
+		c.network.Rejoin(behind)
+		c.network.Rejoin(hangs)
+		c.requireReads(t, behind, 3*time.Minute)
 	})
 }

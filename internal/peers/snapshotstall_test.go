@@ -24,6 +24,7 @@ type badFiles struct {
 	full, writesHang, readsHang, readsFail atomic.Bool
 	createTakes, commitTakes, openTakes    atomic.Int64 // nanoseconds
 	readTakes                              atomic.Int64 // likewise, for each chunk
+	chunksFail                             atomic.Bool  // it opens a snapshot, and cannot read it
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {

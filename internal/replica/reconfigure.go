@@ -191,6 +191,7 @@ func (r *Replica) removed() error {
 func (r *Replica) forgetNode(node uint64) {
 	delete(r.links.heard, node)
 	delete(r.snapshots.failures, node)
+	delete(r.snapshots.unreadable, node)
 	delete(r.formats.announced, node)
 	delete(r.notices.peers, node)
 }

@@ -22,8 +22,8 @@ type snapshots struct {
 	failures map[uint64]int      // of transfers in a row, by peer, since this member was elected
 	gaveUpAt uint64              // the commit index at which this member last gave up leading during a transfer
 
-	unreadable int // transfers in a row whose snapshot this member could not read
-	withheld   int // for how many ticks this leader's disk has kept a snapshot from a peer
+	unreadable map[uint64]int // transfers in a row whose snapshot this member could not read, by peer
+	withheld   int            // for how many ticks this leader's disk has kept a snapshot from a peer
 
 	offer    *fsm.Loaded   // the leader's snapshot that raft is offered in this turn
 	arriving []*fsm.Loaded // those that raft has taken, and that are not installed yet
@@ -60,7 +60,10 @@ type SendOrder struct {
 }
 
 func newSnapshots(c Compaction) snapshots {
-	return snapshots{policy: compactionPolicy{Compaction: c}, sending: map[uint64]transfer{}, failures: map[uint64]int{}}
+	return snapshots{
+		policy:  compactionPolicy{Compaction: c},
+		sending: map[uint64]transfer{}, failures: map[uint64]int{}, unreadable: map[uint64]int{},
+	}
 }
 
 // taken notes that a snapshot is on disk, and returns up to where the log can be cut. A

@@ -89,11 +89,14 @@ func (r *Replica) SnapshotMoved(to uint64) { r.snapshots.moved(to) }
 func (r *Replica) SnapshotSent(to uint64, err error) {
 	isMember := r.roster.ByNode(to) != nil // nothing is kept about others
 	index := r.snapshots.sent(to, err != nil && isMember)
-	if errors.Is(err, ErrCorruptSnapshot) {
+	corrupt := errors.Is(err, ErrCorruptSnapshot)
+	if corrupt {
 		r.log.corrupt = max(r.log.corrupt, index)
-		r.snapshots.unreadable++
+	}
+	if corrupt && isMember {
+		r.snapshots.unreadable[to]++
 	} else {
-		r.snapshots.unreadable = 0
+		delete(r.snapshots.unreadable, to)
 	}
 	if err == nil {
 		r.leader.wantStamp() // the peer's cluster time lacks the time of the transfer
@@ -129,7 +132,7 @@ func (r *Replica) failsAPeer(patience int) (fails bool) {
 		}
 		t, underWay := s.sending[id]
 		hasNone := !underWay && r.log.withholds(r.log.snapshot().GetIndex())
-		fails = fails || hasNone || t.stuck(patience) || s.unreadable >= maxFailures
+		fails = fails || hasNone || t.stuck(patience) || s.unreadable[id] >= maxFailures
 	})
 	return fails
 }

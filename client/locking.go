@@ -237,7 +237,9 @@ func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*Cance
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,
 		}),
 		answer: answer, accepted: answer.GetCancelled,
-		converged: func(f *failure) bool { return f.code == pb.ErrorCode_NOT_WAITING },
+		converged: func(f *failure) bool { // a member names the owner only if the waiter has got the lock
+			return f.code == pb.ErrorCode_NOT_WAITING && f.details["owner_id"] == ""
+		},
 	})
 	if f != nil {
 		detail, err := f.refuse(op)

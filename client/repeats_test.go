@@ -102,3 +102,16 @@ func TestRepeatedReleaseOfAnothersGrantIsRefused(t *testing.T) {
 		}
 	})
 }
+
+// The waiter's turn came first. It must not be told that it has left the queue.
+func TestRepeatedCancelOfAWaitThatGotTheLock(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		must[*client.EnqueueResult](t)(s.Client().EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "l", ClientID: "me"}))
+		_, err := s.failingOnce(true, errAnswerLost).CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "l", ClientID: "me"})
+		is(t, "the holder's cancel", err, client.ErrNotWaiting)
+
+		must[*client.EnqueueResult](t)(s.Client().EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "l", ClientID: "next"}))
+		_, err = s.failingOnce(true, errAnswerLost).CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "l", ClientID: "next"})
+		equal(t, "the waiter's cancel", err, nil)
+	})
+}

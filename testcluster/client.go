@@ -276,7 +276,7 @@ func (c inside) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (
 	p := &passage{client: c.Client, op: "CancelWait"}
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.CancelWaitResult, error) {
 		result, err := cl.CancelWait(ctx, req)
-		if repeats > 0 && errors.Is(err, client.ErrNotWaiting) {
+		if repeats > 0 && errors.Is(err, client.ErrNotWaiting) && result.Error.Details["owner_id"] == "" {
 			return &client.CancelWaitResult{Cancelled: true}, nil
 		}
 		return result, err

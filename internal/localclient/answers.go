@@ -114,6 +114,16 @@ func refusedAcquire(op string, rep *replica.Reply) (*client.AcquireResult, error
 	return result, err
 }
 
+// refusedCancel names the owner if the waiter's turn came first. A remote client that repeats
+// the call could not tell that from the work of its earlier attempt.
+func refusedCancel(op string, rep *replica.Reply, cmd *command.Command) (*client.CancelWaitResult, error) {
+	detail, err := refusalOf(op, rep)
+	if rep.Result.Code == pb.ErrorCode_NOT_WAITING && !rep.Result.ShowsCancelled(cmd) {
+		detail.Details["owner_id"] = cmd.Client // err has the same map
+	}
+	return &client.CancelWaitResult{Error: detail}, err
+}
+
 // lockOf is the grant in a reply. Its end counts from an instant before the
 // answer was given, by this process's monotonic clock.
 func lockOf(rep *replica.Reply) *client.Lock {

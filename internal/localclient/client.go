@@ -233,8 +233,7 @@ func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequ
 	defer c.member.loop.Recycle(a)
 	rep := &a.Reply
 	if rep.Result.Code != pb.ErrorCode_OK && !(rep.Unsure && rep.Result.ShowsCancelled(&cmd)) {
-		detail, err := refusalOf(op, rep)
-		return &client.CancelWaitResult{Error: detail}, err
+		return refusedCancel(op, rep, &cmd)
 	}
 	return &client.CancelWaitResult{Cancelled: true}, nil
 }

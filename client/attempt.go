@@ -20,6 +20,7 @@ type exchange struct {
 	itself     bool     // it asks a member about itself: the configured order counts, not who leads
 	quiet      bool     // the client's own: not counted
 	insists    bool     // a policy with repeats allows it any number of them
+	unnamed    bool     // it names no request or grant, so a late attempt can succeed after a refusal
 	fault      *failure // what keeps it from being sent, nil if nothing does
 
 	wait    bool          // it may wait in a queue
@@ -66,8 +67,19 @@ func (x *exchange) outcome() *failure {
 		return failed(pb.ErrorCode_INTERNAL_ERROR, outcome, "the member's answer says neither yes nor no")
 	case x.refusal != nil && x.unsure && x.converged != nil && x.converged(x.refusal):
 		return nil
+	case x.refusal != nil && x.unsure && x.unnamed && mayChange(x.refusal.code):
+		return x.refusal.as(outcomeUnknown)
 	}
 	return x.refusal
+}
+
+// mayChange reports whether another attempt of a call that was refused so may succeed.
+func mayChange(code pb.ErrorCode) bool {
+	switch code {
+	case pb.ErrorCode_LOCK_HELD, pb.ErrorCode_WAIT_QUEUE_FULL, pb.ErrorCode_VERSION_MISMATCH, pb.ErrorCode_TIMEOUT:
+		return true
+	}
+	return false
 }
 
 // always is the message of a call whose attempts are all alike.

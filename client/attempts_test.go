@@ -477,3 +477,41 @@ func TestRefusedRepeatOfEnqueueIsUnknown(t *testing.T) {
 		}
 	})
 }
+
+// The table remembers a refusal only by its RequestID. Without one, the first attempt may still
+// be applied after the repeat was refused.
+func TestRefusedRepeatWithoutARequestIDIsUnknown(t *testing.T) {
+	acquire := func(id string) func(Client) error {
+		return func(c Client) error {
+			_, err := c.Acquire(context.Background(), &AcquireRequest{LockID: "l", ClientID: "me", RequestID: id})
+			return err
+		}
+	}
+	cancel := func(c Client) error {
+		_, err := c.CancelWait(context.Background(), &CancelWaitRequest{LockID: "l", ClientID: "me", Version: 1})
+		return err
+	}
+	for _, test := range []struct {
+		call    func(Client) error
+		code    pb.ErrorCode
+		unknown bool
+	}{
+		{acquire(""), pb.ErrorCode_LOCK_HELD, true},
+		{acquire(""), pb.ErrorCode_WAIT_QUEUE_FULL, true},
+		{acquire(""), pb.ErrorCode_INVALID_TTL, false},
+		{acquire("r1"), pb.ErrorCode_LOCK_HELD, false},
+		{cancel, pb.ErrorCode_VERSION_MISMATCH, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			var m *fakeMember
+			m = f.member(n1, dropping(&m, 1, refusing(detailOf(test.code))))
+			c := f.client(nil, n1)
+			for _, unknown := range []bool{test.unknown, false} { // the second call loses no attempt
+				if err := test.call(c); !is(err, ErrorFromCode(test.code)) || is(err, ErrOutcomeUnknown) != unknown {
+					t.Errorf("want an unknown outcome: %t; the error is %v", unknown, err)
+				}
+			}
+		})
+	}
+}

@@ -44,7 +44,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	}
 	answer := new(pb.AcquireResponse)
 	x := &exchange{
-		op: op, method: pb.RaftLock_Acquire_FullMethodName, lane: laneCalls, fault: fault,
+		op: op, method: pb.RaftLock_Acquire_FullMethodName, lane: laneCalls, fault: fault, unnamed: req.RequestID == "",
 		lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		wait: req.Wait, timeout: req.WaitTimeout, first: req.Attempt, plain: req.RequestID == "" && req.Attempt <= 1,
 		answer: answer, accepted: func() bool { return answer.GetAcquired() && answer.GetLock() != nil },
@@ -198,8 +198,8 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 		return &EnqueueResult{Error: detail}, err
 	}
 	answer := new(pb.EnqueueWaiterResponse)
-	x := &exchange{
-		op: op, method: pb.RaftLock_EnqueueWaiter_FullMethodName, lane: laneCalls,
+	f := c.run(ctx, &exchange{
+		op: op, method: pb.RaftLock_EnqueueWaiter_FullMethodName, lane: laneCalls, unnamed: true,
 		fault: faulty(cmp.Or(checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority))),
 		ask: always(&pb.EnqueueWaiterRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Timeout: askDuration(req.Timeout),
@@ -209,11 +209,8 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 		converged: func(f *failure) bool { // an earlier attempt had got the lock
 			return f.code == pb.ErrorCode_LOCK_HELD && f.details["owner_id"] == req.ClientID
 		},
-	}
-	if f := c.run(ctx, x); f != nil {
-		if x.unsure { // the table does not remember this refusal: an earlier attempt may still join the queue
-			f = f.as(outcomeUnknown)
-		}
+	})
+	if f != nil {
 		detail, err := f.refuse(op)
 		return &EnqueueResult{Error: detail}, err
 	}
@@ -231,7 +228,7 @@ func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*Cance
 	}
 	answer := new(pb.CancelWaitResponse)
 	f := c.run(ctx, &exchange{
-		op: op, method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent,
+		op: op, method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent, unnamed: req.RequestID == "",
 		fault: faulty(cmp.Or(checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID))),
 		ask: always(&pb.CancelWaitRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,

@@ -73,6 +73,12 @@ func (x *exchange) outcome() *failure {
 	return x.refusal
 }
 
+// isSettledBy reports whether the table has refused a repeat at one of its limits. It remembers
+// that by the RequestID, and refuses all other attempts, too.
+func (x *exchange) isSettledBy(f *failure) bool {
+	return !x.unnamed && f.details[detailOutcome] == outcomeNotAcquired
+}
+
 // mayChange reports whether another attempt of a call that was refused so may succeed.
 func mayChange(code pb.ErrorCode) bool {
 	switch code {

@@ -128,7 +128,7 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 		if s.started {
 			c.endpoints.lookUpBehind()
 		}
-		if f = c.verdict(ctx, life, s, f, cut); s.unsure && !x.reads {
+		if f = c.verdict(ctx, life, s, f, cut); s.unsure && !x.reads && !x.isSettledBy(f) {
 			f = f.as(outcomeUnknown)
 		}
 		return f

@@ -40,6 +40,7 @@ type failure struct {
 const (
 	detailOutcome      = "outcome"
 	outcomeNotProposed = "not_proposed"
+	outcomeNotAcquired = "not_acquired"
 	outcomeUnknown     = "unknown"
 )
 

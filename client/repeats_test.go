@@ -115,3 +115,16 @@ func TestRepeatedCancelOfAWaitThatGotTheLock(t *testing.T) {
 		equal(t, "the waiter's cancel", err, nil)
 	})
 }
+
+// The table remembers that it has refused a repeat. More repeats would get the same answer, also
+// when the table has room again.
+func TestWaitEndsAtAFullTableAfterALostAnswer(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+		s.holdLock()
+		must[*client.EnqueueResult](t)(s.Client().EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "l", ClientID: "first"}))
+		err := client.Do(t.Context(), s.failingOnce(true, errAnswerLost), "l", never(t), client.WithWait(5*time.Second))
+		is(t, "the error", err, client.ErrRateLimit)
+		isNot(t, "the error", err, client.ErrTimeout, client.ErrOutcomeUnknown)
+	}, testcluster.WithLimits(raftlock.Limits{Waiters: 1}))
+}

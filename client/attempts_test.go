@@ -515,3 +515,20 @@ func TestRefusedRepeatWithoutARequestIDIsUnknown(t *testing.T) {
 		})
 	}
 }
+
+// A lost attempt makes the outcome unknown. That is no reason to repeat what cannot succeed.
+func TestWaitEndsAtADenialAfterALostAnswer(t *testing.T) {
+	for _, code := range []pb.ErrorCode{pb.ErrorCode_PERMISSION_DENIED, pb.ErrorCode_INVALID_ARGUMENT} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			var m *fakeMember
+			m = f.member(n1, dropping(&m, 1, func(context.Context, string, proto.Message) (proto.Message, error) {
+				return nil, refusal(codes.Unknown, detailOf(code))
+			}))
+			_, err := Hold(t.Context(), f.client(nil, n1), "l", WithWait(5*time.Second))
+			if !is(err, ErrorFromCode(code)) || is(err, ErrTimeout) {
+				t.Errorf("%v: after %d attempts, the error is %v", code, len(m.acquires()), err)
+			}
+		})
+	}
+}

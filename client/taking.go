@@ -150,7 +150,7 @@ type inTimeKey struct{}
 
 // mayPass reports whether a cluster that failed so may answer a little later.
 func mayPass(err error) bool {
-	return !errors.Is(err, ErrClientClosed) && (errors.Is(err, ErrLeaderUnavailable) || errors.Is(err, ErrUnavailable))
+	return !wouldRepeat(err) && (errors.Is(err, ErrLeaderUnavailable) || errors.Is(err, ErrUnavailable))
 }
 
 // wouldRepeat reports whether the same call would fail in the same way again.

@@ -48,7 +48,8 @@ const (
 //
 // Once holds the lock name while fn runs. The options are those of Hold, and apply to that
 // lock. It records a success by taking the lock name+":done", which nobody releases. To run
-// the job again sooner, release that lock by force.
+// the job again sooner, release that lock by force. If Once does not call fn, it returns at
+// most 500 ms after the time of WithWait.
 func Once(ctx context.Context, c RaftLockClient, name string, period time.Duration, fn func(ctx context.Context, token int64) error, opts ...HoldOption) (ran bool, err error) {
 	o, err := optionsOf(c, name, opts)
 	switch {
@@ -95,10 +96,11 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
 	if due, err := j.isDue(h, before, begun); !due {
+		j.options.releaseInTime(ctx, h.set, begun)
 		return false, err
 	}
+	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
 	start := j.clock.Mark()
 	if err := fn(h.ctx, h.Token()); err != nil || h.Err() != nil {
 		return true, withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"

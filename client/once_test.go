@@ -389,3 +389,16 @@ func TestOnceMeetsARecordThatNobodyHeardOf(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// The cluster stops answering right after the grant.
+func TestOnceThatDoesNotRunEndsInTime(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(&secondLookHangs{RaftLockClient: c.Client()})
+		m.onRelease(lostRelease)
+		begun := time.Now()
+		_, err := client.Once(t.Context(), m, "job", period, never(t), client.WithWait(2*time.Second))
+		is(t, "the error", err, client.ErrTimeout)
+		equal(t, "the time it took", time.Since(begun), 2500*time.Millisecond)
+		time.Sleep(5 * time.Second) // the release gives up
+	})
+}

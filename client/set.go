@@ -93,22 +93,37 @@ func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, begun time.Time,
 		}
 		l.end(errReleased)
 	}
+	// The caller may close its client next. But it does not wait for a cluster that does not answer.
+	switch {
+	case !late:
+		o.releaseInTime(ctx, set, begun)
+	case answered:
+		pause(set.startRelease(ctx), set[0].clock, releaseGrace)
+	default:
+		set.startRelease(ctx)
+	}
+	return err
+}
+
+// releaseInTime releases locks under which no work has run. With WithWait it returns at most
+// releaseGrace after that time.
+func (o *holdOptions) releaseInTime(ctx context.Context, set leaseSet, begun time.Time) {
+	releasing := set.startRelease(ctx)
+	if own, within := set[0].clock, o.req.WaitTimeout; within != 0 {
+		pause(releasing, own, within-own.Now().Sub(begun)+releaseGrace)
+		return
+	}
+	<-releasing.Done()
+}
+
+// startRelease releases in the background. The context that it returns ends with that.
+func (s leaseSet) startRelease(ctx context.Context) context.Context {
 	releasing, done := context.WithCancel(context.Background())
 	go func() {
 		defer done()
-		_ = afterWork(ctx, set[0].clock, set.release) // what is not released ends with its TTL
+		_ = afterWork(ctx, s[0].clock, s.release) // what is not released ends with its TTL
 	}()
-	// The caller may close its client next. But it does not wait for a cluster that does not answer.
-	switch own, within := set[0].clock, o.req.WaitTimeout; {
-	case late && answered:
-		pause(releasing, own, releaseGrace)
-	case late:
-	case within != 0:
-		pause(releasing, own, within-own.Now().Sub(begun)+releaseGrace)
-	default:
-		<-releasing.Done()
-	}
-	return err
+	return releasing
 }
 
 // of returns the lease of a lock of the set.

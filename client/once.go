@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ const (
 	untilLayout = "2006-01-02T15:04:05.000Z07:00" // RFC 3339 with milliseconds
 	// shortestPeriod is also the shortest TTL of that lock.
 	shortestPeriod = time.Second
+	// dateSlack is by how much the dates of two attempts to record one success may differ.
+	dateSlack = 10 * time.Millisecond
 )
 
 // Once runs a scheduled job on one instance. Call it on all instances, at about the same
@@ -147,9 +150,11 @@ func (j *job) look(ctx context.Context) (*LockInfo, error) {
 
 // isDone reports whether a success is recorded and its period is not over. The TTL alone
 // cannot tell: it is paused while the cluster is down.
-func (j *job) isDone(record *LockInfo) bool {
+func (j *job) isDone(record *LockInfo) bool { return isDoneAt(record, j.clock.Now()) }
+
+func isDoneAt(record *LockInfo, at time.Time) bool {
 	until, err := time.Parse(time.RFC3339, record.Metadata[untilKey])
-	return record.OwnerID != "" && (err != nil || j.clock.Now().Before(until))
+	return record.OwnerID != "" && (err != nil || at.Before(until))
 }
 
 // isDue looks again, now that no other instance can run the job. It releases a record
@@ -195,7 +200,7 @@ func (j *job) record(h *Held, start clock.Mark) error {
 	shortest := shortestPeriod
 	for {
 		ttl := max(j.period-j.clock.Since(start), shortest)
-		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.acquireDone(ctx, ttl) })
+		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.recordOnce(ctx, h, start, ttl) })
 		least, _ := time.ParseDuration(detailsOf(err)["min"]) // 0 unless the cluster names a bound
 		switch {
 		case err == nil:
@@ -212,25 +217,41 @@ func (j *job) record(h *Held, start clock.Mark) error {
 	}
 }
 
+// recordOnce makes one attempt. It may meet the late record of an earlier run, whose date would
+// end the period too early. It replaces that, unless another instance could run the job meanwhile.
+func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark, ttl time.Duration) error {
+	end := j.clock.Now().Add(j.period - j.clock.Since(start))
+	record, err := j.acquireDone(ctx, ttl)
+	if err != nil || isDoneAt(record, end.Add(-dateSlack)) || h.set.loss() != nil {
+		return err
+	}
+	_, err = j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version})
+	if err == nil || isRefusal(err) { // the record of another identity stays
+		_, err = j.acquireDone(ctx, ttl)
+	}
+	return err
+}
+
 // acquireDone sends no RequestID: a call with one would be withdrawn when it times out.
 // Without one, a repeated call gets the same grant.
-func (j *job) acquireDone(ctx context.Context, ttl time.Duration) error {
+func (j *job) acquireDone(ctx context.Context, ttl time.Duration) (*LockInfo, error) {
 	metadata := map[string]string{}
 	maps.Copy(metadata, j.options.req.Metadata)
 	metadata[untilKey] = j.clock.Now().Add(ttl).UTC().Format(untilLayout)
 	res, err := j.client.Acquire(ctx, &AcquireRequest{LockID: j.done, ClientID: j.options.req.ClientID, TTL: ttl, Metadata: metadata})
 	if err == nil && res != nil && res.Acquired {
-		return nil
+		lock := cmp.Or(res.Lock, &Lock{})
+		return &LockInfo{OwnerID: j.options.req.ClientID, Version: lock.Version, Metadata: lock.Metadata}, nil
 	}
 	if err = refusalOr(err, res); errors.Is(err, ErrLockHeld) {
 		return j.renewDone(ctx, ttl)
 	}
-	return err
+	return nil, err
 }
 
 // renewDone renews the record of another instance. That instance may have given up before it
 // heard of the grant, and then the cluster would end the record after 2 s.
-func (j *job) renewDone(ctx context.Context, ttl time.Duration) error {
+func (j *job) renewDone(ctx context.Context, ttl time.Duration) (*LockInfo, error) {
 	record, err := j.look(ctx)
 	if err == nil && record.OwnerID != "" {
 		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version, NewTTL: ttl})
@@ -239,7 +260,7 @@ func (j *job) renewDone(ctx context.Context, ttl time.Duration) error {
 		}
 	}
 	if err == nil && record.OwnerID == "" {
-		return fmt.Errorf("the record of another instance has just ended: %w", ErrLockNotFound)
+		return nil, fmt.Errorf("the record of another instance has just ended: %w", ErrLockNotFound)
 	}
-	return err
+	return record, err
 }

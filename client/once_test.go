@@ -402,3 +402,23 @@ func TestOnceThatDoesNotRunEndsInTime(t *testing.T) {
 		time.Sleep(5 * time.Second) // the release gives up
 	})
 }
+
+// The record of an earlier run arrives during this run. Its date would end the period too early.
+func TestOnceMeetsARecordWithAnEarlierDate(t *testing.T) {
+	for _, id := range []string{"earlier", "another"} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			cl := c.Client()
+			in := startOnce(t, cl, client.WithClientID(id))
+			run := in.works()
+			date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
+			late := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
+			must[*client.AcquireResult](t)(cl.Acquire(t.Context(), late))
+			run.result <- nil
+			in.reports(true)
+			time.Sleep(period / 2)
+			ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
+			equal(t, "whether the job ran again", ran, false)
+			equal(t, "the error", err, nil)
+		})
+	}
+}

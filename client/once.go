@@ -46,8 +46,8 @@ const (
 //
 // The job runs at least once, not exactly once: if the process dies right after fn has
 // returned, fn runs again. If that is a problem, store the date of the run in the same
-// transaction as its result, and check it first. Choose a period that is longer than any
-// network delay: a record that arrives a whole period late can count for the next run.
+// transaction as its result, and check it first. Choose a period that is longer than the job
+// plus any network delay: a record that arrives after its period can count for the next run.
 //
 // Once holds the lock name while fn runs. The options are those of Hold, and apply to that
 // lock. It records a success by taking the lock name+":done", which nobody releases. To run

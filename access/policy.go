@@ -42,7 +42,7 @@ func defaultLimits() Limits {
 	return Limits{Locks: 100_000, Waiters: 5_000, Bytes: 64 << 20, CallsPerSecond: 10_000, Connections: 2_000}
 }
 
-// OpenPolicy reads a policy file.
+// OpenPolicy reads a policy file. Give an absolute path if your process changes its working directory.
 func OpenPolicy(file string) (*Policy, error) {
 	p := &Policy{file: file}
 	if _, err := p.Reload(); err != nil {

@@ -2,7 +2,8 @@ package client
 
 // TLSFiles names PEM files with certificates. They are read again for each new
 // connection, so you can renew them while the program runs. While a file is missing or
-// broken, its last good version is used.
+// broken, its last good version is used. Give absolute paths if your process changes its
+// working directory.
 type TLSFiles struct {
 	// Cert is the own certificate, followed by its intermediate CAs. Key is its private
 	// key. Give both or none.

@@ -248,7 +248,8 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
 	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)
-	if loading || p.bootstrap.Loading() || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
+	loading = loading || p.bootstrap.Loading() || p.wasAloneEarlier(&mine, refused)
+	if loading || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
 		refused = errNotStarted
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 		return answer, refused
@@ -279,6 +280,12 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		answer.Addresses = p.addresses()
 	}
 	return answer, refused
+}
+
+// wasAloneEarlier reports whether this member seems to be a second cluster only by members
+// that are older than those in its storage. That is so while it applies its log again.
+func (p *Peers) wasAloneEarlier(mine *bootstrap.Hello, refused error) bool {
+	return errors.Is(refused, bootstrap.ErrSplit) && p.cfg.Stored != nil && mine.MembersAt < p.cfg.Stored.Index
 }
 
 // receiveFrames brings a peer's frames into the loop. What is not a frame of

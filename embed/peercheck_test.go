@@ -129,3 +129,16 @@ func TestStrangerLearnsNothingFromAMemberThatItHasEnded(t *testing.T) {
 		t.Errorf("the stranger has heard %s: %v", answer, err)
 	}
 }
+
+// The host's TLS configuration resumes sessions, and its machines share their ticket keys. A
+// session of one member, resumed at another, would show the wrong certificate for ever.
+func TestMembersThatShareTicketKeysFormACluster(t *testing.T) {
+	t.Parallel()
+	ca, s := certtest.NewCA(t, "ca"), newSite(t, names(3)...)
+	s.adjust = func(cfg *embed.Config) {
+		cfg.PeerCheck, cfg.PeerTLS = embed.PeerCheckName, ca.Mutual(t, cfg.Name)
+		cfg.PeerTLS.ClientSessionCache = tls.NewLRUClientSessionCache(0)
+		cfg.PeerTLS.SetSessionTicketKeys([][32]byte{{1}})
+	}
+	acquire(t, s.start(names(3)...)["n1"], "a", "c")
+}

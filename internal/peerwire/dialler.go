@@ -84,6 +84,8 @@ func dialConfig(config *tls.Config, addr string) *tls.Config {
 	if host, _, err := net.SplitHostPort(addr); err == nil && config.ServerName == "" {
 		config.ServerName = host
 	}
+	// Members can share a ServerName. A session of one would show its certificate at another.
+	config.ClientSessionCache = nil
 	if !slices.Contains(config.NextProtos, alpn) {
 		config.NextProtos = append(slices.Clone(config.NextProtos), alpn)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"sync/atomic"
 	"syscall"
 
@@ -86,9 +85,7 @@ func dialConfig(config *tls.Config, addr string) *tls.Config {
 	}
 	// Members can share a ServerName. A session of one would show its certificate at another.
 	config.ClientSessionCache = nil
-	if !slices.Contains(config.NextProtos, alpn) {
-		config.NextProtos = append(slices.Clone(config.NextProtos), alpn)
-	}
+	config.NextProtos = []string{alpn} // the acceptor could prefer any other
 	return config
 }
 

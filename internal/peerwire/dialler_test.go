@@ -263,3 +263,12 @@ func TestOnlyATrustedPeerMaySendMuch(t *testing.T) {
 		}
 	}
 }
+
+// The host may use the same TLS configuration for its web server.
+func TestOtherProtocolsAreNotOffered(t *testing.T) {
+	config := certtest.NewCA(t, "test CA").Mutual(t, "member")
+	config.NextProtos = []string{"http/1.1"}
+	server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
+	serve(t, server, echoAll)
+	echoes(t, server, addr)
+}

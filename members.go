@@ -20,6 +20,7 @@ type Member struct {
 	Name string
 	// NodeID is random and never used again: a member that was replaced comes
 	// back with another one. 0: nobody has come to the place yet.
+	// Do not publish it: members also recognize each other by it.
 	NodeID uint64
 	// PeerAddress is where the member that was asked reaches this one: where its
 	// configuration says, otherwise where AddMember said. An AddMember after its start

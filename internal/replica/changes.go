@@ -121,8 +121,13 @@ func (ch *changes) expire(m moment) []exit {
 	return exits
 }
 
+// failUnderWay ends the requests for which a step was taken. It may still take effect.
+func (ch *changes) failUnderWay(f *failure.Failure) []exit {
+	return failProposed(nil, ch.underWay(), f)
+}
+
 func (ch *changes) close() []exit {
-	return append(failProposed(nil, ch.underWay(), failure.MemberClosed), failAll(ch.waiting, failure.MemberGone)...)
+	return append(ch.failUnderWay(failure.MemberClosed), failAll(ch.waiting, failure.MemberGone)...)
 }
 
 // underWay lists the requests for which a step was taken.

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
@@ -249,6 +250,26 @@ func TestCallsAtAHangingDisk(t *testing.T) {
 	l.do(next, command.Command{Kind: command.Release, Lock: "lost", Client: "me", Version: lockOn(next, "lost").Version})
 	if rep, ok := repliedTo(waits); !ok || rep.Result.Lock.Owner != "you" {
 		t.Errorf("the call that waits: %+v, %v", rep, ok)
+	}
+}
+
+// The old leader cannot apply its change of the members. The caller must hear that soon, so
+// that it can ask the next leader.
+func TestChangeAtALeaderWhoseDiskHangs(t *testing.T) {
+	l := newHarness(t, 3)
+	n, add := l.leader(), membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"}
+	n.diskHung = true
+	under := l.ask(n, add)
+	l.settle()
+	otherLeader(l, n, 10*testElection)
+	l.pass(2 * testTick)
+	if rep, ok := repliedTo(under); !ok || rep.Failure != failure.LeaderLost {
+		t.Fatalf("the change under way: %+v, %t", rep.Failure, ok)
+	}
+	l.change(n, add)
+	mendDisk(l, n)
+	if _, again := repliedTo(under); again {
+		t.Error("the change is answered twice")
 	}
 }
 

@@ -283,6 +283,7 @@ func (r *Replica) offerLeadership() {
 // applied, and cannot serve reads. So it fails those calls, and they try elsewhere.
 func (r *Replica) failOver() {
 	r.dispatch(r.proposals.failFlight(failure.LeaderLost))
+	r.dispatch(r.changes.failUnderWay(failure.LeaderLost))
 	r.dispatch(r.reads.takeAll())
 	// raft gets no ticks now. So it would believe in a dead leader for ever, and
 	// refuse its vote to others.

@@ -46,7 +46,7 @@ type supervisor struct {
 	asked  bool // we have got a SIGTSTP, and no SIGCONT since
 	undone bool // we have continued the command because we could not stop with it
 
-	// These are set only if the child has stopped before the gate's answer came.
+	// These are set only if the gate's answer is late, or the child has stopped before it came.
 	opened    <-chan error
 	stoppedBy unix.Signal
 
@@ -149,10 +149,16 @@ func (s *supervisor) release() error {
 			return <-opened
 		}
 		// A stopped gate does not answer, and only we can have it continued.
-		s.opened, s.stoppedBy = opened, by
-		return nil
+		s.stoppedBy = by
+	case <-time.After(gatePatience):
 	}
+	s.opened = opened
+	return nil
 }
+
+// gatePatience is how long new ends, signals and a loss wait for the gate's exec.
+// That can take long, as on a network file system.
+const gatePatience = 100 * time.Millisecond
 
 // openGate returns when the gate has become the command, or has ended.
 func (s *supervisor) openGate() error {

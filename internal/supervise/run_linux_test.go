@@ -357,6 +357,42 @@ func TestStoppedGateIsContinued(t *testing.T) {
 	}
 }
 
+// An exec may take long, as on a network file system. The supervisor must go on with its work.
+func TestSlowExecIsSupervised(t *testing.T) {
+	t.Parallel()
+	for _, want := range []Reason{ByItself, LockLost} {
+		program, awaited := leasedProgram(t)
+		r := start(t, job{Path: program, TTL: long, LostLater: true, NoTerminal: true})
+		eventually(t, "the exec waits", awaited)
+		if want == ByItself {
+			r.kill(unix.SIGTERM)
+		} else if err := os.WriteFile(filepath.Join(r.dir, "ready"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if o := r.result(); o.Reason != want || o.Code >= 0 || o.Error != "" {
+			t.Errorf("%+v, want the reason %d and a signal", o, want)
+		}
+	}
+}
+
+// leasedProgram makes a program whose exec waits for a lease. awaited reports whether one waits.
+func leasedProgram(t *testing.T) (path string, awaited func() bool) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "program")
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o700)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = file.Close() })
+	if _, err := unix.FcntlInt(file.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+		t.Skip("no leases here: ", err)
+	}
+	return path, func() bool {
+		lease, err := unix.FcntlInt(file.Fd(), unix.F_GETLEASE, 0)
+		return err == nil && lease != unix.F_WRLCK
+	}
+}
+
 // Just after the fork, the gate is still in the supervisor's group, and gets its signals.
 // It must not stop for them: the SIGCONT for that group would come when it has left.
 func TestStopOfTheJobDuringTheFork(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
@@ -392,8 +393,14 @@ func (l *locking) spec(path string, held holding, w *witness, signals, children,
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
 		Grace: l.grace, Guard: l.guard(), Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes, Adopt: true,
-		Notice: func(sentence string) { fmt.Fprintln(l.log); l.say("%s", sentence) }, // ^Z stands in its line
+		PauseGC: pauseGC,
+		Notice:  func(sentence string) { fmt.Fprintln(l.log); l.say("%s", sentence) }, // ^Z stands in its line
 	}
+}
+
+func pauseGC() (resume func()) {
+	before := debug.SetGCPercent(-1)
+	return func() { debug.SetGCPercent(before) }
 }
 
 // environment is this process's own with the lock's name, token and floor in it.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"sync"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -83,11 +85,42 @@ func (c *child) fork() error {
 		return fmt.Errorf("block signals: %w", err)
 	}
 	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil) }() // the same call has just worked
-	if err := c.cmd.Start(); err != nil {
+	if err := startAndContinue(c.cmd); err != nil {
 		return err
 	}
 	_ = unix.Kill(c.cmd.Process.Pid, unix.SIGCONT) // drops a pending stop: this process has got it too
 	return nil
+}
+
+// startAndContinue starts a process that leaves this process's group. A SIGSTOP for the group
+// may stop it just as it leaves, and the SIGCONT for the group then misses it. Start would
+// wait for its exec for ever.
+func startAndContinue(cmd *exec.Cmd) error {
+	started := make(chan struct{})
+	var helper sync.WaitGroup
+	defer helper.Wait()
+	defer close(started)
+	helper.Go(func() {
+		for ticks := time.Tick(5 * pace); ; {
+			select {
+			case <-started:
+				return
+			case <-ticks:
+				continueForks()
+			}
+		}
+	})
+	return cmd.Start()
+}
+
+// continueForks continues the stopped children that still run this program.
+func continueForks() {
+	table, _ := processes() // after an error it is empty, and the next look may succeed
+	for _, p := range table {
+		if p.parent == os.Getpid() && p.state == 'T' && runsThisProgram(p.pid) {
+			_ = unix.Kill(p.pid, unix.SIGCONT) // it is our child, so it is there
+		}
+	}
 }
 
 // jobStops are the signals with which a terminal stops a job.

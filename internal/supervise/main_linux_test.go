@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"strconv"
 	"syscall"
 	"testing"
@@ -147,6 +148,10 @@ func work(text string) error {
 		Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr,
 		Name: "jobs", End: Now().Add(j.TTL), Ends: ends, Lost: lost,
 		Grace: j.Grace, Guard: j.Guard, Signals: signals, Children: children, Adopt: true,
+		PauseGC: func() func() {
+			before := debug.SetGCPercent(-1)
+			return func() { debug.SetGCPercent(before) }
+		},
 		FlushSignals: func() {
 			flush := make(chan os.Signal, 1)
 			signal.Notify(flush, unix.SIGCONT)

@@ -59,6 +59,10 @@ type supervisor struct {
 
 // start makes the three processes, or none.
 func (s *supervisor) start() (err error) {
+	if s.PauseGC != nil {
+		resume := s.PauseGC()
+		defer resume()
+	}
 	if err := s.adopt(); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -436,6 +437,28 @@ func TestOnlyTheGateBlocksStops(t *testing.T) {
 	r.result()
 	if mask := blocked(filepath.Join(r.dir, "status")); mask != 0 {
 		t.Errorf("the command blocks %03b", mask)
+	}
+}
+
+// SIGSTOP cannot be blocked. It may stop the watchdog or the gate just as that leaves the
+// supervisor's group, and the SIGCONT for the group then misses it.
+func TestSIGSTOPOfTheJobDuringTheFork(t *testing.T) {
+	t.Parallel()
+	if runtime.GOMAXPROCS(0) == 1 {
+		t.Skip("with one processor, no goroutine runs during a fork")
+	}
+	for range testsize.Pick(2, 60) { // few rounds hit the moment
+		r := start(t, job{Script: "say run", TTL: long, NoTerminal: true})
+		for limit := Now().Add(patience); !r.has("run"); {
+			if Now() > limit {
+				t.Fatal("the command does not start")
+			}
+			_ = unix.Kill(-r.cmd.Process.Pid, unix.SIGSTOP) // it may have ended
+			_ = unix.Kill(-r.cmd.Process.Pid, unix.SIGCONT)
+		}
+		if o := r.result(); o.Code != 0 || o.Error != "" {
+			t.Errorf("%+v", o)
+		}
 	}
 }
 

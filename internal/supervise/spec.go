@@ -70,6 +70,10 @@ type Spec struct {
 	// left alone.
 	Adopt bool
 
+	// PauseGC turns the garbage collector off while processes are started. It may be nil.
+	// A collection waits for a fork that was stopped, and then nobody can continue that.
+	PauseGC func() (resume func())
+
 	// Notice, if not nil, is told in one sentence what the user should know:
 	// that the command is stopped, say.
 	Notice func(sentence string)

@@ -64,7 +64,7 @@ func startWatchdog(log *os.File) (w *watchdog, err error) {
 	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1")    // see reserveThreads
 	w.cmd.Dir = "/"                                     // keeps no file system busy
 	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the terminal's signals pass by
-	err = w.cmd.Start()
+	err = startAndContinue(w.cmd)
 	_, _ = theirIn.Close(), theirOut.Close() // the child has its own
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start a watchdog: %w", err), orders.Close(), said.Close())

@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -170,7 +168,7 @@ func ParseCluster(s string) (map[string]string, error) {
 }
 
 func (c *Config) setDefaults() {
-	c.DataDir = absolute(c.DataDir)
+	c.DataDir = walstore.Absolute(c.DataDir)
 	if c.Audit == nil && c.Logger != nil {
 		c.Audit = c.Logger.With("log", "audit")
 	}
@@ -181,22 +179,6 @@ func (c *Config) setDefaults() {
 	if len(c.InitialCluster) == 0 {
 		c.ListenPeer = "127.0.0.1:0"
 	}
-}
-
-// absolute returns a path that leads to dir also after the host changes its working directory.
-// filepath.Abs would not do: behind a symbolic link, it takes ".." for another directory.
-func absolute(dir string) string {
-	if dir == "" || os.IsPathSeparator(dir[0]) || filepath.VolumeName(dir) != "" {
-		return dir
-	}
-	working, err := os.Getwd()
-	if err == nil {
-		working, err = filepath.EvalSymlinks(working)
-	}
-	if err != nil {
-		return dir // it may work, although this process cannot look at the parents
-	}
-	return filepath.Join(working, dir)
 }
 
 // node is the part of the configuration that the node beneath gets.

@@ -68,14 +68,27 @@ func lockDir(dir string) (*fileutil.LockedFile, error) {
 // makeDir makes dir and its missing parents, and each name durable in its
 // parent: a log that is fsynced in a directory that is not can vanish whole.
 func makeDir(dir string) error {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return err
-	}
+	dir = filepath.Clean(Absolute(dir))
 	if opened, _ := exists(filepath.Join(dir, lockName)); opened {
 		return nil
 	}
 	return makeEach(dir)
+}
+
+// Absolute returns a path that leads to dir also after the host changes its working directory.
+// filepath.Abs would not do: behind a symbolic link, it takes ".." for another directory.
+func Absolute(dir string) string {
+	if dir == "" || os.IsPathSeparator(dir[0]) || filepath.VolumeName(dir) != "" {
+		return dir
+	}
+	working, err := os.Getwd()
+	if err == nil {
+		working, err = filepath.EvalSymlinks(working)
+	}
+	if err != nil {
+		return dir // it may work, although this process cannot look at the parents
+	}
+	return filepath.Join(working, dir)
 }
 
 // makeEach syncs each name before it makes the next. So a start that ends here leaves

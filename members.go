@@ -219,7 +219,9 @@ func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind
 		return err
 	}
 	err = n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: kind, Name: name, Since: m.Since}})
-	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(context.Cause(n.life.Ctx), ErrRemoved) {
+	end := context.Cause(n.life.Ctx)
+	overtaken := kind == membership.Remove && errors.Is(end, membership.ErrPlaceKept)
+	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(end, ErrRemoved) && !overtaken {
 		return nil // this member is what was removed
 	}
 	return err

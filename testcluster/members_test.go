@@ -651,3 +651,28 @@ func TestAddressThatIsNotUTF8IsRefused(t *testing.T) {
 		}
 	})
 }
+
+// A member asks for its own removal, and a replacement ends it first. It hears of that from
+// its log, or from a peer that refuses it. Either way its name keeps a place.
+func TestOwnRemovalThatAReplacementOvertakesIsNoSuccess(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(0)
+			time.Sleep(time.Second)
+			c.Delay(2, 0, 3*tick, 0) // the request is on its way from 30 ms to 60 ms
+			n, removed := c.Node(2), make(chan error, 1)
+			go func() { removed <- n.RemoveMember(t.Context(), name(2)) }()
+			time.Sleep(4 * tick)
+			if cutOff {
+				c.Isolate(2)
+			}
+			replace(t, c, 0, 2)
+			time.Sleep(time.Second)
+			c.Heal()
+			err := <-removed
+			if names, _ := memberList(t, c.Node(0)); len(names) != 3 || !errors.Is(err, client.ErrOutcomeUnknown) {
+				t.Errorf("cut off %v: the removal returns %v, and the members are %v", cutOff, err, names)
+			}
+		})
+	}
+}

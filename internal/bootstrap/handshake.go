@@ -68,6 +68,8 @@ type Refusal struct {
 	DiskLost bool `json:"disk_lost,omitempty"`
 	// Removed: it was a member, and is none any more.
 	Removed bool `json:"removed,omitempty"`
+	// PlaceKept comes with Removed: its name has a place. Older builds do not say so.
+	PlaceKept bool `json:"place_kept,omitempty"`
 	// Vacant: a place waits for it, and is not its own yet.
 	Vacant bool `json:"vacant,omitempty"`
 	// Unsure: no majority has confirmed DiskLost. A place may have been made for it
@@ -278,6 +280,8 @@ func (h Hello) Answer(theirs *Hello) (Hello, error) {
 			Text: err.Error(), DiskLost: errors.Is(err, ErrPeerDiskLost),
 			Removed: errors.Is(err, errPeerRemoved), Vacant: errors.Is(err, ErrVacant),
 		}
+		_, hasPlace := h.Members[theirs.Name]
+		h.Refusal.PlaceKept = h.Refusal.Removed && hasPlace
 	}
 	return h, err
 }
@@ -303,7 +307,7 @@ func (h *Hello) CheckAnswer(answer *Hello, target string) error {
 	switch r := answer.Refusal; {
 	case r == nil:
 	case r.Removed:
-		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrRemoved, target, r.Text, membership.RemovedRemedy)
+		return fmt.Errorf("%w: by %s: %s; %s", membership.Removed(r.PlaceKept), target, r.Text, membership.RemovedRemedy)
 	case r.DiskLost && r.Unsure:
 		return fmt.Errorf("%w: by %s: %s, but cannot reach a majority to be sure; %s", errUnsure, target, r.Text, diskLostRemedy(h.Name))
 	case r.DiskLost && h.isLoneFounder():

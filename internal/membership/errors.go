@@ -2,6 +2,7 @@ package membership
 
 import (
 	"errors"
+	"fmt"
 )
 
 // The errors that end a member, or keep it from opening. Package raftlock explains them.
@@ -10,6 +11,18 @@ var (
 	ErrRemoved      = errors.New("raftlock: member was removed from the cluster")
 	ErrWrongCluster = errors.New("raftlock: configuration does not fit the cluster")
 )
+
+// ErrPlaceKept is ErrRemoved for a member whose name has a place: it was replaced, or the
+// name was added again.
+var ErrPlaceKept = fmt.Errorf("%w, and its name has a new place", ErrRemoved)
+
+// Removed is the error that ends a member which is none any more.
+func Removed(placeKept bool) error {
+	if placeKept {
+		return ErrPlaceKept
+	}
+	return ErrRemoved
+}
 
 // RemovedRemedy is what the operator of a removed member can do.
 const RemovedRemedy = "its data directory is of no use any more; to have a member of this name again, start it with an empty one, " +

@@ -162,7 +162,7 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	}
 	if c.Node != 0 && r.roster.ByNode(c.Node) == nil {
 		if c.Node == r.cfg.Self {
-			return r.removed()
+			return r.removed(c.Kind == membership.Replace)
 		}
 		r.forgetNode(c.Node)
 	}
@@ -170,18 +170,16 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	return nil
 }
 
-// errRemoved ends a member whose log says that it is removed.
-var errRemoved = fmt.Errorf("%w, %s", membership.ErrRemoved, membership.RemovedRemedy)
-
 // removedStay is for how many election timeouts a leader stays after its own removal.
 const removedStay = 4
 
 // removed ends this member, which has applied its own removal. Without Demote, it may have
 // been elected meanwhile. Then only it knows of the commit, and the others may need its vote
 // until they hear of it. So it stays for a while, and raft makes it a follower.
-func (r *Replica) removed() error {
+func (r *Replica) removed(placeKept bool) error {
+	r.endErr = fmt.Errorf("%w, %s", membership.Removed(placeKept), membership.RemovedRemedy)
 	if !r.leads() {
-		return errRemoved
+		return r.endErr
 	}
 	r.endTick = r.ticks + removedStay*r.cfg.ElectionTicks
 	return nil

@@ -70,6 +70,7 @@ type Replica struct {
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
 	endTick    int    // when a leader that was removed ends; 0 in all others
+	endErr     error  // with what it ends
 	askedTerm  uint64 // the last term in which its requests for votes have left
 
 	applied       uint64         // the index of the last applied entry
@@ -277,7 +278,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 // batch takes longer than to write one. emit must not keep the output's slices.
 func (r *Replica) Advance(emit func(*Output)) error {
 	if r.endTick != 0 && r.ticks >= r.endTick {
-		return errRemoved
+		return r.endErr
 	}
 	r.forwardCalls()
 	r.propose()

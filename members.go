@@ -206,6 +206,8 @@ func (n *Node) ask(ctx context.Context, op string, req *membership.Request) erro
 // askCurrent is ask after a majority has confirmed the leader. A leader answers a request that
 // needs no entry from what it knows, and it may have been replaced.
 func (n *Node) askCurrent(ctx context.Context, op string, req *membership.Request) error {
+	ctx, cancel := n.life.Clock.WithTimeout(ctx, n.cfg.RequestTimeout)
+	defer cancel()
 	if err := n.local.CatchUp(ctx, op); err != nil {
 		return err
 	}
@@ -214,6 +216,8 @@ func (n *Node) askCurrent(ctx context.Context, op string, req *membership.Reques
 
 // vacate removes or replaces the member that has a name now.
 func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind, name string) error {
+	ctx, cancel := n.life.Clock.WithTimeout(ctx, n.cfg.RequestTimeout)
+	defer cancel()
 	m, err := n.tenancy(ctx, op, name)
 	if err != nil {
 		return err

@@ -676,3 +676,20 @@ func TestOwnRemovalThatAReplacementOvertakesIsNoSuccess(t *testing.T) {
 		})
 	}
 }
+
+// The leader is lost after some seconds. The repeat gets only the rest of RequestTimeout.
+func TestChangeEndsWithTheRequestTimeout(t *testing.T) {
+	const requestTimeout = 30 * time.Second
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		time.Sleep(time.Second)
+		c.HangDisk(1)
+		c.HangDisk(2)
+		time.AfterFunc(2*time.Second, func() { c.Isolate(1) })
+		begun := time.Now()
+		if err := c.Node(1).AddMember(t.Context(), "x", "there"); !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("AddMember returns %v", err)
+		}
+		within(t, "its time", time.Since(begun), requestTimeout, requestTimeout+tick)
+	})
+}

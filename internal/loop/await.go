@@ -119,14 +119,13 @@ func (l *Loop) AwaitRunning(ctx context.Context) (*failure.Failure, error) {
 	}
 }
 
-// ChangeMembers takes a request to the leader. It repeats it while the outcome is unknown
-// and there is time. When it succeeds, the network knows of the change. Its results are
+// ChangeMembers takes a request to the leader. It repeats it while the outcome is unknown,
+// until ctx ends. When it succeeds, the network knows of the change. Its results are
 // those of await.
 func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*failure.Failure, error) {
-	clock := l.life.Clock
 	// A transfer's outcome is always unsure: it may have succeeded while its call waits for the new leader.
 	// So is a removal's: it waits again after its first step, which has taken the member's vote.
-	begun, unsure := clock.Now(), req.Transfer != "" || req.Vacates()
+	unsure := req.Transfer != "" || req.Vacates()
 	for {
 		c := l.NewCall(l.cfg.RequestTimeout)
 		c.Change = req
@@ -138,7 +137,7 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 		}
 		unsure = unsure || f.Outcome() == failure.OutcomeUnknown
 		refused := f.Details[failure.DetailChange] != ""
-		over := err != nil || f.Closed || refused || clock.Now().Sub(begun) >= l.cfg.RequestTimeout
+		over := err != nil || f.Closed || refused
 		if !over && (f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_NO_LEADER) {
 			if err = l.life.Pause(ctx, l.cfg.Tick); err == nil {
 				continue

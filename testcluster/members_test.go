@@ -693,3 +693,28 @@ func TestChangeEndsWithTheRequestTimeout(t *testing.T) {
 		within(t, "its time", time.Since(begun), requestTimeout, requestTimeout+tick)
 	})
 }
+
+// Only the leader reaches a majority. Its successor loses the election, and it is elected
+// again. It must not hand over again and again until the call times out.
+func TestHandOverToAMemberThatCannotWinIsRefused(t *testing.T) {
+	for op, change := range map[string]func(context.Context, *raftlock.Node) error{
+		"transfer": func(ctx context.Context, n *raftlock.Node) error { return n.TransferLeadership(ctx, name(1)) },
+		"removal":  func(ctx context.Context, n *raftlock.Node) error { return n.RemoveMember(ctx, name(0)) },
+	} {
+		for at := range 2 {
+			bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+				c.TransferLeadership(0)
+				for i := 1; i < 5; i++ {
+					for j := i + 1; j < 5; j++ {
+						c.Cut(i, j)
+						c.Cut(j, i)
+					}
+				}
+				time.Sleep(time.Second)
+				if err := change(limit(t, 10*time.Second), c.Node(at)); !errors.Is(err, raftlock.ErrChangeRefused) {
+					t.Errorf("the %s at %s: %v", op, name(at), err)
+				}
+			})
+		}
+	}
+}

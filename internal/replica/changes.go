@@ -15,6 +15,10 @@ type changes struct {
 	handing *Call // the request for which the leadership is being transferred
 	dirty   bool  // something has happened that may matter to those that wait
 
+	// handedTo is the successor for which this member has stepped down. It is 0 again when
+	// another member leads.
+	handedTo uint64
+
 	// Two earlier commit indexes. A member that lacks the older one does not keep up.
 	older, newer uint64
 }

@@ -26,6 +26,9 @@ func (r *Replica) refresh() {
 		r.beat = r.ticks
 		clear(r.snapshots.failures)
 	}
+	if r.lead != 0 && !r.leads() {
+		r.changes.handedTo = 0
+	}
 	if old.lead != 0 && old.lead != r.cfg.Self && old.lead != r.lead {
 		r.failForwards(old.lead)
 	}
@@ -55,6 +58,7 @@ func (r *Replica) becomeLeader(term uint64) {
 // proposed go to the next leader.
 func (r *Replica) stepDown() {
 	r.clock.stop()
+	r.changes.handedTo = r.leader.transferee
 	r.leader.stepDown()
 	r.dispatch(r.waiters.interruptAll())
 	r.dispatch(r.proposals.stepDown(r.moment))
@@ -107,7 +111,7 @@ func (r *Replica) HandOver() {
 func (r *Replica) transfer() {
 	if to := r.successor(); to != 0 {
 		r.raw.TransferLeader(to)
-		r.leader.transferring = true
+		r.leader.transferee = to
 		return
 	}
 	r.giveUpHandOver()
@@ -116,7 +120,7 @@ func (r *Replica) transfer() {
 // giveUpHandOver keeps the leadership. raft must give up too: it would take no entries for
 // an election timeout, and hand over to a successor that comes back in that time.
 func (r *Replica) giveUpHandOver() {
-	if r.leader.transferring {
+	if r.leader.transferee != 0 {
 		r.raw.TransferLeader(r.cfg.Self) // ends the transfer that is under way
 	}
 	r.leader.endHandOver()
@@ -145,7 +149,7 @@ func (r *Replica) noteHandOver(m *raftpb.Message) {
 
 // watchHandOver ends a hand-over that has no successor any more, or that raft gave up.
 func (r *Replica) watchHandOver() {
-	if r.leader.handingOver && (r.successor() == 0 || r.leader.transferring && r.raw.BasicStatus().LeadTransferee == 0) {
+	if r.leader.handingOver && (r.successor() == 0 || r.leader.transferee != 0 && r.raw.BasicStatus().LeadTransferee == 0) {
 		r.giveUpHandOver()
 	}
 }

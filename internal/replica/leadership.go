@@ -18,9 +18,9 @@ type leadership struct {
 	promoted uint64 // the index of the last promotion that this member has applied as leader
 	settled  uint64 // the same, as of the proposal of the last applied batch
 
-	handingOver  bool   // the leadership is to go to another member
-	target       uint64 // to which; 0 means the one that has most of the log
-	transferring bool   // raft has been told so
+	handingOver bool   // the leadership is to go to another member
+	target      uint64 // to which; 0 means the one that has most of the log
+	transferee  uint64 // the member that raft has been told of; 0 before that
 
 	commit  uint64 // the commit index at the last tick
 	stalled int    // for how many ticks an entry has waited, and none was committed
@@ -93,6 +93,6 @@ func (l *leadership) applied(b *batch) {
 // wantStamp asks for an entry, so that other members learn the cluster time.
 func (l *leadership) wantStamp() { l.stampWanted = l.stampWanted || l.serving() }
 
-func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferring = false, 0, false }
+func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferee = false, 0, 0 }
 
 func (l *leadership) stepDown() { *l = leadership{start: startEntry{number: l.start.number}} }

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/membership"
 )
 
@@ -26,7 +27,7 @@ func (r *Replica) processChanges() {
 	ch.dirty = false
 	if c := ch.handing; c != nil && !r.leader.handingOver {
 		ch.handing = nil
-		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
+		r.answer(c, Reply{Failure: r.leadsStill()})
 	}
 	for _, c := range ch.takeWaiting() {
 		switch {
@@ -59,6 +60,8 @@ func (r *Replica) process(c *Call) bool {
 		// The request that has made this member the leader may still be on its way here. If
 		// it came too late, two requests could pass the leadership back and forth for ever.
 		return false
+	case next.action == doTransfer && plan.isNew && r.hasLost(next.target):
+		r.answer(c, Reply{Failure: r.leadsStill()})
 	case next.action == doNothing, next.action == doRefuse:
 		r.answer(c, Reply{Failure: next.refusal})
 	case !c.take():
@@ -74,6 +77,18 @@ func (r *Replica) process(c *Call) bool {
 		return false
 	}
 	return true
+}
+
+// hasLost reports whether this member was elected in place of a successor that is still up.
+// That one may reach no majority, and each try would cost an election. A target of 0 means any.
+func (r *Replica) hasLost(target uint64) bool {
+	to := r.changes.handedTo
+	return (target == 0 || target == to) && r.links.reaches(to, r.ticks)
+}
+
+// leadsStill refuses a request whose hand-over has failed.
+func (r *Replica) leadsStill() *failure.Failure {
+	return notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))
 }
 
 // behind returns the members that lack entries which were committed long ago. A member that

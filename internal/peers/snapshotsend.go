@@ -128,14 +128,19 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 	if err != nil {
 		return err
 	}
-	from := io.NewSectionReader(file, 0, file.Size())
+	from, lastRead := io.NewSectionReader(file, 0, file.Size()), p.life.Clock.Now()
 	return send.run(b, readerFunc(func(chunk []byte) (int, error) {
 		begun := p.life.Clock.Now()
 		n, err := from.Read(chunk)
-		if took := p.life.Clock.Now().Sub(begun); took >= replica.TransferPatience {
+		waited, took := begun.Sub(lastRead), p.life.Clock.Now().Sub(begun)
+		lastRead = begun.Add(took)
+		if took >= replica.TransferPatience {
 			return 0, fmt.Errorf("the disk took %v for one chunk", took) // it has broken the stream, not the peer
 		}
 		patience.Reset(replica.TransferPatience) // the sender looks at no answer until the window is full
+		if waited > took {
+			send.progress() // the link is slower than this disk, so another leader would do no better
+		}
 		return n, err
 	}))
 }

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 )
 
 // slowSink is a snapshot on a disk that may be slow.
@@ -146,5 +148,65 @@ func TestMemberThatHangsDoesNotHideALeadersBadDisk(t *testing.T) {
 		c.network.Rejoin(behind)
 		c.network.Rejoin(hangs)
 		c.requireReads(t, behind, 3*time.Minute)
+	})
+}
+
+// slowTransport is a network whose buffers are full: the sender of a chunk waits.
+type slowTransport struct {
+	raftlock.Transport
+	sendTakes *atomic.Int64
+	mended    chan struct{}
+}
+
+func (t slowTransport) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	stream, err := t.Transport.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return slowStream{stream, t}, nil
+}
+
+type slowStream struct {
+	raftlock.PeerStream
+	of slowTransport
+}
+
+func (s slowStream) Send(frame []byte) error {
+	if len(frame) == chunkSize {
+		select {
+		case <-time.After(time.Duration(s.of.sendTakes.Load())):
+		case <-s.of.mended:
+		}
+	}
+	return s.PeerStream.Send(frame)
+}
+
+// The sender looks at no answer until its window is full. If the link is slow, that takes longer
+// than a leader lets a transfer stand still, and each successor would begin anew.
+func TestSnapshotThatIsSentSlowlyArrives(t *testing.T) {
+	metadata := map[string]string{}
+	for i := range 13 {
+		metadata[fmt.Sprint(i)] = strings.Repeat("x", 250)
+	}
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind := c.nodes[c.names[0]], c.names[1]
+		c.network.Isolate(behind)
+		for i := range 170 { // for two full chunks
+			req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i), ClientID: "me", TTL: time.Hour, Metadata: metadata}
+			if _, err := leader.Client().Acquire(t.Context(), req); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := leader.AddMember(t.Context(), "n6", "n6"); err != nil { // it needs a snapshot with all locks now
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		c.sendTakes.Store(int64(38 * time.Second))
+		for _, name := range c.names[3:] { // the majority needs the snapshot
+			c.network.Isolate(name)
+		}
+		c.network.Rejoin(behind)
+		c.requireReads(t, behind, 10*time.Minute)
 	})
 }

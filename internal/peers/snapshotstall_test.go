@@ -57,10 +57,15 @@ type fiveMembers struct {
 	names   []string
 	nodes   map[string]*raftlock.Node
 	disks   map[string]*badFiles
+
+	sendTakes atomic.Int64 // nanoseconds, for each full chunk of a snapshot
 }
 
 func newFiveMembers(t *testing.T) *fiveMembers {
-	c := &fiveMembers{memnet.New(), []string{"n1", "n2", "n3", "n4", "n5"}, map[string]*raftlock.Node{}, map[string]*badFiles{}}
+	c := &fiveMembers{
+		network: memnet.New(), names: []string{"n1", "n2", "n3", "n4", "n5"},
+		nodes: map[string]*raftlock.Node{}, disks: map[string]*badFiles{},
+	}
 	addresses, mended := map[string]string{}, make(chan struct{})
 	for _, name := range c.names {
 		addresses[name] = name
@@ -69,7 +74,8 @@ func newFiveMembers(t *testing.T) *fiveMembers {
 		c.disks[name] = &badFiles{MemoryStorage: raftlock.NewMemoryStorage(), mended: mended}
 		n, err := raftlock.Open(raftlock.Config{
 			Name: name, InitialCluster: addresses, Logger: slog.New(slog.DiscardHandler), Storage: c.disks[name],
-			Transport: c.network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
+			Transport: slowTransport{c.network.Transport(name), &c.sendTakes, mended},
+			Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
 		})
 		if err != nil {
 			t.Fatal(err)

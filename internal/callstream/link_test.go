@@ -81,7 +81,7 @@ func (l *link) EndBurst()   { l.bursts.Add(-1) }
 // Call grants the version that the request names.
 func (l *link) Call(ctx context.Context, req *Request) Reply {
 	l.calls.Add(1)
-	if req.LockID == "slow" {
+	if strings.HasPrefix(req.LockID, "slow") {
 		select {
 		case <-l.proceed:
 		case <-ctx.Done():
@@ -94,7 +94,7 @@ func (l *link) Call(ctx context.Context, req *Request) Reply {
 		return Reply{Kind: Failed, Error: held}
 	}
 	reply := Reply{Kind: Granted, Version: req.Version + int64(req.Attempt)}
-	if req.LockID == "large" {
+	if strings.HasSuffix(req.LockID, "large") {
 		reply.Metadata = map[string]string{"k": strings.Repeat("v", 10_000)}
 	}
 	return reply

@@ -16,9 +16,8 @@ import (
 )
 
 const (
-	// A stream ends when its client leaves maxUnsent bytes unread, or takes longer than
-	// sendLimit to make room for one message.
-	maxUnsent = 4 << 20
+	// A stream ends when its client takes longer than sendLimit to make room for one message.
+	// The unsent bytes say nothing about the client: a whole window of replies can come at once.
 	sendLimit = 10 * time.Second
 	// penalty is how long a stream that broke a rule stays open without being read. It
 	// slows down a client that opens the next one at once.
@@ -281,9 +280,6 @@ func (x *session) queue(reply *Reply) {
 	out.added()
 	x.mu.replied = append(x.mu.replied, reply.tag)
 	x.countUnsent(out.bytes - before)
-	if out.bytes > maxUnsent {
-		x.endUnread()
-	}
 }
 
 func (x *session) endUnread() {

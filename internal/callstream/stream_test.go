@@ -232,9 +232,11 @@ func readToEnd(wire pb.Calls_OpenClient) (err error) {
 }
 
 func TestClientThatDoesNotReadLosesItsStream(t *testing.T) {
-	for calls, after := range map[int32]time.Duration{100: sendLimit, window: 0} {
+	for _, calls := range []int32{100, window} {
 		withLink(t, func(t *testing.T, l *link) {
-			other, wire := l.open(), l.raw()
+			other := l.open()
+			l.serve = func(wire pb.Calls_OpenServer) error { return l.server.Serve(hog{wire}, l, l.leave) }
+			wire := l.raw()
 			for i := range calls {
 				_ = wire.Send(&pb.Requests{Items: appendRequest(nil, &Request{Kind: Renew, LockID: "large", tag: 2*i + 1})}) // it may have ended
 				if i%32 == 0 {
@@ -242,13 +244,32 @@ func TestClientThatDoesNotReadLosesItsStream(t *testing.T) {
 				}
 			}
 			l.want(l.start(other, quickRenew), Granted)
-			time.Sleep(after)
+			if unsent := l.server.unsent.Load(); unsent > maxUnsentOfAll/connectionShare+32*maxFrame {
+				t.Errorf("after %d calls, the server keeps %d bytes", calls, unsent)
+			}
+			time.Sleep(sendLimit)
 			synctest.Wait()
 			if unsent := l.server.unsent.Load(); unsent != 0 {
-				t.Errorf("after %d calls and %v, the server keeps %d bytes", calls, after, unsent)
+				t.Errorf("after %d calls and %v, the server keeps %d bytes", calls, sendLimit, unsent)
 			}
 		})
 	}
+}
+
+// A batch of renewals ends in one entry of the log, and each reply has its lock's metadata.
+func TestClientThatReadsGetsAWindowOfLargeReplies(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		s := l.open()
+		calls := make([]*Call, window)
+		for i := range calls {
+			calls[i] = l.start(s, Request{Kind: Renew, LockID: "slow and large"})
+		}
+		synctest.Wait()
+		close(l.proceed)
+		for _, c := range calls {
+			l.want(c, Granted)
+		}
+	})
 }
 
 func TestServerWithoutRoomDeclines(t *testing.T) {

@@ -21,6 +21,7 @@ type exchange struct {
 	quiet      bool     // the client's own: not counted
 	insists    bool     // a policy with repeats allows it any number of them
 	unnamed    bool     // it names no request or grant, so a late attempt can succeed after a refusal
+	confirms   bool     // it reads the end of a new grant, and must not stand behind waits
 	fault      *failure // what keeps it from being sent, nil if nothing does
 
 	wait    bool          // it may wait in a queue
@@ -176,12 +177,40 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 	}
 	var header, trailer metadata.MD
 	x.sent = c.clock.Now()
-	err = e.conn(x.lane).Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
+	call := func(ctx context.Context, l lane) error {
+		return e.conn(l).Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
+	}
+	if x.confirms {
+		err = c.passWaits(ctx, sent, call)
+	} else {
+		err = call(ctx, x.lane)
+	}
 	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))
 	if err == nil && alien == "" && x.lock != "" && c.mayStream(ctx) {
 		c.endpoints.offerStream(c.life, e)
 	}
 	return alien, err
+}
+
+// crowdedAfter is how long a read of a new grant waits for a place on its connection.
+const crowdedAfter = 100 * time.Millisecond
+
+// passWaits makes a read on the urgent lane if it finds no place on its own. A member takes
+// only so many calls on a connection, and waits can keep all places for hours. The urgent
+// lane is not the first choice: thousands of answers with metadata would delay renewals.
+func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, read func(context.Context, lane) error) error {
+	first, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	crowded := c.clock.AfterFunc(crowdedAfter, func() {
+		if !sent.Load() {
+			giveUp()
+		}
+	})
+	defer crowded.Stop()
+	if err := read(first, laneCalls); err == nil || first.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	return read(ctx, laneUrgent)
 }
 
 // takeAnswer notes whether the answer is a refusal. It returns one that is not final.

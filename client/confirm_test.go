@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -227,4 +228,43 @@ func TestLateGrantOutlastsSlowWrites(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A member takes only so many calls on a connection, and waits can take all places. The lock
+// must not lie idle while the read stands behind them.
+func TestReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places, wait = 2, time.Minute
+		f := newFleet(t)
+		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if ask, ok := req.(*pb.AcquireRequest); ok {
+				if ask.GetLockId() == "held" {
+					return nil, unanswered(ctx)
+				}
+				time.Sleep(wait)
+			}
+			return yes(ctx, method, req)
+		})
+		m.server.Stop()
+		m.start(grpc.MaxConcurrentStreams(places))
+		// The next wait takes the place that the grant has left, before the read can.
+		delayed := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			time.Sleep(time.Millisecond)
+			return call(ctx, method, req, reply, conn, opts...)
+		}
+		c := f.client(func(cfg *Config) { cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(delayed)) }, n1)
+		time.AfterFunc(time.Second, func() {
+			for range places {
+				go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+			}
+		})
+		begun := time.Now()
+		res, err := c.Acquire(t.Context(), &AcquireRequest{LockID: "l", ClientID: "me", Wait: true, WaitTimeout: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if late, left := time.Since(begun)-wait, time.Until(res.Lock.ExpiresAt); late > time.Second || left < grantedTTL-time.Second {
+			t.Errorf("the grant comes %v late, and %v are left of it", late, left)
+		}
+	})
 }

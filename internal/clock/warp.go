@@ -161,8 +161,9 @@ func (w *Warp) scale(d time.Duration) time.Duration {
 }
 
 // unscale is the first span of package time after which d has passed here.
+// It is at most 146 years, so that it cannot overflow.
 func (w *Warp) unscale(d time.Duration) time.Duration {
-	return time.Duration(math.Ceil(float64(d) / w.mu.rate))
+	return time.Duration(min(math.Ceil(float64(d)/w.mu.rate), 1<<62))
 }
 
 func (w *Warp) now() time.Time {

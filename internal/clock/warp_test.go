@@ -3,6 +3,7 @@ package clock
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -30,6 +31,20 @@ func TestSkewRate(t *testing.T) {
 		<-c.NewTimer(time.Minute).C
 		if got := time.Since(real); got != 62*time.Minute {
 			t.Errorf("a minute at half the rate took %v", got-time.Hour)
+		}
+	})
+}
+
+// A deadline that is as far away as possible must not overflow.
+func TestLongestTimeoutIsNotDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := NewWarp().Clock().WithTimeout(t.Context(), math.MaxInt64)
+		defer cancel()
+		if deadline, _ := ctx.Deadline(); time.Until(deadline) < time.Hour {
+			t.Fatalf("the deadline is %v", deadline)
+		}
+		if time.Sleep(time.Hour); ctx.Err() != nil {
+			t.Error(ctx.Err())
 		}
 	})
 }

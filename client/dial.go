@@ -19,7 +19,8 @@ import (
 // calls on. What fails on the way is repeated as cfg.RetryPolicy says, under one
 // identity, so that a repeat never takes a second grant. Renewals, releases and
 // withdrawals do not queue behind other calls. Once a member has answered, Acquire,
-// Release and Renew share one stream to it: see Config.Stream.
+// Release and Renew share one stream to it: see Config.Stream. A client has about 16 000 calls
+// open at a member. If waits take all of these places, further acquires and reads wait too.
 //
 // The first cluster that answers is the one that the client stays with: a member
 // of another one refuses its calls, and the error names both. To work with a new

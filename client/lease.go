@@ -74,6 +74,7 @@ type lease struct {
 		renewal *clock.Entry // nil unless keep was called
 		over    error        // why it is not held any more
 		failure error        // of the last renewal; nil if it succeeded
+		unheard bool         // eager, and a renewal has ended with an unknown outcome
 		cancels []context.CancelCauseFunc
 	}
 }
@@ -372,6 +373,9 @@ func (l *lease) endLocked(cause error) {
 		cancel(cause)
 	}
 	l.mu.cancels = nil
+	if l.mu.unheard && errors.Is(cause, errExpired) { // the holder keeps its margin to stop
+		l.clock.AfterFunc(l.mu.lock.ExpiresAt.Sub(l.clock.Now()), l.releaseBehind)
+	}
 	if counter, ok := l.client.(metrics.LossCounter); ok && errors.Is(cause, ErrLockLost) {
 		counter.CountLostLock()
 	}
@@ -390,11 +394,12 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()
 	from := l.clock.Mark()
 	lock, err := l.askToRenew(ctx, ttl)
+	l.mu.Lock()
 	if !errors.Is(err, context.Canceled) { // that would not explain a loss
-		l.mu.Lock()
 		l.mu.failure = err
-		l.mu.Unlock()
 	}
+	l.mu.unheard = l.mu.unheard || l.eager && errors.Is(err, ErrOutcomeUnknown)
+	l.mu.Unlock()
 	if err == nil {
 		err = l.raise(lock, from, ttl)
 	} else if isRefusal(err) || errors.Is(err, ErrClientClosed) {

@@ -429,6 +429,27 @@ func TestLateRenewalWithoutAnAnswerIsReleased(t *testing.T) {
 	})
 }
 
+// The same when the renewal gives up before the end of the grant.
+func TestRenewalThatGaveUpIsReleasedAtTheEnd(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		handle := acquired(t, m, "a", time.Second)
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			_, _ = m.RaftLockClient.Renew(ctx, req)
+			return lostRenewal(ctx, req)
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		is(t, "the renewal", handle.Renew(ctx, time.Hour), client.ErrOutcomeUnknown)
+		time.Sleep(899 * time.Millisecond)
+		equal(t, "IsHeld", handle.IsHeld(), false)
+		equal(t, "the owner until the known end", info(t, m, "a").OwnerID != "", true)
+		time.Sleep(time.Millisecond)
+		synctest.Wait()
+		isFree(t, m, "a")
+	})
+}
+
 // The local end, for each length of a grant.
 func TestLocalEnd(t *testing.T) {
 	for _, c := range []struct{ ttl, end time.Duration }{

@@ -220,16 +220,23 @@ func (j *job) record(h *Held, start clock.Mark) error {
 // recordOnce makes one attempt. It may meet the late record of an earlier run, whose date would
 // end the period too early. It replaces that, unless another instance could run the job meanwhile.
 func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark, ttl time.Duration) error {
-	end := j.clock.Now().Add(j.period - j.clock.Since(start))
-	record, err := j.acquireDone(ctx, ttl)
-	if err != nil || isDoneAt(record, end.Add(-dateSlack)) || h.set.loss() != nil {
+	end := j.clock.Now().Add(j.period - j.clock.Since(start) - dateSlack)
+	late, err := j.acquireDone(ctx, ttl)
+	if err != nil || isDoneAt(late, end) {
 		return err
 	}
-	_, err = j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version})
-	if err == nil || isRefusal(err) { // the record of another identity stays
-		_, err = j.acquireDone(ctx, ttl)
+	if loss := h.set.loss(); loss != nil {
+		return loss
 	}
-	return err
+	_, err = j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: late.OwnerID, Version: late.Version})
+	if err != nil && !isRefusal(err) {
+		return err
+	}
+	record, err := j.acquireDone(ctx, ttl)
+	if err != nil || isDoneAt(record, end) || record.Version == late.Version { // the record of another identity stays
+		return err
+	}
+	return fmt.Errorf("another late record has arrived: %w", ErrLockHeld)
 }
 
 // acquireDone sends no RequestID: a call with one would be withdrawn when it times out.

@@ -422,3 +422,44 @@ func TestOnceMeetsARecordWithAnEarlierDate(t *testing.T) {
 		})
 	}
 }
+
+// Each attempt of an earlier run can arrive late, also while this run replaces the first.
+func TestOnceMeetsALateRecordTwice(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		m, attempts := newMachine(cl), 2
+		date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
+		late := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
+		onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if attempts--; attempts >= 0 {
+				_, _ = cl.Acquire(ctx, late)
+			}
+			return cl.Acquire(ctx, req)
+		})
+		startOnce(t, m).succeeds()
+		time.Sleep(period / 2)
+		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
+		equal(t, "whether the job ran again", ran, false)
+		equal(t, "the error", err, nil)
+	})
+}
+
+// After the loss of its lock, Once leaves a late record alone. So its success is not recorded.
+func TestOnceMeetsALateRecordAfterALoss(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		m := newMachine(cl)
+		date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
+		late := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
+		onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			_, _ = cl.Acquire(ctx, late)
+			force(t, cl, "job")
+			time.Sleep(shortTTL / 2) // a renewal is refused
+			return cl.Acquire(ctx, req)
+		})
+		in := startOnce(t, m)
+		in.works().result <- nil
+		in.reports(true, client.ErrLockLost)
+		equal(t, "who has the record", info(t, cl, "job:done").OwnerID, "earlier")
+	})
+}

@@ -21,6 +21,8 @@ type AcquireRequest struct {
 
 	// WaitTimeout bounds the stay in the queue. Zero means the cluster's
 	// default (60 s); at most 24 h. It means nothing when Wait is false.
+	// After a lost attempt, zero may count as 60 s, or begin again: the client
+	// does not know the default.
 	WaitTimeout time.Duration
 
 	// Priority orders the queue: higher first, equal ones in order of arrival.

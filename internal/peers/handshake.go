@@ -49,6 +49,9 @@ func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (
 	if err == nil {
 		err = mine.CheckAnswer(&answer, name)
 	}
+	if p.wasAloneEarlier(&mine, err) {
+		err = errNotStarted
+	}
 	if err == nil {
 		p.learn(&answer)
 	}

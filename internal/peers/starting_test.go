@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"sync"
@@ -74,4 +75,34 @@ func TestStartingFounderIsNoSecondCluster(t *testing.T) {
 		}
 		reading.Wait()
 	}
+}
+
+// The founder of a grown cluster applies its log again, and has come to where n2 was added.
+// It dials n2, whose address now leads to another cluster. That answer must not end it.
+func TestFounderThatDialsFromItsOldLogIsNoSecondCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n1 := membership.Member{Name: "n1", Node: 1, Incarnation: 1, Voter: true}
+		alone := &membership.Roster{Index: 5, Members: []membership.Member{n1, {Name: "n2", Since: 5, Address: "n2"}}}
+		grown := &membership.Roster{Index: 9, Members: []membership.Member{n1, {Name: "n2", Node: 2, Incarnation: 2, Voter: true}}}
+		refusal, err := (&bootstrap.Hello{Refusal: &bootstrap.Refusal{DiskLost: true}}).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		dial := func(context.Context, string) (Stream, error) { return &recited{frames: [][]byte{refusal}}, nil }
+		for stored, ends := range map[*membership.Roster]bool{grown: false, alone: true} {
+			boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+			start := bootstrap.New(boot, storage.Identity{
+				Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
+				Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
+			})
+			life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
+			New(Config{Life: life, Loop: loop.New(loop.Config{Life: life}), Bootstrap: start, Boot: boot, Stored: stored, Dial: dial}).AddPeers(alone)
+			time.Sleep(3 * maxRedial)
+			if why := context.Cause(life.Ctx); errors.Is(why, bootstrap.ErrSplit) != ends {
+				t.Errorf("with the members of entry %d on its disk, the founder's error is %v", stored.Index, why)
+			}
+			life.End(lifetime.ErrClosed)
+			life.Wait()
+		}
+	})
 }

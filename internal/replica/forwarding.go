@@ -142,12 +142,14 @@ func (r *Replica) Unsent(ids ...uint64) {
 }
 
 // failForwards ends the calls that were sent to a leader whose answers may be lost.
+// Those that were not sent are routed again: the next leader may be of an older build.
 func (r *Replica) failForwards(leader uint64) {
 	exits := r.forwards.lose()
 	for _, e := range exits {
 		r.tell(leader, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: frame.Disconnected})
 	}
 	r.dispatch(exits)
+	r.dispatch(r.forwards.takeQueued())
 	r.dispatch(r.reads.takeAll())
 }
 

@@ -98,3 +98,24 @@ func TestShareWaitsForALeaderThatIsStarting(t *testing.T) {
 		t.Errorf("%d holders", got)
 	}
 }
+
+// A share waits to be forwarded while the leader changes. The next one is of an older build,
+// and would grant the lock to one holder only.
+func TestShareIsNotForwardedToAnOlderSuccessor(t *testing.T) {
+	l := newHarness(t, 3)
+	older, from := l.node(2), l.node(3)
+	older.build = command.Shares - 1
+	l.boot(older)
+	l.elect(l.node(1))
+	from.stopped = true
+	c := l.submit(from, shareFor("a"))
+	l.elect(older)
+	from.stopped = false
+	l.turn(from, 0)
+	if len(older.calls) > 0 {
+		t.Fatalf("the older leader is sent %+v", older.calls[0].msg.Cmd)
+	}
+	if rep, _ := repliedTo(c); rep.Failure == nil || rep.Failure.Details[failure.DetailUpgrade] != "n2" {
+		t.Errorf("the share: %+v", rep.Failure)
+	}
+}

@@ -36,7 +36,7 @@ func CanCreate(dir string) error {
 	if restoring, err := exists(filepath.Join(dir, restoringName)); restoring || err != nil {
 		return err
 	}
-	files, err := os.ReadDir(dir)
+	files, err := os.ReadDir(filepath.Clean(dir)) // as openDir does
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

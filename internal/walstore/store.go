@@ -116,6 +116,7 @@ func openDir(cfg Config) (*Store, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	cfg.Dir = filepath.Clean(cfg.Dir) // as filepath.Join does: behind a link, ".." would lead elsewhere
 	setSegmentSize()
 	lock, err := lockDir(cfg.Dir)
 	if err != nil {

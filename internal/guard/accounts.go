@@ -27,7 +27,8 @@ type account struct {
 	refusals    allowance
 	skipped     int // refusals that the audit log did not get
 	connections int64
-	openBytes   int64 // of calls that are open
+	waitBytes   int64 // of open calls that may wait
+	openBytes   int64 // of the other open calls
 }
 
 // allowance is a token bucket. The zero value is full.
@@ -67,7 +68,7 @@ func (s *accounts) makeRoom(now time.Time) {
 		return
 	}
 	maps.DeleteFunc(s.byName, func(_ string, a *account) bool {
-		return a.connections == 0 && a.openBytes == 0 && now.Sub(a.used) > forgetAfter
+		return a.connections == 0 && a.waitBytes == 0 && a.openBytes == 0 && now.Sub(a.used) > forgetAfter
 	})
 	s.sweepAt = 2*len(s.byName) + 64
 }
@@ -88,8 +89,11 @@ func (s *accounts) connect(name string, limit int64) (closed func(), ok bool) {
 	return s.hold(name, func(a *account) *int64 { return &a.connections }, 1, limit)
 }
 
-// open counts the memory of a call, if the limit allows it.
-func (s *accounts) open(name string, bytes, limit int64) (ended func(), ok bool) {
+// open counts the memory of a call, if the limit allows it. Calls that may wait count separately.
+func (s *accounts) open(name string, mayWait bool, bytes, limit int64) (ended func(), ok bool) {
+	if mayWait {
+		return s.hold(name, func(a *account) *int64 { return &a.waitBytes }, bytes, limit)
+	}
 	return s.hold(name, func(a *account) *int64 { return &a.openBytes }, bytes, limit)
 }
 

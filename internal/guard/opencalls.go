@@ -11,13 +11,15 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
 	// maxRequest is more than the largest valid request, which has about 13 kB.
 	maxRequest = 16 << 10
 	// maxOpenBytes bounds the open calls of one certificate at one member. Each counts as
-	// maxRequest and its headers, so this is about 32 000 calls.
+	// maxRequest and its headers, so this is about 32 000 calls. Calls that may wait have as
+	// much again. They can keep it for hours, and renewals must still find room.
 	maxOpenBytes = 512 << 20
 )
 
@@ -46,7 +48,8 @@ type openCalls struct {
 func (o openCalls) TagRPC(ctx context.Context, info *stats.RPCTagInfo) context.Context {
 	c := caller{gate: o.gate, call: CallOf(ctx, short(info.FullMethodName), nil)}
 	host, _, _ := net.SplitHostPort(c.call.From) // "" for a socket of this machine
-	ended, ok := o.gate.accounts.open(cmp.Or(c.call.Name(), host), maxRequest+headerBytes(ctx), o.limit)
+	mayWait := c.call.Method == pb.RaftLock_Acquire_FullMethodName || c.call.Method == pb.RaftLock_GetLocks_FullMethodName
+	ended, ok := o.gate.accounts.open(cmp.Or(c.call.Name(), host), mayWait, maxRequest+headerBytes(ctx), o.limit)
 	if ok {
 		context.AfterFunc(ctx, ended)
 	} else if conn := connlimit.Of(ctx); conn != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -398,7 +399,10 @@ func (l *locking) spec(path string, held holding, w *witness, signals, children,
 	}
 }
 
+// pauseGC keeps goroutines running while a fork is stopped. Such a fork blocks its
+// processor, so they also need a second one.
 func pauseGC() (resume func()) {
+	runtime.GOMAXPROCS(max(2, runtime.GOMAXPROCS(0)))
 	before := debug.SetGCPercent(-1)
 	return func() { debug.SetGCPercent(before) }
 }

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -270,6 +271,35 @@ func TestLockSignalBeforeTheWait(t *testing.T) {
 	code := run(ctx, []string{"lock", "a", "--endpoints", f.endpoints(), "--", "touch", file}, &out, &errOut)
 	if code != exitInterrupted || exists(file) {
 		t.Errorf("exit code %d, ran %t: %s", code, exists(file), errOut.String())
+	}
+}
+
+// A SIGSTOP for the job may stop a fork, which blocks one processor. Another must continue it.
+func TestSIGSTOPDuringTheForkOnOneProcessor(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for range 60 { // few rounds hit the moment
+		p := f.raftlock("lock", "a", "--ttl", "10m", "--", "true")
+		p.Env = append(p.Env, "GOMAXPROCS=1")
+		p.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+		p.start()
+		for limit := time.Now().Add(patience); !p.ended() && time.Now().Before(limit); {
+			_ = unix.Kill(-p.Process.Pid, unix.SIGSTOP) // it may have ended
+			_ = unix.Kill(-p.Process.Pid, unix.SIGCONT)
+		}
+		if code := p.end(); code != 0 {
+			t.Fatalf("exit code %d: %s", code, &p.err)
+		}
+	}
+}
+
+func TestForksHaveASecondProcessor(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	resume := pauseGC()
+	defer resume()
+	if n := runtime.GOMAXPROCS(0); n != 2 {
+		t.Errorf("GOMAXPROCS is %d, want 2", n)
 	}
 }
 

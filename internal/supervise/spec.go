@@ -72,6 +72,7 @@ type Spec struct {
 
 	// PauseGC turns the garbage collector off while processes are started. It may be nil.
 	// A collection waits for a fork that was stopped, and then nobody can continue that.
+	// For the same reason, GOMAXPROCS must be at least 2 when it returns.
 	PauseGC func() (resume func())
 
 	// Notice, if not nil, is told in one sentence what the user should know:

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strconv"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -90,6 +91,7 @@ func passGate(args []string, log io.Writer) int {
 	if err := unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGTERM), 0, 0, 0); err != nil {
 		complain(log, "ask for a signal when raftlock dies: "+err.Error())
 	}
+	dropHandlers()
 	unix.CloseOnExec(fd)
 	end := os.NewFile(uintptr(fd), "gate")
 	var word [1]byte
@@ -108,4 +110,14 @@ func passGate(args []string, log io.Writer) int {
 		complain(log, err.Error())
 	}
 	return 1
+}
+
+// dropHandlers gives signals for the command their default action, as the exec will. Go would
+// swallow them, or print its goroutines at SIGQUIT. Package os/signal cannot change that.
+func dropHandlers() {
+	const setSize = 8   // of the kernel's set of signals; on MIPS it is larger, and nothing changes
+	var action [8]int64 // zeros are SIG_DFL in every layout of struct sigaction
+	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
+		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), uintptr(unsafe.Pointer(&action)), 0, setSize, 0, 0)
+	}
 }

@@ -376,6 +376,21 @@ func TestSlowExecIsSupervised(t *testing.T) {
 	}
 }
 
+// A signal during a slow exec reaches the gate. It must do there what it does to a command
+// that has just started.
+func TestSignalDuringASlowExec(t *testing.T) {
+	t.Parallel()
+	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2} {
+		program, awaited := leasedProgram(t)
+		r := start(t, job{Path: program, TTL: long, NoTerminal: true})
+		eventually(t, "the exec waits", awaited)
+		r.kill(sig)
+		if o := r.result(); o.Code != -int(sig) || o.Error != "" {
+			t.Errorf("%+v, want an end by %v", o, sig)
+		}
+	}
+}
+
 // leasedProgram makes a program whose exec waits for a lease. awaited reports whether one waits.
 func leasedProgram(t *testing.T) (path string, awaited func() bool) {
 	t.Helper()

@@ -230,7 +230,7 @@ func (l *locking) supervise(s *invocation, held holding) (supervise.Result, erro
 	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, children, resizes))
 }
 
-// find looks for a program as a shell does.
+// find looks for a program in PATH. Unlike a shell, it refuses one in a relative directory of PATH.
 func find(command string) (string, error) {
 	path, err := exec.LookPath(command)
 	switch {

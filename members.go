@@ -152,7 +152,8 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 // as after AddMember. If the old one comes back instead, it ends with ErrRemoved.
 // To replace the member once more is safe: whoever has come to the place by then
 // must come anew with an empty storage. Stop a new member before you replace it: while its
-// storage is still empty, it takes the place itself. Errors as of RemoveMember.
+// storage is still empty, it takes the place itself. Errors as of RemoveMember. If the name
+// was removed meanwhile, it has no place, and client.ErrOutcomeUnknown is in the error.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	return n.vacate(ctx, "ReplaceMember", membership.Replace, name)
 }
@@ -224,7 +225,7 @@ func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind
 	}
 	err = n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: kind, Name: name, Since: m.Since}})
 	end := context.Cause(n.life.Ctx)
-	overtaken := kind == membership.Remove && errors.Is(end, membership.ErrPlaceKept)
+	overtaken := errors.Is(end, membership.ErrPlaceKept) != (kind == membership.Replace)
 	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(end, ErrRemoved) && !overtaken {
 		return nil // this member is what was removed
 	}

@@ -718,3 +718,26 @@ func TestHandOverToAMemberThatCannotWinIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// A removal is under way, and takes the place first. The replacement must not say that the
+// member can come back, also if that member has asked itself.
+func TestReplacementThatARemovalOvertakesIsNoSuccess(t *testing.T) {
+	for _, at := range []int{0, 2} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(0)
+			for i := range 3 {
+				c.DelayDisk(i, 2*tick, 0)
+			}
+			n, removed := c.Node(0), make(chan error, 1)
+			go func() { removed <- n.RemoveMember(t.Context(), name(2)) }()
+			until(t, "the first step of the removal", func() bool { return !memberOf(t, c, 2).Voter })
+			err := c.Node(at).ReplaceMember(limit(t, time.Minute), name(2))
+			if names, _ := memberList(t, n); len(names) != 2 || !errors.Is(err, client.ErrOutcomeUnknown) {
+				t.Errorf("the replacement at %s returns %v, and the members are %v", name(at), err, names)
+			}
+			if err := <-removed; err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

@@ -156,6 +156,7 @@ const (
 	ChangeTaken   = "taken"
 	ChangeRefused = "refused"
 	ChangeRenewed = "renewed"
+	ChangeGone    = "gone"
 )
 
 // RefusedChange refuses a membership request.
@@ -169,6 +170,12 @@ func RefusedChange(why string, code pb.ErrorCode, format string, args ...any) *F
 // replacement may have come first. Or the removal was made, and the name was added again.
 func PlaceRenewed(name string) *Failure {
 	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q was replaced or added again meanwhile, and has a place", name).StillUnknown()
+}
+
+// PlaceGone ends a replacement whose name has no place any more. A removal may have come
+// first. Or the replacement was made, and the new place was removed.
+func PlaceGone(name string) *Failure {
+	return RefusedChange(ChangeGone, pb.ErrorCode_UNAVAILABLE, "member %q was removed meanwhile, and has no place", name).StillUnknown()
 }
 
 // NoSuchMember refuses a membership request that names nobody.

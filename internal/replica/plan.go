@@ -104,6 +104,9 @@ func (p *planner) remove(c membership.Change, m *membership.Member) step {
 	if m != nil && m.Since != c.Since && c.Kind == membership.Remove {
 		return refuse(failure.PlaceRenewed(c.Name))
 	}
+	if m == nil && c.Kind == membership.Replace {
+		return refuse(failure.PlaceGone(c.Name))
+	}
 	if m == nil || m.Since != c.Since {
 		return step{action: doNothing}
 	}

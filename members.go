@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/localclient"
 	"github.com/raftlock/raftlock/internal/loop"
@@ -126,7 +125,7 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 		return changeFault(op, "peer_address", peerAddress, "is not UTF-8")
 	}
 	if n.cfg.Transport == nil {
-		return fmt.Errorf("%w: %w: this member was opened without a Transport and reaches nobody", ErrChangeRefused, client.ErrUnavailable)
+		return changeError(op, failure.RefusedChange(failure.ChangeRefused, pb.ErrorCode_UNAVAILABLE, "this member was opened without a Transport and reaches nobody"), nil)
 	}
 	if limited, ok := n.cfg.Transport.(interface{ BadAddress(string) string }); ok {
 		if why := limited.BadAddress(peerAddress); why != "" {
@@ -234,16 +233,19 @@ func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind
 
 // changeError is the error that a failed membership request means.
 func changeError(op string, f *failure.Failure, cause error) error {
+	if f.Details[failure.DetailChange] != "" {
+		f = f.Because(f.Message) // a remote caller gets only the text of the inner error
+	}
 	err := localclient.ErrorOf(op, f, cause)
 	switch f.Details[failure.DetailChange] {
 	case failure.ChangeExists:
-		return fmt.Errorf("%w: %s: %w", ErrMemberExists, f.Message, err)
+		return fmt.Errorf("%w: %w", ErrMemberExists, err)
 	case failure.ChangeUnknown:
-		return fmt.Errorf("%w: %s: %w", ErrNoSuchMember, f.Message, err)
+		return fmt.Errorf("%w: %w", ErrNoSuchMember, err)
 	case failure.ChangeRefused:
-		return fmt.Errorf("%w: %s: %w", ErrChangeRefused, f.Message, err)
+		return fmt.Errorf("%w: %w", ErrChangeRefused, err)
 	case failure.ChangeTaken:
-		return fmt.Errorf("%w: %s: %w", ErrDiskLost, f.Message, err)
+		return fmt.Errorf("%w: %w", ErrDiskLost, err)
 	}
 	return err
 }

@@ -195,12 +195,30 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 			err = e
 		}
 		said, ok := status.FromError(err)
-		if !ok || said.Code() != codes.Unavailable || ctx.Err() != nil {
+		if !ok || said.Code() != codes.Unavailable || isVerdict(said) || ctx.Err() != nil {
 			return membersError(err)
 		}
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, strings.Join(failures, "; ")))
+}
+
+// detailOf returns a detail of a member's error, or "".
+func detailOf(said *status.Status, key string) string {
+	for _, d := range said.Details() {
+		if detail, ok := d.(*pb.ErrorDetail); ok {
+			return detail.GetDetails()[key]
+		}
+	}
+	return ""
+}
+
+// isVerdict reports whether the cluster has judged a change. Other members would say the same.
+func isVerdict(said *status.Status) bool { return detailOf(said, "change") != "" }
+
+// isRefusal reports whether a call was refused, and has changed nothing.
+func isRefusal(said *status.Status) bool {
+	return said.Code() == codes.InvalidArgument || isVerdict(said) && detailOf(said, "outcome") != "unknown"
 }
 
 // membersError is a refusal in words for people.
@@ -213,8 +231,8 @@ func membersError(err error) error {
 		return err
 	case said.Code() == codes.Unimplemented:
 		return errors.New("this member does not let clients see or change the members: ask another one, or restart this one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
-	case said.Code() == codes.InvalidArgument:
-		return fmt.Errorf("the cluster refuses this: %s", said.Message())
+	case isRefusal(said):
+		return fmt.Errorf("the cluster refuses this: %s", reason(errors.New(said.Message())))
 	case said.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("no answer in time: %s; the change may have been made, and to make it again is safe", said.Message())
 	}

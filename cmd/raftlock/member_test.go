@@ -209,3 +209,18 @@ func TestReplaceMember(t *testing.T) {
 		t.Errorf("the lock from before: %+v, %v", info, err)
 	}
 }
+
+// A member that refuses a change has answered. The operator must read why.
+func TestRefusedChangeSaysWhy(t *testing.T) {
+	t.Parallel()
+	c := newCrew(t, 1)
+	c.start("n1")
+	c.ready("n1")
+	s := &session{t: t, endpoints: c.clients["n1"]}
+	for name, why := range map[string]string{"n1": "is the only one that votes", "n9": `there is no member "n9"`} {
+		s.said.Reset()
+		if code, _ := s.run("member", "remove", name); code != exitFailed || !strings.Contains(s.said.String(), why) {
+			t.Errorf("want exit code %d and %q:\n%s", exitFailed, why, s.said.String())
+		}
+	}
+}

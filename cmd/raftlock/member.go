@@ -185,6 +185,7 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
 	defer cancel()
 	var failures []string
+	unsure := false // an earlier endpoint may have made the change
 	for _, endpoint := range cfg.Endpoints {
 		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(secured), grpc.WithNoProxy())
 		if err != nil {
@@ -195,9 +196,13 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 			err = e
 		}
 		said, ok := status.FromError(err)
+		if unsure && isRefusal(said) {
+			return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(failures, "; "), said.Message())
+		}
 		if !ok || said.Code() != codes.Unavailable || isVerdict(said) || ctx.Err() != nil {
 			return membersError(err)
 		}
+		unsure = unsure || !dialling.MatchString(said.Message()) && detailOf(said, "outcome") != "not_proposed"
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, strings.Join(failures, "; ")))

@@ -49,8 +49,8 @@ type lease struct {
 	clientID string
 	version  int64
 
-	// eager says that what a late renewal may have won is released at once: no
-	// work has to be waited for.
+	// eager says that what a late renewal may have won is released at the known end
+	// of the grant: no work has to be waited for.
 	eager bool
 
 	caller context.Context // has the values of the Acquire, which may be credentials; never ends
@@ -373,8 +373,8 @@ func (l *lease) endLocked(cause error) {
 		cancel(cause)
 	}
 	l.mu.cancels = nil
-	if l.mu.unheard && errors.Is(cause, errExpired) { // the holder keeps its margin to stop
-		l.clock.AfterFunc(l.mu.lock.ExpiresAt.Sub(l.clock.Now()), l.releaseBehind)
+	if l.mu.unheard && errors.Is(cause, errExpired) {
+		l.releaseAt(l.mu.lock.ExpiresAt)
 	}
 	if counter, ok := l.client.(metrics.LossCounter); ok && errors.Is(cause, ErrLockLost) {
 		counter.CountLostLock()
@@ -407,7 +407,7 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	}
 	over := l.look()
 	if l.eager && errors.Is(over, errExpired) {
-		l.releaseBehind() // the renewal may have come through
+		l.releaseAt(l.grant().ExpiresAt) // the renewal may have come through
 	}
 	switch {
 	case over == nil:
@@ -551,6 +551,11 @@ func (l *lease) releaseBehind() {
 		defer cancel()
 		_ = l.release(ctx) // nobody is there to be told; the grant lapses
 	}()
+}
+
+// releaseAt releases at the known end of the grant. Until then, the holder has time to stop.
+func (l *lease) releaseAt(end time.Time) {
+	l.clock.AfterFunc(end.Sub(l.clock.Now()), l.releaseBehind)
 }
 
 // isRefusal reports whether a Renew or Release was refused because the grant

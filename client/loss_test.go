@@ -424,6 +424,7 @@ func TestLateRenewalWithoutAnAnswerIsReleased(t *testing.T) {
 		begun := time.Now()
 		is(t, "the renewal", handle.Renew(t.Context(), time.Hour), client.ErrLockLost, client.ErrOutcomeUnknown)
 		equal(t, "its end", time.Since(begun), 950*time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // the holder's time to stop
 		synctest.Wait()
 		isFree(t, m, "a")
 	})
@@ -447,6 +448,20 @@ func TestRenewalThatGaveUpIsReleasedAtTheEnd(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		isFree(t, m, "a")
+	})
+}
+
+// A renewal that is under way at the local end does not take the holder's time to stop.
+func TestLostRenewalLeavesTheHolderItsMargin(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		handle := acquired(t, m, "a", 30*time.Second)
+		end := handle.Lock().ExpiresAt
+		m.onRenew(lostRenewal)
+		is(t, "the renewal", handle.Renew(t.Context(), time.Hour), client.ErrLockLost)
+		equal(t, "the time to stop", time.Until(end), 300*time.Millisecond)
+		time.Sleep(299 * time.Millisecond)
+		equal(t, "the owner until the known end", info(t, m, "a").OwnerID, "me")
 	})
 }
 

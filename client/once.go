@@ -259,14 +259,15 @@ func (j *job) acquireDone(ctx context.Context, ttl time.Duration) (*LockInfo, er
 // renewDone renews the record of another instance. That instance may have given up before it
 // heard of the grant, and then the cluster would end the record after 2 s.
 func (j *job) renewDone(ctx context.Context, ttl time.Duration) (*LockInfo, error) {
-	record, err := j.look(ctx)
-	if err == nil && record.OwnerID != "" {
-		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version, NewTTL: ttl})
+	seen, err := j.look(ctx)
+	record := seen
+	if err == nil && seen.OwnerID != "" {
+		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: seen.OwnerID, Version: seen.Version, NewTTL: ttl})
 		if isRefusal(err) { // it has ended meanwhile, or it belongs to another identity
 			record, err = j.look(ctx)
 		}
 	}
-	if err == nil && record.OwnerID == "" {
+	if err == nil && (record.OwnerID == "" || record.Version != seen.Version) { // a new one needs a renewal, too
 		return nil, fmt.Errorf("the record of another instance has just ended: %w", ErrLockNotFound)
 	}
 	return record, err

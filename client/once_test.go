@@ -463,3 +463,39 @@ func TestOnceMeetsALateRecordAfterALoss(t *testing.T) {
 		equal(t, "who has the record", info(t, cl, "job:done").OwnerID, "earlier")
 	})
 }
+
+// The record that Once wants to renew ends. Another attempt arrives, and nobody hears of its grant.
+func TestOnceMeetsAnotherRecordAfterARefusedRenewal(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		m, replaced := newMachine(cl), false
+		in := startOnce(t, m)
+		run := in.works()
+		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+		c.DelayDisk(0, 20*time.Millisecond, 0)
+		date := map[string]string{"once_until": time.Now().Add(period).Format(time.RFC3339)}
+		recordUnheard := func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			defer cancel()
+			_, err := c.Node(0).Client().Acquire(ctx, &client.AcquireRequest{LockID: "job:done", ClientID: "other", TTL: period, Metadata: date})
+			is(t, "the other record", err, client.ErrOutcomeUnknown)
+			time.Sleep(100 * time.Millisecond)
+		}
+		recordUnheard()
+		time.Sleep(1500 * time.Millisecond)
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			if req.LockID == "job:done" && !replaced {
+				replaced = true
+				time.Sleep(600 * time.Millisecond) // the first record ends
+				recordUnheard()
+			}
+			return cl.Renew(ctx, req)
+		})
+		run.result <- nil
+		in.reports(true)
+		time.Sleep(period / 4)
+		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
+		equal(t, "whether the job ran again", ran, false)
+		equal(t, "the error", err, nil)
+	})
+}

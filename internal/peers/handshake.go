@@ -195,7 +195,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		_, _ = stream.Recv() // until the peer has read the answer and goes
 		return bootstrap.Hello{}, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
 	}
-	p.met(theirs.Name, theirs.ClientAddress)
+	p.greetedBy(&theirs)
 	if !theirs.CarriesData() {
 		_, _ = stream.Recv() // likewise
 	}
@@ -294,7 +294,7 @@ func (p *Peers) wasAloneEarlier(mine *bootstrap.Hello, refused error) bool {
 // receiveFrames brings a peer's frames into the loop. What is not a frame of
 // that peer ends the stream, never the member.
 func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uint64) error {
-	o := p.directory.Load().byName[theirs.Name]
+	o := p.outboxOf(&theirs)
 	if o == nil {
 		return bootstrap.Refused("%q is not a member", theirs.Name)
 	}

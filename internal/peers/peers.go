@@ -98,6 +98,26 @@ func (p *Peers) met(name, clientAddress string) {
 	p.clients[name] = clientAddress
 }
 
+// greetedBy is met for a peer that has dialed. A member that has no cluster yet also accepts
+// the hellos of other clusters.
+func (p *Peers) greetedBy(theirs *bootstrap.Hello) {
+	p.mu.Lock() // first, so that RemovePeers forgets a peer that is removed meanwhile
+	defer p.mu.Unlock()
+	if p.outboxOf(theirs) != nil {
+		p.clients[theirs.Name] = theirs.ClientAddress
+	}
+}
+
+// outboxOf returns the way to the sender of a hello, or nil if that is no member. The name
+// alone does not tell: the member may have been replaced since its hello was accepted.
+func (p *Peers) outboxOf(theirs *bootstrap.Hello) *outbox {
+	d := p.directory.Load()
+	if m := d.roster.Find(theirs.Name); m == nil || m.Incarnation != theirs.Incarnation {
+		return nil
+	}
+	return d.byName[theirs.Name]
+}
+
 // Send implements loop.Network. It queues each peer's messages together.
 func (p *Peers) Send(messages []*raftpb.Message) {
 	byNode := p.directory.Load().byNode

@@ -62,7 +62,7 @@ func (in *incoming) release() {
 // receiveSnapshot takes a snapshot over a stream of a peer. What goes wrong ends
 // the stream, never the member.
 func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
-	o := p.directory.Load().byName[theirs.Name]
+	o := p.outboxOf(theirs)
 	if o == nil {
 		return bootstrap.Refused("%q is not a member", theirs.Name)
 	}

@@ -49,7 +49,7 @@ func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (
 	if err == nil {
 		err = mine.CheckAnswer(&answer, name)
 	}
-	if p.wasAloneEarlier(&mine, err) {
+	if p.judgesByOldMembers(&mine, err) {
 		err = errNotStarted
 	}
 	if err == nil {
@@ -251,7 +251,7 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
 	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)
-	loading = loading || p.bootstrap.Loading() || p.wasAloneEarlier(&mine, refused)
+	loading = loading || p.bootstrap.Loading() || p.judgesByOldMembers(&mine, refused)
 	if loading || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
 		refused = errNotStarted
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
@@ -285,10 +285,12 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	return answer, refused
 }
 
-// wasAloneEarlier reports whether this member seems to be a second cluster only by members
-// that are older than those in its storage. That is so while it applies its log again.
-func (p *Peers) wasAloneEarlier(mine *bootstrap.Hello, refused error) bool {
-	return errors.Is(refused, bootstrap.ErrSplit) && p.cfg.Stored != nil && mine.MembersAt < p.cfg.Stored.Index
+// judgesByOldMembers reports whether this member takes itself for a second cluster, or a peer's
+// disk for lost, by members that are older than those in its storage. That is so while it
+// applies its log again.
+func (p *Peers) judgesByOldMembers(mine *bootstrap.Hello, refused error) bool {
+	ends := errors.Is(refused, bootstrap.ErrSplit) || errors.Is(refused, bootstrap.ErrPeerDiskLost)
+	return ends && p.cfg.Stored != nil && mine.MembersAt < p.cfg.Stored.Index
 }
 
 // receiveFrames brings a peer's frames into the loop. What is not a frame of

@@ -87,3 +87,38 @@ func TestFounderThatAppliesItsOldLogIsNoSecondCluster(t *testing.T) {
 		}
 	})
 }
+
+// n2 was replaced. n1 restarts, and its log takes some seconds to apply. At the beginning of that
+// log, n2 has its old disk. That must not end the new n2: n1 will know better in a moment.
+func TestNewcomerWaitsForAMemberThatAppliesItsOldLog(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		network, quiet := memnet.New(), slog.New(slog.DiscardHandler)
+		start := func(name string, disk raftlock.Storage, log *slog.Logger) *member {
+			m := &member{name: name, addresses: map[string]string{"n1": "n1", "n2": "n2"}, disk: disk, tap: &tap{Transport: network.Transport(name)}}
+			m.start(t, log)
+			t.Cleanup(func() { _ = m.node.Close() })
+			return m
+		}
+		disk := raftlock.NewMemoryStorage()
+		n1, n2 := start("n1", disk, quiet), start("n2", raftlock.NewMemoryStorage(), quiet)
+		<-n2.node.Ready()
+		time.Sleep(time.Second) // the links come up
+		if err := n1.node.ReplaceMember(t.Context(), "n2"); err != nil {
+			t.Fatal(err)
+		}
+		_ = n2.node.Close() // it may have ended already
+		n1.stop(t)
+
+		hold := make(holdAtChange)
+		start("n1", disk.Reopen(), slog.New(hold))
+		n2 = start("n2", raftlock.NewMemoryStorage(), quiet)
+		time.Sleep(2 * time.Second)
+		close(hold)
+		select {
+		case <-n2.node.Ready():
+			pair(t, n2, "a")
+		case <-n2.node.Done():
+			t.Errorf("the new member has ended: %v", n2.node.Err())
+		}
+	})
+}

@@ -60,6 +60,9 @@ type conn struct {
 	latest uint32    // the stream whose headers are arriving
 	block  int       // the bytes of these headers
 
+	// unconfirmed has an RST_STREAM for each call that the server has reset. See confirmResets.
+	unconfirmed []byte
+
 	mostCalls, largestBlock int
 }
 
@@ -72,13 +75,31 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 	c.queued.Add(c.fresh)
 	c.fresh = 0
+	confirmed := c.confirmResets(p)
 	c.lower()
 	c.mu.Unlock()
+	if confirmed > 0 {
+		return confirmed, nil
+	}
 	n, err := c.Conn.Read(p)
 	if err := c.follow(&c.in, p[:n], (*requests)(c)); err != nil {
 		return 0, err
 	}
 	return n, err
+}
+
+// confirmResets fills p as if the client had reset the calls that the server has reset.
+// A deadline can pass before gRPC's writer has heard of its call. The writer then keeps
+// that call until the client resets it. The caller has mu.
+func (c *conn) confirmResets(p []byte) int {
+	if !c.in.atRest() {
+		return 0
+	}
+	n := copy(p[:len(p)-len(p)%resetSize], c.unconfirmed)
+	if c.unconfirmed = c.unconfirmed[n:]; len(c.unconfirmed) == 0 {
+		c.unconfirmed = nil
+	}
+	return n
 }
 
 func (c *conn) Write(p []byte) (int, error) {
@@ -149,6 +170,7 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 // cost is what gRPC may keep for the connection. The caller has mu.
 func (c *conn) cost() int64 {
 	cost := c.chain + c.open + c.fresh + c.reset + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
+	cost += int64(itemCost * len(c.unconfirmed) / resetSize)
 	if c.busy.Load() {
 		cost += c.older.Load() + c.queued.Load()
 	}
@@ -246,8 +268,9 @@ type answers conn
 func (a *answers) begin(f frame) error {
 	c := (*conn)(a)
 	switch {
-	case f.Type == http2.FrameRSTStream:
+	case f.Type == http2.FrameRSTStream && c.calls[f.StreamID] != nil:
 		c.reset += c.end(f.StreamID)
+		c.unconfirmed = appendReset(c.unconfirmed, f.StreamID)
 	case f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):
 		c.end(f.StreamID)
 	case f.Type == http2.FrameWindowUpdate:

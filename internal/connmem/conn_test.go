@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"runtime"
 	"slices"
@@ -327,5 +328,24 @@ func TestFloodThatGoesOnClosesNoConnectionOfOthers(t *testing.T) {
 	}), "flood").Read(make([]byte, fullWrite))
 	if reading.Wait(); modest.closed || !second.closed {
 		t.Errorf("the modest connection is closed: %v; the second one of the flood: %v", modest.closed, second.closed)
+	}
+}
+
+// A reset inside a frame, or inside a block of headers, would break the connection.
+func TestResetsAreConfirmedOnlyBetweenFrames(t *testing.T) {
+	reset := written(func(f *http2.Framer) { _ = f.WriteRSTStream(1, http2.ErrCodeCancel) })
+	next := written(func(f *http2.Framer) {
+		_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: 3, BlockFragment: []byte{0x83}, PadLength: 2})
+		_ = f.WriteContinuation(3, false, []byte{0x83})
+		_ = f.WriteContinuation(3, true, []byte{0x83})
+	})
+	for cut := 1; cut < len(next); cut++ {
+		s, c := watch(newBudget(maxBudget, nil), "", append(calls(1), next[:cut]...), 512)
+		_, _ = c.Write(slices.Concat(reset, reset))
+		s.bytes.Write(next[cut:])
+		got, _ := io.ReadAll(c)
+		if want := slices.Concat(next[cut:], reset); !bytes.Equal(got, want) {
+			t.Errorf("after %d bytes, gRPC reads %x, want %x", cut, got, want)
+		}
 	}
 }

@@ -6,6 +6,8 @@
 // what gRPC keeps for it. If the sum is over the budget, it closes connections: the
 // largest ones of the caller who takes most. Their clients connect again, and repeat their calls.
 //
+// It changes no bytes, but adds one kind of frame to those of the client: see confirmResets.
+//
 // The estimate knows two things about gRPC: how it pools buffers, and that it writes
 // less than a full buffer only if it has nothing more to write. TestHostileClients
 // compares the estimate with the real heap. Other attacks have taken up to 20 times a

@@ -7,7 +7,10 @@ import (
 	"golang.org/x/net/http2"
 )
 
-const frameHead = 9
+const (
+	frameHead = 9
+	resetSize = frameHead + 4 // of an RST_STREAM
+)
 
 // frame is the start of an HTTP/2 frame.
 type frame struct {
@@ -56,6 +59,17 @@ func (s *frames) feed(p []byte, to follower) error {
 		p = p[n:]
 	}
 	return nil
+}
+
+// atRest reports whether any frame may come next: no frame or block of headers is unfinished.
+func (s *frames) atRest() bool {
+	headers := s.frame.Type == http2.FrameHeaders || s.frame.Type == http2.FrameContinuation
+	return s.have+s.left+s.skip == 0 && (!headers || s.frame.Flags.Has(http2.FlagHeadersEndHeaders))
+}
+
+func appendReset(b []byte, stream uint32) []byte {
+	b = append(b, 0, 0, resetSize-frameHead, byte(http2.FrameRSTStream), 0)
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, stream), uint32(http2.ErrCodeCancel))
 }
 
 // need is the length of the start, as far as that is known.

@@ -634,12 +634,21 @@ func TestBothAreKilled(t *testing.T) {
 // work all the same.
 func TestUnreadLog(t *testing.T) {
 	t.Parallel()
+	_, log := fullPipe(t)
+	r := startLogging(t, job{Script: "trap '' TERM\n" + forever, Renew: true}, log)
+	r.hears("ready")
+	r.kill(unix.SIGSTOP)
+	before(t, r.died(), r.lastEnd(), "ended before the end")
+}
+
+// fullPipe makes a pipe that takes no more bytes.
+func fullPipe(t *testing.T) (unread, log *os.File) {
+	t.Helper()
 	unread, log, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer unread.Close()
-	defer log.Close()
+	t.Cleanup(func() { _, _ = unread.Close(), log.Close() })
 	if err := log.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -649,10 +658,7 @@ func TestUnreadLog(t *testing.T) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal(err)
 	}
-	r := startLogging(t, job{Script: "trap '' TERM\n" + forever, Renew: true}, log)
-	r.hears("ready")
-	r.kill(unix.SIGSTOP)
-	before(t, r.died(), r.lastEnd(), "ended before the end")
+	return unread, log
 }
 
 // What ends a process, or stops it, passes a watchdog by.

@@ -47,3 +47,35 @@ func TestArmedWatchdogNeedsNoNewThread(t *testing.T) {
 		t.Errorf("the watchdog was armed with %d threads, and now has %d", armed, ending)
 	}
 }
+
+// GODEBUG is meant for the command. It can make Go's runtime write to the log, and all
+// goroutines then wait for a reader who has stopped reading.
+func TestWatchdogIgnoresGODEBUG(t *testing.T) {
+	t.Setenv("GODEBUG", "gctrace=1")
+	command := exec.Command("sleep", "600")
+	command.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = command.Process.Kill(), command.Wait() }()
+	unread, log := fullPipe(t)
+	dog, err := startWatchdog(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = unread.Close(), dog.dismiss() }()
+	first := order{Name: "a", Group: command.Process.Pid, End: Now().Add(time.Hour)}
+	for _, o := range append(slices.Repeat([]order{first}, 50), order{End: Now()}) { // their garbage starts the collector
+		if err := dog.tell(o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	eventually(t, "the watchdog ends the command", func() bool {
+		select {
+		case word := <-dog.said:
+			return word == saidEnding
+		default:
+			return false
+		}
+	})
+}

@@ -31,6 +31,8 @@ const (
 	waitingAfter = time.Second
 	// silentAfter is how long a cluster may take to show that it is there, when --wait is over.
 	silentAfter = 3 * time.Second
+	// deathPatience is how long this process waits to die of its own signal.
+	deathPatience = 10 * time.Second
 )
 
 func lockCommand() *cobra.Command {
@@ -492,8 +494,9 @@ func dieOf(sig syscall.Signal) {
 		return // a container's first process cannot die of its own signal, and Go would exit with 2
 	}
 	signal.Reset(sig)
-	if self, err := os.FindProcess(os.Getpid()); err == nil {
-		_ = self.Signal(sig) // where it cannot, there is the exit code
+	// If the signal does not end this process, there is the exit code.
+	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(sig) == nil && !signal.Ignored(sig) {
+		<-time.After(deathPatience) // another thread may handle it, and the exit must not come first
 	}
 }
 

@@ -389,6 +389,19 @@ func TestLockDiesOfInterrupt(t *testing.T) {
 	eventually(t, "the lock is free", func() bool { return f.owner("a") == "" })
 }
 
+// Another thread may handle the signal. If the exit comes first, bash goes on with its script.
+func TestExitDoesNotOvertakeTheInterrupt(t *testing.T) {
+	t.Parallel()
+	for range 5 {
+		p := newProgram(t, "", nil)
+		p.Env = append(p.Env, asEnv+"=interrupted")
+		p.run()
+		if status := p.ProcessState.Sys().(interface{ Signal() unix.Signal }); status.Signal() != unix.SIGINT {
+			t.Fatalf("it ended with %v: %s", p.ProcessState, &p.err)
+		}
+	}
+}
+
 // What raftlock was started to ignore, as by nohup, its command ignores too.
 func TestLockIgnoredSignals(t *testing.T) {
 	t.Parallel()

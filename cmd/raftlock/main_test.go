@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -32,10 +33,22 @@ func TestMain(m *testing.M) {
 		main()
 	case as == "worker":
 		os.Exit(worker())
+	case as == "interrupted":
+		go func() { // on another thread than the first, which gets the signal
+			dieOf(syscall.SIGINT)
+			os.Exit(exitInterrupted)
+		}()
+		select {}
 	default:
 		hearSignals()
 		testsize.Parallel(testsize.Raced(6, 14))
 		goleak.VerifyTestMain(m)
+	}
+}
+
+func init() { // which runs on the first thread
+	if os.Getenv(asEnv) == "interrupted" {
+		runtime.LockOSThread()
 	}
 }
 

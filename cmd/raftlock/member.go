@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -186,12 +187,19 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 	defer cancel()
 	var failures []string
 	unsure := false // an earlier endpoint may have made the change
-	for _, endpoint := range cfg.Endpoints {
+	patience := cfg.RequestTimeout / time.Duration(len(cfg.Endpoints))
+	for i, endpoint := range cfg.Endpoints {
 		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(secured), grpc.WithNoProxy())
 		if err != nil {
 			return misuse("--endpoints: %w", err)
 		}
-		err = call(ctx, pb.NewMembersClient(conn))
+		members := pb.NewMembersClient(conn)
+		if i < len(cfg.Endpoints)-1 && isSilent(ctx, members, patience) {
+			_ = conn.Close() // it was asked for no change
+			failures = append(failures, endpoint+": no answer in time")
+			continue
+		}
+		err = call(ctx, members)
 		if e := conn.Close(); err == nil { // not joined: a status would read otherwise
 			err = e
 		}
@@ -206,6 +214,15 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, strings.Join(failures, "; ")))
+}
+
+// isSilent reports whether a member does not answer a read in time: it hangs, or reaches no
+// majority. The change itself has no such limit, because it may take long at a healthy member.
+func isSilent(ctx context.Context, m pb.MembersClient, patience time.Duration) bool {
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_, err := m.List(limited, &pb.ListMembersRequest{})
+	return err != nil && ctx.Err() == nil && (limited.Err() != nil || status.Code(err) == codes.DeadlineExceeded)
 }
 
 // detailOf returns a detail of a member's error, or "".

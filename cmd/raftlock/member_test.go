@@ -239,3 +239,35 @@ func TestChangeWhoseAnswerIsLostIsNotRefused(t *testing.T) {
 		t.Error(said)
 	}
 }
+
+// cutOff is a member that reaches no majority. Its calls wait for a leader.
+type cutOff struct{ pb.UnimplementedMembersServer }
+
+func (cutOff) List(ctx context.Context, _ *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+	<-ctx.Done()
+	return nil, status.FromContextError(ctx.Err()).Err()
+}
+
+func (cutOff) Remove(ctx context.Context, _ *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	<-ctx.Done()
+	return nil, status.FromContextError(ctx.Err()).Err()
+}
+
+// The member that is to go often hangs, or is cut off. It may be the first endpoint.
+func TestChangeLeavesAnEndpointThatDoesNotAnswer(t *testing.T) {
+	t.Parallel()
+	hangs, err := net.Listen("tcp", "127.0.0.1:0") // it accepts nobody
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = hangs.Close() }()
+	waits := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, cutOff{}) })
+	down := strings.Repeat("127.0.0.1:1,", 60) // so many make each endpoint's time short
+	for why, first := range map[string]string{"hangs": hangs.Addr().String(), "is cut off": waits} {
+		r := &register{}
+		s := &session{t: t, endpoints: first + "," + down + serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })}
+		if code, _ := s.run("member", "remove", "n1"); code != 0 || strings.Join(r.asked, ", ") != "remove n1" {
+			t.Errorf("the first endpoint %s, and the last was asked for %v:\n%s", why, r.asked, s.said.String())
+		}
+	}
+}

@@ -584,3 +584,27 @@ func TestHoldCountsAShortSleep(t *testing.T) {
 		equal(t, "Release", h.Release(t.Context()), nil)
 	})
 }
+
+// A leader that was paused cannot say how long a grant lasts, and must read that. If the read
+// fails, the renewal still counts.
+func TestRenewalCountsIfItsEndCannotBeRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1)
+		handle := acquired(t, c.Client(), "a", 5*time.Second)
+		c.DelayDisk(0, 100*time.Millisecond, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), 1060*time.Millisecond)
+		defer cancel()
+		asked, renewed := time.Now(), make(chan error)
+		go func() { renewed <- handle.Renew(ctx, time.Minute) }()
+		time.Sleep(10 * time.Millisecond)
+		c.Pause(0)
+		time.Sleep(time.Second)
+		c.Resume(0)
+		if err := <-renewed; err != nil {
+			t.Fatal(err)
+		}
+		equal(t, "the end", handle.Lock().ExpiresAt.Sub(asked), time.Minute)
+		time.Sleep(50 * time.Second)
+		equal(t, "held", handle.IsHeld(), true)
+	})
+}

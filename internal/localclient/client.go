@@ -184,7 +184,9 @@ func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 		detail, err := refusalOf(op, rep)
 		return &client.RenewResult{Error: detail}, err
 	}
-	c.confirm(ctx, rep)
+	if !c.confirm(ctx, rep) {
+		rep.Remaining = cmd.TTL // rep.At is before the stamp, from which the renewal counts
+	}
 	return &client.RenewResult{Renewed: true, Lock: lockOf(rep)}, nil
 }
 

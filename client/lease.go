@@ -76,6 +76,8 @@ type lease struct {
 		failure error        // of the last renewal; nil if it succeeded
 		unheard bool         // eager, and a renewal has ended with an unknown outcome
 		cancels []context.CancelCauseFunc
+
+		slept chan struct{} // one slot, never closed; nil unless sleeps was called
 	}
 }
 
@@ -315,6 +317,21 @@ func (l *lease) countSleepLocked() {
 	if l.mu.renewal != nil {
 		l.mu.renewal.Hasten(slept)
 	}
+	select {
+	case l.mu.slept <- struct{}{}:
+	default:
+	}
+}
+
+// sleeps gets a token when a look finds that the machine has slept. It is for a renewer
+// that has a timer of its own.
+func (l *lease) sleeps() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.slept == nil {
+		l.mu.slept = make(chan struct{}, 1)
+	}
+	return l.mu.slept
 }
 
 // left is how long the lease lasts unless it is renewed.

@@ -608,3 +608,18 @@ func TestRenewalCountsIfItsEndCannotBeRead(t *testing.T) {
 		equal(t, "held", handle.IsHeld(), true)
 	})
 }
+
+// After the sleep, less is left of the grant than the renewer still wants to wait.
+func TestRenewerCountsAShortSleep(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		err := client.RunWithLock(t.Context(), m, "a", "me", 30*time.Second, 10*time.Second, func(ctx context.Context) error {
+			synctest.Wait() // the renewer has set its timer
+			m.sleep(25 * time.Second)
+			equal(t, "the first check", ctx.Err(), nil)
+			time.Sleep(time.Minute)
+			return nil
+		})
+		equal(t, "RunWithLock", err, nil)
+	})
+}

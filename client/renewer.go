@@ -210,6 +210,10 @@ func (r *autoRenewer) renew(ctx context.Context, interval time.Duration) error {
 // sleep waits for the next renewal, or until the lock's end if that is earlier,
 // and returns false when ctx has ended.
 func (r *autoRenewer) sleep(ctx context.Context, wait time.Duration) bool {
+	var slept <-chan struct{}
+	if own, ok := r.handle.(*lockHandle); ok && own.last() != nil {
+		slept = own.last().sleeps()
+	}
 	left, tells := r.horizon.left(r.handle, r.clock.Now())
 	was := r.held
 	r.held = r.handle.Lock() != nil || r.handle.IsHeld()
@@ -235,6 +239,7 @@ func (r *autoRenewer) sleep(ctx context.Context, wait time.Duration) bool {
 	select {
 	case <-due:
 	case <-end:
+	case <-slept: // both timers are late
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil

@@ -53,3 +53,21 @@ func TestHoldOutlastsACutBesideSlowDisks(t *testing.T) {
 		}
 	})
 }
+
+// A deposed leader learns that its renewal was committed, but cannot tell the new end.
+func TestRenewalWithoutItsEndIsUnknown(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		handle := acquired(t, m, "a", time.Second)
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			res, err := m.RaftLockClient.Renew(ctx, req)
+			res.Lock.ExpiresAt = time.Now() // as a member answers then
+			return res, err
+		})
+		is(t, "the renewal", handle.Renew(t.Context(), time.Hour), client.ErrOutcomeUnknown)
+		equal(t, "IsHeld", handle.IsHeld(), true)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		isFree(t, m, "a")
+	})
+}

@@ -32,6 +32,7 @@ const (
 var (
 	errExpired  = fmt.Errorf("%w: its time was over before it was renewed", ErrLockLost)
 	errReleased = fmt.Errorf("%w: it has released the lock", ErrNotLockOwner)
+	errNoEnd    = fmt.Errorf("%w: the answer does not tell the new end: %w", ErrUnavailable, ErrOutcomeUnknown)
 )
 
 // lease is one grant in the hands of this process, under everything here that
@@ -411,6 +412,9 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()
 	from := l.clock.Mark()
 	lock, err := l.askToRenew(ctx, ttl)
+	if l.eager && l.hasEnded(lock) { // a member that has lost its leader cannot tell the new end
+		err = NewClientError("Renew", errNoEnd, pb.ErrorCode_UNAVAILABLE, map[string]string{detailOutcome: outcomeUnknown})
+	}
 	l.mu.Lock()
 	if !errors.Is(err, context.Canceled) { // that would not explain a loss
 		l.mu.failure = err
@@ -433,6 +437,11 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 		return over
 	}
 	return fmt.Errorf("%w: %w", over, err)
+}
+
+// hasEnded reports whether an answer tells an end that has passed.
+func (l *lease) hasEnded(lock *Lock) bool {
+	return lock != nil && !lock.ExpiresAt.IsZero() && !lock.ExpiresAt.After(l.clock.Now())
 }
 
 // raise takes in what a renewal was granted. An end that is later already stays.

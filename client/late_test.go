@@ -71,3 +71,15 @@ func TestRenewalWithoutItsEndIsUnknown(t *testing.T) {
 		isFree(t, m, "a")
 	})
 }
+
+// A member gives a call up after its RequestTimeout.
+func TestWithWaitOutlastsTheTimeoutsOfItsCalls(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.ClientOn(c.Leader())
+		cl.SetRetryPolicy(client.RetryPolicy{})
+		c.HangDisk(0)
+		time.AfterFunc(35*time.Second, func() { c.MendDisk(0) })
+		err := client.Do(t.Context(), cl, "a", func(context.Context, int64) error { return nil }, client.WithWait(time.Minute))
+		equal(t, "the error", err, nil)
+	})
+}

@@ -52,7 +52,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			req.Attempt = 2 // or more: what matters is that there was another
 		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-		if mayPass(err) {
+		if mayPass(err) || gaveUp(err) && !wasEndedBy(ctx, err) {
 			if pause(ctx, own, holdPause); ctx.Err() == nil {
 				continue
 			}
@@ -94,11 +94,15 @@ func (o *holdOptions) takeUnhurried(ctx context.Context, c RaftLockClient) (*lea
 	for {
 		req, asked := o.req, own.Now()
 		l, err := acquireOnce(ctx, c, &req)
-		gaveUp := req.Wait && errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
-		if !gaveUp || ctx.Err() != nil || own.Now().Sub(asked) < req.WaitTimeout {
+		if !req.Wait || !gaveUp(err) || ctx.Err() != nil || own.Now().Sub(asked) < req.WaitTimeout {
 			return l, err
 		}
 	}
+}
+
+// gaveUp reports whether a call has timed out without an answer.
+func gaveUp(err error) bool {
+	return errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
 }
 
 // waitIsOver reports whether the cluster has answered that a wait has timed out.

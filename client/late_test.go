@@ -83,3 +83,14 @@ func TestWithWaitOutlastsTheTimeoutsOfItsCalls(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// The grant comes and goes while the answers are lost. The table then refuses its RequestID.
+func TestWithWaitOutlastsAGrantThatItNeverHeardOf(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		cl.DropAnswers()
+		time.AfterFunc(5*time.Second, cl.Mend)
+		err := client.Do(t.Context(), cl, "a", func(context.Context, int64) error { return nil }, client.WithWait(time.Minute), client.WithTTL(3*time.Second))
+		equal(t, "the error", err, nil)
+	})
+}

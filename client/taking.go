@@ -35,7 +35,7 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	return o.takeWithin(ctx, c, begun)
 }
 
-// takeWithin is take with WithWait. All its calls have one RequestID.
+// takeWithin is take with WithWait. It keeps its RequestID while that may have a wait or a grant.
 func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
 	own := clock.Of(c)
 	within, req := o.req.WaitTimeout, o.req
@@ -51,8 +51,12 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if errors.Is(err, ErrOutcomeUnknown) {
 			req.Attempt = 2 // or more: what matters is that there was another
 		}
+		missed := errors.Is(err, ErrNotWaiting) // a grant came and went while its answers were lost
+		if missed {
+			req.RequestID, req.Attempt = "", 0
+		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-		if mayPass(err) || gaveUp(err) && !wasEndedBy(ctx, err) {
+		if missed || mayPass(err) || gaveUp(err) && !wasEndedBy(ctx, err) {
 			if pause(ctx, own, holdPause); ctx.Err() == nil {
 				continue
 			}

@@ -68,7 +68,7 @@ func (x *exchange) outcome() *failure {
 		return failed(pb.ErrorCode_INTERNAL_ERROR, outcome, "the member's answer says neither yes nor no")
 	case x.refusal != nil && x.unsure && x.converged != nil && x.converged(x.refusal):
 		return nil
-	case x.refusal != nil && x.unsure && x.unnamed && mayChange(x.refusal.code):
+	case x.refusal != nil && x.unsure && x.unnamed && x.mayChange(x.refusal.code):
 		return x.refusal.as(outcomeUnknown)
 	}
 	return x.refusal
@@ -81,12 +81,12 @@ func (x *exchange) isSettledBy(f *failure) bool {
 }
 
 // mayChange reports whether another attempt of a call that was refused so may succeed.
-func mayChange(code pb.ErrorCode) bool {
+func (x *exchange) mayChange(code pb.ErrorCode) bool {
 	switch code {
 	case pb.ErrorCode_LOCK_HELD, pb.ErrorCode_WAIT_QUEUE_FULL, pb.ErrorCode_VERSION_MISMATCH, pb.ErrorCode_TIMEOUT:
 		return true
 	}
-	return false
+	return x.wait && code == pb.ErrorCode_NOT_WAITING
 }
 
 // always is the message of a call whose attempts are all alike.

@@ -128,3 +128,16 @@ func TestWaitEndsAtAFullTableAfterALostAnswer(t *testing.T) {
 		isNot(t, "the error", err, client.ErrTimeout, client.ErrOutcomeUnknown)
 	}, testcluster.WithLimits(raftlock.Limits{Waiters: 1}))
 }
+
+// The table does not remember that a plain wait was cancelled. Its lost attempt can still get the lock.
+func TestCancelledPlainWaitAfterALostAttemptIsUnknown(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		s.holdLock()
+		other := s.Client()
+		time.AfterFunc(time.Second, func() {
+			_, _ = other.CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "l", ClientID: "me"})
+		})
+		_, err := s.failingOnce(false, errAnswerLost).Acquire(t.Context(), &client.AcquireRequest{LockID: "l", ClientID: "me", Wait: true})
+		is(t, "the error", err, client.ErrNotWaiting, client.ErrOutcomeUnknown)
+	})
+}

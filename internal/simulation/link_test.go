@@ -477,6 +477,7 @@ func (t *simTransfer) end(err error) {
 	if a.life != t.lives[0] {
 		return // it was started again, and knows nothing of this transfer
 	}
-	a.after(t.s.delay(), func() { a.request(func(r *replica.Replica) { r.SnapshotSent(to, err) }) })
-	a.after(t.s.delay()+pause, func() { a.request(func(r *replica.Replica) { r.ReportSnapshot(to, err) }) })
+	sent := t.s.delay() // the report comes after that, as in package peers
+	a.after(sent, func() { a.request(func(r *replica.Replica) { r.SnapshotSent(to, err) }) })
+	a.after(sent+t.s.delay()+pause, func() { a.request(func(r *replica.Replica) { r.ReportSnapshot(to, err) }) })
 }

@@ -128,8 +128,9 @@ func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) bool {
 // Accept serves one stream of a peer: its hello, then its frames, until it ends.
 func (p *Peers) Accept(stream Stream) {
 	session := p.sessions.Add(1) // before the peer hears of it, and can open the next one
-	err := p.life.Guard(func() error {
-		theirs, err := p.welcome(stream)
+	var theirs bootstrap.Hello
+	err := p.life.Guard(func() (err error) {
+		theirs, err = p.welcome(stream)
 		switch {
 		case err != nil:
 			return err
@@ -145,17 +146,26 @@ func (p *Peers) Accept(stream Stream) {
 	} else if err != nil && !errors.Is(err, errNotStarted) && p.life.Ctx.Err() == nil {
 		why := err.Error()
 		why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
-		if p.logLimit.isNew(why) {
+		if p.logLimitFor(theirs.Name).isNew(why) {
 			p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
 		}
 	}
+}
+
+// logLimitFor returns the limit for warnings about who has this name. Strangers have their
+// own, so that they cannot hide the warnings about members.
+func (p *Peers) logLimitFor(name string) *logLimiter {
+	if _, configured := p.cfg.Boot.InitialCluster[name]; configured || p.directory.Load().roster.Find(name) != nil {
+		return &p.logLimit
+	}
+	return &p.strangerLogLimit
 }
 
 // maxLine is how much the log says of an error, in bytes: a peer chooses the names in it.
 const maxLine = 1000
 
 // welcome takes a peer's hello and answers it. The error is that of the
-// refusal, also when the peer has been told.
+// refusal, also when the peer has been told. The hello comes with that error, and with no other.
 func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	timer := p.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = stream.Close() })
 	defer timer.Stop()
@@ -193,7 +203,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	}
 	if refused != nil {
 		_, _ = stream.Recv() // until the peer has read the answer and goes
-		return bootstrap.Hello{}, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
+		return theirs, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
 	}
 	p.greetedBy(&theirs)
 	if !theirs.CarriesData() {

@@ -76,3 +76,26 @@ func TestRefusalOfALongNameIsShort(t *testing.T) {
 		t.Errorf("%d bytes are logged: %.200s", len(last), last)
 	}
 }
+
+// A stranger chooses a new name each time. That must not hide why a member is refused.
+func TestStrangerHidesNoWarningAboutAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		stranger := *b
+		for i := range 2 * maxSaid {
+			stranger.n2.Name = fmt.Sprint("stranger", i)
+			b.node.peers.Accept(&wrongCertificate{recited: recited{frames: stranger.says(bootstrap.Asks)}})
+		}
+		if b.node.log.count(stranger.n2.Name) != 0 {
+			t.Error("the stranger is logged without a limit")
+		}
+		b.node.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(bootstrap.Asks)}})
+		b.n2.Target = "n3"
+		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
+		for _, reason := range []string{"the certificate is not that of member", "check the peer addresses"} {
+			if got := b.node.log.count(reason); got != 1 {
+				t.Errorf("%d lines say %q, want 1", got, reason)
+			}
+		}
+	})
+}

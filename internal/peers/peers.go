@@ -53,10 +53,11 @@ type Peers struct {
 	directory atomic.Pointer[directory] // never nil
 	sessions  atomic.Uint64             // numbers the streams that peers open
 	incoming  incoming                  // the snapshot that is coming
-	logLimit  logLimiter
 	missing   missing
 	suspects  suspects
 	admitting atomic.Int32 // admissions that go on
+
+	logLimit, strangerLogLimit logLimiter
 
 	mu      sync.Mutex
 	clients map[string]string // where members serve clients, by name
@@ -66,8 +67,8 @@ type Peers struct {
 func New(cfg Config) *Peers {
 	p := &Peers{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
-		logLimit: logLimiter{clock: cfg.Life.Clock},
-		clients:  map[string]string{cfg.Boot.Name: cfg.Boot.ClientAddress},
+		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
+		clients: map[string]string{cfg.Boot.Name: cfg.Boot.ClientAddress},
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p

@@ -92,7 +92,9 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 		return answer, err
 	}
 	p.bootstrap.NoteHello(&answer)
-	p.met(name, answer.ClientAddress)
+	if p.bootstrap.Identity().Members[name].Incarnation == answer.Incarnation { // or it may be of another cluster
+		p.met(name, answer.ClientAddress)
+	}
 	return answer, stream.Close()
 }
 

@@ -139,3 +139,26 @@ func TestMemberThatIsReplacedInItsHandshakeIsNotItsSuccessor(t *testing.T) {
 		}
 	})
 }
+
+// The address that our n4 has for n1 is outdated. Now the n1 of another cluster is there, and
+// waits for its first start. Our n4 asks it before it joins.
+func TestNewMemberKeepsNoClientAddressThatAnotherClusterAnswers(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newTrio(t)
+		if err := c.nodes["n1"].AddMember(t.Context(), "n4", "n4"); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.nodes["n1"].Close(); err != nil {
+			t.Fatal(err)
+		}
+		theirs := map[string]string{"n1": "n1", "n2": "other2", "n3": "other3", "n4": "other4"}
+		openServing(t, "n1", "other:7001", theirs, c.network.Transport("n1"))
+		addresses := inMemory()
+		addresses["n4"] = "n4"
+		n4 := openServing(t, "n4", "", addresses, c.network.Transport("n4"))
+		<-n4.Ready()
+		if got := clientAddressAt(t, n4, "n1"); got != "" {
+			t.Errorf("n4 says that n1 serves clients at %q", got)
+		}
+	})
+}

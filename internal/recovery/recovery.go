@@ -109,6 +109,9 @@ func (s *state) successor(name string, self storage.MemberID, o Options) (*state
 		// The floor is not from this clock, so another survivor may have the same. If both are
 		// recovered by mistake, one ends only if their indexes differ.
 		index += self.NodeID % indexSpread
+		// An interrupted recovery may have left its record in the log. A log that names one
+		// index with two terms cannot be read.
+		index += s.term
 	}
 	next := &state{table: s.table.Recovered(r.TokenFloor), header: snapshot.Header{
 		Format: s.header.Format, Cluster: s.header.Cluster, Index: index, Term: s.term + 1,

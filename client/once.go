@@ -208,7 +208,7 @@ func (j *job) record(h *Held, start clock.Mark) error {
 		case errors.Is(err, ErrInvalidTTL) && least > ttl:
 			shortest = least
 			continue
-		case wouldRepeat(err), detailsOf(err)["outcome"] == "not_acquired":
+		case wouldRepeat(err), detailsOf(err)[detailOutcome] == outcomeNotAcquired:
 			return err
 		}
 		if pause(h.ctx, j.clock, holdPause); h.Err() != nil {

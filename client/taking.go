@@ -111,7 +111,7 @@ func gaveUp(err error) bool {
 
 // waitIsOver reports whether the cluster has answered that a wait has timed out.
 func waitIsOver(err error) bool {
-	return errors.Is(err, ErrTimeout) && detailsOf(err)["outcome"] == "not_acquired"
+	return errors.Is(err, ErrTimeout) && detailsOf(err)[detailOutcome] == outcomeNotAcquired
 }
 
 // isPaused reports whether a recovered cluster has refused a call, and nothing came of it.
@@ -206,7 +206,7 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 		text += ": shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
 	case details["recovery"] != "":
 		text += ": the cluster was recovered, and grants nothing for another " + details["recovery"]
-	case late && details["outcome"] == "not_acquired":
+	case late && details[detailOutcome] == outcomeNotAcquired:
 		text += ": held by another client"
 	case late && errors.Is(err, ErrLeaderUnavailable):
 		text += ": the cluster has no leader"

@@ -282,13 +282,11 @@ func (x *session) queue(reply *Reply) {
 	x.countUnsent(out.bytes - before)
 }
 
-func (x *session) endUnread() {
-	x.end(status.Error(codes.ResourceExhausted, "the client does not read its replies"))
-}
-
 // write sends the greeting, and then the replies. It returns nil after the last message.
 func (x *session) write() error {
-	limit := x.server.Clock.AfterFunc(sendLimit, x.endUnread)
+	limit := x.server.Clock.AfterFunc(sendLimit, func() {
+		x.end(status.Error(codes.ResourceExhausted, "the client does not read its replies"))
+	})
 	defer limit.Stop()
 	frames, bytes, last := [][]byte{nil}, 0, false
 	for {

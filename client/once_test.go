@@ -384,9 +384,7 @@ func TestOnceMeetsARecordThatNobodyHeardOf(t *testing.T) {
 		run.result <- nil
 		in.reports(true)
 		time.Sleep(period / 2)
-		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
-		equal(t, "whether the job ran again", ran, false)
-		equal(t, "the error", err, nil)
+		startOnce(t, cl).reports(false)
 	})
 }
 
@@ -403,6 +401,12 @@ func TestOnceThatDoesNotRunEndsInTime(t *testing.T) {
 	})
 }
 
+// lateRecord is the record of an earlier run, with a quarter of its period left.
+func lateRecord() *client.AcquireRequest {
+	date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
+	return &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
+}
+
 // The record of an earlier run arrives during this run. Its date would end the period too early.
 func TestOnceMeetsARecordWithAnEarlierDate(t *testing.T) {
 	for _, id := range []string{"earlier", "another"} {
@@ -410,15 +414,11 @@ func TestOnceMeetsARecordWithAnEarlierDate(t *testing.T) {
 			cl := c.Client()
 			in := startOnce(t, cl, client.WithClientID(id))
 			run := in.works()
-			date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
-			late := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
-			must[*client.AcquireResult](t)(cl.Acquire(t.Context(), late))
+			must[*client.AcquireResult](t)(cl.Acquire(t.Context(), lateRecord()))
 			run.result <- nil
 			in.reports(true)
 			time.Sleep(period / 2)
-			ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
-			equal(t, "whether the job ran again", ran, false)
-			equal(t, "the error", err, nil)
+			startOnce(t, cl).reports(false)
 		})
 	}
 }
@@ -428,8 +428,7 @@ func TestOnceMeetsALateRecordTwice(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Client()
 		m, attempts := newMachine(cl), 2
-		date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
-		late := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
+		late := lateRecord()
 		onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 			if attempts--; attempts >= 0 {
 				_, _ = cl.Acquire(ctx, late)
@@ -438,9 +437,7 @@ func TestOnceMeetsALateRecordTwice(t *testing.T) {
 		})
 		startOnce(t, m).succeeds()
 		time.Sleep(period / 2)
-		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
-		equal(t, "whether the job ran again", ran, false)
-		equal(t, "the error", err, nil)
+		startOnce(t, cl).reports(false)
 	})
 }
 
@@ -449,8 +446,7 @@ func TestOnceMeetsALateRecordAfterALoss(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Client()
 		m := newMachine(cl)
-		date := map[string]string{"once_until": time.Now().Add(period / 4).Format(time.RFC3339)}
-		late := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period / 4, Metadata: date}
+		late := lateRecord()
 		onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 			_, _ = cl.Acquire(ctx, late)
 			force(t, cl, "job")
@@ -494,8 +490,6 @@ func TestOnceMeetsAnotherRecordAfterARefusedRenewal(t *testing.T) {
 		run.result <- nil
 		in.reports(true)
 		time.Sleep(period / 4)
-		ran, err := client.Once(t.Context(), cl, "job", period, func(context.Context, int64) error { return nil })
-		equal(t, "whether the job ran again", ran, false)
-		equal(t, "the error", err, nil)
+		startOnce(t, cl).reports(false)
 	})
 }

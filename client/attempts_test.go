@@ -456,28 +456,6 @@ func TestAStoppedMemberIsLeftAlone(t *testing.T) {
 	})
 }
 
-// A member that hangs may apply the first attempt after the repeat was refused. Such a waiter
-// stays in the queue, and gets the lock.
-func TestRefusedRepeatOfEnqueueIsUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		var m *fakeMember
-		m = f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
-			if len(m.heardOf("EnqueueWaiter")) == 1 {
-				return nil, status.Error(codes.Unavailable, "the connection broke")
-			}
-			return &pb.EnqueueWaiterResponse{Error: &pb.ErrorDetail{Code: pb.ErrorCode_WAIT_QUEUE_FULL}}, nil
-		})
-		c := f.client(nil, n1)
-		for _, unknown := range []bool{true, false} {
-			_, err := c.EnqueueWaiter(t.Context(), &EnqueueWaiterRequest{LockID: "l", ClientID: "me"})
-			if !is(err, ErrWaitQueueFull) || is(err, ErrOutcomeUnknown) != unknown {
-				t.Errorf("after a lost attempt: %t; the error is %v", unknown, err)
-			}
-		}
-	})
-}
-
 // The table remembers a refusal only by its RequestID. Without one, the first attempt may still
 // be applied after the repeat was refused.
 func TestRefusedRepeatWithoutARequestIDIsUnknown(t *testing.T) {
@@ -486,6 +464,10 @@ func TestRefusedRepeatWithoutARequestIDIsUnknown(t *testing.T) {
 			_, err := c.Acquire(context.Background(), &AcquireRequest{LockID: "l", ClientID: "me", RequestID: id})
 			return err
 		}
+	}
+	enqueue := func(c Client) error {
+		_, err := c.EnqueueWaiter(context.Background(), &EnqueueWaiterRequest{LockID: "l", ClientID: "me"})
+		return err
 	}
 	cancel := func(c Client) error {
 		_, err := c.CancelWait(context.Background(), &CancelWaitRequest{LockID: "l", ClientID: "me", Version: 1})
@@ -500,6 +482,7 @@ func TestRefusedRepeatWithoutARequestIDIsUnknown(t *testing.T) {
 		{acquire(""), pb.ErrorCode_WAIT_QUEUE_FULL, true},
 		{acquire(""), pb.ErrorCode_INVALID_TTL, false},
 		{acquire("r1"), pb.ErrorCode_LOCK_HELD, false},
+		{enqueue, pb.ErrorCode_WAIT_QUEUE_FULL, true},
 		{cancel, pb.ErrorCode_VERSION_MISMATCH, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {

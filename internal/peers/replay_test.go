@@ -32,17 +32,19 @@ func (h holdAtChange) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
+// startOn starts a member that ends with the test.
+func startOn(t *testing.T, network *memnet.Network, name string, disk raftlock.Storage, addresses map[string]string, log *slog.Logger) *member {
+	m := &member{name: name, addresses: addresses, disk: disk, tap: &tap{Transport: network.Transport(name)}}
+	m.start(t, log)
+	t.Cleanup(func() { _ = m.node.Close() })
+	return m
+}
+
 // The founder of a grown cluster restarts with a damaged snapshot, so it applies its whole log
 // again. At the beginning of that log it is alone. Another cluster that dials it then must not end it.
 func TestFounderThatAppliesItsOldLogIsNoSecondCluster(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		network, quiet := memnet.New(), slog.New(slog.DiscardHandler)
-		start := func(name string, disk raftlock.Storage, addresses map[string]string, log *slog.Logger) *member {
-			m := &member{name: name, addresses: addresses, disk: disk, tap: &tap{Transport: network.Transport(name)}}
-			m.start(t, log)
-			t.Cleanup(func() { _ = m.node.Close() })
-			return m
-		}
 		both := map[string]string{"n1": "n1", "n2": "n2"}
 		dir := t.TempDir()
 		disk := func() raftlock.Storage {
@@ -52,12 +54,12 @@ func TestFounderThatAppliesItsOldLogIsNoSecondCluster(t *testing.T) {
 			}
 			return store
 		}
-		n1 := start("n1", disk(), map[string]string{"n1": "n1"}, quiet)
+		n1 := startOn(t, network, "n1", disk(), map[string]string{"n1": "n1"}, quiet)
 		<-n1.node.Ready()
 		if err := n1.node.AddMember(t.Context(), "n2", "n2"); err != nil {
 			t.Fatal(err)
 		}
-		<-start("n2", raftlock.NewMemoryStorage(), both, quiet).node.Ready()
+		<-startOn(t, network, "n2", raftlock.NewMemoryStorage(), both, quiet).node.Ready()
 		time.Sleep(5 * time.Second) // n2 gets its vote
 		pair(t, n1, "a")
 		n1.stop(t)
@@ -68,7 +70,7 @@ func TestFounderThatAppliesItsOldLogIsNoSecondCluster(t *testing.T) {
 
 		hold, stranger := make(holdAtChange), network.Transport("n9")
 		defer func() { _ = stranger.Close() }()
-		n1 = start("n1", disk(), both, slog.New(hold))
+		n1 = startOn(t, network, "n1", disk(), both, slog.New(hold))
 		synctest.Wait()
 		answerTo(t, stranger, &bootstrap.Hello{
 			Protocol: bootstrap.NewestProtocol, Entries: 1, Target: "n1", MembersAt: 9,
@@ -93,14 +95,9 @@ func TestFounderThatAppliesItsOldLogIsNoSecondCluster(t *testing.T) {
 func TestNewcomerWaitsForAMemberThatAppliesItsOldLog(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		network, quiet := memnet.New(), slog.New(slog.DiscardHandler)
-		start := func(name string, disk raftlock.Storage, log *slog.Logger) *member {
-			m := &member{name: name, addresses: map[string]string{"n1": "n1", "n2": "n2"}, disk: disk, tap: &tap{Transport: network.Transport(name)}}
-			m.start(t, log)
-			t.Cleanup(func() { _ = m.node.Close() })
-			return m
-		}
+		both := map[string]string{"n1": "n1", "n2": "n2"}
 		disk := raftlock.NewMemoryStorage()
-		n1, n2 := start("n1", disk, quiet), start("n2", raftlock.NewMemoryStorage(), quiet)
+		n1, n2 := startOn(t, network, "n1", disk, both, quiet), startOn(t, network, "n2", raftlock.NewMemoryStorage(), both, quiet)
 		<-n2.node.Ready()
 		time.Sleep(time.Second) // the links come up
 		if err := n1.node.ReplaceMember(t.Context(), "n2"); err != nil {
@@ -110,8 +107,8 @@ func TestNewcomerWaitsForAMemberThatAppliesItsOldLog(t *testing.T) {
 		n1.stop(t)
 
 		hold := make(holdAtChange)
-		start("n1", disk.Reopen(), slog.New(hold))
-		n2 = start("n2", raftlock.NewMemoryStorage(), quiet)
+		startOn(t, network, "n1", disk.Reopen(), both, slog.New(hold))
+		n2 = startOn(t, network, "n2", raftlock.NewMemoryStorage(), both, quiet)
 		time.Sleep(2 * time.Second)
 		close(hold)
 		select {

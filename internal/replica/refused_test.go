@@ -168,10 +168,7 @@ func TestPlainAcquireIsNotOvertakenWhenOneVoterIsLeft(t *testing.T) {
 	l.submit(n, try)
 	l.settle()
 	l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: kept.Version})
-	change := membership.Change{Kind: membership.Remove, Name: "n2", Since: snapshot.FirstIndex}
-	removal := &Call{Change: &membership.Request{Change: change}, Patience: HoldLimit}
-	removal.Arrive(l.now)
-	n.r.Submit(removal)
+	l.ask(n, membership.Change{Kind: membership.Remove, Name: "n2", Since: snapshot.FirstIndex})
 	l.settle()
 	try.Attempt++
 	grant := l.do(n, try).Result.Lock

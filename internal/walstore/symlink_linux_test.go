@@ -9,28 +9,25 @@ import (
 	"github.com/raftlock/raftlock/internal/storagetest"
 )
 
-// The working directory is a link, so ".." is the parent of its target.
-func TestCreateBehindALink(t *testing.T) {
+// newLink returns a link to a directory that has another parent.
+func newLink(t *testing.T) string {
 	root := t.TempDir()
 	target, link := filepath.Join(root, "releases", "1"), filepath.Join(root, "current")
-	if err := errors.Join(os.MkdirAll(target, 0o700), os.Symlink(target, link)); err != nil {
-		t.Fatal(err)
-	}
-	t.Chdir(link)
+	must(t, errors.Join(os.MkdirAll(target, 0o700), os.Symlink(target, link)))
+	return link
+}
+
+// The working directory is a link, so ".." is the parent of its target.
+func TestCreateBehindALink(t *testing.T) {
+	t.Chdir(newLink(t))
 	s, err := Create(Config{Dir: "../data"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Close(); err != nil {
-		t.Error(err)
-	}
+	must(t, err)
+	must(t, s.Close())
 }
 
 // Behind a link, the kernel and filepath.Join take ".." for different directories.
 func TestPathWithALinkAndTwoDots(t *testing.T) {
-	root := t.TempDir()
-	target, link := filepath.Join(root, "releases", "1"), filepath.Join(root, "current")
-	must(t, errors.Join(os.MkdirAll(target, 0o700), os.Symlink(target, link)))
+	link := newLink(t)
 	dir := link + "/../data"
 	t.Run("a member starts", func(t *testing.T) {
 		must(t, storagetest.Started(t, diskAt(dir)).Close())

@@ -68,7 +68,7 @@ func lockDir(dir string) (*fileutil.LockedFile, error) {
 // makeDir makes dir and its missing parents, and each name durable in its
 // parent: a log that is fsynced in a directory that is not can vanish whole.
 func makeDir(dir string) error {
-	dir = filepath.Clean(Absolute(dir))
+	dir = Absolute(dir)
 	if opened, _ := exists(filepath.Join(dir, lockName)); opened {
 		return nil
 	}

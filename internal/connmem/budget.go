@@ -29,7 +29,7 @@ type Budget struct {
 	log   *slog.Logger
 	used  atomic.Int64
 
-	handshakes atomic.Int64 // what large handshakes take: up to half of limit, besides used
+	handshakes allowance // half of limit, besides used
 
 	unpackers sync.Pool // of *gzip.Reader
 
@@ -48,7 +48,8 @@ func New(logger *slog.Logger) *Budget {
 func newBudget(limit int64, logger *slog.Logger) *Budget {
 	return &Budget{
 		limit: limit, log: cmp.Or(logger, slog.New(slog.DiscardHandler)), conns: map[*conn]struct{}{},
-		unpackers: sync.Pool{New: func() any { return new(gzip.Reader) }},
+		handshakes: allowance{left: limit / 2, taken: map[string]int64{}},
+		unpackers:  sync.Pool{New: func() any { return new(gzip.Reader) }},
 	}
 }
 

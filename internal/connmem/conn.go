@@ -21,6 +21,9 @@ const (
 	catchUp = time.Second
 	// headerTable is the size of the table with which HTTP/2 compresses headers.
 	headerTable = 4 << 10
+	// maxSettings is how many bytes of settings a client may send before it gets an answer.
+	// That is 32 settings. HTTP/2 and gRPC define about ten.
+	maxSettings = 32 * 6
 
 	// Maps and buffers keep their largest size until the connection ends. slotCost is a call's
 	// place in the maps. Each byte of headers beyond usualHeaders takes headerCopies bytes:
@@ -62,6 +65,8 @@ type conn struct {
 
 	// unconfirmed has an RST_STREAM for each call that the server has reset. See confirmResets.
 	unconfirmed []byte
+
+	settings int // the bytes of the client's settings since the server last answered any
 
 	mostCalls, largestBlock int
 }
@@ -219,11 +224,20 @@ type requests conn
 // so that the call seems to have ended.
 var errOrder = errors.New("an HTTP/2 frame is out of order")
 
+// errSettings is for a flood of settings. gRPC's writer looks at every call for each of them. That
+// starves the member. And the writer seems idle meanwhile, so nothing counts its queue.
+var errSettings = errors.New("too many HTTP/2 settings wait for an answer")
+
 func (r *requests) begin(f frame) error {
 	c := (*conn)(r)
 	if f.Type == http2.FrameHeaders && f.StreamID <= c.latest ||
 		f.Type == http2.FrameWindowUpdate && f.StreamID > c.latest && f.increment == 0 {
 		return errOrder
+	}
+	if f.Type == http2.FrameSettings {
+		if c.settings += int(f.Length); c.settings > maxSettings {
+			return errSettings
+		}
 	}
 	switch f.Type {
 	case http2.FrameHeaders:
@@ -273,6 +287,8 @@ func (a *answers) begin(f frame) error {
 		c.unconfirmed = appendReset(c.unconfirmed, f.StreamID)
 	case f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):
 		c.end(f.StreamID)
+	case f.Type == http2.FrameSettings && f.Flags.Has(http2.FlagSettingsAck):
+		c.settings = 0
 	case f.Type == http2.FrameWindowUpdate:
 		c.change(f.StreamID, func(call *call) { call.backlog -= int64(f.increment) })
 	}

@@ -349,3 +349,36 @@ func TestResetsAreConfirmedOnlyBetweenFrames(t *testing.T) {
 		}
 	}
 }
+
+// gRPC's writer looks at every call for each setting of the window. A few megabytes of settings
+// keep it computing for minutes. It writes nothing meanwhile, so its queue would not count.
+func TestFloodOfSettingsEndsTheConnection(t *testing.T) {
+	settings := func(n int) []byte {
+		return written(func(f *http2.Framer) {
+			_ = f.WriteSettings(slices.Repeat([]http2.Setting{{ID: http2.SettingInitialWindowSize}}, n)...)
+		})
+	}
+	ack := written(func(f *http2.Framer) { _ = f.WriteSettingsAck() })
+	for name, test := range map[string]struct {
+		sent, answer []byte
+		rounds       int
+		ends         bool
+	}{
+		"one large frame":            {settings(2000), ack, 1, true},
+		"many frames at once":        {bytes.Repeat(settings(1), 2000), ack, 1, true},
+		"frames without an answer":   {settings(1), settings(1), 2000, true},
+		"frames that are answered":   {bytes.Repeat(settings(10), 3), ack, 2000, false},
+		"answers that a client owes": {ack, settings(1), 2000, false},
+	} {
+		s, c := watch(newBudget(maxBudget, nil), "", nil, 512)
+		var err error
+		for i := 0; i < test.rounds && err == nil; i++ {
+			s.bytes.Write(test.sent)
+			_, err = io.Copy(io.Discard, c)
+			_, _ = c.Write(test.answer)
+		}
+		if (err != nil) != test.ends {
+			t.Errorf("%s: the read ends with %v", name, err)
+		}
+	}
+}

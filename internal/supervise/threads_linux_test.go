@@ -1,9 +1,11 @@
 package supervise
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,4 +80,57 @@ func TestWatchdogIgnoresGODEBUG(t *testing.T) {
 			return false
 		}
 	})
+}
+
+// armedWatchdog starts a watchdog that has an hour left for a command.
+func armedWatchdog(t *testing.T) *watchdog {
+	t.Helper()
+	command := exec.Command("sleep", "600")
+	command.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = command.Process.Kill(), command.Wait() })
+	dog, err := startWatchdog(os.Stderr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { dog.dismiss() })
+	if err := dog.tell(order{Name: "a", Group: command.Process.Pid, End: Now().Add(time.Hour)}); err != nil {
+		t.Fatal(err)
+	}
+	if said := <-dog.said; said != saidArmed {
+		t.Fatalf("the watchdog says %q, want %q", said, saidArmed)
+	}
+	return dog
+}
+
+// Each lock of a set brings new ends. A watchdog that reads the table for each of them
+// falls behind, and ends the command although all locks were renewed.
+func TestWatchdogCatchesUpWithNewEnds(t *testing.T) {
+	const ends = 500
+	dog := armedWatchdog(t)
+	lines := strings.Repeat(fmt.Sprintf(`{"End":%d}`+"\n", Now().Add(time.Hour)), ends) + `{"End":1}` + "\n"
+	if err := dog.orders.SetWriteDeadline(time.Time{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := dog.orders.WriteString(lines); err != nil {
+		t.Fatal(err)
+	}
+	if said := <-dog.said; said != saidEnding {
+		t.Fatalf("the watchdog says %q, want %q", said, saidEnding)
+	}
+	counts, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", dog.cmd.Process.Pid))
+	_, rest, _ := strings.Cut(string(counts), "syscr:")
+	var reads int
+	if _, err := fmt.Sscan(rest, &reads); err != nil {
+		t.Skip("this kernel does not count reads")
+	}
+	table, err := processes()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if tables := reads / (2 * len(table)); tables > ends/5 { // two reads for each process
+		t.Errorf("the watchdog has read the table about %d times for %d ends that came together", tables, ends)
+	}
 }

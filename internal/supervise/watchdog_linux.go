@@ -43,6 +43,10 @@ const writeLimit = time.Second
 // system takes longer than that to come back to the same number.
 const forgetAfter = time.Second
 
+// backlog is how many orders may wait while the watchdog reads the table. Each lock of a
+// set brings new ends, and they may come faster than that.
+const backlog = 1024
+
 // watchdog is a watchdog as its supervisor sees it.
 type watchdog struct {
 	cmd    *exec.Cmd
@@ -141,7 +145,7 @@ func watch(in io.Reader, out, log io.Writer) int {
 		return 1
 	}
 	defer a.close()
-	w := &watcher{alarm: a, orders: make(chan order), out: out, log: log}
+	w := &watcher{alarm: a, orders: make(chan order, backlog), out: out, log: log}
 	go readOrders(in, w.orders)
 	err = w.run()
 	if w.told != nil {
@@ -253,7 +257,9 @@ func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, 
 func (w *watcher) take(o order) {
 	if w.armed {
 		w.End = o.End
-		w.family().left(true) // notes the members while the supervisor still adopts orphans
+		if len(w.orders) == 0 { // once for all that have waited, or it would fall behind
+			w.family().left(true) // notes the members while the supervisor still adopts orphans
+		}
 		return
 	}
 	w.order, w.armed = o, o.Group != 0

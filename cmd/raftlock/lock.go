@@ -406,6 +406,9 @@ func (l *locking) spec(path string, held holding, w *witness, signals, children,
 func pauseGC() (resume func()) {
 	runtime.GOMAXPROCS(max(2, runtime.GOMAXPROCS(0)))
 	before := debug.SetGCPercent(-1)
+	if before < 0 {
+		before = 100 // GOGC=off is meant for the command: this process would grow without bound
+	}
 	return func() { debug.SetGCPercent(before) }
 }
 

@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -300,6 +301,16 @@ func TestForksHaveASecondProcessor(t *testing.T) {
 	defer resume()
 	if n := runtime.GOMAXPROCS(0); n != 2 {
 		t.Errorf("GOMAXPROCS is %d, want 2", n)
+	}
+}
+
+// GOGC=off is meant for the command. The supervisor would grow with each look at the processes.
+func TestSupervisorCollectsGarbage(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	pauseGC()()
+	if percent := debug.SetGCPercent(-1); percent < 0 {
+		t.Error("the collector stays off while the command runs")
 	}
 }
 

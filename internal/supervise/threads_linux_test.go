@@ -134,3 +134,19 @@ func TestWatchdogCatchesUpWithNewEnds(t *testing.T) {
 		t.Errorf("the watchdog has read the table about %d times for %d ends that came together", tables, ends)
 	}
 }
+
+// GOGC and GOMEMLIMIT are meant for the command. Without a collector, the watchdog would
+// grow with each renewal.
+func TestWatchdogKeepsItsCollector(t *testing.T) {
+	t.Setenv("GOGC", "off")
+	t.Setenv("GOMEMLIMIT", "64GiB")
+	env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", armedWatchdog(t).cmd.Process.Pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for entry := range strings.SplitSeq(string(env), "\x00") {
+		if entry == "GOGC=off" || entry == "GOMEMLIMIT=64GiB" {
+			t.Errorf("the watchdog has %s", entry)
+		}
+	}
+}

@@ -66,7 +66,8 @@ func startWatchdog(log *os.File) (w *watchdog, err error) {
 	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, said: make(chan string)}
 	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr = theirIn, theirOut, log
 	// For GOMAXPROCS, see reserveThreads. With GODEBUG, the runtime may write to an unread log, and hang.
-	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=")
+	// With GOGC=off, the watchdog would grow without bound.
+	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=", "GOGC=", "GOMEMLIMIT=")
 	w.cmd.Dir = "/"                                     // keeps no file system busy
 	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the terminal's signals pass by
 	err = startAndContinue(w.cmd)

@@ -283,3 +283,43 @@ func TestEmptiedMembersEndIfHalfOfTheVotersAreLost(t *testing.T) {
 		}
 	})
 }
+
+// A newcomer crashes before it hears of its admission, is replaced, and takes the place again
+// with the same id. A deposed leader offers it a snapshot from before the replacement.
+func TestNewcomerTakesNoSnapshotFromBeforeItsAdmission(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		fresh, _, addr := c.Enter()
+		admitted := func() bool { return memberOf(t, c, fresh).NodeID != 0 }
+		if err := c.Node(0).AddMember(limit(t, time.Minute), name(fresh), addr); err != nil {
+			t.Fatal(err)
+		}
+		c.Configure(fresh, 2) // it asks only this one
+		c.Delay(2, fresh, 2*tick, 0)
+		c.Restart(fresh)
+		until(t, "the first admission", admitted)
+		c.Crash(fresh)
+		c.Heal()
+
+		c.Pause(0)
+		for _, other := range []int{1, 2} {
+			c.Cut(0, other)
+			c.Cut(other, 0)
+		}
+		c.TransferLeadership(1)
+		replace(t, c, 1, fresh)
+		c.Cut(1, fresh) // it does not hear of the new term
+		c.Restart(fresh)
+		until(t, "the second admission", admitted)
+		time.Sleep(10 * tick)
+		c.Resume(0)
+		time.Sleep(time.Second)
+		c.Heal()
+		until(t, "that it votes", func() bool {
+			lives(t, c, fresh)
+			return memberOf(t, c, fresh).Voter
+		})
+		time.Sleep(10 * tick)
+		lives(t, c, fresh)
+	})
+}

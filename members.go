@@ -17,8 +17,8 @@ import (
 // Member is one place in the cluster.
 type Member struct {
 	Name string
-	// NodeID is random and never used again: a member that was replaced comes
-	// back with another one. 0: nobody has come to the place yet.
+	// NodeID is random, and belongs to a data directory: a member that comes
+	// back with a new one has another. 0: nobody has come to the place yet.
 	// Do not publish it: members also recognize each other by it.
 	NodeID uint64
 	// PeerAddress is where the member that was asked reaches this one: where its

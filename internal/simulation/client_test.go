@@ -558,7 +558,6 @@ type simCall struct {
 	c    *replica.Call
 	sent bool
 	over bool
-	left time.Duration // when its member could know that the caller has gone
 	// answer is for a call that no client makes.
 	answer func(f *failure.Failure)
 }
@@ -673,11 +672,9 @@ func (k *simCall) drop(how frame.Departure) {
 	m.s.after(m.s.delay(), func() {
 		switch {
 		case !m.alive || m.life != life:
-			k.left = m.s.now
 			m.s.oracle.callerLeft(k)
 		case k.c.Cancel():
 			m.request(func(r *replica.Replica) {
-				k.left = m.s.now
 				m.s.oracle.callerLeft(k)
 				r.Leave(k.c, how)
 			})

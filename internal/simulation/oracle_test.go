@@ -49,11 +49,10 @@ type simLeft struct {
 	call  *simCall
 }
 
-// simToken is the last token that an entry gave, and when and by whom that entry was proposed.
+// simToken is the last token that an entry gave, and who proposed that entry.
 type simToken struct {
-	last     int64
-	proposed time.Duration
-	leader   uint64 // its node
+	last   int64
+	leader uint64 // its node
 }
 
 // simKept is a grant to a caller who had gone.
@@ -304,8 +303,7 @@ func (o *simOracle) compare(m *simMember) {
 
 func (o *simOracle) noteToken(index uint64, last int64) {
 	if n := len(o.tokens); n == 0 || last > o.tokens[n-1].last {
-		term := o.entries[index].term
-		o.tokens = append(o.tokens, simToken{last, o.stamped[simPlace{term, index}], o.leaders[term]})
+		o.tokens = append(o.tokens, simToken{last, o.leaders[o.entries[index].term]})
 	}
 }
 
@@ -339,14 +337,10 @@ func (o *simOracle) noteLeft(k *simCall) {
 	o.left[k.ask()] = simLeft{k.run.begun, o.s.leader().r.Table().LastToken(), k}
 }
 
-// nobodyKnows reports whether a grant must keep its TTL, although its caller has gone. The
-// caller's member has died, and the leader need not have heard from it before it proposed
-// the entry. That member could as well have answered, and no log or disk would differ. Then
-// the caller holds the lock, and a shorter grant would make two holders.
-func (o *simOracle) nobodyKnows(k *simCall, token int64) bool {
-	e := o.entryOf(token)
-	return (!k.m.alive || k.m.life != k.life) && (e.proposed < k.left || e.leader != k.m.node)
-}
+// memberDied reports whether the caller's member has died since the call. Then a grant may
+// keep its TTL, although its caller has gone: only that member knew that it had not answered.
+// It may even have proposed the grant after the caller left, as a release overtakes a Detach.
+func (k *simCall) memberDied() bool { return !k.m.alive || k.m.life != k.life }
 
 // hiddenByDisk reports whether a hanging disk hides a grant from the caller's member. That
 // member proposed the entry, and cannot apply it. So it does not know the token that a Detach
@@ -372,7 +366,7 @@ func (o *simOracle) watchLocks() {
 	for lock := range o.s.shape.locks {
 		v, _ := leader.r.Table().Info(simLock(lock))
 		left, gone := o.left[simAsk{v.ID, v.Owner, v.Request}]
-		if !gone || v.Version <= left.last || left.begun <= o.oldRules || o.nobodyKnows(left.call, v.Version) {
+		if !gone || v.Version <= left.last || left.begun <= o.oldRules || left.call.memberDied() {
 			continue
 		}
 		if v.Version == left.call.run.told {

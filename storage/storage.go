@@ -97,6 +97,7 @@ type Storage interface {
 	//
 	// A snapshot that the log has been overtaken by (an own one that was under
 	// way while a newer one was installed) is removed, and the error is nil.
+	// One that is older than a damaged snapshot is refused.
 	SaveSnapshot(meta *raftpb.SnapshotMetadata) error
 
 	// InstallSnapshot names a committed snapshot from the leader, whose index

@@ -35,7 +35,7 @@ func (s *Store) openWAL() (raftlock.Recovered, error) {
 		return raftlock.Recovered{}, err
 	}
 	base := s.kept[len(s.kept)-1]
-	s.ledger = found.log
+	s.ledger, s.named = found.log, found.marks[len(found.marks)-1].index
 	s.ledger.standOn(base.index, base.term)
 	entries, err := s.readWAL(base)
 	if err == nil {

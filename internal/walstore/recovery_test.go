@@ -107,6 +107,21 @@ func TestLoadUsesTheOlderSnapshotLoudly(t *testing.T) {
 	}
 }
 
+// The log still names the damaged snapshot. The next start would refuse an earlier one behind it.
+func TestSnapshotBeforeADamagedOneIsRefused(t *testing.T) {
+	dir := twoSnapshots(t)
+	damages["cut"](t, snapshotAt(dir, 30))
+	s, _ := storagetest.Load(t, diskAt(dir))
+	storagetest.Commit(t, s, storagetest.Meta(25, 2), "earlier")
+	if err := s.SaveSnapshot(storagetest.Meta(25, 2)); err == nil {
+		t.Error("the snapshot was saved")
+	}
+	_ = s.Close() // it may repeat the error
+	if found, err := tryLoad(t, dir); err != nil || found.Snapshot.GetIndex() != 20 {
+		t.Errorf("then stands on %v, %v", found.Snapshot, err)
+	}
+}
+
 // A damaged file is not kept for ever.
 func TestDamagedSnapshotGoesWithTheNextOne(t *testing.T) {
 	dir := twoSnapshots(t)

@@ -57,6 +57,9 @@ func (s *Store) saveSnapshot(m mark) error {
 	if err := s.committed(m); err != nil {
 		return err
 	}
+	if m.index < s.named {
+		return fmt.Errorf("index %d is before the damaged snapshot %d", m.index, s.named)
+	}
 	if !s.ledger.has(m.index, m.term) {
 		return fmt.Errorf("the log has no entry %d of term %d", m.index, m.term)
 	}

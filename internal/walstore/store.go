@@ -70,6 +70,7 @@ type Store struct {
 	wal      *wal.WAL           // nil until there is a log
 	ledger   ledger             // of wal
 	kept     []mark             // the snapshots that the log can stand on, rising
+	named    uint64             // the last snapshot that the log named at the start; it may be damaged
 	released []segment          // the first ones of wal, which nothing needs any more
 
 	// check judges a snapshot file from its beginning to its end.

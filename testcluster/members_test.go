@@ -3,6 +3,7 @@ package testcluster_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,6 +72,9 @@ func TestTransferRefused(t *testing.T) {
 		n := c.Node(from)
 		if err := n.TransferLeadership(limit(t, time.Minute), "nobody"); !errors.Is(err, raftlock.ErrNoSuchMember) || !errors.Is(err, client.ErrInvalidArgument) {
 			t.Errorf("to nobody: %v", err)
+		}
+		if err := n.RemoveMember(limit(t, time.Minute), strings.Repeat("\x00", 1<<20)); !errors.Is(err, raftlock.ErrNoSuchMember) || len(err.Error()) > 2000 {
+			t.Errorf("the error repeats a long name: %.100v", err)
 		}
 		down := (from + 1) % 3
 		c.Crash(down)

@@ -180,5 +180,5 @@ func PlaceGone(name string) *Failure {
 
 // NoSuchMember refuses a membership request that names nobody.
 func NoSuchMember(name string) *Failure {
-	return RefusedChange(ChangeUnknown, pb.ErrorCode_INVALID_ARGUMENT, "there is no member %q", name)
+	return RefusedChange(ChangeUnknown, pb.ErrorCode_INVALID_ARGUMENT, "there is no member %.80q", name)
 }

@@ -29,7 +29,11 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if !walstore.HasCluster(dir) {
 		return 0, fmt.Errorf("%s is not the data directory of a member that has served", dir)
 	}
-	scratch, err := os.MkdirTemp(filepath.Dir(file), ".raftlock-backup-")
+	parent, name := filepath.Split(file) // filepath.Dir misreads ".." behind a symbolic link
+	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
+		return 0, err
+	}
+	scratch, err := os.MkdirTemp(parent, ".raftlock-backup-")
 	if err != nil {
 		return 0, err
 	}
@@ -45,7 +49,7 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if err := s.write(whole); err != nil {
 		return 0, err
 	}
-	return s.table.HeldCount(), walstore.Rename(whole, file)
+	return s.table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
 }
 
 // readCopy reads a directory that may be in use, by way of a copy.

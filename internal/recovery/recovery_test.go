@@ -184,6 +184,16 @@ func TestOfTwoRecoveriesWithAClockThatIsBehindOneStays(t *testing.T) {
 	}
 }
 
+func TestBackupGoesWhereItsPathLeads(t *testing.T) {
+	t.Parallel()
+	s, there, link := newSite(t, "n1"), t.TempDir(), filepath.Join(t.TempDir(), "link")
+	s.must(errors.Join(os.Mkdir(there+"/a", 0o700), os.Mkdir(there+"/b", 0o700), os.Symlink(there+"/a", link)))
+	_, err := recovery.Backup(t.Context(), s.dir("n1"), link+"/../b/backup")
+	s.must(err)
+	_, err = os.Stat(there + "/b/backup")
+	s.must(err)
+}
+
 func TestBackupOfARunningMemberIsRestored(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

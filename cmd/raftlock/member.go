@@ -187,6 +187,7 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 	defer cancel()
 	var failures []string
 	unsure := false // an earlier endpoint may have made the change
+	closed := 0     // endpoints without the service
 	patience := cfg.RequestTimeout / time.Duration(len(cfg.Endpoints))
 	for i, endpoint := range cfg.Endpoints {
 		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(secured), grpc.WithNoProxy())
@@ -207,11 +208,19 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 		if unsure && isRefusal(said) {
 			return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(failures, "; "), said.Message())
 		}
+		if said.Code() == codes.Unimplemented {
+			closed++
+			failures = append(failures, endpoint+": it does not let clients see or change the members")
+			continue
+		}
 		if !ok || said.Code() != codes.Unavailable || isVerdict(said) || ctx.Err() != nil {
 			return membersError(err)
 		}
 		unsure = unsure || !dialling.MatchString(said.Message()) && detailOf(said, "outcome") != "not_proposed"
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
+	}
+	if closed == len(cfg.Endpoints) {
+		return errors.New("no endpoint lets clients see or change the members: restart one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, strings.Join(failures, "; ")))
 }
@@ -251,8 +260,6 @@ func membersError(err error) error {
 		return nil
 	case !ok:
 		return err
-	case said.Code() == codes.Unimplemented:
-		return errors.New("this member does not let clients see or change the members: ask another one, or restart this one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
 	case isRefusal(said):
 		return fmt.Errorf("the cluster refuses this: %s", reason(errors.New(said.Message())))
 	case said.Code() == codes.DeadlineExceeded:

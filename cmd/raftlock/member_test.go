@@ -78,8 +78,8 @@ func serve(t *testing.T, add func(*grpc.Server)) string {
 func TestMember(t *testing.T) {
 	t.Parallel()
 	r := &register{}
-	// The first endpoint is down: any other will do.
-	s := &session{t: t, endpoints: "127.0.0.1:1," + serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })}
+	// The first endpoint is down, and the second lacks the service: any other will do.
+	s := &session{t: t, endpoints: "127.0.0.1:1," + serve(t, func(*grpc.Server) {}) + "," + serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })}
 	s.run("member", "list")
 	s.run("member", "list", "--json")
 	s.run("member", "add", "n4", "10.0.0.4:7101")

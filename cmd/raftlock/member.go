@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
@@ -175,13 +176,9 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 	if err != nil {
 		return err
 	}
-	secured := insecure.NewCredentials()
-	if cfg.TLS != nil {
-		source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
-		if err != nil {
-			return err
-		}
-		secured = source.Credentials(nil)
+	secured, err := credentialsOf(&cfg)
+	if err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
 	defer cancel()
@@ -223,6 +220,17 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 		return errors.New("no endpoint lets clients see or change the members: restart one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, strings.Join(failures, "; ")))
+}
+
+func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {
+	if cfg.TLS == nil {
+		return insecure.NewCredentials(), nil
+	}
+	source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+	if err != nil {
+		return nil, err
+	}
+	return source.Credentials(nil), nil
 }
 
 // isSilent reports whether a member does not answer a read in time: it hangs, or reaches no

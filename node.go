@@ -35,6 +35,7 @@ import (
 //	outbox       2 per peer, and 2 per stream      internal/peers
 //	receiver     1 per stream that a peer opens    the Transport
 //	transfer     1 per snapshot that is sent       internal/peers
+//	answers      up to 2 while a snapshot comes    internal/peers
 //	dialer       1 per member that has not come    internal/peers
 //	admission    1 per hello of a new member       internal/peers
 //	matcher      1 while patterns are watched      internal/watchlog

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -160,6 +161,22 @@ type snapshotReceiver struct {
 	offer    *frame.Offer
 	came     uint64 // bytes
 	progress func()
+
+	owed   atomic.Int64   // answers that are not sent yet
+	asking sync.WaitGroup // the goroutine that sends them
+}
+
+// ask asks for the next chunk, and does not block. The sender reads no answer while it sends
+// chunks, and Send may wait for that.
+func (s *snapshotReceiver) ask() {
+	if s.owed.Add(1) > 1 {
+		return
+	}
+	s.asking.Go(func() {
+		for more := true; more; more = s.owed.Add(-1) > 0 {
+			_ = s.stream.Send((&frame.Answer{}).Encode()) // Recv tells of a broken stream
+		}
+	})
 }
 
 // chunk asks for the next chunk and returns it, or io.EOF behind the last one, which is
@@ -169,12 +186,10 @@ func (s *snapshotReceiver) chunk() ([]byte, error) {
 	if left == 0 {
 		return nil, io.EOF
 	}
-	if err := s.stream.Send((&frame.Answer{}).Encode()); err != nil {
-		return nil, brokenOff("answer", err)
-	}
+	s.ask()
 	chunk, err := s.stream.Recv()
 	if err != nil {
-		return nil, brokenOff("receive chunk", err)
+		return nil, errors.New("receive chunk: " + err.Error()) // not around io.EOF, which is the end of a snapshot
 	}
 	s.progress()
 	size := uint64(len(chunk))
@@ -192,12 +207,13 @@ func (s *snapshotReceiver) end(err error) {
 	if err != nil {
 		answer = frame.Answer{Refusal: err.Error()}
 	}
-	err = s.stream.Send(answer.Encode())
-	for err == nil {
+	var last sync.WaitGroup
+	defer last.Wait()
+	last.Go(func() {
+		s.asking.Wait()
+		_ = s.stream.Send(answer.Encode()) // Recv tells of a broken stream
+	})
+	for err = nil; err == nil; {
 		_, err = s.stream.Recv()
 	}
 }
-
-// brokenOff is the end of a stream before that of the snapshot. It must not be around
-// io.EOF, which is the end of a snapshot.
-func brokenOff(doing string, err error) error { return errors.New(doing + ": " + err.Error()) }

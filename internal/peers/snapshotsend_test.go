@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -107,7 +108,7 @@ func TestSnapshotSenderFails(t *testing.T) {
 	}
 }
 
-// wire is one end of a stream that holds one frame each way.
+// wire is one end of a stream that holds few frames each way.
 type wire struct {
 	out, in chan []byte
 	closed  chan struct{} // by either end
@@ -136,7 +137,12 @@ func (w wire) Close() error { return nil }
 // A sender hears that its snapshot is refused also when that shows early, and chunks are
 // under way: otherwise it would not look whether its own file is damaged.
 func TestSenderHearsOfAnEarlyRefusal(t *testing.T) {
-	there, back, closed := make(chan []byte, 1), make(chan []byte, 1), make(chan struct{})
+	hearEarlyRefusal(t, 0)
+	hearEarlyRefusal(t, 1)
+}
+
+func hearEarlyRefusal(t *testing.T, room int) {
+	there, back, closed := make(chan []byte, room), make(chan []byte, room), make(chan struct{})
 	sender := &snapshotSender{stream: wire{there, back, closed}, progress: func() {}}
 	ended := make(chan error, 1)
 	go func() {
@@ -162,3 +168,30 @@ func TestSenderHearsOfAnEarlyRefusal(t *testing.T) {
 type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
+
+// A Transport may block in Send until the peer reads. The sender reads no answer while it
+// sends chunks, so the receiver must not wait for that.
+func TestSnapshotPassesAStreamWithLittleRoom(t *testing.T) {
+	const size = 2 * snapshotWindow * snapshotChunk
+	for _, room := range []int{0, 1, 4} {
+		synctest.Test(t, func(t *testing.T) {
+			there, back, closed := make(chan []byte, room), make(chan []byte, room), make(chan struct{})
+			defer close(closed)
+			receiver := wire{back, there, closed}
+			s := &snapshotReceiver{stream: receiver, offer: &frame.Offer{Size: size}, progress: func() {}}
+			go func() {
+				_, err := receiver.Recv()
+				for err == nil {
+					_, err = s.chunk()
+				}
+				s.end(nil)
+			}()
+			sender := &snapshotSender{stream: wire{there, back, closed}, progress: func() {}}
+			go func() { _ = sender.run([]byte("offer"), io.LimitReader(zeros{}, size)) }()
+			synctest.Wait()
+			if s.came != size || !sender.done {
+				t.Errorf("with room for %d frames, the transfer stands after %d chunks", room, s.came/snapshotChunk)
+			}
+		})
+	}
+}

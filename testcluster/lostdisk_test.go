@@ -323,3 +323,44 @@ func TestNewcomerTakesNoSnapshotFromBeforeItsAdmission(t *testing.T) {
 		lives(t, c, fresh)
 	})
 }
+
+// The same, but the newcomer misses its second admission too. Then it asks the deposed leader,
+// which knows it from the first one.
+func TestNewcomerJoinsNoMemberThatKnowsAnOldAdmission(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		fresh, _, addr := c.Enter()
+		if err := c.Node(0).AddMember(limit(t, time.Minute), name(fresh), addr); err != nil {
+			t.Fatal(err)
+		}
+		missAdmission := func() {
+			c.Configure(fresh, 2)
+			c.Delay(2, fresh, 2*tick, 0)
+			c.Restart(fresh)
+			until(t, "an admission", func() bool { return memberOf(t, c, fresh).NodeID != 0 })
+			c.Crash(fresh)
+		}
+		missAdmission()
+
+		c.Pause(0)
+		for _, other := range []int{1, 2} {
+			c.Cut(0, other)
+			c.Cut(other, 0)
+		}
+		c.TransferLeadership(1)
+		replace(t, c, 1, fresh)
+		c.Cut(1, fresh) // it does not hear of the new term
+		missAdmission()
+		c.Configure(fresh, 0, 1, 2)
+		c.Restart(fresh)
+		c.Resume(0)
+		time.Sleep(time.Second)
+		c.Heal()
+		until(t, "that it votes", func() bool {
+			lives(t, c, fresh)
+			return memberOf(t, c, fresh).Voter
+		})
+		time.Sleep(10 * tick)
+		lives(t, c, fresh)
+	})
+}

@@ -288,11 +288,34 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 			r.Unsure = true // this member may be behind, and the place may be empty again
 		}
 	}
+	if refused == nil && p.isAboutToJoin(theirs) {
+		answer, refused = p.confirmAdmission(theirs)
+	}
 	if r := answer.Refusal; r != nil && r.Unsure {
 		r.Voters = p.directory.Load().roster.Voters()
 	}
 	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
 		answer.Addresses = p.addresses()
+	}
+	return answer, refused
+}
+
+// isAboutToJoin reports whether an accepted peer is a newcomer that has not heard of its
+// admission. An initial member that has forgotten its cluster is none: a majority may need it.
+func (p *Peers) isAboutToJoin(theirs *bootstrap.Hello) bool {
+	place := p.directory.Load().roster.Find(theirs.Name)
+	return theirs.Members == nil && place != nil && !place.Voter
+}
+
+// confirmAdmission answers a newcomer after a majority has confirmed the members. It may have
+// been replaced and admitted again with the same id. If it joined by the first admission, it
+// would take that replacement for its end.
+func (p *Peers) confirmAdmission(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+	caughtUp := p.catchUp()
+	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
+	if !caughtUp {
+		refused = fmt.Errorf("%w: no majority has confirmed the place of member %q", bootstrap.ErrVacant, theirs.Name)
+		answer.Refusal = &bootstrap.Refusal{Text: refused.Error(), Vacant: true}
 	}
 	return answer, refused
 }

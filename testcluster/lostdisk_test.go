@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -362,5 +363,33 @@ func TestNewcomerJoinsNoMemberThatKnowsAnOldAdmission(t *testing.T) {
 		})
 		time.Sleep(10 * tick)
 		lives(t, c, fresh)
+	})
+}
+
+// A newcomer takes its place again with the same id. A member that is behind meets it, and
+// applies the replacement afterwards. It must still know which formats the newcomer reads.
+func TestMemberThatIsBehindRemembersWhatANewcomerReads(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		fresh, _, addr := c.Enter()
+		if err := c.Node(0).AddMember(limit(t, time.Minute), name(fresh), addr); err != nil {
+			t.Fatal(err)
+		}
+		c.Configure(fresh, 2)
+		c.Delay(2, fresh, 2*tick, 0)
+		c.Restart(fresh)
+		until(t, "the first admission", func() bool { return memberOf(t, c, fresh).NodeID != 0 })
+		c.Crash(fresh)
+		c.Heal()
+
+		c.Cut(0, 1)
+		replace(t, c, 0, fresh)
+		c.Restart(fresh)
+		until(t, "that it votes", func() bool { return memberOf(t, c, fresh).Voter })
+		time.Sleep(2 * time.Second) // it meets member 1
+		c.Heal()
+		time.Sleep(2 * time.Second) // member 1 catches up
+		c.TransferLeadership(1)
+		take(t, c.ClientOn(1), &client.AcquireRequest{LockID: "pool", ClientID: "a", RequestID: "r", Limit: 2})
 	})
 }

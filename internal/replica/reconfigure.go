@@ -200,8 +200,12 @@ func (r *Replica) removed(placeKept bool) error {
 	return nil
 }
 
-// forgetNode drops what is known about a node that is no member any more.
+// forgetNode drops what is known about a node, unless this member still talks to it. A newcomer
+// can take its place again with the same id, and a peer may have told of that already.
 func (r *Replica) forgetNode(node uint64) {
+	if r.KnownMembers().ByNode(node) != nil {
+		return
+	}
 	delete(r.links.heard, node)
 	delete(r.snapshots.failures, node)
 	delete(r.snapshots.unreadable, node)

@@ -197,9 +197,7 @@ func (r *Replica) restore(s *fsm.Loaded) {
 		w.Reset(r.table.Revision())
 	}
 	for node := range r.links.heard {
-		if r.KnownMembers().ByNode(node) == nil {
-			r.forgetNode(node)
-		}
+		r.forgetNode(node)
 	}
 	r.agreeOnFormat()
 }

@@ -135,7 +135,7 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 // applyBatch applies an entry that this member has proposed, and answers its calls.
 func (r *Replica) applyBatch(b *batch) {
 	if b.term == r.term && r.leads() {
-		r.leader.applied(b)
+		r.leader.applied(b, r.ticks)
 		if b.handsOver && r.leader.handingOver { // it may have been given up meanwhile
 			r.transfer()
 		}

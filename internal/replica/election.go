@@ -49,7 +49,6 @@ func (r *Replica) becomeLeader(term uint64) {
 	if !r.leads() || term != r.term || r.leader.stage != leaderNone {
 		return
 	}
-	r.leader.since = r.ticks
 	r.proposals.last = r.clock.rebase()
 	r.leader.begin(true)
 }

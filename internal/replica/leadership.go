@@ -1,5 +1,7 @@
 package replica
 
+import "cmp"
+
 // leadership is how far this member has come as the leader of its term.
 //
 // An elected leader first applies what earlier leaders left, up to raft's no-op. Then
@@ -9,7 +11,7 @@ package replica
 type leadership struct {
 	stage leaderStage
 	start startEntry
-	since int // the tick at which the no-op was applied
+	since int // the tick at which it began to serve in this term
 
 	stampWanted bool // an entry is wanted, although no call waits
 
@@ -83,9 +85,10 @@ func (l *leadership) proposed() {
 }
 
 // applied notes that a batch of this term is applied.
-func (l *leadership) applied(b *batch) {
+func (l *leadership) applied(b *batch, tick int) {
 	l.settled = b.settles
 	if b.starts == l.start.number && l.stage == leaderStarting {
+		l.since = cmp.Or(l.since, tick) // a start after a pause does not make the leader new again
 		l.stage, l.start.ofTerm = leaderServing, false
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/membership"
 )
 
@@ -102,5 +103,34 @@ func TestKnownMembers(t *testing.T) {
 		if got := c.r.KnownMembers(); got != c.want {
 			t.Errorf("at %d, told of %v: %+v", c.r.roster.Index, c.r.told, got)
 		}
+	}
+}
+
+// A successor serves for an election timeout before it hands the leadership on. The time
+// that its first entry takes does not count.
+func TestSlowSuccessorServesBeforeItHandsOver(t *testing.T) {
+	l := newHarness(t, 3)
+	first, next, third := l.nodes[0], l.nodes[1], l.nodes[2]
+	l.elect(first)
+	l.pass(2 * testElection)
+	first.r.HandOver()
+	for i := 0; i < 100 && next.r.leader.stage != leaderStarting; i++ {
+		l.turn(l.nodes[i%3], 0)
+	}
+	first.diskHung, third.diskHung = true, true
+	l.pass(testElection + testTick)
+	if next.r.leader.stage != leaderStarting {
+		t.Fatal("the successor does not wait for its first entry")
+	}
+	first.diskHung, third.diskHung = false, false
+	ask := frame.Forward{Kind: frame.Change, ID: 1, Change: &membership.Request{Transfer: "n3"}}
+	next.calls = append(next.calls, testForward{third.id, ask})
+	l.pass(testElection)
+	if !next.r.leads() {
+		t.Error("the successor has handed over too early")
+	}
+	l.pass(testElection)
+	if !third.r.leads() {
+		t.Error("the successor has not handed over")
 	}
 }

@@ -745,3 +745,24 @@ func TestReplacementThatARemovalOvertakesIsNoSuccess(t *testing.T) {
 		})
 	}
 }
+
+// As above, but the disks are slow. The leader gives up before its successor asks for votes.
+// That one has asked for the transfer. It misses the refusal, and asks again.
+func TestSlowHandOverToAMemberThatCannotWinIsRefused(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		for i := 1; i < 5; i++ {
+			c.DelayDisk(i, 64*time.Millisecond, 0)
+			c.Delay(0, i, 4*time.Millisecond, 0)
+			c.Delay(i, 0, 4*time.Millisecond, 0)
+			for j := i + 1; j < 5; j++ {
+				c.Cut(i, j)
+				c.Cut(j, i)
+			}
+		}
+		time.Sleep(time.Second)
+		if err := c.Node(1).TransferLeadership(limit(t, 5*time.Second), name(1)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Errorf("the transfer: %v", err)
+		}
+	})
+}

@@ -57,7 +57,7 @@ func (r *Replica) becomeLeader(term uint64) {
 // proposed go to the next leader.
 func (r *Replica) stepDown() {
 	r.clock.stop()
-	r.changes.handedTo = r.leader.transferee
+	r.changes.handedTo = r.leader.tried
 	r.leader.stepDown()
 	r.dispatch(r.waiters.interruptAll())
 	r.dispatch(r.proposals.stepDown(r.moment))
@@ -110,7 +110,7 @@ func (r *Replica) HandOver() {
 func (r *Replica) transfer() {
 	if to := r.successor(); to != 0 {
 		r.raw.TransferLeader(to)
-		r.leader.transferee = to
+		r.leader.transferee, r.leader.tried = to, to
 		return
 	}
 	r.giveUpHandOver()

@@ -23,6 +23,7 @@ type leadership struct {
 	handingOver bool   // the leadership is to go to another member
 	target      uint64 // to which; 0 means the one that has most of the log
 	transferee  uint64 // the member that raft has been told of; 0 before that
+	tried       uint64 // the last transferee of this term. With a slow disk, it asks for votes after raft has given up
 
 	commit  uint64 // the commit index at the last tick
 	stalled int    // for how many ticks an entry has waited, and none was committed

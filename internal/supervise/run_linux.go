@@ -21,7 +21,7 @@ const Supported = true
 // ErrLate; a *os.PathError with the Op "execute" around the reason why the program
 // cannot be executed; what else the system refused.
 func Run(spec Spec) (Result, error) {
-	if Now() >= spec.End.Add(-spec.Guard-spec.Grace) {
+	if spec.late(spec.End) {
 		return Result{}, ErrLate
 	}
 	s := &supervisor{Spec: spec, end: spec.End, family: family{known: map[int]int{}}}
@@ -30,6 +30,9 @@ func Run(spec Spec) (Result, error) {
 	}
 	return s.run()
 }
+
+// late reports whether a watchdog with this end would end the command at once.
+func (s Spec) late(end Instant) bool { return Now() >= end.Add(-s.Guard-s.Grace) }
 
 // supervisor is the state of Run, which one goroutine has.
 type supervisor struct {
@@ -142,6 +145,9 @@ func (s *supervisor) release() error {
 	case <-s.Lost:
 		return ErrLate
 	default:
+	}
+	if s.late(s.end) { // after a stop of this process, the alarm and the loss may be heard last
+		return ErrLate
 	}
 	opened := make(chan error, 1)
 	go func() { opened <- s.openGate() }()

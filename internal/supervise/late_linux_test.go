@@ -1,0 +1,54 @@
+package supervise
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// byHand makes a supervisor of a group that sleeps. The test plays its watchdog.
+func byHand(t *testing.T, orders *os.File, said chan string) *supervisor {
+	t.Helper()
+	command := exec.Command("sleep", "600")
+	command.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = command.Process.Kill(), command.Wait() })
+	return &supervisor{
+		family: family{group: command.Process.Pid, known: map[int]int{}},
+		dog:    &watchdog{orders: orders, said: said}, said: said,
+	}
+}
+
+// A supervisor was stopped over the end, before it gave its first order. The watchdog then
+// says that it is armed, and that may be heard before the alarm and the loss.
+func TestGateStaysShutAfterTheEnd(t *testing.T) {
+	t.Parallel()
+	unread, orders, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = unread.Close(), orders.Close() }()
+	said := make(chan string, 1)
+	said <- saidArmed
+	s := byHand(t, orders, said)
+	if s.alarm, err = newAlarm(); err != nil {
+		t.Fatal(err)
+	}
+	defer s.alarm.close()
+	s.alarm = &alarm{fd: s.alarm.fd} // it is not heard
+	_, g, far, err := newGate("/bin/true", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.close()
+	_ = far.Close()
+	s.child, s.end = &child{gate: g}, Now()
+	if err := s.release(); !errors.Is(err, ErrLate) {
+		t.Errorf("the gate was opened after the end: got %v, want %v", err, ErrLate)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -50,5 +51,19 @@ func TestGateStaysShutAfterTheEnd(t *testing.T) {
 	s.child, s.end = &child{gate: g}, Now()
 	if err := s.release(); !errors.Is(err, ErrLate) {
 		t.Errorf("the gate was opened after the end: got %v, want %v", err, ErrLate)
+	}
+}
+
+// A watchdog was stopped until its pipe was full. Only the supervisor can end the command
+// then, so it must not wait for room beyond the end.
+func TestFullPipeDoesNotPutOffTheEnd(t *testing.T) {
+	t.Parallel()
+	_, orders := fullPipe(t)
+	s := byHand(t, orders, make(chan string))
+	s.events = make(chan unix.Signal)
+	s.extend(Now().Add(20 * time.Millisecond))
+	s.look()
+	if s.reason != OutOfTime {
+		t.Errorf("it has waited %v beyond the end, and gives the reason %d", Now().Sub(s.end), s.reason)
 	}
 }

@@ -268,7 +268,12 @@ func (s *supervisor) extend(end Instant) {
 		return
 	}
 	s.end = end
-	if s.said != nil && s.dog.tell(order{End: end}) != nil {
+	if s.said == nil {
+		return
+	}
+	// A stopped watchdog may have a full pipe. The wait for room must not put off the end.
+	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt().Sub(Now())))
+	if err != nil && Now() < s.termAt() { // otherwise the time is over, and look acts
 		s.begin(Unwatched)
 	}
 }

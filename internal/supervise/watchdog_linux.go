@@ -88,12 +88,14 @@ func (w *watchdog) listen(said *os.File) {
 	close(w.said)
 }
 
-func (w *watchdog) tell(o order) error {
+func (w *watchdog) tell(o order) error { return w.tellWithin(o, writeLimit) }
+
+func (w *watchdog) tellWithin(o order, limit time.Duration) error {
 	line, err := json.Marshal(o)
 	if err != nil {
 		return fmt.Errorf("encode an order: %w", err)
 	}
-	if err := w.orders.SetWriteDeadline(time.Now().Add(writeLimit)); err != nil {
+	if err := w.orders.SetWriteDeadline(time.Now().Add(limit)); err != nil {
 		return fmt.Errorf("bound an order: %w", err)
 	}
 	if _, err := w.orders.Write(append(line, '\n')); err != nil {

@@ -13,6 +13,8 @@ import (
 const (
 	// callCost is a call's goroutine and state, or its answer. Listings are larger, and have their own bound.
 	callCost = 16 << 10
+	// keptCost is the state of a call that was reset, without its headers.
+	keptCost = 2 << 10
 	// reflectionCost is the answers that a stream of reflection can queue. Its requests are tiny.
 	reflectionCost = 256 << 10
 	// itemCost is what gRPC adds to a frame or a header field.

@@ -65,6 +65,7 @@ type conn struct {
 
 	// unconfirmed has an RST_STREAM for each call that the server has reset. See confirmResets.
 	unconfirmed []byte
+	kept        int64 // what gRPC may keep of these calls
 
 	settings int // the bytes of the client's settings since the server last answered any
 
@@ -102,7 +103,7 @@ func (c *conn) confirmResets(p []byte) int {
 	}
 	n := copy(p[:len(p)-len(p)%resetSize], c.unconfirmed)
 	if c.unconfirmed = c.unconfirmed[n:]; len(c.unconfirmed) == 0 {
-		c.unconfirmed = nil
+		c.unconfirmed, c.kept = nil, 0
 	}
 	return n
 }
@@ -175,7 +176,7 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 // cost is what gRPC may keep for the connection. The caller has mu.
 func (c *conn) cost() int64 {
 	cost := c.chain + c.open + c.fresh + c.reset + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
-	cost += int64(itemCost * len(c.unconfirmed) / resetSize)
+	cost += c.kept
 	if c.busy.Load() {
 		cost += c.older.Load() + c.queued.Load()
 	}
@@ -283,6 +284,7 @@ func (a *answers) begin(f frame) error {
 	c := (*conn)(a)
 	switch {
 	case f.Type == http2.FrameRSTStream && c.calls[f.StreamID] != nil:
+		c.kept += keptCost + c.calls[f.StreamID].headers
 		c.reset += c.end(f.StreamID)
 		c.unconfirmed = appendReset(c.unconfirmed, f.StreamID)
 	case f.Type == http2.FrameHeaders && f.Flags.Has(http2.FlagHeadersEndStream):

@@ -197,6 +197,7 @@ func TestIdleConnectionsCostWhatTheyKeep(t *testing.T) {
 		for i := range test.calls {
 			_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteRSTStream(2*i+1, http2.ErrCodeNo) }))
 		}
+		_, _ = io.ReadAll(c) // the resets are confirmed
 		if got := budget.used.Load(); got < test.least || got > test.most {
 			t.Errorf("after %s it costs %d, want %d to %d", name, got, test.least, test.most)
 		}
@@ -380,5 +381,16 @@ func TestFloodOfSettingsEndsTheConnection(t *testing.T) {
 		if (err != nil) != test.ends {
 			t.Errorf("%s: the read ends with %v", name, err)
 		}
+	}
+}
+
+func TestResetCallsCostUntilTheyAreConfirmed(t *testing.T) {
+	budget := newBudget(maxBudget, nil)
+	_, c := watch(budget, "", calls(1), 512)
+	_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteRSTStream(1, http2.ErrCodeCancel) }))
+	before := budget.used.Load()
+	_, _ = io.ReadAll(c)
+	if after := budget.used.Load(); before <= keptCost+slotCost || after != slotCost {
+		t.Errorf("the call costs %d before its reset is confirmed, and %d after it", before, after)
 	}
 }

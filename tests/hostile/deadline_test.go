@@ -1,8 +1,11 @@
 package hostile
 
 import (
+	"bytes"
 	"context"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 	"weak"
 
@@ -17,7 +20,7 @@ import (
 // the deadline, and before it tells the writer of the call. A busy machine does the same.
 type slowContext struct {
 	context.Context
-	goOn chan struct{}
+	goOn <-chan struct{}
 }
 
 func (s *slowContext) Done() <-chan struct{} {
@@ -54,9 +57,7 @@ func TestCallThatTimesOutAtOnceIsNotKept(t *testing.T) {
 	defer m.Close()
 	a := connect(t, &member{Member: m})
 	a.call(acquire, "grpc-timeout", "1u")
-	for f, err := a.ReadFrame(); err == nil && f.Header().Type != http2.FrameRSTStream; {
-		f, err = a.ReadFrame()
-	}
+	a.awaitReset()
 	close(goOn)
 	call := <-calls
 	for range 1000 {
@@ -68,4 +69,40 @@ func TestCallThatTimesOutAtOnceIsNotKept(t *testing.T) {
 		}
 	}
 	t.Error("the member keeps the call for as long as its connection")
+}
+
+// A client can keep the member from confirming resets: it always stops within a frame.
+// Then gRPC keeps these calls, and they must count.
+func TestCallsThatTimeOutAtOnceAndAreKeptAreCounted(t *testing.T) {
+	stalled := make(chan context.CancelFunc, 1)
+	m := openMember(t, nil, grpc.InTapHandle(func(ctx context.Context, _ *tap.Info) (context.Context, error) {
+		stall, goOn := context.WithCancel(t.Context())
+		stalled <- goOn
+		return &slowContext{ctx, stall.Done()}, nil
+	}))
+	headers := append(slices.Repeat([]string{"x-bin", strings.Repeat("A", 3000)}, 20), "grpc-timeout", "1u")
+	conn, unsent := dial(t, m), new(bytes.Buffer)
+	a := newAttacker(unsent, conn)
+	before := inUse()
+	for range 1000 {
+		a.call(acquire, headers...)
+		_ = a.WriteSettingsAck()
+		_, _ = conn.Write(unsent.Next(unsent.Len() - 1))
+		if !a.awaitReset() {
+			m.mustHaveClosed(t, true)
+			return
+		}
+		(<-stalled)()
+	}
+	t.Errorf("the attack has taken %d MiB, and goes on", (inUse()-before)>>20)
+}
+
+// awaitReset reports whether the server resets a call before it closes the connection.
+func (a *attacker) awaitReset() bool {
+	for {
+		f, err := a.ReadFrame()
+		if err != nil || f.Header().Type == http2.FrameRSTStream {
+			return err == nil
+		}
+	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
 	_ "google.golang.org/grpc/encoding/gzip" // as a host may do
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/protobuf/proto"
@@ -63,14 +64,14 @@ func (m *member) mustHaveClosed(t *testing.T, want bool) {
 	}
 }
 
-func openMember(t *testing.T, clientTLS *tls.Config) *member {
+func openMember(t *testing.T, clientTLS *tls.Config, options ...grpc.ServerOption) *member {
 	t.Helper()
 	m := &member{refused: make(chan struct{}, 1)}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(4 * budget))
 	var err error
 	m.Member, err = embed.Start(t.Context(), embed.Config{
 		Name: "n1", Standalone: true, DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(m, nil)),
-		ClientTLS: clientTLS,
+		ClientTLS: clientTLS, ServerOptions: options,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -91,9 +92,13 @@ type attacker struct {
 func connect(t *testing.T, m *member) *attacker {
 	t.Helper()
 	conn := dial(t, m)
-	a := &attacker{Framer: http2.NewFramer(conn, conn), stream: ^uint32(0)}
+	return newAttacker(conn, conn)
+}
+
+func newAttacker(w io.Writer, r io.Reader) *attacker {
+	a := &attacker{Framer: http2.NewFramer(w, r), stream: ^uint32(0)}
 	a.fields = hpack.NewEncoder(&a.block)
-	_, _ = io.WriteString(conn, http2.ClientPreface)
+	_, _ = io.WriteString(w, http2.ClientPreface)
 	_ = a.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
 	return a
 }

@@ -119,7 +119,11 @@ func (c *conn) Write(p []byte) (int, error) {
 	if err := c.follow(&c.out, p, (*answers)(c)); err != nil {
 		return 0, err
 	}
-	return c.Conn.Write(p)
+	n, err := c.Conn.Write(p)
+	if err != nil { // if this was its greeting, gRPC may close only the socket
+		c.leave()
+	}
+	return n, err
 }
 
 func (c *conn) endResets() {
@@ -146,9 +150,14 @@ func (c *conn) letCallsEnd(cost int64) {
 func (c *conn) lower() { c.book(min(c.cost(), c.booked.Load())) }
 
 func (c *conn) Close() error {
+	c.leave()
+	return c.Conn.Close()
+}
+
+// leave takes the connection out of the budget.
+func (c *conn) leave() {
 	c.forget()
 	c.budget.remove(c)
-	return c.Conn.Close()
 }
 
 // follow books what bytes cost, before gRPC or the client gets them.

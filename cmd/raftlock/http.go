@@ -20,6 +20,9 @@ import (
 // maxScrapes bounds the scrapes that run at a time: each one reads all waiters.
 const maxScrapes = 8
 
+// headerLimit is how long a client may take for its TLS handshake, and for the headers of a request.
+const headerLimit = 5 * time.Second
+
 // checkHTTP applies the rule of the client port to --listen-http.
 func (s *serving) checkHTTP() error {
 	switch {
@@ -82,9 +85,10 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 		return nil, fmt.Errorf("listen for %s: %w", flag, err)
 	}
 	// A flood here must not take all files of the process, and keep clients out of their port.
-	l, scheme := net.Listener(connlimit.New(plain, log).GroupByHost()), "http://"
+	limited := connlimit.New(plain, log).GroupByHost()
+	l, scheme := net.Listener(limited), "http://"
 	if secure != nil {
-		l, scheme = tls.NewListener(l, secure), "https://"
+		l, scheme = listenTLS(limited, secure, log), "https://"
 	}
 	log.Info("listening for HTTP", "flag", flag, "url", scheme+plain.Addr().String())
 	server := newHTTPServer(handler, log)
@@ -102,7 +106,7 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 // newHTTPServer returns a server that gives up on slow clients.
 func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler: handler, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: handler, ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
 		ReadTimeout:  30 * time.Second,                                  // for a request with its body; it does not end the page's stream
 		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
 		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testport"
+)
+
+// listenHTTPS serves nothing but 404, until stop is called or the test ends.
+func listenHTTPS(t *testing.T, secure *tls.Config) (addr string, stop func()) {
+	t.Helper()
+	addr = testport.Reserve(t)
+	stop, err := listenHTTP("--listen-http", addr, secure, http.NotFoundHandler(), slog.New(slog.DiscardHandler))
+	noError(t, err)
+	t.Cleanup(stop)
+	return addr, stop
+}
+
+// A stranger can make each handshake cost 100 ms. Hundreds at a time would starve the member.
+func TestHTTPHandshakesOfAHostTakeTurns(t *testing.T) {
+	const strangers = 8
+	var begun, computing atomic.Int32
+	addr, _ := listenHTTPS(t, &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		begun.Add(1)
+		defer computing.Add(-1)
+		if computing.Add(1) > 1 {
+			t.Error("two handshakes of one host compute at a time")
+		}
+		for range 2000 {
+			runtime.Gosched()
+		}
+		return nil, errors.New("refused")
+	}})
+	var dials sync.WaitGroup
+	for range strangers {
+		dials.Go(func() { _, _ = tls.Dial("tcp", addr, &tls.Config{ServerName: "n1"}) }) // it is refused
+	}
+	if dials.Wait(); begun.Load() == 0 {
+		t.Error("no handshake has had a turn")
+	}
+}
+
+func TestSilentHTTPHandshakeHoldsUpNobody(t *testing.T) {
+	addr, stop := listenHTTPS(t, &tls.Config{})
+	silent, err := net.Dial("tcp", addr)
+	noError(t, err)
+	defer silent.Close()
+	if code, text := fetch(t, nil, "http://"+addr, ""); code != http.StatusBadRequest || !strings.Contains(text, "HTTPS") {
+		t.Errorf("a request without TLS gets status %d: %s", code, text)
+	}
+	stop()
+	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the silent connection ends with %v", err)
+	}
+}

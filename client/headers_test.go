@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -95,6 +96,45 @@ func TestPingsHaveTheHeadersOfAWait(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		if len(other.acquires()) != 1 {
 			t.Error("the wait stays at a member without a leader")
+		}
+	})
+}
+
+type tokenKey struct{}
+
+// tokenOfContext is gRPC credentials that take the token from a value of the call's context.
+type tokenOfContext struct{}
+
+func (tokenOfContext) RequireTransportSecurity() bool { return false }
+
+func (tokenOfContext) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+	token, ok := ctx.Value(tokenKey{}).(string)
+	if !ok {
+		return nil, status.Error(codes.Unauthenticated, "no token")
+	}
+	return map[string]string{"token": token}, nil
+}
+
+// A ping needs the values of a wait's context, too. One that fails in this process is no answer.
+func TestPingsHaveTheValuesOfAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, stop := newFleet(t), make(chan struct{})
+		f.member(n1, waits)
+		other := f.member(n2, waits)
+		c := f.client(func(cfg *Config) {
+			silencing(f, stop, n1)(cfg)
+			cfg.DialOptions = append(cfg.DialOptions, grpc.WithPerRPCCredentials(tokenOfContext{}))
+		}, n1, n2)
+		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), tokenKey{}, "secret"))
+		defer cancel()
+		c.endpoints.choose(ctx, laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
+		synctest.Wait()
+		close(stop)
+		time.Sleep(pingInterval + pingPatience + time.Millisecond)
+		if len(other.acquires()) != 1 {
+			t.Error("the wait stays at a silent member")
 		}
 	})
 }

@@ -65,7 +65,7 @@ func (x *exchange) leavesSilence(s *course) bool {
 type pinger struct {
 	waits  int
 	first  clock.Timer     // most waits are over before it fires
-	latest context.Context // of the latest wait; its gRPC headers may be the credentials for a ping
+	latest context.Context // of the latest wait; its values may be the credentials for a ping
 	ctx    context.Context
 	end    context.CancelCauseFunc
 }
@@ -116,12 +116,17 @@ func (e *endpoint) endIdlePings(p *pinger) {
 	}
 }
 
-// pingContext returns the context of a pinger, with the gRPC headers of its latest wait.
-func (e *endpoint) pingContext(p *pinger) context.Context {
+// pingContext returns a context that ends with a pinger, and has the values of its latest
+// wait. The caller must call done.
+func (e *endpoint) pingContext(p *pinger) (_ context.Context, done func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
-	headers, _ := metadata.FromOutgoingContext(p.latest)
-	return metadata.NewOutgoingContext(p.ctx, headers)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(p.latest))
+	stop := context.AfterFunc(p.ctx, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // keepPinging pings a member until nobody waits there.
@@ -132,7 +137,10 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	defer c.end()
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
-		if better := c.betterThan(e.pingContext(p), e, &alone); better != nil {
+		ctx, done := e.pingContext(p)
+		better := c.betterThan(ctx, e, &alone)
+		done()
+		if better != nil {
 			c.endpoints.foundSilent(e)
 			e.pingMu.Lock()
 			e.endPings(p, silence{better})

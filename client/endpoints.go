@@ -102,6 +102,24 @@ func (p *endpoints) beginningWith(e *endpoint, l lane) []*endpoint {
 	return slices.Insert(others, 0, e)
 }
 
+// after is choose for a wait that was interrupted at e. Equals take turns: first those that
+// were next, and e last.
+func (p *endpoints) after(ctx context.Context, e *endpoint, next []*endpoint, l lane) []*endpoint {
+	turn := func(other *endpoint) int {
+		if i := slices.Index(next, other); i >= 0 {
+			return i
+		}
+		if other == e {
+			return len(next) + 1
+		}
+		return len(next)
+	}
+	list := p.choose(ctx, l, false, false)
+	slices.SortStableFunc(list, func(a, b *endpoint) int { return cmp.Compare(turn(a), turn(b)) })
+	p.rank(list, l, "")
+	return list
+}
+
 func (p *endpoints) snapshot() []*endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()

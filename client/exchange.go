@@ -179,6 +179,7 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 		if ctx.Err() != nil || !s.goesOn(f) {
 			return f
 		}
+		targets = c.remaining(ctx, x, s, e, f, targets)
 		if to := c.redirect(ctx, x, s, e, f); to != nil {
 			targets = slices.DeleteFunc(targets, func(t *endpoint) bool { return slices.Contains(to, t) })
 			targets = append(to, targets...)
@@ -186,6 +187,17 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 		}
 	}
 	return failed
+}
+
+// remaining is where a pass goes on after an attempt at e has failed. The order from before a
+// long wait is out of date. A member that has died since would cost the wait its place.
+func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpoint, f *failure, targets []*endpoint) []*endpoint {
+	interrupted := x.wait && f.unknown() && f.serves == nil && x.took >= claimWithin
+	if !interrupted || len(targets) == 0 {
+		return targets
+	}
+	s.reasons = []reason{{e.label(), f.reason()}} // such a pass can last for hours
+	return c.endpoints.after(ctx, e, targets, x.lane)
 }
 
 // repeats reports whether a failed pass is repeated. It hurries the endpoints for that, or for

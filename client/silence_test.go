@@ -359,3 +359,38 @@ func (c *slowConn) Read(p []byte) (int, error) {
 	c.head.data = c.head.data[n:]
 	return n, nil
 }
+
+// A member has lost its power during a long wait. When the wait's own connection breaks, it
+// must not spend the time for its claim there.
+func TestInterruptedWaitPassesAMemberThatHasDiedSince(t *testing.T) {
+	for _, addresses := range [][]string{{n1, n2, n3}, {n1, n2}} {
+		synctest.Test(t, func(t *testing.T) {
+			f, off := newFleet(t), make(chan struct{})
+			first, dead, other := f.member(n1, waits), f.member(n2, waits), f.member(n3, waits)
+			c := f.client(func(cfg *Config) {
+				cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+					select {
+					case <-off:
+						to = strings.Replace(to, n2, blackhole, 1)
+					default:
+					}
+					return f.dial(ctx, to)
+				})}
+			}, addresses...)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			c.endpoints.choose(ctx, laneCalls, false, false)
+			synctest.Wait() // all are connected, and the first comes first
+			go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
+			synctest.Wait()
+			close(off)
+			dead.stop()
+			time.Sleep(time.Minute)
+			first.cut()
+			time.Sleep(claimWithin)
+			if n := len(first.acquires()) + len(other.acquires()); n != 2 {
+				t.Errorf("%d endpoints: %d attempts have arrived, want 2", len(addresses), n)
+			}
+		})
+	}
+}

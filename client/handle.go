@@ -179,11 +179,16 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 			_ = last.release(ctx) // or the next grant would wait for what is left of it
 		}
 	}
-	l, err := acquireOnce(ctx, h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})
-	if err == nil {
-		l.eager = !h.underWork
+	for {
+		l, err := acquireOnce(ctx, h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})
+		if err == nil {
+			l.eager = !h.underWork
+		}
+		if !wait || !missedGrant(err) || ctx.Err() != nil {
+			return l, err
+		}
+		pause(ctx, h.Clock(), holdPause)
 	}
-	return l, err
 }
 
 func (h *lockHandle) last() *lease {

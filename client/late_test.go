@@ -94,3 +94,29 @@ func TestWithWaitOutlastsAGrantThatItNeverHeardOf(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// The same without WithWait. Here the client's retries outlast the grant.
+func TestWaitsOutlastAGrantThatTheyNeverHeardOf(t *testing.T) {
+	const ttl = 200 * time.Millisecond
+	work := func(context.Context, int64) error { return nil }
+	for name, wait := range map[string]func(context.Context, client.Client) error{
+		"Do": func(ctx context.Context, c client.Client) error {
+			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
+		},
+		"Do with a deadline": func(ctx context.Context, c client.Client) error {
+			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
+		},
+		"RunWithLock": func(ctx context.Context, c client.Client) error {
+			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(context.Context) error { return nil })
+		},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			cl := c.Client()
+			cl.DropAnswers()
+			time.AfterFunc(500*time.Millisecond, cl.Mend)
+			equal(t, "the error of "+name, wait(t.Context(), cl), nil)
+		})
+	}
+}

@@ -26,7 +26,7 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	if o.req.WaitTimeout == 0 {
 		l, err := o.takeBefore(ctx, c, own.Now())
 		// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
-		for (waitIsOver(err) || o.req.Wait && isPaused(err)) && ctx.Err() == nil {
+		for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err))) && ctx.Err() == nil {
 			pause(ctx, own, holdPause)
 			l, err = o.takeBefore(ctx, c, own.Now())
 		}
@@ -51,7 +51,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if errors.Is(err, ErrOutcomeUnknown) {
 			req.Attempt = 2 // or more: what matters is that there was another
 		}
-		missed := errors.Is(err, ErrNotWaiting) // a grant came and went while its answers were lost
+		missed := missedGrant(err)
 		if missed {
 			req.RequestID, req.Attempt = "", 0
 		}
@@ -108,6 +108,10 @@ func (o *holdOptions) takeUnhurried(ctx context.Context, c RaftLockClient) (*lea
 func gaveUp(err error) bool {
 	return errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
 }
+
+// missedGrant reports whether a grant came and went while its answers were lost. The table
+// refuses its RequestID from then on, so a wait needs a new one.
+func missedGrant(err error) bool { return errors.Is(err, ErrNotWaiting) }
 
 // waitIsOver reports whether the cluster has answered that a wait has timed out.
 func waitIsOver(err error) bool {

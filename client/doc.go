@@ -48,8 +48,8 @@
 // try again. The client does not retry what the cluster has refused.
 //
 // If a command was sent and no answer came, the error is [ErrOutcomeUnknown]. The command
-// may have been applied. Repeat it with the same ClientID and RequestID to find out. After
-// its context has ended, an Acquire needs a new RequestID.
+// may have been applied. Repeat it with the same ClientID and RequestID to find out. Set
+// Attempt to 2 in an Acquire. After its context has ended, an Acquire needs a new RequestID.
 //
 // # Calling Acquire yourself
 //

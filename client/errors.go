@@ -92,8 +92,9 @@ var (
 	// ErrUnavailable, by a call whose command was sent and not answered: the
 	// cluster may have applied it, may still do so, or never. It is not a
 	// refusal. Repeating the call with the same identity (or the same Version)
-	// is safe, and tells. Only an Acquire whose context has ended needs a new
-	// RequestID: it is withdrawn, and the old one is refused with ErrNotWaiting.
+	// is safe, and tells. In an Acquire, also set Attempt to 2. Only an Acquire
+	// whose context has ended needs a new RequestID: it is withdrawn, and the old
+	// one is refused with ErrNotWaiting.
 	ErrOutcomeUnknown = errors.New("outcome unknown: the command may have been applied")
 )
 

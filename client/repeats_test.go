@@ -129,6 +129,21 @@ func TestWaitEndsAtAFullTableAfterALostAnswer(t *testing.T) {
 	}, testcluster.WithLimits(raftlock.Limits{Waiters: 1}))
 }
 
+// A caller repeats a call by itself, as ErrOutcomeUnknown says. The first call arrives last.
+func TestOwnRepeatSettlesTheCall(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		held, c, ctx := s.holdLock(), s.dial(0), t.Context()
+		first := client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r"}
+		repeat := first
+		repeat.Attempt = 2
+		_, err := c.Acquire(ctx, &repeat)
+		is(t, "the repeat", err, client.ErrLockHeld)
+		must[*client.ReleaseResult](t)(c.Release(ctx, &client.ReleaseRequest{LockID: "l", ClientID: "holder", Version: held.Version}))
+		_, _ = c.Acquire(ctx, &first) // nobody waits for its answer
+		isFree(t, c, "l")
+	})
+}
+
 // The table does not remember that a plain wait was cancelled. Its lost attempt can still get the lock.
 func TestCancelledPlainWaitAfterALostAttemptIsUnknown(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {

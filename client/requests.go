@@ -22,7 +22,8 @@ type AcquireRequest struct {
 	// WaitTimeout bounds the stay in the queue. Zero means the cluster's
 	// default (60 s); at most 24 h. It means nothing when Wait is false.
 	// After a lost attempt, zero may count as 60 s, or begin again: the client
-	// does not know the default.
+	// does not know the default. Without a RequestID, the wait may then also end
+	// with a shorter one of the same ClientID.
 	WaitTimeout time.Duration
 
 	// Priority orders the queue: higher first, equal ones in order of arrival.

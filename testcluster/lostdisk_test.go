@@ -393,3 +393,42 @@ func TestMemberThatIsBehindRemembersWhatANewcomerReads(t *testing.T) {
 		take(t, c.ClientOn(1), &client.AcquireRequest{LockID: "pool", ClientID: "a", RequestID: "r", Limit: 2})
 	})
 }
+
+// A founder forgets a first start, which then ends all the same. It joins after a change of the
+// members, and the leader crashes. The third member has that change, but does not know that it is
+// committed. It needs the founder to commit it, and can only send a snapshot from before.
+func TestFounderThatJoinsLateIsPartOfAMajority(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const lead, other, late = 0, 1, 2
+		for i := range 3 {
+			c.Crash(i)
+		}
+		c.Unstart(lead)
+		c.Unstart(late)
+		mount := c.KeepDisk(other)
+		c.LoseDisk(other)
+		c.Cut(lead, other)
+		for i := range 3 {
+			c.Restart(i)
+		}
+		until(t, "that it forgets", func() bool { return c.Node(late).ClusterID() == "" })
+		c.Crash(late)
+		c.Crash(other)
+		mount()
+		c.Heal()
+		c.Restart(other)
+		becomesReady(t, c.Node(lead))
+		c.TransferLeadership(lead)
+
+		c.Delay(lead, other, tick, 0)
+		if err := c.Node(lead).AddMember(limit(t, time.Minute), "never", "never:1"); err != nil {
+			t.Fatal(err)
+		}
+		c.Cut(lead, other)
+		c.HangDisk(lead) // it takes no snapshot
+		c.Restart(late)
+		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
+		c.Crash(lead)
+		becomesReady(t, c.Node(late))
+	})
+}

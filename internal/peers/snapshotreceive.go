@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -124,16 +125,18 @@ func (p *Peers) takeOffer(s *snapshotReceiver) error {
 // hangs it refuses all: the replica may drop them, and their files would fill the disk.
 //
 // A newcomer refuses a snapshot from before its admission. It may have had the place once
-// before without hearing of it. It would end when it applies that replacement.
+// before without hearing of it. It would end when it applies that replacement. It never was
+// a voter then. A founder that joins late is one: without it, the leader may get no newer snapshot.
 func (p *Peers) checkOffer(m *raftpb.Message) error {
-	index := m.GetSnapshot().GetMetadata().GetIndex()
+	meta, id := m.GetSnapshot().GetMetadata(), p.bootstrap.Identity()
+	index := meta.GetIndex()
 	st, err := loop.LookInOrder(p.loop, (*replica.Replica).Status)
 	switch {
 	case err != nil:
 		return err
 	case m.GetTerm() < st.Term:
 		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
-	case index < p.bootstrap.Identity().JoinedAt:
+	case index < id.JoinedAt && !slices.Contains(meta.GetConfState().GetVoters(), id.NodeID()):
 		return bootstrap.Refused("snapshot %d is from before this member has joined", index)
 	case st.Installing && index > st.Commit:
 		return bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")

@@ -38,6 +38,9 @@ func (s *Store) openWAL() (raftlock.Recovered, error) {
 	s.ledger, s.named = found.log, found.marks[len(found.marks)-1].index
 	s.ledger.standOn(base.index, base.term)
 	entries, err := s.readWAL(base)
+	if err == nil && found.pending != nil {
+		err = s.giveUpInstallation()
+	}
 	if err == nil {
 		err = s.releaseOld()
 	}
@@ -192,6 +195,15 @@ func (s *Store) readWAL(base mark) (entries []*raftpb.Entry, err error) {
 		}
 	}
 	return entries, nil
+}
+
+// giveUpInstallation writes the state again behind the record of a snapshot that it does not
+// commit. Otherwise the next state could commit it, although its file is removed.
+func (s *Store) giveUpInstallation() error {
+	if s.ledger.hard() == nil {
+		return nil // an empty log commits nothing
+	}
+	return guard("save state", func() error { return s.save(s.ledger.hard(), nil) })
 }
 
 // releaseOld removes the segments that a process had no time to remove.

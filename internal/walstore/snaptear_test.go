@@ -266,3 +266,23 @@ func TestInstalledSnapshotWhoseEntryIsInASegmentThatIsGone(t *testing.T) {
 		}
 	}
 }
+
+// The process dies while it installs a snapshot whose entry the log has. A later state that
+// commits the entry does not finish the installation: Load has removed the file.
+func TestInterruptedInstallationStaysUndone(t *testing.T) {
+	dir := testsize.MemoryDir(t)
+	s := storagetest.Started(t, diskAt(dir))
+	must(t, s.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2, "a", "b", "c")))
+	storagetest.Commit(t, s, storagetest.Meta(4, 2), "of the leader")
+	must(t, s.(*Store).wal.SaveSnapshot(markOf(storagetest.Meta(4, 2)).record()))
+	must(t, s.Close())
+
+	s, _ = storagetest.Load(t, diskAt(dir))
+	must(t, s.Append(storagetest.Hard(2, 7, 4), nil))
+	storagetest.Commit(t, s, storagetest.Meta(3, 2), "own")
+	must(t, s.SaveSnapshot(storagetest.Meta(3, 2)))
+	must(t, s.Close())
+	if found, err := tryLoad(t, dir); err != nil || found.Snapshot.GetIndex() != 3 || len(found.Entries) != 1 {
+		t.Errorf("%d entries behind snapshot %d, %v", len(found.Entries), found.Snapshot.GetIndex(), err)
+	}
+}

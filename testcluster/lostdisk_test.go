@@ -432,3 +432,34 @@ func TestFounderThatJoinsLateIsPartOfAMajority(t *testing.T) {
 		becomesReady(t, c.Node(late))
 	})
 }
+
+// A newcomer crashes before it hears of its admission, and is replaced. Its storage is still
+// empty, so it may take the place again. It first asks a member that has missed the replacement.
+func TestNewcomerJoinsThroughNoMemberThatIsBehind(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(1)
+		fresh, _, addr := c.Enter()
+		if err := c.Node(1).AddMember(limit(t, time.Minute), name(fresh), addr); err != nil {
+			t.Fatal(err)
+		}
+		c.Configure(fresh, 2) // it asks only this one
+		c.Delay(2, fresh, 2*tick, 0)
+		c.Restart(fresh)
+		until(t, "the first admission", func() bool { return memberOf(t, c, fresh).NodeID != 0 })
+		c.Crash(fresh)
+		c.Heal()
+		time.Sleep(10 * tick)
+
+		for _, other := range []int{1, 2} {
+			c.Cut(0, other)
+			c.Cut(other, 0)
+		}
+		replace(t, c, 1, fresh)
+		c.Configure(fresh, 0, 1, 2)
+		c.Restart(fresh)
+		until(t, "that it votes", func() bool {
+			lives(t, c, fresh)
+			return memberOf(t, c, fresh).Voter
+		})
+	})
+}

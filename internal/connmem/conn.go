@@ -256,6 +256,9 @@ func (r *requests) begin(f frame) error {
 		c.open += callCost
 		c.block, c.mostCalls = 0, max(c.mostCalls, len(c.calls))
 	case http2.FrameData:
+		if c.calls[f.StreamID] == nil { // gRPC drops it, but may queue an update of the window
+			c.fresh += itemCost
+		}
 		c.change(f.StreamID, func(call *call) { call.data(f) })
 	case http2.FrameRSTStream:
 		c.fresh += itemCost + c.end(f.StreamID)

@@ -394,3 +394,19 @@ func TestResetCallsCostUntilTheyAreConfirmed(t *testing.T) {
 		t.Errorf("the call costs %d before its reset is confirmed, and %d after it", before, after)
 	}
 }
+
+// gRPC drops the data of a call that has ended, but queues updates of the connection's window for it.
+func TestDataOfNoCallCostsWhileTheWriterIsBlocked(t *testing.T) {
+	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, fullWrite)) })
+	data := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, 100)) })
+	for _, blocked := range []bool{false, true} {
+		s, c := watch(newBudget(4*callCost, nil), "", cancelled(1), 512)
+		if blocked {
+			_, _ = c.Write(full)
+		}
+		s.bytes.Write(bytes.Repeat(data, 2000))
+		if _, _ = io.Copy(io.Discard, c); s.closed != blocked {
+			t.Errorf("the writer is blocked: %v; the connection is closed: %v", blocked, s.closed)
+		}
+	}
+}

@@ -156,3 +156,25 @@ func TestCancelledPlainWaitAfterALostAttemptIsUnknown(t *testing.T) {
 		is(t, "the error", err, client.ErrNotWaiting, client.ErrOutcomeUnknown)
 	})
 }
+
+// WithWait makes several calls. The first got the lock, and the last met no leader.
+func TestWithWaitRemembersAnUnknownOutcome(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		cutOff := s.deafFollower()
+		_, err := client.Hold(t.Context(), s.Node(cutOff).Client(), "l", client.WithWait(time.Minute), client.WithTTL(time.Hour))
+		info := must[*client.LockInfo](t)(s.Node(s.Leader()).Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "l"}))
+		s.Heal()
+		equal(t, "whether the first call has the lock", info.OwnerID != "", true)
+		is(t, "the error", err, client.ErrTimeout, client.ErrOutcomeUnknown, context.DeadlineExceeded)
+		isNot(t, "the error", err, client.ErrLeaderUnavailable, client.ErrLockHeld)
+	})
+}
+
+// deafFollower returns a follower that hears nobody any more. Its calls reach the leader for a moment.
+func (s *served) deafFollower() int {
+
+	follower := (s.Leader() + 1) % 3
+	s.Cut(testcluster.Everyone, follower)
+	time.AfterFunc(100*time.Millisecond, func() { s.Isolate(follower) })
+	return follower
+}

@@ -65,9 +65,27 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if unsure {
 			withdraw(ctx, c, &req)
 		}
+		if req.Attempt > 1 {
+			err = stillUnknown(ctx, err)
+		}
 		deadline, _ := ctx.Deadline() // the caller's may be earlier
 		return nil, o.explain(err, min(within, deadline.Sub(begun)))
 	}
+}
+
+// stillUnknown is the error of a repeat after a call of unknown outcome. A client in process
+// tells only of the repeat, and may say that nothing was proposed.
+func stillUnknown(ctx context.Context, err error) error {
+	e, ok := errors.AsType[*ClientError](err)
+	if !ok || e.Details[detailOutcome] != outcomeNotProposed {
+		return err
+	}
+	f := &failure{code: e.Code, cause: e.Err}
+	if wasEndedBy(ctx, err) {
+		f = endedBy(ctx.Err()) // ErrLeaderUnavailable must go: it says that nothing was proposed
+	}
+	f.details = e.Details
+	return f.as(outcomeUnknown).err(e.Op)
 }
 
 // takeBefore takes the lock in the time that ctx leaves.

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -177,4 +178,23 @@ func (s *served) deafFollower() int {
 	s.Cut(testcluster.Everyone, follower)
 	time.AfterFunc(100*time.Millisecond, func() { s.Isolate(follower) })
 	return follower
+}
+
+// The repeat of an unknown attempt finds its member overloaded. Callers must learn that the
+// cluster may answer later, as they do over the network.
+func TestUnknownOutcomeAtAnOverloadedMember(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		node := s.Node(s.deafFollower())
+		c, slow := node.Client(), client.DefaultRetryPolicy()
+		slow.InitialBackoff = 2 * time.Second
+		c.SetRetryPolicy(slow)
+		var other sync.WaitGroup
+		other.Go(func() { // it takes the only place for repeats
+			_, _ = node.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "other", ClientID: "me", RequestID: "r", Attempt: 2})
+		})
+		_, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r"})
+		other.Wait()
+		s.Heal()
+		is(t, "the error", err, client.ErrRateLimit, client.ErrOutcomeUnknown, client.ErrUnavailable)
+	}, testcluster.WithLimits(raftlock.Limits{Pending: 1}))
 }

@@ -42,6 +42,9 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 		err = fmt.Errorf("%w: %w", err, client.NewValidationError(field, f.Details["value"], f.Message))
 	}
 	if f.Outcome() == failure.OutcomeUnknown {
+		if f.Code != pb.ErrorCode_TIMEOUT && f.Code != pb.ErrorCode_UNAVAILABLE { // it comes with one of these
+			err = fmt.Errorf("%w: %w", err, client.ErrUnavailable)
+		}
 		err = fmt.Errorf("%w: %w", err, client.ErrOutcomeUnknown)
 	}
 	if f.Details[failure.DetailUpgrade] != "" {

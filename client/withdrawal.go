@@ -91,12 +91,20 @@ func (t *trackedCall) end() {
 	}()
 }
 
-// withdraw sends one CancelWait, and repeats it only if it was not answered.
+// withdraw sends one CancelWait, and repeats it only if it was not answered, or if the
+// member was overloaded. The policy leaves that case to a caller, and here is none.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
-	_ = c.conduct(ctx, c.afterlife, &exchange{ // nobody is left to be told
-		op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent, quiet: true,
-		ask: always(message), answer: new(pb.CancelWaitResponse),
-	})
+	defer context.AfterFunc(c.afterlife, cancel)()
+	for failures := 0; ctx.Err() == nil; failures++ {
+		f := c.conduct(ctx, c.afterlife, &exchange{
+			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent, quiet: true,
+			ask: always(message), answer: new(pb.CancelWaitResponse),
+		})
+		if f == nil || f.code != pb.ErrorCode_RATE_LIMITED {
+			return // nobody is left to be told
+		}
+		pause(ctx, c.clock, pauseAfter(failures))
+	}
 }

@@ -221,3 +221,29 @@ func TestHoldWithdrawsWhatItsClientDoesNot(t *testing.T) {
 		})
 	}
 }
+
+// An overloaded member refuses withdrawals, too. The grant would stay for its whole TTL.
+func TestAWithdrawalOutlastsAnOverload(t *testing.T) {
+	for overload, want := range map[time.Duration]int64{2 * time.Second: 1, time.Hour: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f, begun := newFleet(t), time.Now()
+			var withdrawn atomic.Int64
+			m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				if method == "CancelWait" {
+					if time.Since(begun) < overload {
+						return nil, refusal(codes.ResourceExhausted, &pb.ErrorDetail{Code: pb.ErrorCode_RATE_LIMITED})
+					}
+					withdrawn.Add(1)
+				}
+				return waits(ctx, method, req)
+			})
+			ctx, cancel := cancelAfter(time.Second, nil)(t.Context())
+			defer cancel()
+			_, _ = f.client(nil, n1).Acquire(ctx, acquireReq())
+			time.Sleep(10 * withdrawLimit)
+			if n := len(m.heardOf("CancelWait")); withdrawn.Load() != want || n > 10 {
+				t.Errorf("an overload of %v: %d of %d attempts have succeeded", overload, withdrawn.Load(), n)
+			}
+		})
+	}
+}

@@ -131,6 +131,7 @@ func TestPingsHaveTheValuesOfAWait(t *testing.T) {
 		synctest.Wait() // both are connected, and the first comes first
 		go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
 		synctest.Wait()
+		_, _ = c.GetLockInfo(t.Context(), &GetLockInfoRequest{LockID: "l"}) // it has no token, and is over at once
 		close(stop)
 		time.Sleep(pingInterval + pingPatience + time.Millisecond)
 		if len(other.acquires()) != 1 {

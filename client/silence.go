@@ -1,6 +1,7 @@
 package client
 
 import (
+	"container/list"
 	"context"
 	"sync"
 	"time"
@@ -63,9 +64,9 @@ func (x *exchange) leavesSilence(s *course) bool {
 // last of them has gone, or with a silence. If the last got no answer, the member is
 // still checked: otherwise short waits would never find out that it hangs.
 type pinger struct {
-	waits  int
+	waits  list.List       // their contexts, the oldest first
 	first  clock.Timer     // most waits are over before it fires
-	latest context.Context // of the latest wait; its values may be the credentials for a ping
+	latest context.Context // of the latest wait that is left; its values may be the credentials for a ping
 	ctx    context.Context
 	end    context.CancelCauseFunc
 }
@@ -82,7 +83,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) 
 		e.pinger = p
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
-	p.waits++
+	wait := p.waits.PushBack(ctx)
 	p.latest = ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(p.ctx, func() { cancel(context.Cause(p.ctx)) })
@@ -92,7 +93,10 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) 
 		cancel(nil)
 		e.pingMu.Lock()
 		defer e.pingMu.Unlock()
-		if p.waits--; p.waits == 0 && (answered || c.life.Err() != nil) {
+		p.waits.Remove(wait)
+		if left := p.waits.Back(); left != nil {
+			p.latest, _ = left.Value.(context.Context) // this one may have failed for lack of credentials
+		} else if answered || c.life.Err() != nil {
 			e.endPings(p, nil)
 		}
 	}
@@ -111,7 +115,7 @@ func (e *endpoint) endPings(p *pinger, cause error) {
 func (e *endpoint) endIdlePings(p *pinger) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
-	if p.waits == 0 {
+	if p.waits.Len() == 0 {
 		e.endPings(p, nil)
 	}
 }

@@ -154,6 +154,7 @@ func TestUpgradeToAStreamForCalls(t *testing.T) {
 					pair(t, m, fmt.Sprint(i))
 				}
 			}
+			time.Sleep(2 * time.Second) // calls need no stream between followers, so one may still wait to dial again
 			for i, m := range members {
 				if opened, want := m.tap.calls.Load() > 0, i < upgraded && upgraded > 1; opened != want {
 					t.Errorf("with %d members upgraded, %s has opened streams for calls: %t", upgraded, m.name, opened)

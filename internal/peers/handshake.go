@@ -207,7 +207,6 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		_, _ = stream.Recv() // until the peer has read the answer and goes
 		return theirs, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
 	}
-	p.greetedBy(&theirs)
 	if !theirs.CarriesData() {
 		_, _ = stream.Recv() // likewise
 	}
@@ -340,6 +339,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
 	o.inbound.add(session, stream, carries)
 	defer o.inbound.remove(session)
+	p.greetedBy(&theirs, session)
 	p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
 	defer p.loop.DoInOrder(func(r *replica.Replica) { r.InboundDown(o.id, session) })
 	flow := loop.Stream{Peer: o.id, Session: session}

@@ -25,6 +25,11 @@ type inboundStream struct {
 	carries replica.Cargo
 }
 
+// isLike reports whether both streams carry raft's messages, or both carry calls.
+func (s inboundStream) isLike(other inboundStream) bool {
+	return s.carries.Raft && other.carries.Raft || s.carries.Calls && other.carries.Calls
+}
+
 // add notes a stream, before the replica hears of it.
 func (in *inbound) add(session uint64, stream Stream, carries replica.Cargo) {
 	in.mu.Lock()
@@ -38,6 +43,18 @@ func (in *inbound) add(session uint64, stream Stream, carries replica.Cargo) {
 	}
 }
 
+// isLast reports whether no later stream of the same kind is open.
+func (in *inbound) isLast(session uint64) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for number, s := range in.streams {
+		if number > session && s.isLike(in.streams[session]) {
+			return false
+		}
+	}
+	return true
+}
+
 // callsMoved reports whether a later stream carries the peer's calls. The replica lets no
 // call of an earlier one wait for a lock.
 func (in *inbound) callsMoved(session uint64) bool { return session < in.lastCalls.Load() }
@@ -47,10 +64,10 @@ func (in *inbound) callsMoved(session uint64) bool { return session < in.lastCal
 func (in *inbound) remove(session uint64) {
 	var earlier []Stream
 	in.mu.Lock()
-	ended := in.streams[session].carries
+	ended := in.streams[session]
 	delete(in.streams, session)
 	for number, s := range in.streams {
-		if number < session && (ended.Raft && s.carries.Raft || ended.Calls && s.carries.Calls) {
+		if number < session && s.isLike(ended) {
 			earlier = append(earlier, s)
 		}
 	}

@@ -77,8 +77,11 @@ func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 
 // InboundUp takes the news that a peer has opened a stream. Later streams have greater
 // session numbers. The news of an older stream may come after that of a newer one.
+// It may be from before a restart of the peer, with another build.
 func (r *Replica) InboundUp(peer, session uint64, carries Cargo, reads command.Format) {
-	r.peerReads(peer, reads)
+	if carries.Raft && session > r.links.raft[peer].in || carries.Calls && session > r.links.calls[peer].in {
+		r.peerReads(peer, reads)
+	}
 	if old := r.links.raft[peer]; carries.Raft {
 		r.links.raft[peer] = link{old.out, max(old.in, session)}
 		r.links.heard[peer] = r.ticks

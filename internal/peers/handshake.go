@@ -301,9 +301,17 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 
 // isAboutToJoin reports whether an accepted peer is a newcomer that has not heard of its
 // admission. An initial member that has forgotten its cluster is none: a majority may need it.
+// Only the log tells the two apart: a roster from a peer does not say who votes.
 func (p *Peers) isAboutToJoin(theirs *bootstrap.Hello) bool {
-	place := p.directory.Load().roster.Find(theirs.Name)
-	return theirs.Members == nil && place != nil && !place.Voter
+	if theirs.Members != nil || p.directory.Load().roster.Find(theirs.Name) == nil {
+		return false
+	}
+	st, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).Status)
+	if err != nil {
+		return true // this member has ended, and confirms nothing
+	}
+	place := st.Roster.ByNode(theirs.Incarnation)
+	return place == nil || !place.Voter
 }
 
 // confirmAdmission answers a newcomer after a majority has confirmed the members. It may have

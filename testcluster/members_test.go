@@ -766,3 +766,27 @@ func TestSlowHandOverToAMemberThatCannotWinIsRefused(t *testing.T) {
 		}
 	})
 }
+
+// The answer to an addition is lost. Before the repeat, the name is removed and added elsewhere.
+func TestAdditionThatIsOvertakenIsNoRefusal(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Delay(1, 0, 2*tick, 0)
+		n, added := c.Node(1), make(chan error, 1)
+		go func() { added <- n.AddMember(limit(t, time.Minute), "new", "here:1") }()
+		time.Sleep(3 * tick) // it has read, and its request is on the way
+		c.Cut(0, 1)
+		until(t, "the addition", func() bool {
+			names, _ := memberList(t, c.Node(0))
+			return len(names) == 4
+		})
+		ctx := limit(t, time.Minute)
+		if err := errors.Join(c.Node(0).RemoveMember(ctx, "new"), c.Node(0).AddMember(ctx, "new", "there:1")); err != nil {
+			t.Fatal(err)
+		}
+		c.Heal()
+		if err := <-added; !errors.Is(err, client.ErrOutcomeUnknown) || errors.Is(err, raftlock.ErrMemberExists) {
+			t.Errorf("the addition was made, and the call says: %v", err)
+		}
+	})
+}

@@ -178,6 +178,12 @@ func PlaceGone(name string) *Failure {
 	return RefusedChange(ChangeGone, pb.ErrorCode_UNAVAILABLE, "member %q was removed meanwhile, and has no place", name).StillUnknown()
 }
 
+// AdditionOvertaken ends an addition whose repeat was refused. An earlier attempt may have made
+// the place, and it was removed since.
+func AdditionOvertaken(name string, refusal *Failure) *Failure {
+	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q may have been added and removed meanwhile; %s", name, refusal.Message).StillUnknown()
+}
+
 // NoSuchMember refuses a membership request that names nobody.
 func NoSuchMember(name string) *Failure {
 	return RefusedChange(ChangeUnknown, pb.ErrorCode_INVALID_ARGUMENT, "there is no member %.80q", name)

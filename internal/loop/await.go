@@ -145,6 +145,8 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 		}
 		if unsure && !refused {
 			f = f.StillUnknown()
+		} else if unsure && req.Change.Kind == membership.Add {
+			f = failure.AdditionOvertaken(req.Change.Name, f)
 		}
 		return f, err
 	}

@@ -57,7 +57,7 @@ func (r *Replica) becomeLeader(term uint64) {
 // proposed go to the next leader.
 func (r *Replica) stepDown() {
 	r.clock.stop()
-	r.changes.handedTo = r.leader.tried
+	r.changes.handedTo = r.leader.lateSuccessor(r.ticks, r.cfg.ElectionTicks)
 	r.leader.stepDown()
 	r.dispatch(r.waiters.interruptAll())
 	r.dispatch(r.proposals.stepDown(r.moment))
@@ -110,7 +110,7 @@ func (r *Replica) HandOver() {
 func (r *Replica) transfer() {
 	if to := r.successor(); to != 0 {
 		r.raw.TransferLeader(to)
-		r.leader.transferee, r.leader.tried = to, to
+		r.leader.transferee, r.leader.tried, r.leader.triedAt = to, to, r.ticks
 		return
 	}
 	r.giveUpHandOver()

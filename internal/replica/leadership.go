@@ -24,6 +24,7 @@ type leadership struct {
 	target      uint64 // to which; 0 means the one that has most of the log
 	transferee  uint64 // the member that raft has been told of; 0 before that
 	tried       uint64 // the last transferee of this term. With a slow disk, it asks for votes after raft has given up
+	triedAt     int    // the tick at which raft was told of it
 
 	commit  uint64 // the commit index at the last tick
 	stalled int    // for how many ticks an entry has waited, and none was committed
@@ -96,6 +97,15 @@ func (l *leadership) applied(b *batch, tick int) {
 
 // wantStamp asks for an entry, so that other members learn the cluster time.
 func (l *leadership) wantStamp() { l.stampWanted = l.stampWanted || l.serving() }
+
+// lateSuccessor is the member whose hand-over may be what ends this leadership, or 0. A hand-over
+// that began more than stallTimeouts ago is not.
+func (l *leadership) lateSuccessor(tick, electionTicks int) uint64 {
+	if tick-l.triedAt > stallTimeouts*electionTicks {
+		return 0
+	}
+	return l.tried
+}
 
 func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferee = false, 0, 0 }
 

@@ -14,7 +14,7 @@ import (
 // between them. Ten rules see to that. The tests named TestRule have the same numbers.
 //
 //  1. Each applied entry, and each loaded snapshot, becomes the anchor: its stamp, and the
-//     instant of applying it. So a quiet cluster loses no time at a failover.
+//     instant of applying it. So a quiet cluster loses hardly any time at a failover.
 //  2. Only time in contact with a leader counts. A new leader starts at the anchor, plus the
 //     time until the old leader's last message. A jump between two turns counts only up to
 //     maxJump: a paused member had no contact.
@@ -27,7 +27,9 @@ import (
 //     longer, never shorter. Its callers hear "unknown" unless it is seen applied or overwritten.
 //  7. A member that was down or cut off lacks the quiet time. So the leader commits an entry
 //     when it hears that member again, when it has sent it a snapshot, and before a hand-over.
-//  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go).
+//  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go),
+//     but only for what is left. So a new leader drops a thousandth of the time since the
+//     anchor: the old one may have told ends by a slower clock.
 //  9. Go's monotonic clock stops while a machine is suspended. That is safe on a member. A
 //     holder must add that time (package clock).
 //  10. A command carries its arrival, and expires its lock only if the end had come by then.
@@ -50,6 +52,13 @@ type clusterClock struct {
 	leads bool // base is valid
 	base  mark // what this member stamps from
 }
+
+const (
+	// One clock gains at most a driftShare-th of the time on another (rule 8).
+	driftShare = 1000
+	// harmlessDrift need not be dropped: it is half of a holder's least margin.
+	harmlessDrift = 25 * time.Millisecond
+)
 
 // mark is an instant on both scales.
 type mark struct {
@@ -97,6 +106,7 @@ func (c *clusterClock) handedOver() { c.contact = c.anchor.at }
 // returns it. It is called when the no-op of its term is applied.
 func (c *clusterClock) rebase() command.Time {
 	inContact := max(0, c.contact-c.anchor.at)
+	inContact -= (inContact / driftShare).Truncate(harmlessDrift)
 	c.base = mark{c.anchor.stamp.Plus(command.Span(inContact)), c.counted}
 	c.leads = true
 	return c.base.stamp

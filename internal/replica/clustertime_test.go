@@ -415,6 +415,26 @@ func TestRule7MemberJustStartedCatchesUpWithTime(t *testing.T) {
 	requireBetween(t, "lived", 22*time.Second+left, 30*time.Second-slack, 30*time.Second+5*testElection)
 }
 
+// A read tells an end by the leader's clock, and commits no entry. A holder's margin is a part
+// of what is left, so it does not cover what a faster clock has gained since the last entry.
+func TestRule8FasterSuccessorKeepsAnEndThatWasRead(t *testing.T) {
+	const quiet = 100 * time.Second
+	l := newHarness(t, 3)
+	old := l.nodes[0]
+	l.elect(old)
+	l.acquire(old, "a", "me", quiet+time.Second)
+	for range quiet / time.Second {
+		for _, n := range l.nodes[1:] {
+			n.r.clock.counted += time.Millisecond // 500 ppm fast, and the leader 500 ppm slow
+		}
+		l.pass(time.Second)
+	}
+	lock, _ := old.r.table.Info("a")
+	told := old.r.clock.until(lock.End)
+	l.failover(old)
+	requireBetween(t, "left after the election", l.freedAfter("a", time.Minute), told-slack, told+slack+testElection)
+}
+
 func TestWholeClusterDowntimeIsNotCharged(t *testing.T) {
 	l := newHarness(t, 3)
 	l.elect(l.nodes[0])

@@ -88,7 +88,7 @@ func (l *locking) registerFlags(cmd *cobra.Command) {
 	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock; default: no limit")
 	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
-	f.StringToStringVar(&l.metadata, "metadata", nil, "`key=value` to show with the lock; may be given several times")
+	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; may be given several times")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: made of host, process and a random part")
 	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
 	fromEnvironment(cmd, "ttl", "wait", "priority", "client-id", "kill-after")
@@ -106,7 +106,7 @@ type locking struct {
 	wait     time.Duration
 	try      bool
 	priority int32
-	metadata map[string]string
+	metadata metadataFlag
 	clientID string
 	grace    time.Duration
 

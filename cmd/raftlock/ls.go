@@ -32,7 +32,7 @@ The cluster remembers a released lock for a minute. --all shows those too.`,
 	f.BoolVar(&l.all, "all", false, "show locks that are free, too")
 	f.BoolVar(&l.contested, "contested", false, "only locks that somebody waits for")
 	f.StringVar(&l.owner, "owner", "", "only locks whose holder's name fits this `pattern`")
-	f.StringToStringVar(&l.metadata, "metadata", nil, "only locks with this `key=value`")
+	f.Var(&l.metadata, "metadata", "only locks with this `key=value`")
 	f.BoolVar(&l.json, "json", false, "print a JSON array")
 	l.register(cmd)
 	l.registerTimeout(cmd)
@@ -43,7 +43,7 @@ type listing struct {
 	connection
 	all, contested bool
 	owner          string
-	metadata       map[string]string
+	metadata       metadataFlag
 	json           bool
 }
 

@@ -33,6 +33,8 @@ const (
 	silentAfter = 3 * time.Second
 	// deathPatience is how long this process waits to die of its own signal.
 	deathPatience = 10 * time.Second
+	// noticePatience is how long a stop waits for its message to be written.
+	noticePatience = 500 * time.Millisecond
 )
 
 func lockCommand() *cobra.Command {
@@ -396,8 +398,22 @@ func (l *locking) spec(path string, held holding, w *witness, signals, children,
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
 		Grace: l.grace, Guard: l.guard(), Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes, Adopt: true,
-		PauseGC: pauseGC,
-		Notice:  func(sentence string) { fmt.Fprintln(l.log); l.say("%s", sentence) }, // ^Z stands in its line
+		PauseGC: pauseGC, Notice: l.notice,
+	}
+}
+
+// notice does not wait long for the log, which may be the full pipe of a stopped pager.
+// The supervisor would hang, and the lock be renewed for ever.
+func (l *locking) notice(sentence string) {
+	said := make(chan struct{})
+	go func() {
+		defer close(said)
+		fmt.Fprintln(l.log) // ^Z stands in its line
+		l.say("%s", sentence)
+	}()
+	select {
+	case <-said:
+	case <-time.After(noticePatience):
 	}
 }
 

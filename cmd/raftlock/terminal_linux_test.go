@@ -512,3 +512,27 @@ func TestLockThatWasContinuedDoesNotStopAgain(t *testing.T) {
 		})
 	}
 }
+
+// Standard error is a full pipe, as with 2>&1 | less. The shell waits until raftlock has stopped.
+func TestLockStopsThoughItsLogIsFull(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `echo $PPID >parent; echo runs; exec sleep 600`)
+	log := filepath.Join(dir, "log")
+	if err := unix.Mkfifo(log, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pipe, err := unix.Open(log, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Close(pipe) }()
+	for page := make([]byte, os.Getpagesize()); err == nil; {
+		_, err = unix.Write(pipe, page)
+	}
+	term.types("$RAFTLOCK lock a -- sh script 2>log\n")
+	term.sees("runs")
+	term.types(ctrlZ)
+	parent := stoppedIn(t, filepath.Join(dir, "parent"))
+	term.sees("prompt> ")
+	send(t, parent, unix.SIGKILL) // the watchdog ends the command
+}

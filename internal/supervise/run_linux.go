@@ -521,6 +521,9 @@ func (s *supervisor) suspend(table map[int]process, mine bool) {
 	if s.Notice != nil && mine {
 		left := s.termAt().Sub(Now()).Truncate(time.Second)
 		s.Notice(fmt.Sprintf("stopped, and renewing nothing; if it is not continued within %v, the lock is lost and the command ended", left))
+		if s.continued(table) {
+			return // the notice has taken its time, and no second SIGCONT would come
+		}
 	}
 	for _, p := range table { // the rest of a pipeline
 		if mine && p.group == s.tty.own && p.pid != os.Getpid() {

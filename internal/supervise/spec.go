@@ -76,7 +76,7 @@ type Spec struct {
 	PauseGC func() (resume func())
 
 	// Notice, if not nil, is told in one sentence what the user should know:
-	// that the command is stopped, say.
+	// that the command is stopped, say. It must return soon, also if nobody reads.
 	Notice func(sentence string)
 }
 

@@ -281,7 +281,7 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 			if err == nil {
 				return nil
 			}
-			if err = l.notAcquired(s.cmd.Context(), s.witness, err); s.cmd.Context().Err() != nil {
+			if err = l.giveUp(s, err); s.cmd.Context().Err() != nil {
 				return l.interrupted(nil, s.signals) // the signal may have ended a question to the cluster
 			}
 			return err
@@ -297,6 +297,16 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		<-done
 		return l.interrupted(sig, s.signals)
 	}
+}
+
+// giveUp ends a wait that has failed with err. The hold may still be releasing a part of
+// its set in the background. The exit would cut that off.
+func (l *locking) giveUp(s *invocation, err error) error {
+	err = l.notAcquired(s.cmd.Context(), s.witness, err)
+	if e, ok := errors.AsType[*exit](err); !ok || e.code != exitNoCluster {
+		s.witness.releaseAll()
+	}
+	return err
 }
 
 // interrupted is the end of a wait by a signal. One that was heard of as the end

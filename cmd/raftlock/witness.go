@@ -20,13 +20,17 @@ type witness struct {
 	ttl time.Duration
 
 	mu     sync.Mutex
-	locks  map[string]supervise.Instant // the end of each; 0 until it is granted
-	ends   chan supervise.Instant       // has the newest that was not taken; never closed
-	failed map[string]error             // the last renewal of each lock; nil if it succeeded
+	locks  map[string]supervise.Instant     // the end of each; 0 until it is granted
+	ends   chan supervise.Instant           // has the newest that was not taken; never closed
+	failed map[string]error                 // the last renewal of each lock; nil if it succeeded
+	grants map[string]client.ReleaseRequest // for each grant that is not known to be released
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
-	w := &witness{Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1), failed: map[string]error{}}
+	w := &witness{
+		Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1),
+		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{},
+	}
 	for _, name := range locks {
 		w.locks[name] = 0
 	}
@@ -66,8 +70,37 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 			again.Attempt = 2
 			return w.Client.Acquire(ctx, &again)
 		}
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if _, needed := w.locks[req.LockID]; needed {
+			w.grants[req.LockID] = client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: res.Lock.Version}
+		}
 	}
 	return res, err
+}
+
+// Release implements client.RaftLockClient.
+func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	res, err := w.Client.Release(ctx, req)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err == nil && w.grants[req.LockID].Version == req.Version {
+		delete(w.grants, req.LockID)
+	}
+	return res, err
+}
+
+// releaseAll releases the grants that are left. No command may run under them.
+func (w *witness) releaseAll() {
+	ctx, cancel := context.WithTimeout(context.Background(), silentAfter)
+	defer cancel()
+	var calls sync.WaitGroup
+	w.mu.Lock()
+	for _, req := range w.grants {
+		calls.Go(func() { _, _ = w.Client.Release(ctx, &req) }) // otherwise it is over, or ends with its TTL
+	}
+	w.mu.Unlock()
+	calls.Wait()
 }
 
 // refresh renews a grant that has come late. The hold would do that after a third of what

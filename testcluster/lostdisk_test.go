@@ -394,44 +394,14 @@ func TestMemberThatIsBehindRemembersWhatANewcomerReads(t *testing.T) {
 	})
 }
 
-// changeWithoutAFounder leaves the founder late down, after it has forgotten a first start that
-// has ended all the same. Then lead changes the members, and other does not hear of the commit.
-func changeWithoutAFounder(t *testing.T, c *testcluster.Cluster, lead, other, late int) {
-	t.Helper()
-	for i := range 3 {
-		c.Crash(i)
-	}
-	c.Unstart(lead)
-	c.Unstart(late)
-	mount := c.KeepDisk(other)
-	c.LoseDisk(other)
-	c.Cut(lead, other)
-	for i := range 3 {
-		c.Restart(i)
-	}
-	until(t, "that it forgets", func() bool { return c.Node(late).ClusterID() == "" })
-	c.Crash(late)
-	c.Crash(other)
-	mount()
-	c.Heal()
-	c.Restart(other)
-	becomesReady(t, c.Node(lead))
-	c.TransferLeadership(lead)
-
-	c.Delay(lead, other, tick, 0)
-	if err := c.Node(lead).AddMember(limit(t, time.Minute), "never", "never:1"); err != nil {
-		t.Fatal(err)
-	}
-	c.Cut(lead, other)
-}
-
 // A founder forgets a first start, which then ends all the same. It joins after a change of the
 // members, and the leader crashes. The third member has that change, but does not know that it is
 // committed. It needs the founder to commit it, and can only send a snapshot from before.
 func TestFounderThatJoinsLateIsPartOfAMajority(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const lead, other, late = 0, 1, 2
-		changeWithoutAFounder(t, c, lead, other, late)
+		forgetFirstStart(t, c)
+		addUnheard(t, c, lead, other)
 		c.HangDisk(lead) // it takes no snapshot
 		c.Restart(late)
 		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
@@ -445,7 +415,8 @@ func TestFounderThatJoinsLateIsPartOfAMajority(t *testing.T) {
 func TestFounderJoinsThroughAMemberThatIsBehind(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const lead, other, late = 0, 1, 2
-		changeWithoutAFounder(t, c, lead, other, late)
+		forgetFirstStart(t, c)
+		addUnheard(t, c, lead, other)
 		time.Sleep(3 * tick) // the commit index reaches the leader's disk
 		c.Crash(lead)
 		c.Heal()

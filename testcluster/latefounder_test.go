@@ -60,3 +60,42 @@ func TestLateFounderJoinsAMemberThatWasToldOfAChange(t *testing.T) {
 		becomesReady(t, c.Node(late))
 	})
 }
+
+// A founder joins late and restarts before it has a snapshot. The only other member that runs is
+// not in its configuration, and is behind. That one learns nothing from the founder, because
+// neither configuration has the address of a learner.
+func TestLateFounderAnswersAMemberThatIsBehind(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const lead, other, late = 0, 1, 2
+		forgetFirstStart(t, c)
+		added := c.Add()
+		votes(t, c, 4)
+		if err := c.Node(lead).RemoveMember(limit(t, time.Minute), name(other)); err != nil {
+			t.Fatal(err)
+		}
+		c.Crash(other)
+		learner, _, addr := c.Enter()
+		if err := c.Node(lead).AddMember(limit(t, time.Minute), name(learner), addr); err != nil {
+			t.Fatal(err)
+		}
+		c.Configure(learner, added)
+		c.Cut(lead, learner)
+		c.Restart(learner)
+		until(t, "its admission", func() bool { return memberOf(t, c, learner).NodeID != 0 })
+		c.Crash(learner)
+		time.Sleep(time.Second)
+		addUnheard(t, c, lead, added)
+		c.Cut(added, lead)
+		c.Cut(added, late)
+		c.Cut(late, added)
+		c.HangDisk(lead)
+		c.Configure(late, lead, other)
+		c.Restart(late)
+		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
+		c.Crash(lead)
+		c.Crash(late)
+		c.Heal()
+		c.Restart(late)
+		becomesReady(t, c.Node(late))
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -122,15 +123,24 @@ func isOfPeer(id *storage.Identity, theirs *Hello) bool {
 		known && m.Incarnation == theirs.Incarnation && theirs.Members[id.Name] == id.Members[id.Name]
 }
 
-// NoteAddresses keeps the addresses that a peer tells, unless the peer is behind. Those that
-// this member was told at its admission are not on disk, and its configuration may lack the leader.
+// NoteAddresses keeps the addresses that a peer tells. Those that this member was told at its
+// admission are not on disk, and its configuration may lack the leader. A peer that is behind
+// may lead, too. Of that one it keeps only its own address, and only if it has none.
 func (a *Bootstrap) NoteAddresses(theirs *Hello) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.roster == nil || theirs.MembersAt < a.mu.roster.Index || !isOfPeer(&a.mu.identity, theirs) {
+	if a.mu.roster == nil || !isOfPeer(&a.mu.identity, theirs) {
 		return
 	}
 	told, said := map[string]string{}, map[uint64]string{}
+	if theirs.MembersAt < a.mu.roster.Index {
+		if m := a.mu.roster.Find(theirs.Name); m != nil && m.Incarnation == theirs.Incarnation {
+			maps.Copy(told, a.mu.told)
+			told[m.Name] = cmp.Or(told[m.Name], theirs.Addresses[m.Name])
+			a.mu.told = told
+		}
+		return
+	}
 	for name, m := range theirs.Members {
 		told[name], said[m.NodeID] = cmp.Or(theirs.Addresses[name], a.mu.told[name]), a.mu.said[m.NodeID]
 	}

@@ -99,3 +99,38 @@ func TestLateFounderAnswersAMemberThatIsBehind(t *testing.T) {
 		becomesReady(t, c.Node(late))
 	})
 }
+
+// A founder that has forgotten the first start is replaced, and takes the place again with the
+// same id. A deposed leader sends it a snapshot from before the replacement.
+func TestLateFounderOutlivesItsEarlierReplacement(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const lead, other, late = 0, 1, 2
+		forgetFirstStart(t, c)
+		added := c.Add()
+		votes(t, c, 4)
+		second := c.Add()
+		votes(t, c, 5)
+		c.TransferLeadership(lead)
+		c.Pause(lead)
+		for _, i := range []int{other, added, second} {
+			c.Cut(lead, i)
+			c.Cut(i, lead)
+		}
+		c.TransferLeadership(other)
+		replace(t, c, other, late)
+		c.Cut(other, late)
+		c.Configure(late, added)
+		c.Restart(late)
+		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
+		time.Sleep(10 * tick)
+		c.Resume(lead)
+		time.Sleep(time.Second)
+		c.Heal()
+		until(t, "that it votes", func() bool {
+			lives(t, c, late)
+			return memberOf(t, c, late).Voter
+		})
+		time.Sleep(10 * tick)
+		lives(t, c, late)
+	})
+}

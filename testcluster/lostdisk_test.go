@@ -287,7 +287,7 @@ func TestEmptiedMembersEndIfHalfOfTheVotersAreLost(t *testing.T) {
 
 // A newcomer crashes before it hears of its admission, is replaced, and takes the place again
 // with the same id. A deposed leader offers it a snapshot from before the replacement.
-func TestNewcomerTakesNoSnapshotFromBeforeItsAdmission(t *testing.T) {
+func TestNewcomerOutlivesASnapshotFromBeforeItsAdmission(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		c.TransferLeadership(0)
 		fresh, _, addr := c.Enter()

@@ -200,7 +200,7 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 	case id.Name != cfg.Name || id.ClusterName != cfg.ClusterName:
 		return storage.Identity{}, fmt.Errorf("%w: the data directory is of member %q of cluster %q, the configuration is of %q of %q",
 			membership.ErrWrongCluster, id.Name, id.ClusterName, cfg.Name, cfg.ClusterName)
-	case now != nil && now.ByNode(id.Members[id.Name].NodeID) == nil:
+	case now != nil && now.Index >= id.JoinedAt && now.ByNode(id.Members[id.Name].NodeID) == nil:
 		return storage.Identity{}, fmt.Errorf("%w, as its own log says: %s", membership.ErrRemoved, membership.RemovedRemedy)
 	default:
 		return id, nil

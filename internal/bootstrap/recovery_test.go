@@ -79,3 +79,14 @@ func TestLogOfAMemberThatJoinsTheClusterThatItForgot(t *testing.T) {
 		t.Errorf("the log ends at %d (%v), with the members of index %d; want 0 and 9", last, err, found.Members.Index)
 	}
 }
+
+// A member restarts with a log that ends between its replacement and its second admission.
+func TestRemovalFromBeforeTheAdmissionRefusesNoStart(t *testing.T) {
+	id := &storage.Identity{Name: "n1", Joined: true, JoinedAt: 9, Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}}}
+	for index, removed := range map[uint64]bool{8: false, 10: true} {
+		_, err := identityFor(&Config{Name: "n1"}, id, &membership.Roster{Index: index})
+		if errors.Is(err, membership.ErrRemoved) != removed {
+			t.Errorf("after a removal in entry %d: %v", index, err)
+		}
+	}
+}

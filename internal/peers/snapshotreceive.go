@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -123,21 +122,14 @@ func (p *Peers) takeOffer(s *snapshotReceiver) error {
 // checkOffer refuses what a leader of the past offers. It also refuses a further snapshot
 // while one waits for the disk: each of them is a whole table in memory. While the log
 // hangs it refuses all: the replica may drop them, and their files would fill the disk.
-//
-// A newcomer refuses a snapshot from before its admission. It may have had the place once
-// before without hearing of it. It would end when it applies that replacement. It never was
-// a voter then. A founder that joins late is one: without it, the leader may get no newer snapshot.
 func (p *Peers) checkOffer(m *raftpb.Message) error {
-	meta, id := m.GetSnapshot().GetMetadata(), p.bootstrap.Identity()
-	index := meta.GetIndex()
+	index := m.GetSnapshot().GetMetadata().GetIndex()
 	st, err := loop.LookInOrder(p.loop, (*replica.Replica).Status)
 	switch {
 	case err != nil:
 		return err
 	case m.GetTerm() < st.Term:
 		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
-	case index < id.JoinedAt && !slices.Contains(meta.GetConfState().GetVoters(), id.NodeID()):
-		return bootstrap.Refused("snapshot %d is from before this member has joined", index)
 	case st.Installing && index > st.Commit:
 		return bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")
 	case st.DiskHangs && index > st.Commit:

@@ -175,7 +175,7 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	} else if asker != nil {
 		r.answer(asker, Reply{})
 	}
-	if c.Node != 0 && r.roster.ByNode(c.Node) == nil {
+	if c.Node != 0 && r.KnownMembers().ByNode(c.Node) == nil { // a newcomer may have taken its place again since
 		if c.Node == r.cfg.Self {
 			return r.removed(c.Kind == membership.Replace)
 		}

@@ -24,7 +24,7 @@ type lane int
 
 const (
 	laneCalls  lane = iota // everything else
-	laneUrgent             // Renew, Release, CancelWait
+	laneUrgent             // Renew, Release, CancelWait; but see urgentWithdrawals
 	lanes
 )
 

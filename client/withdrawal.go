@@ -15,6 +15,10 @@ import (
 // wait, or the grant that nobody claimed.
 const withdrawLimit = 10 * time.Second
 
+// urgentWithdrawals is how many withdrawals may share the connection of the renewals. There
+// can be one for each acquire, and a member closes a connection that has too many calls.
+const urgentWithdrawals = 64
+
 // trackedCall is an Acquire from its beginning to its end. One with a RequestID is
 // withdrawn behind its caller's back if it was cancelled without an answer: its wait,
 // or the grant that won the race. Package withdrawal decides when.
@@ -98,8 +102,12 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 	defer cancel()
 	defer context.AfterFunc(c.afterlife, cancel)()
 	for failures := 0; ctx.Err() == nil; failures++ {
+		l := laneUrgent
+		if c.withdrawals.Withdrawals() > urgentWithdrawals {
+			l = laneCalls
+		}
 		f := c.conduct(ctx, c.afterlife, &exchange{
-			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent, quiet: true,
+			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
 			ask: always(message), answer: new(pb.CancelWaitResponse),
 		})
 		if f == nil || f.code != pb.ErrorCode_RATE_LIMITED {

@@ -41,12 +41,13 @@ const (
 type member struct {
 	*embed.Member
 	closed  atomic.Bool   // it has logged that it closes connections
+	full    chan struct{} // is closed then
 	refused chan struct{} // has a token when it has logged that it has no room for a handshake
 }
 
 func (m *member) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("take too much memory")) {
-		m.closed.Store(true)
+	if bytes.Contains(line, []byte("take too much memory")) && !m.closed.Swap(true) {
+		close(m.full)
 	}
 	if bytes.Contains(line, []byte("large handshakes")) {
 		select {
@@ -66,7 +67,7 @@ func (m *member) mustHaveClosed(t *testing.T, want bool) {
 
 func openMember(t *testing.T, clientTLS *tls.Config, options ...grpc.ServerOption) *member {
 	t.Helper()
-	m := &member{refused: make(chan struct{}, 1)}
+	m := &member{full: make(chan struct{}), refused: make(chan struct{}, 1)}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(4 * budget))
 	var err error
 	m.Member, err = embed.Start(t.Context(), embed.Config{

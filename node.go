@@ -265,7 +265,7 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, found *bootstrap.Recovered
 	return replica.Config{
 		Self: id.NodeID(), Smallest: membership.Names(id.Members)[0] == id.Name, Cluster: id.ClusterID,
 		Log: log, Table: NewStateMachine(), State: found.State, Roster: found.Members,
-		Joined: n.bootstrap.FirstMembers(), Met: n.bootstrap.Formats(),
+		Known: found.Newest(id), Met: n.bootstrap.Formats(),
 		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
 		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: replica.Compaction(n.cfg.Snapshots),
 		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,

@@ -134,3 +134,49 @@ func TestLateFounderOutlivesItsEarlierReplacement(t *testing.T) {
 		lives(t, c, late)
 	})
 }
+
+// The same, but the founder misses its second admission, and joins through the deposed leader.
+// Only a peer has told it that it has the place again. After a restart, it applies its log again.
+func TestLateFounderRestartsWithItsEarlierReplacementInTheLog(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const lead, other, late = 0, 1, 2
+		forgetFirstStart(t, c)
+		added := c.Add()
+		votes(t, c, 4)
+		second := c.Add()
+		votes(t, c, 5)
+		c.TransferLeadership(lead)
+		c.Pause(lead)
+		for _, i := range []int{other, added, second} {
+			c.Cut(lead, i)
+			c.Cut(i, lead)
+		}
+		c.TransferLeadership(other)
+		replace(t, c, other, late)
+		c.Cut(other, late)
+		c.Configure(late, added)
+		c.Delay(added, late, 2*tick, 0)
+		c.Restart(late)
+		until(t, "its admission", func() bool { return memberOf(t, c, late).NodeID != 0 })
+		c.Crash(late)
+		c.Configure(late, lead, other)
+		c.Delay(lead, late, time.Millisecond, 0) // the founder joins before that leader has dialed it
+		c.Restart(late)
+		time.Sleep(time.Second)
+		c.Resume(lead)
+		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
+		time.Sleep(time.Second)
+		c.Heal()
+		until(t, "that it votes", func() bool {
+			lives(t, c, late)
+			return memberOf(t, c, late).Voter
+		})
+		time.Sleep(10 * tick)
+		c.Crash(late)
+		c.Isolate(late) // or a peer may tell it in time
+		c.Restart(late)
+		time.Sleep(10 * tick)
+		c.Heal()
+		becomesReady(t, c.Node(late))
+	})
+}

@@ -72,9 +72,6 @@ func (a *Bootstrap) Identity() storage.Identity {
 	return a.mu.identity
 }
 
-// FirstMembers is who belonged to the cluster when this member got it.
-func (a *Bootstrap) FirstMembers() *membership.Roster { return rosterOf(new(a.Identity())) }
-
 // Hello is this member's hello to target as of now.
 func (a *Bootstrap) Hello(target string, why Purpose) Hello {
 	h := a.hello

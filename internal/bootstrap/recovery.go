@@ -77,6 +77,14 @@ type Recovered struct {
 // Committed is the members as of the last entry that is known to be committed, or nil.
 func (r *Recovered) Committed() *membership.Roster { return r.now }
 
+// Newest is the newest members that the storage knows: by its log, or those that it joined with.
+func (r *Recovered) Newest(id storage.Identity) *membership.Roster {
+	if r.now != nil && r.now.Index >= id.JoinedAt {
+		return r.now
+	}
+	return rosterOf(&id)
+}
+
 // raiseCommit raises the commit index to what the entries prove to be committed. The
 // index is not synced by itself: a power cut may take it and leave the entries.
 //

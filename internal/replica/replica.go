@@ -29,9 +29,9 @@ type Config struct {
 	Table  fsm.Machine         // an empty table, used if state is nil
 	State  *fsm.Loaded         // the snapshot that log begins after; nil if there is none
 	Roster *membership.Roster  // the members when log begins
-	// Joined is the members that this member began with; may be nil. Its log may begin
-	// earlier, and have a replacement from before its admission. That does not end it.
-	Joined *membership.Roster
+	// Known is the newest members that the storage knows; may be nil. The log may begin earlier,
+	// and have a replacement from before this member's last admission. That does not end it.
+	Known *membership.Roster
 	// Met is what the members read that were met before raft runs, by node. Without it, one
 	// that crashes at the end of the first start would keep the log in the oldest format.
 	Met map[uint64]command.Format
@@ -130,7 +130,7 @@ func New(cfg Config) (*Replica, error) {
 	}
 	r := &Replica{
 		cfg: cfg, raw: raw, log: log, table: cfg.Table, applied: applied,
-		roster: cfg.Roster, told: cfg.Joined, conf: first.GetMetadata().GetConfState(),
+		roster: cfg.Roster, told: cfg.Known, conf: first.GetMetadata().GetConfState(),
 		moment:    moment{requestTimeout: cfg.RequestTimeout},
 		clock:     clusterClock{maxJump: 2 * time.Duration(cfg.ElectionTicks) * cfg.Tick},
 		waiters:   newWaiters(),

@@ -166,3 +166,10 @@ func (c *Cluster) Move(i int) string {
 	m.addr += "-moved"
 	return m.addr
 }
+
+// Wake ends a Pause of member i as a suspended machine wakes up: its monotonic clock has stood still.
+func (c *Cluster) Wake(i int) {
+	if c.isAlive("Wake") {
+		c.roll.list()[i].warp.Wake()
+	}
+}

@@ -221,3 +221,32 @@ func TestTokensGrow(t *testing.T) {
 		takeSome("after a restart of all")
 	})
 }
+
+// Followers take a short silence for a slow network, and count it. The clock of a suspended
+// leader does not. So the next leader is ahead of the clock that a read has told the end by.
+func TestShortSuspendsOfALeaderDoNotCutAnEndThatWasRead(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		cl := c.ClientOn((leader + 1) % 3)
+		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: 3 * time.Second}); err != nil {
+			t.Fatal(err)
+		}
+		for range 12 {
+			time.Sleep(2 * beat)
+			c.Pause(leader)
+			time.Sleep(3 * beat)
+			c.Wake(leader)
+		}
+		info, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Crash(leader)
+		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "you", Wait: true, WaitTimeout: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		if early := time.Until(info.ExpiresAt); early > 0 {
+			t.Errorf("another has the lock %v before the end that was read", early)
+		}
+	})
+}

@@ -168,6 +168,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 	alarm := clock.NewTimer(0)
 	defer alarm.Stop()
 	ticks := replica.NewTicker(l.cfg.Tick, clock.Now())
+	awake := clock.Mark()
 	var in arrivals
 	for {
 		clock.Await(ctx.Done())
@@ -180,6 +181,10 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 			ticks.Rested(r, l.cfg.Rest.wake(l.inbox))
 		}
 		r.Begin(now)
+		if mark, slept := clock.CountSleep(awake); slept > 0 { // after take: no call of this turn was sent later
+			awake = mark
+			r.MissedTime()
+		}
 		for range ticks.Due(now) {
 			r.Tick(l.appender.Progress())
 		}

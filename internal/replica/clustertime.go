@@ -30,16 +30,16 @@ import (
 //  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go),
 //     but only for what is left. So a new leader drops a thousandth of the time since the
 //     anchor: the old one may have told ends by a slower clock.
-//  9. Go's monotonic clock stops while a machine is suspended. That is safe on a member. A
-//     holder must add that time (package clock).
+//  9. Go's monotonic clock stops while a machine is suspended. A leader takes that as a
+//     jump. A holder must add that time (package clock).
 //  10. A command carries its arrival, and expires its lock only if the end had come by then.
 //     A stamp is never later than the arrival of a renewal or release that the entry leaves
 //     behind. So a slow disk does not expire a lock whose renewal came in time.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.
-// After a jump the clock has missed time, and another entry must be committed first (3). A
-// clock that stood still shows no jump, so followers do not count their leader's silence (2).
+// After a jump or a suspend the clock has missed time, and another entry must be committed
+// first (3). Only Linux tells of a suspend, so followers do not count a long silence either (2).
 type clusterClock struct {
 	maxJump time.Duration // two election time-outs
 

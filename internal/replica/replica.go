@@ -185,7 +185,16 @@ func (r *Replica) Begin(now time.Time) {
 	if r.leader.serving() {
 		r.clock.heard()
 	}
-	if jumped && r.leader.paused() {
+	if jumped {
+		r.MissedTime()
+	}
+}
+
+// MissedTime takes the news that this member has not counted all the time since its last turn.
+// Call it after Begin if the machine was suspended. A leader then commits an entry before it
+// answers: its followers may have counted that time.
+func (r *Replica) MissedTime() {
+	if r.leader.paused() {
 		r.cfg.Logger.Warn("this process was paused, or its clock jumped: locks are safe, nothing to do")
 	}
 }

@@ -27,6 +27,8 @@ const (
 	releaseLimit = 5 * time.Second
 	// answerTime is the least time between a renewal at its interval and the local end.
 	answerTime = 50 * time.Millisecond
+	// One clock loses less than a driftShare-th of the time on another.
+	driftShare = 500
 )
 
 var (
@@ -189,8 +191,13 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 //
 // A first renewal in the background gets a third of what is left. A write may take an eighth
 // of the TTL. So a grant with less than three eighths is nearly over.
+//
+// The end of a grant for the default TTL is read again if the call took so long that begin
+// would widen the margin. Most likely that time was a wait, which takes nothing from the grant.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
-	if lock.ExpiresAt.IsZero() || lock.ExpiresAt.Sub(l.clock.Now()) > margin(ttl)+ttl/8*3 {
+	remaining := lock.ExpiresAt.Sub(l.clock.Now())
+	stale := ttl <= 0 && l.clock.Since(from)/driftShare > margin(remaining)
+	if lock.ExpiresAt.IsZero() || !stale && remaining > margin(ttl)+ttl/8*3 {
 		return lock, from, nil
 	}
 	renewed, at, err := l.confirm(ctx, lock, ttl)
@@ -237,11 +244,12 @@ func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
 	l.life, l.mu.cancels, l.mu.over = life, []context.CancelCauseFunc{cancel}, nil
 	lock = completed(lock, from, ttl)
 	left := lock.ExpiresAt.Sub(from.Time())
-	remaining := left - l.clock.Since(from) // of a wait nobody knows when it was over
-	if ttl > 0 {
-		remaining = min(left, ttl)
+	early := margin(min(left, ttl))
+	if ttl <= 0 { // the time since from may have been a wait, or a stop under the grant
+		took := l.clock.Since(from)
+		early = max(margin(left-took), took/driftShare)
 	}
-	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-margin(remaining)
+	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-early
 	l.mu.alarm = l.clock.Agenda().Alarm(l.expire)
 	l.mu.alarm.Set(l.leftLocked())
 	return l.lookLocked() == nil

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
@@ -621,5 +622,50 @@ func TestRenewerCountsAShortSleep(t *testing.T) {
 			return nil
 		})
 		equal(t, "RunWithLock", err, nil)
+	})
+}
+
+// stopsAfterGrant is a client whose process is stopped for a while between a grant and its use.
+type stopsAfterGrant struct {
+	*testcluster.Client
+	stop func()
+}
+
+func (c stopsAfterGrant) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	res, err := c.Client.Acquire(ctx, req)
+	c.Pause()
+	c.stop()
+	c.Resume()
+	return res, err
+}
+
+// A holder does not know the cluster's default TTL. Its margin must still cover what its clock
+// has lost since the answer, and not only what it will lose in the time that is left.
+func TestMarginOfADefaultTTLCoversAStop(t *testing.T) {
+	const ttl = 10 * time.Minute
+	for _, wait := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
+			slow := c.Client()
+			slow.SkewRate(-500)
+			stop := func() { time.Sleep(ttl - 2*time.Second) }
+			handle, _ := client.NewLockHandle(stopsAfterGrant{slow, stop}, "a", "holder")
+			equal(t, "Acquire", handle.Acquire(t.Context(), 0, wait), nil)
+			take(t, c.Client(), "a")
+			equal(t, fmt.Sprint("wait ", wait, ": held when another has the lock"), handle.IsHeld(), false)
+		})
+	}
+}
+
+// The time in the queue takes nothing from a grant for the default TTL.
+func TestMarginOfADefaultTTLAfterALongWait(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		acquired(t, c.Client(), "a", 10*time.Hour)
+		handle, _ := client.NewLockHandle(c.Client(), "a", "next")
+		equal(t, "Acquire", handle.Acquire(t.Context(), 0, true), nil)
+		time.Sleep(29700*time.Millisecond - time.Nanosecond)
+		equal(t, "held a moment before the local end", handle.IsHeld(), true)
+		time.Sleep(time.Nanosecond)
+		equal(t, "held at the local end", handle.IsHeld(), false)
 	})
 }

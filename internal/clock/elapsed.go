@@ -15,9 +15,8 @@ func (c Clock) Mark() Mark { return Mark{at: c.Now(), slept: c.slept()} }
 func (m Mark) Time() time.Time { return m.at }
 
 // Since is how long ago a mark was made, the time included that the machine has
-// slept since. The monotonic clock of Go stands still in a sleeping machine:
-// that is harmless for a member, whose locks then last longer, but a holder that
-// relied on it would believe in a lock which the cluster has long given away.
+// slept since. The monotonic clock of Go stands still in a sleeping machine.
+// A holder that relied on it would believe in a lock that the cluster has given away.
 func (c Clock) Since(m Mark) time.Duration {
 	return c.Now().Sub(m.at) + c.SleptSince(m)
 }

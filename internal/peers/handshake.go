@@ -345,10 +345,14 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 	defer context.AfterFunc(o.ctx, func() { _ = stream.Close() })()
 	id := p.bootstrap.Identity()
 	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
-	o.inbound.add(session, stream, carries)
+	announce := func() {
+		p.greetedBy(&theirs)
+		p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
+	}
+	if !o.inbound.add(session, stream, carries, announce) {
+		return nil // a peer that still uses the stream opens a new one
+	}
 	defer o.inbound.remove(session)
-	p.greetedBy(&theirs, session)
-	p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
 	defer p.loop.DoInOrder(func(r *replica.Replica) { r.InboundDown(o.id, session) })
 	flow := loop.Stream{Peer: o.id, Session: session}
 	for {

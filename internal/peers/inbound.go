@@ -16,8 +16,9 @@ import (
 type inbound struct {
 	lastCalls atomic.Uint64 // the last session that carries calls; written under mu
 
-	mu      sync.Mutex
-	streams map[uint64]inboundStream // by session
+	mu       sync.Mutex
+	streams  map[uint64]inboundStream // by session
+	lastRaft uint64                   // the last session that carries raft's messages
 }
 
 type inboundStream struct {
@@ -30,28 +31,26 @@ func (s inboundStream) isLike(other inboundStream) bool {
 	return s.carries.Raft && other.carries.Raft || s.carries.Calls && other.carries.Calls
 }
 
-// add notes a stream, before the replica hears of it.
-func (in *inbound) add(session uint64, stream Stream, carries replica.Cargo) {
+// add notes a stream, and calls announce. It does neither and returns false if a later stream
+// of the same kind has come, even if that has ended: this one's hello and calls may be outdated.
+// So streams are announced in order. announce must not block.
+func (in *inbound) add(session uint64, stream Stream, carries replica.Cargo, announce func()) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	if carries.Raft && session < in.lastRaft || carries.Calls && in.callsMoved(session) {
+		return false
+	}
 	if in.streams == nil {
 		in.streams = map[uint64]inboundStream{}
 	}
 	in.streams[session] = inboundStream{stream, carries}
+	if carries.Raft {
+		in.lastRaft = session
+	}
 	if carries.Calls {
-		in.lastCalls.Store(max(in.lastCalls.Load(), session))
+		in.lastCalls.Store(session)
 	}
-}
-
-// isLast reports whether no later stream of the same kind is open.
-func (in *inbound) isLast(session uint64) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	for number, s := range in.streams {
-		if number > session && s.isLike(in.streams[session]) {
-			return false
-		}
-	}
+	announce()
 	return true
 }
 

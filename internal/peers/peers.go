@@ -99,12 +99,11 @@ func (p *Peers) met(name, clientAddress string) {
 	p.clients[name] = clientAddress
 }
 
-// greetedBy is met for a peer that has opened a stream for frames. Only its last stream of
-// each kind counts: the hello of an earlier one may be from before a restart.
-func (p *Peers) greetedBy(theirs *bootstrap.Hello, session uint64) {
+// greetedBy is met for a peer that has opened a stream for frames.
+func (p *Peers) greetedBy(theirs *bootstrap.Hello) {
 	p.mu.Lock() // first, so that RemovePeers forgets a peer that is removed meanwhile
 	defer p.mu.Unlock()
-	if o := p.outboxOf(theirs); o != nil && o.inbound.isLast(session) {
+	if p.outboxOf(theirs) != nil {
 		p.clients[theirs.Name] = theirs.ClientAddress
 	}
 }

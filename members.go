@@ -151,8 +151,11 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 // as after AddMember. If the old one comes back instead, it ends with ErrRemoved.
 // To replace the member once more is safe: whoever has come to the place by then
 // must come anew with an empty storage. Stop a new member before you replace it: while its
-// storage is still empty, it takes the place itself. Errors as of RemoveMember. If the name
-// was removed meanwhile, it has no place, and client.ErrOutcomeUnknown is in the error.
+// storage is still empty, it takes the place itself. If it is an initial member and crashes
+// while it catches up, it may then end with ErrRemoved: replace it again.
+//
+// Errors as of RemoveMember. If the name was removed meanwhile, it has no place, and
+// client.ErrOutcomeUnknown is in the error.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	return n.vacate(ctx, "ReplaceMember", membership.Replace, name)
 }

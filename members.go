@@ -104,6 +104,9 @@ func endedLook(ctx context.Context, op string) error {
 // vote when it has caught up. Until it is there it counts for nothing.
 // With package embed, an address off the loopback interface needs TLS or Insecure.
 //
+// Do not remove the name before AddMember has returned: if an answer is lost, AddMember
+// asks again, and makes the empty place again.
+//
 // The name must be one that no member has; to add it once more with the same
 // address is no error. Errors: ErrMemberExists, ErrChangeRefused if the cluster has
 // 24 members already, and those that are common to all changes:

@@ -120,3 +120,31 @@ func TestWaitsOutlastAGrantThatTheyNeverHeardOf(t *testing.T) {
 		})
 	}
 }
+
+// grantAtFollower returns a client in process at a follower, and releases the lock "l" in a
+// second. A wait of that client gets the grant, and then reads its end. That is when then runs.
+func (s *served) grantAtFollower(then func()) client.Client {
+	time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+	held, leader := s.holdLock(), s.Leader()
+	follower := (leader + 1) % 3
+	s.Delay(leader, follower, 20*time.Millisecond, 0)
+	c, holder := s.Node(follower).Client(), s.Node(leader).Client()
+	time.AfterFunc(time.Second, func() {
+		_, _ = holder.Release(s.t.Context(), &client.ReleaseRequest{LockID: "l", ClientID: "holder", Version: held.Version})
+		time.AfterFunc(30*time.Millisecond, then)
+	})
+	return c
+}
+
+// The caller must not get a grant that seems to be over, and lasts for an hour.
+func TestCallThatIsCancelledWhileItReadsItsEndIsWithdrawn(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		c := s.grantAtFollower(cancel)
+		_, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", Wait: true, TTL: time.Hour})
+		is(t, "the error", err, context.Canceled, client.ErrOutcomeUnknown)
+		time.Sleep(time.Second)
+		isFree(t, c, "l")
+	})
+}

@@ -134,7 +134,10 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 	if !c.confirm(ctx, rep) {
 		c.confirmAgain(ctx, &cmd, rep)
 	}
-	if lostConnection(ctx) { // nobody would hear of the grant
+	if ctx.Err() != nil && (cmd.Request != "" || lostConnection(ctx)) { // nobody will hear of the grant
+		if !lostConnection(ctx) {
+			ended = withdrawal.Cancelled
+		}
 		res := rep.Result
 		c.member.loop.Do(func(r *replica.Replica) { r.Unheard(&res) })
 		err := ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeUnknown), ctx.Err())

@@ -148,3 +148,15 @@ func TestCallThatIsCancelledWhileItReadsItsEndIsWithdrawn(t *testing.T) {
 		isFree(t, c, "l")
 	})
 }
+
+// A client in process lets its calls run on after Close. At a follower, that includes the read
+// of the grant's end.
+func TestWaitOfAClosedClientLearnsItsEnd(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.grantAtFollower(func() {})
+		time.AfterFunc(time.Second/2, func() { _ = c.Close() })
+		req := &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", Wait: true, TTL: time.Hour}
+		lock := must[*client.AcquireResult](t)(c.Acquire(t.Context(), req)).Lock
+		equal(t, "what is left", time.Until(lock.ExpiresAt).Round(time.Minute), time.Hour)
+	})
+}

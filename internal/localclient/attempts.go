@@ -191,6 +191,14 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 	}
 }
 
+// runningOn is the client for a further step of a call that is under way. Close does not
+// end such a call.
+func (c *localClient) runningOn() *localClient {
+	open := &localClient{member: c.member}
+	open.policy.Store(c.policy.Load())
+	return open
+}
+
 // confirm asks once more how long a grant has left, when the answer could not
 // say so: it had waited elsewhere, or its leader was not serving. A grant that
 // cannot be confirmed, or is gone, counts as having nothing left. It reports
@@ -201,7 +209,7 @@ func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered
 	}
 	rep.Remaining = 0
 	grant := &rep.Result.Lock
-	now, err := c.read(ctx, "Acquire", replica.ReadLock, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
+	now, err := c.runningOn().read(ctx, "Acquire", replica.ReadLock, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
 	if err != nil {
 		return false
 	}
@@ -217,7 +225,7 @@ func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered
 func (c *localClient) confirmAgain(ctx context.Context, acquire *command.Command, rep *replica.Reply) {
 	cmd := *acquire
 	cmd.Wait, cmd.Timeout, cmd.Attempt = false, 0, max(cmd.Attempt, 1)+1
-	a, _, err := c.run(ctx, "Acquire", &cmd)
+	a, _, err := c.runningOn().run(ctx, "Acquire", &cmd)
 	if err != nil {
 		return
 	}

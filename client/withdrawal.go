@@ -96,7 +96,7 @@ func (t *trackedCall) end() {
 }
 
 // withdraw sends one CancelWait, and repeats it only if it was not answered, or if the
-// member was overloaded. The policy leaves that case to a caller, and here is none.
+// member was overloaded. The policy may leave these cases to a caller, and here is none.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
@@ -110,7 +110,7 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
 			ask: always(message), answer: new(pb.CancelWaitResponse),
 		})
-		if f == nil || f.code != pb.ErrorCode_RATE_LIMITED {
+		if f == nil || !f.unknown() && f.code != pb.ErrorCode_RATE_LIMITED {
 			return // nobody is left to be told
 		}
 		pause(ctx, c.clock, pauseAfter(failures))

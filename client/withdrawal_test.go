@@ -247,3 +247,26 @@ func TestAWithdrawalOutlastsAnOverload(t *testing.T) {
 		})
 	}
 }
+
+// The policy leaves repeats to a caller, but a withdrawal has none.
+func TestLostWithdrawalOfAClientWithoutRetriesIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var withdrawals atomic.Int32
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method == "Acquire" || method == "CancelWait" && withdrawals.Add(1) == 1 {
+				return nil, status.Error(codes.Unavailable, "the connection broke")
+			}
+			return yes(ctx, method, req)
+		})
+		c := f.client(nil, n1)
+		c.SetRetryPolicy(RetryPolicy{})
+		if _, err := Hold(t.Context(), c, "l"); !is(err, ErrOutcomeUnknown) {
+			t.Errorf("Hold ended with %v", err)
+		}
+		time.Sleep(time.Minute)
+		if n := withdrawals.Load(); n != 2 {
+			t.Errorf("%d withdrawals were sent, want 2", n)
+		}
+	})
+}

@@ -1,0 +1,176 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// How a lease is acquired: the call, and the checks of its grant before the lease begins.
+
+// acquire makes the call, under an identity of its own if it has no RequestID, and
+// returns the lease. A
+// grant that comes although ctx has ended, or together with an error, is given
+// back behind the caller's back: clients withdraw such calls themselves, but
+// not every implementation of the interface is ours. Then want has no RequestID any
+// more: a repeat with the same one could be answered with the grant that is about to end.
+func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
+	want.RequestID = cmp.Or(want.RequestID, rand.Text())
+	asLongAsCtx := want.Wait && want.WaitTimeout == 0
+	if asLongAsCtx {
+		want.WaitTimeout = longestWait
+	}
+	l := &lease{
+		client: c, clock: clock.Of(c).Shared(), lockID: want.LockID, clientID: want.ClientID,
+		caller: context.WithoutCancel(ctx), releasing: make(chan struct{}, 1),
+	}
+	l.mu.over = errReleased // until it begins
+	from := l.clock.Mark()
+	res, err := acquireInTime(ctx, c, want)
+	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
+		want.WaitTimeout = longest
+		res, err = c.Acquire(ctx, want)
+	}
+	granted := res != nil && res.Acquired && res.Lock != nil
+	if !granted {
+		return nil, refusalOr(err, res)
+	}
+	l.version = res.Lock.Version
+	if err == nil && ctx.Err() != nil {
+		err = endedError("Acquire", ctx)
+	}
+	lock, delivered := res.Lock, err == nil
+	if err == nil && l.clock.SleptSince(from) > 0 {
+		lock, from, err = l.confirm(ctx, lock, want.TTL)
+	} else if err == nil {
+		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
+	}
+	if delivered && wasEndedBy(ctx, err) {
+		withdraw(ctx, c, want) // Close waits for a withdrawal, but not for the release below
+	}
+	if err == nil && !l.begin(lock, from, want.TTL) {
+		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
+	}
+	if err != nil {
+		l.releaseBehind()
+		want.RequestID = ""
+		return nil, err
+	}
+	return l, nil
+}
+
+// acquireOnce is acquire for who does not repeat the call: what it may have won is
+// withdrawn if nobody knows how it ended.
+func acquireOnce(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
+	l, err := acquire(ctx, c, want)
+	if errors.Is(err, ErrOutcomeUnknown) && !wasEndedBy(ctx, err) {
+		withdraw(ctx, c, want)
+	}
+	return l, err
+}
+
+// wasEndedBy reports whether ctx ended the call that failed with err. The client withdraws
+// such a call itself. ctx alone cannot tell: it may have ended just after the call.
+func wasEndedBy(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && errors.Is(err, ctx.Err())
+}
+
+// withdraw withdraws what calls of unknown outcome may have won: a repeat whose context
+// has ended does that, behind its caller's back, and nothing else.
+func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
+	if want.RequestID == "" {
+		return // the grant is being given back
+	}
+	ended, end := context.WithCancel(ctx)
+	end()
+	want.Attempt = 2 // or more: what matters is that there was another
+	_, _ = acquire(ended, c, want)
+}
+
+// confirm renews a grant before its lease begins: the machine has slept during
+// the call, perhaps in the queue and perhaps under the grant, and nobody here can
+// tell what is left of it.
+func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lock, clock.Mark, error) {
+	from := l.clock.Mark()
+	if ttl <= 0 { // only the cluster knows its default, and a renewal must name a TTL
+		read, err := l.readEnd(ctx, *lock)
+		return read, from, err
+	}
+	renewed, err := l.askToRenew(ctx, ttl)
+	if isRefusal(err) {
+		err = fmt.Errorf("%w: %w", ErrLockLost, err)
+	}
+	if renewed == nil { // its end, as it was heard of, does not count the sleep
+		own := *lock
+		own.ExpiresAt = time.Time{}
+		renewed = &own
+	}
+	return renewed, from, err
+}
+
+// refresh renews a grant that seems to be over, or nearly. Its end may count from long before
+// the grant: a try has waited for a leader, or the end could not be read after a wait. An
+// overloaded member refuses that read, but takes renewals. It fails only with the loss of the
+// grant, or the end of ctx or the client.
+//
+// A first renewal in the background gets a third of what is left. A write may take an eighth
+// of the TTL. So a grant with less than three eighths is nearly over.
+//
+// The end of a grant for the default TTL is read again if the call took so long that begin
+// would widen the margin. Most likely that time was a wait, which takes nothing from the grant.
+func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
+	remaining := lock.ExpiresAt.Sub(l.clock.Now())
+	stale := ttl <= 0 && l.clock.Since(from)/driftShare > margin(remaining)
+	if lock.ExpiresAt.IsZero() || !stale && remaining > margin(ttl)+ttl/8*3 {
+		return lock, from, nil
+	}
+	renewed, at, err := l.confirm(ctx, lock, ttl)
+	if err != nil && !errors.Is(err, ErrLockLost) && !errors.Is(err, ErrClientClosed) && !wasEndedBy(ctx, err) {
+		return lock, from, nil
+	}
+	return renewed, at, err
+}
+
+// readEnd returns the grant with the end that the cluster tells now.
+func (l *lease) readEnd(ctx context.Context, lock Lock) (*Lock, error) {
+	info, err := l.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: l.lockID, Version: l.version})
+	if err != nil && !isRefusal(err) {
+		return nil, err
+	}
+	if info == nil || info.OwnerID == "" || info.Version != l.version {
+		return nil, errExpired
+	}
+	lock.ExpiresAt = info.ExpiresAt
+	return &lock, nil
+}
+
+// refusalOr is the error of an Acquire that was not granted. A client that has
+// none to tell breaks its contract, and gets one.
+func refusalOr(err error, res *AcquireResult) error {
+	switch {
+	case err != nil:
+		return err
+	case res != nil && res.Error != nil:
+		return NewClientError("Acquire", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
+	case res != nil && res.Acquired: // without the token it is of no use
+		return NewClientError("Acquire", fmt.Errorf("%w: the answer has no lock: %w", ErrUnavailable, ErrOutcomeUnknown), pb.ErrorCode_UNAVAILABLE, nil)
+	}
+	return NewClientError("Acquire", ErrLockHeld, pb.ErrorCode_LOCK_HELD, nil)
+}
+
+// longestAllowed is the longest wait that a cluster allows which refused one for
+// being longer.
+func longestAllowed(err error) (time.Duration, bool) {
+	e, ok := errors.AsType[*ClientError](err)
+	if !ok || e.Code != pb.ErrorCode_INVALID_ARGUMENT || e.Details["field"] != "wait_timeout" {
+		return 0, false
+	}
+	longest, parseErr := time.ParseDuration(e.Details["max"])
+	return longest, parseErr == nil && longest > 0
+}

@@ -1,0 +1,152 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// How a lease is renewed: once, or in the background.
+
+// renew lets the grant last for ttl from now. It returns at the lease's end, too.
+// A refusal is the end, and so is a client that was closed: nothing can be
+// renewed through it any more. Of anything else that fails the outcome is not
+// known, and the lease goes on to its local end.
+func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
+	if over := l.look(); over != nil {
+		return over
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()
+	from := l.clock.Mark()
+	lock, err := l.askToRenew(ctx, ttl)
+	if l.eager && l.hasEnded(lock) { // a member that has lost its leader cannot tell the new end
+		err = NewClientError("Renew", errNoEnd, pb.ErrorCode_UNAVAILABLE, map[string]string{detailOutcome: outcomeUnknown})
+	}
+	l.mu.Lock()
+	if !errors.Is(err, context.Canceled) { // that would not explain a loss
+		l.mu.failure = err
+	}
+	l.mu.unheard = l.mu.unheard || l.eager && errors.Is(err, ErrOutcomeUnknown)
+	l.mu.Unlock()
+	if err == nil {
+		err = l.raise(lock, from, ttl)
+	} else if isRefusal(err) || errors.Is(err, ErrClientClosed) {
+		l.end(fmt.Errorf("%w: %w", ErrLockLost, err))
+	}
+	over := l.look()
+	if l.eager && errors.Is(over, errExpired) {
+		l.releaseAt(l.grant().ExpiresAt) // the renewal may have come through
+	}
+	switch {
+	case over == nil:
+		return err
+	case err == nil || errors.Is(over, err):
+		return over
+	}
+	return fmt.Errorf("%w: %w", over, err)
+}
+
+// askToRenew makes the call. An answer that neither renews nor says why breaks
+// the client's contract, and is an error.
+func (l *lease) askToRenew(ctx context.Context, ttl time.Duration) (*Lock, error) {
+	res, err := l.client.Renew(ctx, &RenewRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version, NewTTL: ttl})
+	switch {
+	case err != nil:
+		return nil, err
+	case res == nil || !res.Renewed && res.Error == nil:
+		return nil, NewClientError("Renew", ErrUnavailable, pb.ErrorCode_ERROR_CODE_UNSPECIFIED, nil)
+	case !res.Renewed:
+		return nil, NewClientError("Renew", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
+	}
+	return res.Lock, nil
+}
+
+// hasEnded reports whether an answer tells an end that has passed.
+func (l *lease) hasEnded(lock *Lock) bool {
+	return lock != nil && !lock.ExpiresAt.IsZero() && !lock.ExpiresAt.After(l.clock.Now())
+}
+
+// raise takes in what a renewal was granted. An end that is later already stays.
+// Of a lease that is over it returns why.
+func (l *lease) raise(lock *Lock, from clock.Mark, ttl time.Duration) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if over := l.lookLocked(); over != nil {
+		return over
+	}
+	if lock == nil {
+		same := *l.mu.lock
+		same.ExpiresAt = time.Time{}
+		lock = &same
+	}
+	lock = completed(lock, from, ttl)
+	left := lock.ExpiresAt.Sub(from.Time())
+	left -= margin(left)
+	if left-l.clock.Since(from) > l.leftLocked() {
+		l.mu.lock, l.mu.from, l.mu.left = lock, from, left
+		l.mu.alarm.Set(l.leftLocked())
+	}
+	return nil
+}
+
+// keep has the lease renewed every third of ttl, until it ends. What fails is tried
+// again soon; no attempt takes so long that there is no time for another one. Between
+// renewals, the lease has no goroutine and no timer of its own.
+func (l *lease) keep(ttl time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.over != nil {
+		return
+	}
+	interval := renewalDue(l.leftLocked(), ttl/3, ttl)
+	l.mu.renewal = l.clock.Agenda().Job(func() {
+		l.expire() // if the machine has slept, the alarm is late by that much
+		begun := l.clock.Now()
+		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval, ttl))
+		renew := func(ctx context.Context) error { return l.renew(ctx, ttl) }
+		err := renew(l.patient.during(ctx, l.life, renew))
+		cancel()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		switch {
+		case l.mu.over != nil:
+		case err != nil: // an attempt that timed out has paused enough
+			l.mu.renewal.Set(retryPause(interval) - l.clock.Now().Sub(begun))
+		default:
+			l.patient.end()
+			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
+			l.mu.renewal.Set(interval)
+		}
+	})
+	l.mu.renewal.Set(interval)
+}
+
+// renewalDue is when to renew a grant: after the interval, or after a third of what
+// is left, if that is less than was asked for by more than a margin and a swift
+// answer explain. Its answer may have been a long time on its way, or it was
+// granted for less. The same goes for an interval that leaves no time for the answer.
+func renewalDue(left, interval, ttl time.Duration) time.Duration {
+	if left+margin(ttl) < ttl-ttl/10 || left-interval < answerTime {
+		return max(0, min(interval, left/3))
+	}
+	return interval
+}
+
+// attemptLimit bounds one renewal: half of what is left, so that another can
+// follow over another connection, and not so little that none can succeed. A grant
+// with little left has a short interval, but its write takes as long as any other.
+// It is never more than what is left: the client divides it among the members.
+func attemptLimit(left, interval, ttl time.Duration) time.Duration {
+	return min(left, max(left/2, interval/4, ttl/12))
+}
+
+// retryPause is how long to wait after a renewal that failed.
+func retryPause(interval time.Duration) time.Duration {
+	return max(time.Millisecond, min(interval/4, time.Second))
+}

@@ -3,10 +3,13 @@ package main
 import (
 	"context"
 	"io"
+	"os"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/client"
 )
@@ -46,5 +49,63 @@ func (*halfSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 func (h *halfSet) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	<-time.After(10 * time.Millisecond)
 	h.released.Store(req.LockID == "a" && req.ClientID != "" && req.Version == 7)
+	return &client.ReleaseResult{Released: true}, nil
+}
+
+// A signal comes when --wait has just ended. The hold releases in the background then, too.
+func TestSignalAtTheTimeoutOfASetFreesItsLocks(t *testing.T) {
+	for _, during := range []string{"Acquire", "GetLockInfo"} {
+		t.Run(during, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, wait: time.Hour}, lockCommand()
+			cmd.SetContext(ctx)
+			signals := make(chan os.Signal, 1)
+			locks := &signalledSet{during: during, signal: func() { signals <- unix.SIGTERM; cancel() }}
+			locks.both, locks.meet = context.WithCancel(t.Context())
+			err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...), signals: signals})
+			if code := report(ctx, err, "raftlock lock", true, io.Discard); code != exitSignal+int(unix.SIGTERM) {
+				t.Errorf("exit code %d: %v", code, err)
+			}
+			if !locks.released.Load() {
+				t.Error("raftlock exits, and the first lock is held")
+			}
+		})
+	}
+}
+
+// signalledSet is a halfSet that meets a signal during one call. The hold's own release does
+// not come through before the exit: only two releases together do.
+type signalledSet struct {
+	halfSet
+	during   string
+	signal   func()
+	releases atomic.Int32
+	both     context.Context
+	meet     func()
+}
+
+func (s *signalledSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req.LockID == "a" {
+		return s.halfSet.Acquire(ctx, req)
+	}
+	if s.during == "Acquire" {
+		s.signal()
+		<-ctx.Done()
+	}
+	return nil, client.ErrTimeout
+}
+
+func (s *signalledSet) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	s.signal()
+	return nil, client.ErrUnavailable
+}
+
+func (s *signalledSet) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if s.releases.Add(1) == 2 {
+		s.released.Store(true)
+		s.meet()
+	}
+	<-s.both.Done()
 	return &client.ReleaseResult{Released: true}, nil
 }

@@ -259,9 +259,19 @@ func hearForCommand(signals chan os.Signal) (children chan os.Signal) {
 	return children
 }
 
-// acquire calls take, which waits for the lock, and cancels it at a signal. It returns
-// when take has. After an error, take may have got the lock all the same.
+// acquire waits for the lock with take. After an error, the hold may still be releasing a part
+// of its set in the background. The exit would cut that off, so acquire releases it, too.
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
+	err := l.waitFor(s, take)
+	if e, ok := errors.AsType[*exit](err); err != nil && (!ok || e.code != exitNoCluster) {
+		s.witness.releaseAll()
+	}
+	return err
+}
+
+// waitFor calls take, and cancels it at a signal. It returns when take has. After an error,
+// take may have got the lock all the same.
+func (l *locking) waitFor(s *invocation, take func(context.Context) error) error {
 	interrupted := s.cmd.Context().Done() // by a signal that came before this command listened for any
 	select {
 	case <-interrupted:
@@ -281,7 +291,7 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 			if err == nil {
 				return nil
 			}
-			if err = l.giveUp(s, err); s.cmd.Context().Err() != nil {
+			if err = l.notAcquired(s.cmd.Context(), s.witness, err); s.cmd.Context().Err() != nil {
 				return l.interrupted(nil, s.signals) // the signal may have ended a question to the cluster
 			}
 			return err
@@ -297,16 +307,6 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		<-done
 		return l.interrupted(sig, s.signals)
 	}
-}
-
-// giveUp ends a wait that has failed with err. The hold may still be releasing a part of
-// its set in the background. The exit would cut that off.
-func (l *locking) giveUp(s *invocation, err error) error {
-	err = l.notAcquired(s.cmd.Context(), s.witness, err)
-	if e, ok := errors.AsType[*exit](err); !ok || e.code != exitNoCluster {
-		s.witness.releaseAll()
-	}
-	return err
 }
 
 // interrupted is the end of a wait by a signal. One that was heard of as the end

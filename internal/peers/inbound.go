@@ -26,11 +26,6 @@ type inboundStream struct {
 	carries replica.Cargo
 }
 
-// isLike reports whether both streams carry raft's messages, or both carry calls.
-func (s inboundStream) isLike(other inboundStream) bool {
-	return s.carries.Raft && other.carries.Raft || s.carries.Calls && other.carries.Calls
-}
-
 // add notes a stream, and calls announce. It does neither and returns false if a later stream
 // of the same kind has come, even if that has ended: this one's hello and calls may be outdated.
 // So streams are announced in order. announce must not block.
@@ -63,10 +58,10 @@ func (in *inbound) callsMoved(session uint64) bool { return session < in.lastCal
 func (in *inbound) remove(session uint64) {
 	var earlier []Stream
 	in.mu.Lock()
-	ended := in.streams[session]
+	ended := in.streams[session].carries
 	delete(in.streams, session)
 	for number, s := range in.streams {
-		if number < session && s.isLike(ended) {
+		if number < session && (ended.Raft && s.carries.Raft || ended.Calls && s.carries.Calls) {
 			earlier = append(earlier, s)
 		}
 	}

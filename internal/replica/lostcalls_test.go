@@ -116,6 +116,17 @@ func TestWaitOfAnOlderStreamIsDetached(t *testing.T) {
 	}
 }
 
+// The news of an older stream can come late. The newer one stays, and so do its waits.
+func TestOlderStreamDetachesNoWait(t *testing.T) {
+	l, n, from, detached := waitOfAGuest(t)
+	n.r.Begin(l.now)
+	n.r.InboundUp(from, 0, Cargo{Calls: true}, command.NewestFormat)
+	l.settle()
+	if len(n.r.waiters.forwarded) != 1 || detached() || !n.r.links.takesCalls(from) {
+		t.Errorf("%d calls of others wait, detached: %t", len(n.r.waiters.forwarded), detached())
+	}
+}
+
 // A member that was silent for a while, as it was stopped, hears that its waits were let
 // go of: or their callers would wait on while the lock goes to others.
 func TestStoppedMemberIsToldThatItsWaitsAreLost(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/pb"
@@ -21,7 +22,7 @@ type exchange struct {
 	quiet      bool     // the client's own: not counted
 	insists    bool     // a policy with repeats allows it any number of them
 	unnamed    bool     // it names no request or grant, so a late attempt can succeed after a refusal
-	confirms   bool     // it reads the end of a new grant, and must not stand behind waits
+	passes     bool     // it must not stand behind waits: see passWaits
 	fault      *failure // what keeps it from being sent, nil if nothing does
 
 	wait    bool          // it may wait in a queue
@@ -32,6 +33,9 @@ type exchange struct {
 	// attempt, if that is on a stream and has not been taken in yet.
 	lock, owner string
 	streamed    *streamed
+
+	// places has a token for each call of its kind on the urgent lane. Nil is no limit.
+	places chan struct{}
 
 	// only is the endpoint of a patient renewal: each pass begins with it alone. Otherwise it is nil.
 	only *endpoint
@@ -178,9 +182,17 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 	var header, trailer metadata.MD
 	x.sent = c.clock.Now()
 	call := func(ctx context.Context, l lane) error {
+		if l == laneUrgent && x.places != nil {
+			select {
+			case x.places <- struct{}{}:
+				defer func() { <-x.places }()
+			case <-ctx.Done():
+				return status.FromContextError(ctx.Err()).Err()
+			}
+		}
 		return e.conn(l).Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
 	}
-	if x.confirms {
+	if x.passes {
 		err = c.passWaits(ctx, sent, call)
 	} else {
 		err = call(ctx, x.lane)
@@ -192,13 +204,13 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 	return alien, err
 }
 
-// crowdedAfter is how long a read of a new grant waits for a place on its connection.
+// crowdedAfter is how long a call that passes waits looks for a place on its connection.
 const crowdedAfter = 100 * time.Millisecond
 
-// passWaits makes a read on the urgent lane if it finds no place on its own. A member takes
+// passWaits makes a call on the urgent lane if it finds no place on its own. A member takes
 // only so many calls on a connection, and waits can keep all places for hours. The urgent
 // lane is not the first choice: thousands of answers with metadata would delay renewals.
-func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, read func(context.Context, lane) error) error {
+func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, call func(context.Context, lane) error) error {
 	first, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	crowded := c.clock.AfterFunc(crowdedAfter, func() {
@@ -207,10 +219,10 @@ func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, read func(con
 		}
 	})
 	defer crowded.Stop()
-	if err := read(first, laneCalls); err == nil || first.Err() == nil || ctx.Err() != nil {
+	if err := call(first, laneCalls); err == nil || first.Err() == nil || ctx.Err() != nil {
 		return err
 	}
-	return read(ctx, laneUrgent)
+	return call(ctx, laneUrgent)
 }
 
 // takeAnswer notes whether the answer is a refusal. It returns one that is not final.

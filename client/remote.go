@@ -23,6 +23,7 @@ type remote struct {
 	endpoints *endpoints
 
 	withdrawals withdrawal.Tracker
+	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
 
 	// life ends with the client, and with it every call; afterlife, a bounded
 	// time later, ends the withdrawals of those calls.
@@ -49,6 +50,7 @@ const (
 
 func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
 	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared()}
+	c.withdrawing = make(chan struct{}, urgentWithdrawals)
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.afterlife, c.endAfterlife = context.WithCancel(context.Background())
 	c.mu.idle = make(chan struct{})

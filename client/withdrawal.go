@@ -108,6 +108,7 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 		}
 		f := c.conduct(ctx, c.afterlife, &exchange{
 			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
+			passes: l == laneCalls, places: c.withdrawing,
 			ask: always(message), answer: new(pb.CancelWaitResponse),
 		})
 		if f == nil || !f.unknown() && f.code != pb.ErrorCode_RATE_LIMITED {

@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -267,6 +269,44 @@ func TestLostWithdrawalOfAClientWithoutRetriesIsRepeated(t *testing.T) {
 		time.Sleep(time.Minute)
 		if n := withdrawals.Load(); n != 2 {
 			t.Errorf("%d withdrawals were sent, want 2", n)
+		}
+	})
+}
+
+// Waits can take all places of their connection for hours. However many withdrawals there
+// are, they must not stand behind these waits.
+func TestCrowdOfWithdrawalsPassesWaitsThatFillTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places, crowd = 2 * urgentWithdrawals, 4 * urgentWithdrawals
+		f := newFleet(t)
+		var open, withdrawn atomic.Int32
+		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method == "Acquire" {
+				return nil, unanswered(ctx)
+			}
+			if n := open.Add(1); n > urgentWithdrawals {
+				t.Errorf("%d withdrawals share the connection of the renewals", n)
+			}
+			time.Sleep(10 * time.Millisecond)
+			open.Add(-1)
+			withdrawn.Add(1)
+			return yes(ctx, method, req)
+		})
+		m.server.Stop()
+		m.start(grpc.MaxConcurrentStreams(places))
+		c := f.client(nil, n1)
+		for range places {
+			go func() { _, _ = c.Acquire(t.Context(), &AcquireRequest{LockID: "held", ClientID: "me", Wait: true}) }()
+		}
+		time.Sleep(time.Second)
+		ended, end := context.WithCancel(t.Context())
+		end()
+		for i := range crowd { // a repeat whose context has ended is only withdrawn
+			_, _ = c.Acquire(ended, &AcquireRequest{LockID: "l", ClientID: "me", RequestID: strconv.Itoa(i), Attempt: 2})
+		}
+		time.Sleep(2 * withdrawLimit)
+		if n := withdrawn.Load(); n != crowd {
+			t.Errorf("%d of %d calls were withdrawn", n, crowd)
 		}
 	})
 }

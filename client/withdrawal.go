@@ -95,8 +95,8 @@ func (t *trackedCall) end() {
 	}()
 }
 
-// withdraw sends one CancelWait, and repeats it only if it was not answered, or if the
-// member was overloaded. The policy may leave these cases to a caller, and here is none.
+// withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
+// The policy may leave repeats to a caller, and here is none.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
@@ -111,7 +111,7 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 			passes: l == laneCalls, places: c.withdrawing,
 			ask: always(message), answer: new(pb.CancelWaitResponse),
 		})
-		if f == nil || !f.unknown() && f.code != pb.ErrorCode_RATE_LIMITED {
+		if f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
 		pause(ctx, c.clock, pauseAfter(failures))

@@ -310,3 +310,25 @@ func TestCrowdOfWithdrawalsPassesWaitsThatFillTheConnection(t *testing.T) {
 		}
 	})
 }
+
+// The connection breaks, and the member takes no new one for a moment.
+func TestWithdrawalOutlastsARefusedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		m := f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+			return nil, unanswered(ctx)
+		})
+		c := f.client(nil, n1)
+		c.SetRetryPolicy(RetryPolicy{})
+		time.AfterFunc(time.Second, m.stop)
+		if _, err := Hold(t.Context(), c, "l", NoWait()); !is(err, ErrOutcomeUnknown) {
+			t.Errorf("Hold ended with %v", err)
+		}
+		time.Sleep(time.Second / 2)
+		m = f.member(n1, nil)
+		time.Sleep(withdrawLimit)
+		if n := len(m.heardOf("CancelWait")); n != 1 {
+			t.Errorf("%d withdrawals have arrived, want 1", n)
+		}
+	})
+}

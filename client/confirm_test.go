@@ -2,12 +2,14 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -265,6 +267,65 @@ func TestReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 		}
 		if late, left := time.Since(begun)-wait, time.Until(res.Lock.ExpiresAt); late > time.Second || left < grantedTTL-time.Second {
 			t.Errorf("the grant comes %v late, and %v are left of it", late, left)
+		}
+	})
+}
+
+// After a long wait for the default TTL, a handle reads the end once more. That read must not
+// stand behind waits until the grant is over.
+func TestSecondReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places, wait = 2, 3 * time.Minute
+		f := newFleet(t)
+		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if ask, ok := req.(*pb.AcquireRequest); ok {
+				if ask.GetLockId() == "held" {
+					return nil, unanswered(ctx)
+				}
+				time.Sleep(wait)
+			}
+			return yes(ctx, method, req)
+		})
+		m.server.Stop()
+		m.start(grpc.MaxConcurrentStreams(places), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))
+		c := f.client(nil, n1)
+		time.AfterFunc(time.Second, func() {
+			for range places { // each place that a call leaves goes to a wait
+				go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+			}
+		})
+		handle, _ := NewLockHandle(c, "l", "me")
+		begun := time.Now()
+		if err := handle.Acquire(t.Context(), 0, true); err != nil || time.Since(begun)-wait > time.Second {
+			t.Errorf("Acquire ends %v after the grant: %v", time.Since(begun)-wait, err)
+		}
+		time.Sleep(grantedTTL - grantedTTL/100 - 2*crowdedAfter)
+		if !handle.IsHeld() {
+			t.Error("the wait has taken time from the grant")
+		}
+	})
+}
+
+// The second read only narrows the margin. If it hangs, the handle goes on with the wide one.
+func TestSecondReadOfAGrantThatHangsCostsNoLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const wait = 3 * time.Minute
+		f := newFleet(t)
+		var reads atomic.Int32
+		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method == "Acquire" {
+				time.Sleep(wait)
+			} else if reads.Add(1) == 2 {
+				return nil, unanswered(ctx)
+			}
+			return yes(ctx, method, req)
+		})
+		m.server.Stop()
+		m.start(grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))
+		handle, _ := NewLockHandle(f.client(nil, n1), "l", "me")
+		begun := time.Now()
+		if err := handle.Acquire(t.Context(), 0, true); err != nil || time.Since(begun)-wait > time.Second {
+			t.Errorf("Acquire ends %v after the grant: %v", time.Since(begun)-wait, err)
 		}
 	})
 }

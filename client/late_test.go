@@ -160,3 +160,15 @@ func TestWaitOfAClosedClientLearnsItsEnd(t *testing.T) {
 		equal(t, "what is left", time.Until(lock.ExpiresAt).Round(time.Minute), time.Hour)
 	})
 }
+
+// A handle reads the end of a default TTL again after a long wait. A closed client refuses that.
+func TestLongWaitOfAHandleRunsOnAfterItsClientIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 1)
+		acquired(t, cluster.Client(), "l", 10*time.Minute)
+		c := cluster.Node(0).Client()
+		time.AfterFunc(time.Second, func() { _ = c.Close() })
+		handle, _ := client.NewLockHandle(c, "l", "me")
+		equal(t, "Acquire", handle.Acquire(t.Context(), 0, true), nil)
+	})
+}

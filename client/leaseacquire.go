@@ -124,21 +124,34 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 //
 // The end of a grant for the default TTL is read again if the call took so long that begin
 // would widen the margin. Most likely that time was a wait, which takes nothing from the grant.
+// If the grant is of use without that read, the read may fail, and take only what it can win.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	remaining := lock.ExpiresAt.Sub(l.clock.Now())
-	stale := ttl <= 0 && l.clock.Since(from)/driftShare > margin(remaining)
+	drift := l.clock.Since(from) / driftShare
+	stale := ttl <= 0 && drift > margin(remaining)
 	if lock.ExpiresAt.IsZero() || !stale && remaining > margin(ttl)+ttl/8*3 {
 		return lock, from, nil
 	}
-	renewed, at, err := l.confirm(ctx, lock, ttl)
-	if err != nil && !errors.Is(err, ErrLockLost) && !errors.Is(err, ErrClientClosed) && !wasEndedBy(ctx, err) {
+	limited, optional := ctx, stale && drift < remaining/2
+	if optional {
+		var cancel context.CancelFunc
+		limited, cancel = l.clock.WithTimeout(ctx, drift)
+		defer cancel()
+	}
+	renewed, at, err := l.confirm(limited, lock, ttl)
+	closed := errors.Is(err, ErrClientClosed) && !optional
+	if err != nil && !errors.Is(err, ErrLockLost) && !closed && !wasEndedBy(ctx, err) {
 		return lock, from, nil
 	}
 	return renewed, at, err
 }
 
+// passesKey marks the context of a GetLockInfo that must not stand behind waits.
+type passesKey struct{}
+
 // readEnd returns the grant with the end that the cluster tells now.
 func (l *lease) readEnd(ctx context.Context, lock Lock) (*Lock, error) {
+	ctx = context.WithValue(ctx, passesKey{}, true)
 	info, err := l.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: l.lockID, Version: l.version})
 	if err != nil && !isRefusal(err) {
 		return nil, err

@@ -250,3 +250,34 @@ func TestShortSuspendsOfALeaderDoNotCutAnEndThatWasRead(t *testing.T) {
 		}
 	})
 }
+
+// The leader is suspended again before each entry is committed that would let it answer. The two
+// other members are healthy, and hear it too often to elect another.
+func TestLeaderThatIsSuspendedAgainAndAgainHandsOver(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		for i := range 3 {
+			c.DelayDisk(i, 2*beat, 0)
+		}
+		cl, read := c.ClientOn((leader+1)%3), make(chan error, 1)
+		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(5*beat, func() {
+			_, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
+			read <- err
+		})
+		for range 200 {
+			c.Pause(leader)
+			time.Sleep(tick)
+			c.Wake(leader)
+			time.Sleep(beat)
+		}
+		if len(read) == 0 {
+			t.Error("a read hangs as long as the suspends go on")
+		}
+		if err := <-read; err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -13,6 +13,8 @@ type leadership struct {
 	start startEntry
 	since int // the tick at which it began to serve in this term
 
+	restarts int // how often it has started again since it last served
+
 	stampWanted bool // an entry is wanted, although no call waits
 
 	// A promotion survives a power cut when a majority has on disk that it is committed.
@@ -67,6 +69,7 @@ func (l *leadership) paused() bool {
 		return false // the term's first entry is still to be stamped, and will do
 	}
 	l.begin(false)
+	l.restarts++
 	return true
 }
 
@@ -92,6 +95,7 @@ func (l *leadership) applied(b *batch, tick int) {
 	if b.starts == l.start.number && l.stage == leaderStarting {
 		l.since = cmp.Or(l.since, tick) // a start after a pause does not make the leader new again
 		l.stage, l.start.ofTerm = leaderServing, false
+		l.restarts = 0
 	}
 }
 

@@ -190,12 +190,20 @@ func (r *Replica) Begin(now time.Time) {
 	}
 }
 
+// maxRestarts is how often in a row a leader may start again before it hands over.
+const maxRestarts = 10
+
 // MissedTime takes the news that this member has not counted all the time since its last turn.
 // Call it after Begin if the machine was suspended. A leader then commits an entry before it
-// answers: its followers may have counted that time.
+// answers: its followers may have counted that time. If it misses time faster than it commits,
+// it would never answer. Then it hands over.
 func (r *Replica) MissedTime() {
-	if r.leader.paused() {
-		r.cfg.Logger.Warn("this process was paused, or its clock jumped: locks are safe, nothing to do")
+	if !r.leader.paused() {
+		return
+	}
+	r.cfg.Logger.Warn("this process was paused, or its clock jumped: locks are safe, nothing to do")
+	if r.leader.restarts%maxRestarts == 0 {
+		r.HandOver()
 	}
 }
 

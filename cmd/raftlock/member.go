@@ -213,7 +213,7 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 		if !ok || said.Code() != codes.Unavailable || isVerdict(said) || ctx.Err() != nil {
 			return membersError(err)
 		}
-		unsure = unsure || !dialling.MatchString(said.Message()) && detailOf(said, "outcome") != "not_proposed"
+		unsure = unsure || mayBeMade(said)
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
 	if closed == len(cfg.Endpoints) {
@@ -250,6 +250,11 @@ func detailOf(said *status.Status, key string) string {
 		}
 	}
 	return ""
+}
+
+// mayBeMade reports whether a call that found a member unavailable may have made its change.
+func mayBeMade(said *status.Status) bool {
+	return !dialling.MatchString(said.Message()) && detailOf(said, "outcome") != "not_proposed"
 }
 
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.

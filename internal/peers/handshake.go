@@ -277,15 +277,7 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		}
 	}
 	if errors.Is(refused, bootstrap.ErrVacant) {
-		admitted := p.admit(theirs)
-		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
-		if answer, refused = mine.Answer(theirs); refused != nil && admitted != nil {
-			refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
-			answer.Refusal.Text = refused.Error()
-		}
-		if r := answer.Refusal; r != nil && r.DiskLost {
-			r.Unsure = true // this member may be behind, and the place may be empty again
-		}
+		answer, refused = p.fillPlace(theirs)
 	}
 	if refused == nil && p.isAboutToJoin(theirs) {
 		answer, refused = p.confirmAdmission(theirs)
@@ -295,6 +287,20 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	}
 	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
 		answer.Addresses = p.addresses()
+	}
+	return answer, refused
+}
+
+// fillPlace admits a newcomer, and answers it.
+func (p *Peers) fillPlace(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+	admitted := p.admit(theirs)
+	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
+	if refused != nil && admitted != nil {
+		refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
+		answer.Refusal.Text = refused.Error()
+	}
+	if r := answer.Refusal; r != nil && r.DiskLost {
+		r.Unsure = true // this member may be behind, and the place may be empty again
 	}
 	return answer, refused
 }

@@ -14,12 +14,11 @@ import (
 
 // How a lease is acquired: the call, and the checks of its grant before the lease begins.
 
-// acquire makes the call, under an identity of its own if it has no RequestID, and
-// returns the lease. A
-// grant that comes although ctx has ended, or together with an error, is given
-// back behind the caller's back: clients withdraw such calls themselves, but
-// not every implementation of the interface is ours. Then want has no RequestID any
-// more: a repeat with the same one could be answered with the grant that is about to end.
+// acquire makes the call and returns the lease. A call without a RequestID gets one.
+//
+// A grant that comes after the end of ctx, or with an error, is released in the background.
+// Our clients withdraw such calls themselves, but other implementations may not. Then want
+// loses its RequestID: a repeat with it could get the grant that is about to end.
 func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
 	want.RequestID = cmp.Or(want.RequestID, rand.Text())
 	asLongAsCtx := want.Wait && want.WaitTimeout == 0
@@ -121,29 +120,38 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 //
 // A first renewal in the background gets a third of what is left. A write may take an eighth
 // of the TTL. So a grant with less than three eighths is nearly over.
-//
-// The end of a grant for the default TTL is read again if the call took so long that begin
-// would widen the margin. Most likely that time was a wait, which takes nothing from the grant.
-// If the grant is of use without that read, the read may fail, and take only what it can win.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
+	if lock.ExpiresAt.IsZero() {
+		return lock, from, nil
+	}
 	remaining := lock.ExpiresAt.Sub(l.clock.Now())
 	drift := l.clock.Since(from) / driftShare
-	stale := ttl <= 0 && drift > margin(remaining)
-	if lock.ExpiresAt.IsZero() || !stale && remaining > margin(ttl)+ttl/8*3 {
+	if ttl <= 0 && drift > margin(remaining) { // begin would widen the margin to drift
+		if drift < remaining/2 {
+			return l.narrowMargin(ctx, lock, from, drift)
+		}
+	} else if remaining > margin(ttl)+ttl/8*3 {
 		return lock, from, nil
 	}
-	limited, optional := ctx, stale && drift < remaining/2
-	if optional {
-		var cancel context.CancelFunc
-		limited, cancel = l.clock.WithTimeout(ctx, drift)
-		defer cancel()
+	renewed, at, err := l.confirm(ctx, lock, ttl)
+	if err == nil || errors.Is(err, ErrLockLost) || errors.Is(err, ErrClientClosed) || wasEndedBy(ctx, err) {
+		return renewed, at, err
 	}
-	renewed, at, err := l.confirm(limited, lock, ttl)
-	closed := errors.Is(err, ErrClientClosed) && !optional
-	if err != nil && !errors.Is(err, ErrLockLost) && !closed && !wasEndedBy(ctx, err) {
-		return lock, from, nil
+	return lock, from, nil
+}
+
+// narrowMargin reads the end of a grant for the default TTL again, after a long call. Most
+// likely the call has waited, which takes nothing from the grant. The grant is of use without
+// the read. So the read may fail, and gets only the time that it can win.
+func (l *lease) narrowMargin(ctx context.Context, lock *Lock, from clock.Mark, gain time.Duration) (*Lock, clock.Mark, error) {
+	limited, cancel := l.clock.WithTimeout(ctx, gain)
+	defer cancel()
+	at := l.clock.Mark()
+	read, err := l.readEnd(limited, *lock)
+	if err == nil || errors.Is(err, ErrLockLost) || wasEndedBy(ctx, err) {
+		return read, at, err
 	}
-	return renewed, at, err
+	return lock, from, nil
 }
 
 // passesKey marks the context of a GetLockInfo that must not stand behind waits.

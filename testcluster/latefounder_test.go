@@ -100,26 +100,35 @@ func TestLateFounderAnswersAMemberThatIsBehind(t *testing.T) {
 	})
 }
 
+// replaceBehindALeader replaces member 2, which has forgotten the first start. Member 0 is paused,
+// and believes that it still leads. Member 2 is down, and knows only the member that is returned.
+func replaceBehindALeader(t *testing.T, c *testcluster.Cluster) int {
+	t.Helper()
+	const lead, other, late = 0, 1, 2
+	forgetFirstStart(t, c)
+	added := c.Add()
+	votes(t, c, 4)
+	second := c.Add()
+	votes(t, c, 5)
+	c.TransferLeadership(lead)
+	c.Pause(lead)
+	for _, i := range []int{other, added, second} {
+		c.Cut(lead, i)
+		c.Cut(i, lead)
+	}
+	c.TransferLeadership(other)
+	replace(t, c, other, late)
+	c.Cut(other, late)
+	c.Configure(late, added)
+	return added
+}
+
 // A founder that has forgotten the first start is replaced, and takes the place again with the
 // same id. A deposed leader sends it a snapshot from before the replacement.
 func TestLateFounderOutlivesItsEarlierReplacement(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		const lead, other, late = 0, 1, 2
-		forgetFirstStart(t, c)
-		added := c.Add()
-		votes(t, c, 4)
-		second := c.Add()
-		votes(t, c, 5)
-		c.TransferLeadership(lead)
-		c.Pause(lead)
-		for _, i := range []int{other, added, second} {
-			c.Cut(lead, i)
-			c.Cut(i, lead)
-		}
-		c.TransferLeadership(other)
-		replace(t, c, other, late)
-		c.Cut(other, late)
-		c.Configure(late, added)
+		const lead, late = 0, 2
+		replaceBehindALeader(t, c)
 		c.Restart(late)
 		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
 		time.Sleep(10 * tick)
@@ -140,21 +149,7 @@ func TestLateFounderOutlivesItsEarlierReplacement(t *testing.T) {
 func TestLateFounderRestartsWithItsEarlierReplacementInTheLog(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const lead, other, late = 0, 1, 2
-		forgetFirstStart(t, c)
-		added := c.Add()
-		votes(t, c, 4)
-		second := c.Add()
-		votes(t, c, 5)
-		c.TransferLeadership(lead)
-		c.Pause(lead)
-		for _, i := range []int{other, added, second} {
-			c.Cut(lead, i)
-			c.Cut(i, lead)
-		}
-		c.TransferLeadership(other)
-		replace(t, c, other, late)
-		c.Cut(other, late)
-		c.Configure(late, added)
+		added := replaceBehindALeader(t, c)
 		c.Delay(added, late, 2*tick, 0)
 		c.Restart(late)
 		until(t, "its admission", func() bool { return memberOf(t, c, late).NodeID != 0 })

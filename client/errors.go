@@ -51,8 +51,11 @@ var (
 	ErrNotWaiting = errors.New("client is not waiting in the queue")
 
 	// ErrTimeout is returned by an Acquire whose WaitTimeout has passed (the
-	// lock was not acquired), and by any call that ran out of time. If it is
-	// ErrOutcomeUnknown as well, a command may have been applied.
+	// lock was not acquired), and by any call that ran out of time during an attempt.
+	// If it is ErrOutcomeUnknown as well, a command may have been applied.
+	//
+	// If time runs out between two attempts, the error says why the last one failed.
+	// To test for your own deadline, use context.DeadlineExceeded.
 	ErrTimeout = errors.New("operation timed out")
 
 	// ErrLeaderUnavailable is returned by any call that met no leader for as

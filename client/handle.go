@@ -19,8 +19,9 @@ type LockHandle interface {
 	// With wait it blocks in the queue until it is granted or ctx ends, for 24
 	// hours at most; without, it tries once.
 	//
-	// Errors: ErrLockHeld (another has it, or this handle has it already), and
-	// those of RaftLockClient.Acquire.
+	// Errors: ErrLockHeld (another has it, or this handle has it already),
+	// ErrLockLost (the grant expired before its answer arrived), and those of
+	// RaftLockClient.Acquire.
 	Acquire(ctx context.Context, ttl time.Duration, wait bool) error
 
 	// Release gives the lock back. From the call on the handle holds it no

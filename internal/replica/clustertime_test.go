@@ -378,6 +378,25 @@ func TestRule7MemberThatWasCutOffCatchesUpWithTime(t *testing.T) {
 	requireBetween(t, "lived", 21*time.Second+left, 30*time.Second-slack, 30*time.Second+slack+testElection)
 }
 
+// Each direction has its own connection. The member's may break in a cut that the leader's survives.
+func TestRule7MemberThatReturnsWithANewStreamCatchesUpWithTime(t *testing.T) {
+	for _, carries := range []Cargo{{Raft: true}, {Calls: true}} {
+		l := newHarness(t, 3)
+		old, back := l.nodes[0], l.nodes[1]
+		l.elect(old)
+		l.acquire(old, "a", "me", 10*time.Second)
+		back.cut = true
+		l.pass(5 * time.Second)
+		back.cut = false
+		old.r.InboundUp(back.id, 2, carries, back.newest())
+		l.pass(time.Second)
+		old.cut = true
+		l.elect(back)
+		left := l.freedAfter("a", time.Minute)
+		requireBetween(t, fmt.Sprintf("lived with %+v", carries), 6*time.Second+left, 10*time.Second-slack, 10*time.Second+slack+testElection)
+	}
+}
+
 func TestRule7HandOverToAMemberJustStarted(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.nodes[0]

@@ -38,7 +38,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
 		if r.admitForwarded(c, arrived) && c.waits() {
 			r.waiters.remember(c)
-			r.links.heard[from] = r.ticks // or dropSilent would send it back at every tick
+			r.hearFrom(from) // or dropSilent would send it back at every tick
 		}
 	case frame.Read:
 		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit}, arrived)

@@ -84,13 +84,13 @@ func (r *Replica) InboundUp(peer, session uint64, carries Cargo, reads command.F
 	}
 	if old := r.links.raft[peer]; carries.Raft {
 		r.links.raft[peer] = link{old.out, max(old.in, session)}
-		r.links.heard[peer] = r.ticks
+		r.hearFrom(peer)
 		r.campaignFirst()
 	}
 	if old := r.links.calls[peer]; carries.Calls && session > old.in {
 		r.dropStream(peer, old.in)
 		r.links.calls[peer] = link{old.out, session}
-		r.links.heard[peer] = r.ticks
+		r.hearFrom(peer)
 		if peer == r.lead {
 			r.failForwards(peer) // what it answered while it had no stream is lost
 		}
@@ -113,7 +113,7 @@ func (r *Replica) InboundDown(peer, session uint64) {
 	}
 }
 
-// hearFrom notes that a message of raft has come from a member.
+// hearFrom notes a sign of a member: a message of raft, a new stream, or a call that waits.
 func (r *Replica) hearFrom(member uint64) {
 	if member == r.cfg.Self {
 		return

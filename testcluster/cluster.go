@@ -578,7 +578,7 @@ func (c *Cluster) hashes() (map[string]uint64, bool) {
 			c.tb.Errorf("testcluster: member %d has failed: %v, %v", i, err, n.Err())
 			return nil, true
 		}
-		if common != 0 && index != common {
+		if len(hashes) > 0 && index != common { // a new member is at index 0
 			return nil, false
 		}
 		common, hashes[m.name] = index, hash

@@ -252,3 +252,19 @@ func TestSnapshotTransferThatBreaks(t *testing.T) {
 		})
 	}
 }
+
+// A new member has applied nothing until its first snapshot is installed. The comparison of the
+// tables at the end of a test must wait for it, also if it is the first member.
+func TestEndOfATestWaitsForAFirstSnapshot(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(1)
+		hold(t, c.Client(), "held", "owner")
+		c.LoseDisk(0)
+		if err := c.Node(1).ReplaceMember(t.Context(), "n1"); err != nil {
+			t.Fatal(err)
+		}
+		c.HangDisk(0)
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+	})
+}

@@ -477,7 +477,7 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
 	defer cancel()
 	err := held.Release(ctx)
-	refused := errors.Is(err, client.ErrNotLockOwner) || errors.Is(err, client.ErrVersionMismatch) || errors.Is(err, client.ErrLockNotFound)
+	refused := grantIsOver(err)
 	if errors.Is(err, client.ErrLockLost) || refused && supervise.Now() < w.first() {
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 	}

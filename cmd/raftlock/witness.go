@@ -104,7 +104,8 @@ func (w *witness) releaseAll() {
 }
 
 // refresh renews a grant that has come late. The hold would do that after a third of what
-// is left, and the watchdog may end the command before then.
+// is left, and the watchdog may end the command before then. After a refusal the grant
+// has no time left, so the hold does not begin.
 func (w *witness) refresh(ctx context.Context, req *client.AcquireRequest, lock *client.Lock) {
 	left := time.Until(lock.ExpiresAt)
 	if !w.has(req.LockID) || left <= 0 || left >= w.ttl-w.ttl/10 {
@@ -113,9 +114,17 @@ func (w *witness) refresh(ctx context.Context, req *client.AcquireRequest, lock 
 	ctx, cancel := context.WithTimeout(ctx, left/2)
 	defer cancel()
 	res, err := w.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: lock.Version, NewTTL: w.ttl})
-	if err == nil && res.Renewed && res.Lock != nil { // otherwise the hold tries again
+	switch { // after any other failure, the hold tries again
+	case grantIsOver(err):
+		lock.ExpiresAt = time.Now()
+	case err == nil && res.Renewed && res.Lock != nil:
 		lock.ExpiresAt = res.Lock.ExpiresAt
 	}
+}
+
+// grantIsOver reports whether a renewal or a release was refused because its grant is over.
+func grantIsOver(err error) bool {
+	return errors.Is(err, client.ErrNotLockOwner) || errors.Is(err, client.ErrVersionMismatch) || errors.Is(err, client.ErrLockNotFound)
 }
 
 // Renew implements client.RaftLockClient.

@@ -46,3 +46,21 @@ func (o overtaken) Acquire(ctx context.Context, req *client.AcquireRequest) (*cl
 	}
 	return res, err
 }
+
+// A member that has lost its leader answers a renewal with no time left. The grant keeps its end.
+func TestFirstRenewalDoesNotShortenAGrant(t *testing.T) {
+	held, err := client.Hold(t.Context(), newWitness(endless{}, time.Hour, "a"), "a", client.WithTTL(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := held.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// endless is a client with late grants, whose renewals cannot tell the new end.
+type endless struct{ late }
+
+func (endless) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return &client.RenewResult{Renewed: true, Lock: &client.Lock{Version: 1, ExpiresAt: time.Now()}}, nil
+}

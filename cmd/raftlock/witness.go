@@ -117,7 +117,7 @@ func (w *witness) refresh(ctx context.Context, req *client.AcquireRequest, lock 
 	switch { // after any other failure, the hold tries again
 	case grantIsOver(err):
 		lock.ExpiresAt = time.Now()
-	case err == nil && res.Renewed && res.Lock != nil:
+	case err == nil && res.Renewed && res.Lock != nil && res.Lock.ExpiresAt.After(lock.ExpiresAt):
 		lock.ExpiresAt = res.Lock.ExpiresAt
 	}
 }

@@ -109,3 +109,49 @@ func (s *signalledSet) Release(context.Context, *client.ReleaseRequest) (*client
 	<-s.both.Done()
 	return &client.ReleaseResult{Released: true}, nil
 }
+
+// once gets its lock just before --wait ends, and finds the job done. Once does not wait for
+// a slow release then, and the exit must not cut that off.
+func TestJobThatIsDoneAtTheTimeoutFreesItsLock(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		o, cmd := &once{locking{name: "a", ttl: time.Hour, wait: time.Minute}, time.Hour}, onceCommand()
+		cmd.SetContext(t.Context())
+		locks := &doneElsewhere{}
+		if err := o.runJob(&invocation{cmd: cmd, witness: newWitness(locks, o.ttl, o.names()...)}); err != nil {
+			t.Error(err)
+		}
+		if !locks.released.Load() {
+			t.Error("raftlock exits, and the lock is held")
+		}
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}
+
+// doneElsewhere is a client whose job is done at the end of a wait. A release takes an election.
+type doneElsewhere struct {
+	halfSet
+	done bool
+}
+
+func (*doneElsewhere) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return nil, client.ErrLockNotFound
+}
+
+func (d *doneElsewhere) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	if !d.done {
+		return nil, client.ErrLockNotFound
+	}
+	return &client.LockInfo{OwnerID: "other", Version: 6}, nil
+}
+
+func (d *doneElsewhere) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	<-time.After(req.WaitTimeout)
+	d.done = true
+	return d.halfSet.Acquire(ctx, req)
+}
+
+func (d *doneElsewhere) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	<-time.After(2 * time.Second)
+	return d.halfSet.Release(ctx, req)
+}

@@ -89,6 +89,9 @@ func (o *once) runJob(s *invocation) error {
 		}
 	})
 	if t == nil {
+		if err == nil {
+			s.witness.releaseAll() // the job is done; at the end of --wait, Once releases in the background
+		}
 		return err
 	}
 	if err != nil { // a signal came together with the lock

@@ -131,7 +131,7 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, string, erro
 	transport, err := peerwire.New(peerwire.Config{
 		Listener: connlimit.Retry(listener, cfg.Logger), Logger: cfg.Logger,
 		TLS: certs.peer, Check: peerChecks[cfg.PeerCheck], UntrustedBytes: helloBytes,
-		MaxUntrusted: func() int { return connlimit.KeptFiles() / 2 }, // the log needs the others
+		MaxUntrusted: connlimit.MaxStrangers,
 	})
 	if err != nil {
 		return nil, "", errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())

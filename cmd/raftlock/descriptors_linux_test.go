@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -112,10 +113,28 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 // Strangers at the peer port cannot take the file that the log needs next.
 func TestServeKeepsFilesFromStrangersAtThePeerPort(t *testing.T) {
 	t.Parallel()
+	floodPeerPort(t, newCrew(t, 1), 64)
+}
+
+// Neither can they if the host of the member has most files open itself.
+func TestStrangersAtThePeerPortLeaveABusyHostItsLastFiles(t *testing.T) {
+	t.Parallel()
+	file, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = file.Close() })
 	c := newCrew(t, 1)
+	c.inherited = slices.Repeat([]*os.File{file}, 190)
+	floodPeerPort(t, c, 256)
+}
+
+// floodPeerPort starts a member that may open so many files, and checks that a flood leaves it some.
+func floodPeerPort(t *testing.T, c *crew, files uint64) {
+	t.Helper()
 	c.start("n1")
 	c.ready("n1")
-	if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 64, Max: 64}, nil); err != nil {
+	if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: files, Max: files}, nil); err != nil {
 		t.Fatal(err)
 	}
 	flood := make([]net.Conn, 100)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -27,6 +28,8 @@ type crew struct {
 	flags   []string
 	runs    map[string]*program
 	outs    map[string]*lines
+
+	inherited []*os.File // are open in each member
 }
 
 // lines collects an output, and says when it changes.
@@ -73,7 +76,7 @@ func (c *crew) start(name string) {
 	}, c.flags...))
 	p.Env = append(p.Env, "RAFTLOCK_NAME="+name, "RAFTLOCK_INITIAL_CLUSTER="+c.cluster)
 	c.outs[name] = &lines{}
-	p.Stdout = c.outs[name]
+	p.Stdout, p.ExtraFiles = c.outs[name], c.inherited
 	c.runs[name] = p.start()
 }
 

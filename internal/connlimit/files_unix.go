@@ -16,24 +16,31 @@ import (
 // others, whatever else the process has open. Files are tight in the last quarter of
 // those that clients may take.
 func filesRunLow(c net.Conn) (limit uint64, tight, low bool) {
-	socket, ok := c.(syscall.Conn)
-	if !ok {
-		return 0, false, false // in memory, or wrapped by the host
-	}
 	limit = fileLimit()
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return limit, false, false // it is closed
-	}
-	err = raw.Control(func(fd uintptr) {
-		room := limit - kept(limit)
-		tight, low = uint64(fd) >= room-room/4, uint64(fd) >= room
-	})
-	return limit, tight, low && err == nil
+	number, room := fileNumber(c), limit-kept(limit)
+	return limit, number >= room-room/4, number >= room
 }
 
-// KeptFiles is how many files of the process clients cannot take.
-func KeptFiles() int { return int(kept(fileLimit())) }
+// MaxStrangers is how many connections of strangers the peer port may keep, now that c has
+// come. They may take half of the kept files. But the host may have most of those open. So
+// if c has one of the last files, only a few may stay.
+func MaxStrangers(c net.Conn) int {
+	limit := fileLimit()
+	if fileNumber(c) >= limit-kept(limit)/4 {
+		return int(kept(limit) / 16)
+	}
+	return int(kept(limit) / 2)
+}
+
+// fileNumber is 0 for a connection that is in memory, wrapped by the host, or closed.
+func fileNumber(c net.Conn) (number uint64) {
+	if socket, ok := c.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { number = uint64(fd) }) // fails if it is closed
+		}
+	}
+	return number
+}
 
 func kept(limit uint64) uint64 { return min(limit/2, maxKept) }
 

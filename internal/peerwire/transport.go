@@ -37,7 +37,7 @@ type Config struct {
 	UntrustedBytes int64
 	// MaxUntrusted returns how many connections may be open that are not trusted yet. It is
 	// asked for each new one. With nil, only the limit on all connections applies.
-	MaxUntrusted func() int
+	MaxUntrusted func(net.Conn) int
 	// Logger is told of connections that are refused and of a listener that
 	// fails; nil means nobody is.
 	Logger *slog.Logger
@@ -56,7 +56,7 @@ type limits struct {
 	// untrusted is Config.UntrustedBytes.
 	untrusted int64
 	// strangers is Config.MaxUntrusted.
-	strangers func() int
+	strangers func(net.Conn) int
 }
 
 var defaultLimits = limits{accepted: 256, opening: 10 * time.Second, lingering: time.Second}
@@ -280,23 +280,27 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 	return link, nil
 }
 
-// makeRoom closes a connection that is not trusted, if there are as many
-// connections as there may be: those who only connect must not keep the members out.
-func (t *Transport) makeRoom() {
+// makeRoom closes connections that are not trusted, until there is room for a new
+// one: those who only connect must not keep the members out.
+func (t *Transport) makeRoom(fresh net.Conn) {
 	room := t.limits.accepted
 	if t.limits.strangers != nil {
-		room = t.limits.strangers()
+		room = t.limits.strangers(fresh)
 	}
-	t.mu.Lock()
-	var oldest *link
-	if n := len(t.mu.strangers); n > 0 && (n >= room || t.mu.accepted >= t.limits.accepted) {
-		oldest = oldestOfFlood(t.mu.strangers)
-	}
-	t.mu.Unlock()
-	if oldest != nil {
+	for oldest := t.surplus(room); oldest != nil; oldest = t.surplus(room) {
 		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))
 		oldest.hangUp() // takes mu
 	}
+}
+
+// surplus returns the stranger that has to go for a new connection, or nil.
+func (t *Transport) surplus(room int) *link {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.mu.strangers) < room && t.mu.accepted < t.limits.accepted {
+		return nil
+	}
+	return oldestOfFlood(t.mu.strangers)
 }
 
 // oldestOfFlood returns the oldest of the largest group of similar strangers. The oldest of

@@ -230,8 +230,8 @@ func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind
 	}
 	err = n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: kind, Name: name, Since: m.Since}})
 	end := context.Cause(n.life.Ctx)
-	overtaken := errors.Is(end, membership.ErrPlaceKept) != (kind == membership.Replace)
-	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(end, ErrRemoved) && !overtaken {
+	mayBeOvertaken := errors.Is(end, membership.ErrPlaceKept) != (kind == membership.Replace) || errors.Is(end, membership.ErrPlaceUnknown)
+	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(end, ErrRemoved) && !mayBeOvertaken {
 		return nil // this member is what was removed
 	}
 	return err

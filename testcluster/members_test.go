@@ -681,6 +681,43 @@ func TestOwnRemovalThatAReplacementOvertakesIsNoSuccess(t *testing.T) {
 	}
 }
 
+// The same, but a newcomer tells the member of its end. Until it has the log, a newcomer knows
+// no empty place.
+func TestOwnRemovalThatANewcomerReportsIsNoSuccess(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const lead, other, gone = 0, 1, 2
+		c.TransferLeadership(lead)
+		newcomer, newName, addr := c.Enter()
+		if err := c.Node(lead).AddMember(t.Context(), newName, addr); err != nil {
+			t.Fatal(err)
+		}
+		c.Configure(newcomer, lead)
+		c.Delay(lead, newcomer, 2*tick, 0)
+		c.Restart(newcomer)
+		until(t, "its admission", func() bool { return memberOf(t, c, newcomer).NodeID != 0 })
+		c.Crash(newcomer) // before it has joined
+		time.Sleep(time.Second)
+		c.Delay(gone, lead, 3*tick, 0) // the request is on its way from 30 ms to 60 ms
+		n, removed := c.Node(gone), make(chan error, 1)
+		go func() { removed <- n.RemoveMember(t.Context(), name(gone)) }()
+		time.Sleep(4 * tick)
+		for _, i := range []int{lead, other} {
+			c.Cut(gone, i)
+			c.Cut(i, gone)
+		}
+		replace(t, c, lead, gone)
+		c.HangDisk(newcomer)
+		c.Restart(newcomer)
+		if err := over(t, n); !errors.Is(err, raftlock.ErrRemoved) {
+			t.Errorf("the member has ended with %v", err)
+		}
+		err := <-removed
+		if names, _ := memberList(t, c.Node(lead)); len(names) != 4 || !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("the removal returns %v, and the members are %v", err, names)
+		}
+	})
+}
+
 // The leader is lost after some seconds. The repeat gets only the rest of RequestTimeout.
 func TestChangeEndsWithTheRequestTimeout(t *testing.T) {
 	const requestTimeout = 30 * time.Second

@@ -83,6 +83,7 @@ func (a *Bootstrap) Hello(target string, why Purpose) Hello {
 	case a.mu.roster != nil:
 		h.Members, h.MembersAt = memberIDs(a.mu.roster), a.mu.roster.Index
 		h.Initial = membership.Names(h.Members)
+		h.told = a.mu.roster.Voters() == 0 // a peer does not tell who votes
 	case h.Members != nil:
 		h.MembersAt = max(h.JoinedAt, snapshot.FirstIndex)
 	}

@@ -29,6 +29,8 @@ type Hello struct {
 	// MembersAt is how far in the log Members reach: of two members that know
 	// each other differently, the one whose number is greater is right.
 	MembersAt uint64 `json:"members_at,string,omitempty"`
+	// told: Members are from a peer, not from the log, and may lack the empty places. It is not sent.
+	told bool
 	// Addresses are where the members are reached, told by who brings something, and
 	// to one that is admitted or may not know them all.
 	Addresses map[string]string `json:"addresses,omitempty"`
@@ -70,6 +72,9 @@ type Refusal struct {
 	Removed bool `json:"removed,omitempty"`
 	// PlaceKept comes with Removed: its name has a place. Older builds do not say so.
 	PlaceKept bool `json:"place_kept,omitempty"`
+	// PlaceUnknown comes with Removed: its name may have a place that the one who refuses
+	// does not know.
+	PlaceUnknown bool `json:"place_unknown,omitempty"`
 	// Vacant: a place waits for it, and is not its own yet.
 	Vacant bool `json:"vacant,omitempty"`
 	// Unsure: no majority has confirmed DiskLost. A place may have been made for it
@@ -282,6 +287,7 @@ func (h Hello) Answer(theirs *Hello) (Hello, error) {
 		}
 		_, hasPlace := h.Members[theirs.Name]
 		h.Refusal.PlaceKept = h.Refusal.Removed && hasPlace
+		h.Refusal.PlaceUnknown = h.Refusal.Removed && !hasPlace && h.told
 	}
 	return h, err
 }
@@ -306,6 +312,8 @@ func (h Hello) For(theirs *Hello) Hello {
 func (h *Hello) CheckAnswer(answer *Hello, target string) error {
 	switch r := answer.Refusal; {
 	case r == nil:
+	case r.Removed && r.PlaceUnknown:
+		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrPlaceUnknown, target, r.Text, membership.RemovedRemedy)
 	case r.Removed:
 		return fmt.Errorf("%w: by %s: %s; %s", membership.Removed(r.PlaceKept), target, r.Text, membership.RemovedRemedy)
 	case r.DiskLost && r.Unsure:

@@ -16,6 +16,9 @@ var (
 // name was added again.
 var ErrPlaceKept = fmt.Errorf("%w, and its name has a new place", ErrRemoved)
 
+// ErrPlaceUnknown is ErrRemoved from a peer that cannot tell whether the name has a place.
+var ErrPlaceUnknown = fmt.Errorf("%w, or replaced", ErrRemoved)
+
 // Removed is the error that ends a member which is none any more.
 func Removed(placeKept bool) error {
 	if placeKept {

@@ -265,3 +265,33 @@ func TestRepeatOfTheLargestAttemptIsRemembered(t *testing.T) {
 		}
 	})
 }
+
+// A follower reads the end of a grant that has waited. If it refused that read, the grant
+// would seem to be over, and Hold would give it up.
+func TestGrantsThatWaitedSurviveAnOverloadedFollower(t *testing.T) {
+	const pending, waits = 2, 20
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		first := hold(t, c.Client(), "a", "first")
+		cl := c.ClientOn(follower(c))
+		var calls sync.WaitGroup
+		for i := range waits {
+			calls.Go(func() {
+				held, err := client.Hold(t.Context(), cl, "a", client.Shared())
+				if err != nil {
+					t.Errorf("wait %d: %v", i, err)
+					return
+				}
+				time.Sleep(time.Second + time.Duration(i)*5*tick) // one release at a time
+				if err := held.Release(t.Context()); err != nil {
+					t.Errorf("release %d: %v", i, err)
+				}
+			})
+			time.Sleep(tick)
+		}
+		c.Delay(testcluster.Everyone, testcluster.Everyone, tick/2, 0)
+		if _, err := c.Client().Release(t.Context(), releaseOf(first)); err != nil {
+			t.Error(err)
+		}
+		calls.Wait()
+	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
+}

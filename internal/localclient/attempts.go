@@ -209,7 +209,7 @@ func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered
 	}
 	rep.Remaining = 0
 	grant := &rep.Result.Lock
-	now, err := c.runningOn().read(ctx, "Acquire", replica.ReadLock, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
+	now, err := c.runningOn().read(ctx, "Acquire", replica.ReadEnd, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
 	if err != nil {
 		return false
 	}

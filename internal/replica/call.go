@@ -168,7 +168,7 @@ type Reply struct {
 	Timed     bool
 	Usual     command.Span // LOCK_HELD: how long that lock is usually held; 0 if not known
 
-	Found bool         // ReadLock: the table knows the lock; it is in result
+	Found bool         // ReadLock, ReadEnd: the table knows the lock; it is in result
 	Table fsm.View     // ReadTable, and ReadLock with waiters
 	Now   command.Time // reads: the leader's cluster time
 	index uint64       // ReadIndex: what must be applied before the read may be served

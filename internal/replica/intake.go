@@ -18,6 +18,7 @@ const (
 	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals; single reads
 	laneUrgent              // renewals, releases, cancels; changes of the members
 	laneUnheard             // requests to end grants whose callers have gone
+	laneEnds                // reads of the ends of new grants; the rounds of reads of other members
 	laneNone                // the replica's own calls; no limit
 	lanes
 )
@@ -58,6 +59,9 @@ func laneOf(c *Call) lane {
 	case ReadProbe:
 		return laneNone
 	}
+	if c.Read == ReadEnd || c.from != 0 { // another member's round may have such a read
+		return laneEnds
+	}
 	return laneAgain
 }
 
@@ -67,7 +71,7 @@ func (in *intake) admit(c *Call, limits *Limits) bool {
 		return true
 	}
 	limit := limits.Pending
-	if c.lane == laneUnheard {
+	if c.lane == laneUnheard || c.lane == laneEnds {
 		limit = max(limit, limits.Locks) // one for each grant: nobody repeats a refused one
 	}
 	load := &in.load[c.lane]

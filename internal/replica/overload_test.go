@@ -203,3 +203,27 @@ func TestLeaderMovesOnlyDeadlinesThatAreDue(t *testing.T) {
 		t.Errorf("the next deadline is in %v (%v), want the first one of b", left, ok)
 	}
 }
+
+// A follower needs a round of reads to tell when a grant ends. Repeats that fill the
+// leader must not hold that up.
+func TestRepeatsAtTheLeaderLeaveAFollowerItsReads(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.nodes[0]
+	l.elect(leader)
+	leader.limits.Pending = 2
+	l.acquire(leader, "kept", "me", time.Minute)
+	l.pass(testTick)
+	for _, m := range l.nodes {
+		m.diskHung = true
+	}
+	for i := range leader.limits.Pending {
+		l.submit(leader, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 2})
+	}
+	look := &Call{Cmd: command.Command{Lock: "kept"}, Read: ReadLock, Done: make(chan struct{}, 1), Patience: HoldLimit}
+	look.Arrive(l.now)
+	l.nodes[1].r.Submit(look)
+	l.settle()
+	if rep, ok := repliedTo(look); !ok || rep.Failure != nil || !rep.Found {
+		t.Errorf("the read is answered: %v, with the failure %+v", ok, rep.Failure)
+	}
+}

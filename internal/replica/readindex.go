@@ -73,7 +73,7 @@ func (r *Replica) serveReads() {
 func (r *Replica) serveRound(round *readRound) {
 	var view fsm.View // one for all listings of the round
 	round.calls = slices.DeleteFunc(round.calls, func(c *Call) bool {
-		if c.Read == ReadLock && !r.reads.afford(r.table.InfoCost(c.Cmd.Lock)) {
+		if (c.Read == ReadLock || c.Read == ReadEnd) && !r.reads.afford(r.table.InfoCost(c.Cmd.Lock)) {
 			return false
 		}
 		if (c.Read == ReadTable || c.WithWaiters) && view == nil {
@@ -91,7 +91,7 @@ func (r *Replica) serve(c *Call, round *readRound, view fsm.View) {
 	case readNone:
 		r.serveAcquire(c)
 		return
-	case ReadLock:
+	case ReadLock, ReadEnd:
 		rep.Result.Lock, rep.Found = r.table.Grant(c.Cmd.Lock, c.Cmd.Version)
 		if c.WithWaiters {
 			rep.Table = view

@@ -15,6 +15,7 @@ const (
 	ReadIndex                 // how far a member must have applied, and the cluster time
 	ReadProbe                 // the same, asked by the member itself: no limit or timeout applies
 	ReadLock                  // one lock
+	ReadEnd                   // the same, for a call that has its grant and must tell when it ends
 	ReadTable                 // a view of the table, to be scanned by the caller
 )
 

@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -277,6 +278,30 @@ func TestLeaderThatIsSuspendedAgainAndAgainHandsOver(t *testing.T) {
 			t.Error("a read hangs as long as the suspends go on")
 		}
 		if err := <-read; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A successor with a slow disk asks for votes after its hand-over was given up. That deposes the
+// leader, which holds a renewal back for the next hand-over.
+func TestRule10RenewalSurvivesTheVoteOfAnEarlierSuccessor(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		cl := c.ClientOn(0)
+		held := take(t, cl, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Second})
+		time.Sleep(time.Second - 11*tick)
+		c.DelayDisk(1, 6*tick, 0)
+		c.DelayDisk(2, 9*tick, 0)
+		var transfers sync.WaitGroup
+		defer transfers.Wait()
+		transfers.Go(func() {
+			for _, i := range []int{1, 2} {
+				_ = c.Node(0).TransferLeadership(limit(t, time.Second), name(i)) // the disks may be too slow
+			}
+		})
+		time.Sleep(11*tick - tick/2)
+		if _, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: time.Minute}); err != nil {
 			t.Error(err)
 		}
 	})

@@ -102,6 +102,9 @@ func (c *clusterClock) applied(stamp command.Time) {
 // the hand-over, so that time must not count against holders (rule 10).
 func (c *clusterClock) handedOver() { c.contact = c.anchor.at }
 
+// deposed is handedOver where the last entry may be old. It drops only as much as a hand-over takes.
+func (c *clusterClock) deposed() { c.contact = max(c.anchor.at, c.contact-c.maxJump) }
+
 // rebase fixes the cluster time at which this member's leadership begins, and
 // returns it. It is called when the no-op of its term is applied.
 func (c *clusterClock) rebase() command.Time {

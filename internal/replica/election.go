@@ -139,10 +139,15 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 
 // noteHandOver tells the clock of a hand-over to another member. That one may fail, and this
 // member may win the next election. Only a successor's request for a vote has a context. If it
-// lacks committed entries, its hand-over was given up long ago.
+// lacks committed entries, its hand-over was given up. It deposes the leader all the same,
+// which may hold renewals back for the next hand-over.
 func (r *Replica) noteHandOver(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgVote && len(m.GetContext()) > 0 && m.GetTerm() > r.term && m.GetIndex() >= r.commit {
+	switch {
+	case m.GetType() != raftpb.MsgVote || len(m.GetContext()) == 0 || m.GetTerm() <= r.term:
+	case m.GetIndex() >= r.commit:
 		r.clock.handedOver()
+	default:
+		r.clock.deposed()
 	}
 }
 

@@ -283,6 +283,32 @@ func TestLeaderThatIsSuspendedAgainAndAgainHandsOver(t *testing.T) {
 	})
 }
 
+// Between its suspends, the leader serves for less than a tick. So it does not hand over by itself.
+func TestLeaderThatServesOnlyBetweenTicksTakesATransfer(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		next, done := (leader+1)%3, make(chan error, 1)
+		for i := range 3 {
+			c.DelayDisk(i, tick/2, 0)
+		}
+		c.Delay(testcluster.Everyone, testcluster.Everyone, tick/5, 0)
+		hold(t, c.ClientOn(leader), "a", "me")
+		time.AfterFunc(5*beat, func() { done <- c.Node(next).TransferLeadership(limit(t, time.Minute), name(next)) })
+		for range 150 {
+			c.Pause(leader)
+			time.Sleep(tick)
+			c.Wake(leader)
+			time.Sleep(tick)
+		}
+		if len(done) == 0 {
+			t.Error("a transfer hangs as long as the suspends go on")
+		}
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // A successor with a slow disk asks for votes after its hand-over was given up. That deposes the
 // leader, which holds a renewal back for the next hand-over.
 func TestRule10RenewalSurvivesTheVoteOfAnEarlierSuccessor(t *testing.T) {

@@ -136,6 +136,9 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 func (r *Replica) applyBatch(b *batch) {
 	if b.term == r.term && r.leads() {
 		r.leader.applied(b, r.ticks)
+		if b.starts != 0 {
+			r.changes.dirty = true // it may be paused again before the next tick
+		}
 		if b.handsOver && r.leader.handingOver { // it may have been given up meanwhile
 			r.transfer()
 		}

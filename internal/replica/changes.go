@@ -18,6 +18,7 @@ type changes struct {
 	// handedTo is the successor for which this member has stepped down. It is 0 again when
 	// another member leads.
 	handedTo uint64
+	handedAt int // the tick at which it stepped down
 
 	// Two earlier commit indexes. A member that lacks the older one does not keep up.
 	older, newer uint64

@@ -57,7 +57,7 @@ func (r *Replica) becomeLeader(term uint64) {
 // proposed go to the next leader.
 func (r *Replica) stepDown() {
 	r.clock.stop()
-	r.changes.handedTo = r.leader.lateSuccessor(r.ticks, r.cfg.ElectionTicks)
+	r.changes.handedTo, r.changes.handedAt = r.leader.lateSuccessor(r.ticks, r.cfg.ElectionTicks), r.ticks
 	r.leader.stepDown()
 	r.dispatch(r.waiters.interruptAll())
 	r.dispatch(r.proposals.stepDown(r.moment))

@@ -81,9 +81,10 @@ func (r *Replica) process(c *Call) bool {
 
 // hasLost reports whether this member was elected in place of a successor that is still up.
 // That one may reach no majority, and each try would cost an election. A target of 0 means any.
+// After a long time without a leader, the failed hand-over says nothing any more.
 func (r *Replica) hasLost(target uint64) bool {
-	to := r.changes.handedTo
-	return (target == 0 || target == to) && r.links.reaches(to, r.ticks)
+	to, recent := r.changes.handedTo, r.ticks-r.changes.handedAt <= stallTimeouts*r.cfg.ElectionTicks
+	return recent && (target == 0 || target == to) && r.links.reaches(to, r.ticks)
 }
 
 // leadsStill refuses a request whose hand-over has failed.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/guard"
@@ -112,12 +113,12 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certific
 	}
 	checked := *state
 	if len(shown) > 0 && rules.ClientAuth >= tls.VerifyClientCertIfGiven {
-		options := x509.VerifyOptions{Roots: rules.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
-		for _, cert := range shown[1:] {
-			options.Intermediates.AddCert(cert)
-		}
+		// What the handshake has verified comes first. The rest may be junk that takes 100 ms to check.
 		var err error
-		if checked.VerifiedChains, err = shown[0].Verify(options); err != nil {
+		if checked.VerifiedChains, err = chainsOf(shown[0], slices.Concat(state.VerifiedChains...), rules.ClientCAs); err != nil {
+			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules.ClientCAs)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("this member does not accept the certificate: %w", err)
 		}
 	} else if rules.GetConfigForClient == nil {
@@ -129,6 +130,15 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certific
 	var who guard.Call
 	who.SetTLS(&checked)
 	return who.Certificate, nil
+}
+
+// chainsOf returns the chains from a client's certificate to the roots, through some of via.
+func chainsOf(leaf *x509.Certificate, via []*x509.Certificate, roots *x509.CertPool) ([][]*x509.Certificate, error) {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	for _, cert := range via {
+		options.Intermediates.AddCert(cert)
+	}
+	return leaf.Verify(options)
 }
 
 func verifyByCallbacks(rules *tls.Config, state tls.ConnectionState) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,4 +143,29 @@ func TestPageWarnsOfAnotherMembersCertificate(t *testing.T) {
 	}
 	n1 := site.start("n1", "n2")["n1"]
 	eventually(t, "the page of n1 warns", func() bool { return strings.Contains(fmt.Sprint(viewAt(t, n1, nil).Findings), "n2: peer TLS") })
+}
+
+// A client can add certificates to its chain that take 100 signature checks, or over 100 ms.
+// The handshake has a turn for that. A request has none, so it must not look at them again.
+func TestPageDoesNotCheckJunkInAChainAgain(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"billing": {}}`)
+	pair := g.ca.ViaIntermediate(t, certtest.Leaf{Name: "billing"}, true)
+	chain, err := x509.ParseCertificates(slices.Concat(pair.Certificate...))
+	g.must(err)
+	padded := []*x509.Certificate{chain[0]}
+	for i := range byte(100) { // whoever checks these gives up before the real issuer
+		junk := *chain[1]
+		junk.Raw, junk.PublicKey = []byte{i}, nil
+		padded = append(padded, &junk)
+	}
+	for name, state := range map[string]*tls.ConnectionState{
+		"with junk":                {PeerCertificates: append(padded, chain[1]), VerifiedChains: [][]*x509.Certificate{chain}},
+		"not verified by the host": {PeerCertificates: chain},
+		"verified in another way":  {PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain[:1]}},
+	} {
+		if answer := visit(g.members["n1"].StatusHandler(), here, state, ""); answer.Code != http.StatusOK {
+			t.Errorf("a chain %s: %s", name, answer.Body)
+		}
+	}
 }

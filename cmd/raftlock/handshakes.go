@@ -49,7 +49,7 @@ func (l *tlsListener) greet(raw *connlimit.Conn) {
 	socket := l.memory.Handshake(inTurns)
 	conn := tls.Server(socket, l.config)
 	_ = conn.HandshakeContext(ctx) // net/http gets the error again, and answers a client without TLS
-	socket.End()
+	socket.EndAndKeep(raw.Gone())
 	inTurns.End()
 	select {
 	case l.greeted <- conn:

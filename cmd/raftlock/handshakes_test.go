@@ -8,11 +8,14 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/testport"
 )
 
@@ -62,4 +65,36 @@ func TestSilentHTTPHandshakeHoldsUpNobody(t *testing.T) {
 	if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("the silent connection ends with %v", err)
 	}
+}
+
+// TLS keeps a client's whole chain until the connection ends. Parsed, it can take 20 MB.
+func TestLargeChainsAtTheHTTPPortAreBounded(t *testing.T) {
+	ca := certtest.NewCA(t, "ca")
+	before := debug.SetMemoryLimit(32 << 20) // the listener reads it once, and allows 4 MiB
+	addr, _ := listenHTTPS(t, ca.Mutual(t, "n1"))
+	debug.SetMemoryLimit(before)
+	usual := ca.Certificate(t, certtest.Leaf{Name: "billing"})
+	large := usual
+	large.Certificate = slices.Repeat(usual.Certificate, 64)
+	get := func(chain tls.Certificate) (hangUp func(), err error) {
+		conns := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{chain}}}
+		t.Cleanup(conns.CloseIdleConnections)
+		answer, err := (&http.Client{Transport: conns}).Head("https://" + addr)
+		if err != nil {
+			return nil, err
+		}
+		return conns.CloseIdleConnections, answer.Body.Close()
+	}
+	hangUp, err := get(large)
+	noError(t, err)
+	for i := 0; err == nil; i++ {
+		if i == 8 {
+			t.Fatal("no large chain is refused")
+		}
+		_, err = get(large)
+	}
+	_, err = get(usual)
+	noError(t, err)
+	hangUp()
+	eventually(t, "there is room again", func() bool { _, err := get(large); return err == nil })
 }

@@ -107,3 +107,14 @@ func (h *Handshake) End() {
 	h.over = true
 	h.budget.handshakes.giveBack(h.host, h.cost)
 }
+
+// EndAndKeep is End for a connection that WatchTLS cannot count. TLS keeps the chain, so the
+// handshake stays in the allowance until gone is closed.
+func (h *Handshake) EndAndKeep(gone <-chan struct{}) {
+	if h.over = true; h.cost > 0 {
+		go func() {
+			<-gone
+			h.budget.handshakes.giveBack(h.host, h.cost)
+		}()
+	}
+}

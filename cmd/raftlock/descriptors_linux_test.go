@@ -110,6 +110,39 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 	}
 }
 
+// The client port cannot close the connections of the health port, so those get only a part of
+// the files. That holds for strangers with many addresses, too.
+func TestStrangersAtTheHealthPortLeaveFilesForClients(t *testing.T) {
+	t.Parallel()
+	health := testport.Reserve(t)
+	c := newCrew(t, 1, "--listen-health", health)
+	c.start("n1")
+	c.ready("n1")
+	if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 256, Max: 256}, nil); err != nil {
+		t.Fatal(err)
+	}
+	answers := func(host byte, addr, request string) bool {
+		conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}).Dial("tcp", addr)
+		noError(t, err)
+		t.Cleanup(func() { _ = conn.Close() })
+		_, _ = conn.Write([]byte(request)) // the read gets the error, too
+		_, err = conn.Read(make([]byte, 1))
+		return err == nil
+	}
+	const probe = "GET / HTTP/1.1\r\nHost: n1\r\n\r\n"
+	for i := range byte(150) {
+		answers(2+i%10, health, probe)
+	}
+	for i := range 64 {
+		if !answers(1, c.clients["n1"], "") {
+			t.Fatalf("there is room for only %d clients", i)
+		}
+	}
+	if !answers(1, health, probe) {
+		t.Error("there is no room for a probe")
+	}
+}
+
 // Strangers at the peer port cannot take the file that the log needs next.
 func TestServeKeepsFilesFromStrangersAtThePeerPort(t *testing.T) {
 	t.Parallel()

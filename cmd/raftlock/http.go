@@ -85,7 +85,7 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 		return nil, fmt.Errorf("listen for %s: %w", flag, err)
 	}
 	// A flood here must not take all files of the process, and keep clients out of their port.
-	limited := connlimit.New(plain, log).GroupByHost()
+	limited := connlimit.NewSide(plain, log)
 	l, scheme := net.Listener(limited), "http://"
 	if secure != nil {
 		l, scheme = listenTLS(limited, secure, log), "https://"

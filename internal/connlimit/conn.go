@@ -135,16 +135,17 @@ func (c *Conn) forget() {
 	}
 }
 
-// makeRoom closes unclaimed connections of the largest group. The caller has mu.
-func (l *Listener) makeRoom() {
+// makeRoom closes up to n unclaimed connections of the largest group, but leaves it keep of
+// them. The caller has mu.
+func (l *Listener) makeRoom(n, keep int) {
 	var largest *list.List
 	for _, group := range l.mu.groups {
 		if largest == nil || group.Len() > largest.Len() {
 			largest = group
 		}
 	}
-	for range displaced {
-		if largest == nil || largest.Len() <= spared {
+	for range n {
+		if largest == nil || largest.Len() <= keep {
 			return
 		}
 		oldest := largest.Front().Value.(*Conn)

@@ -2,10 +2,13 @@
 
 package connlimit
 
-import "net"
+import (
+	"math"
+	"net"
+)
 
 // filesRunLow is for systems where a process may open only so many files.
-func filesRunLow(net.Conn) (limit uint64, tight, low bool) { return 0, false, false }
+func filesRunLow(net.Conn) (limit uint64, tight, low bool) { return math.MaxUint64, false, false }
 
 // MaxStrangers is how many connections of strangers the peer port may keep.
 func MaxStrangers(net.Conn) int { return maxKept / 2 }

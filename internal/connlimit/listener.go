@@ -15,6 +15,9 @@ const (
 	// maxKept is how many files are kept for others than clients: a member has at
 	// most 256 connections from peers, and some files of its log.
 	maxKept = 512
+	// A side port keeps at most maxSide connections, and a sideShare-th of the files. The
+	// headers of one HTTP request can take 1 MB.
+	maxSide, sideShare = 512, 16
 	// quiet is how long the log says nothing after it has named a refusal.
 	quiet = time.Minute
 )
@@ -25,6 +28,7 @@ type Listener struct {
 	max    int
 	log    *slog.Logger
 	byHost bool
+	side   bool
 
 	mu struct {
 		sync.Mutex
@@ -39,6 +43,15 @@ type Listener struct {
 // accepts, see Retry. logger may be nil.
 func New(listener net.Listener, logger *slog.Logger) *Listener {
 	return newListener(listener, logger, MaxOpen)
+}
+
+// NewSide is New for a port beside the client port, such as that for health. The client port
+// cannot close these connections when it needs their files, so there may be only a few.
+// Beyond those, a new connection displaces the oldest one of the host that has most.
+func NewSide(listener net.Listener, logger *slog.Logger) *Listener {
+	l := New(listener, logger).GroupByHost()
+	l.side = true
+	return l
 }
 
 func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Listener {
@@ -88,7 +101,10 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if tight || len(l.mu.open) >= l.max {
-		l.makeRoom()
+		l.makeRoom(displaced, spared)
+	}
+	if l.side && !low && uint64(len(l.mu.open)) >= min(maxSide, max(spared, limit/sideShare)) {
+		l.makeRoom(1, 0)
 	}
 	switch open := len(l.mu.open); {
 	case low:

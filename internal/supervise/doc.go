@@ -7,7 +7,7 @@
 // when the time is over, whatever has become of the supervisor.
 //
 //	supervisor ── pipe: orders (a new end, quit) ──▶ watchdog
-//	    │      ◀── pipe: armed, ending, ended ──────    │
+//	    │      ◀── pipe: armed, due, ending ────────    │
 //	    └─ fork ─▶ gate ─ exec ─▶ command  ◀── TERM, KILL ┘
 //
 // # What it promises

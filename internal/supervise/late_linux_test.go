@@ -2,8 +2,10 @@ package supervise
 
 import (
 	"errors"
+	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,4 +68,54 @@ func TestFullPipeDoesNotPutOffTheEnd(t *testing.T) {
 	if s.reason != OutOfTime {
 		t.Errorf("it has waited %v beyond the end, and gives the reason %d", Now().Sub(s.end), s.reason)
 	}
+}
+
+// A watchdog is stopped right after its SIGTERM, and says nothing more. The command ends of
+// that signal, perhaps with 0. It has not ended by itself.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestWatchdogThatStopsAfterItsSignal(t *testing.T) {
+	for _, heard := range []string{"before the command ends", "at the dismissal"} {
+		spec := Spec{
+			Path: "/bin/sh", Args: []string{"sh", "-c", "kill -STOP $$; exec sleep 600"}, Env: os.Environ(),
+			Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Name: "jobs",
+		}
+		s := &supervisor{Spec: spec, end: Now().Add(long), family: family{known: map[int]int{}}}
+		if err := s.start(); err != nil {
+			t.Fatal(err)
+		}
+		if s.stoppedBy == 0 {
+			<-s.events
+		}
+		s.dog.dismiss() // the test plays its part
+		out := &untilSignal{pid: s.child.pid, said: make(chan string, 4)}
+		w := &watcher{out: out, log: io.Discard, order: order{Group: s.child.pid}, known: map[int]int{}}
+		w.begin("the time is over")
+		<-w.told
+		for len(out.said) > 0 && heard == "before the command ends" {
+			s.heard(<-out.said, true)
+		}
+		close(out.said)
+		for range s.events { // until the command has ended
+		}
+		s.dog.said, s.said, s.events, s.stoppedBy = out.said, out.said, nil, 0
+		s.look()
+		if result, err := s.run(); err != nil || result.Reason != OutOfTime {
+			t.Errorf("the watchdog is heard %s: %+v, %v", heard, result, err)
+		}
+	}
+}
+
+// untilSignal passes on a watchdog's words until a stopped process is continued.
+type untilSignal struct {
+	pid  int
+	said chan string
+}
+
+func (u *untilSignal) Write(line []byte) (int, error) {
+	table, err := processes()
+	if table[u.pid].state == 'T' {
+		u.said <- strings.TrimSpace(string(line))
+	}
+	return len(line), err
 }

@@ -54,6 +54,7 @@ type supervisor struct {
 	stoppedBy unix.Signal
 
 	events   <-chan unix.Signal // child's, nil when that has ended
+	due      bool               // the watchdog may have sent SIGTERM
 	stopping bool
 	reason   Reason
 	killAt   Instant
@@ -284,6 +285,8 @@ func (s *supervisor) heard(word string, alive bool) {
 	case !alive:
 		s.said = nil
 		s.begin(Unwatched)
+	case word == saidDue:
+		s.due = true
 	case word == saidEnding:
 		s.stop(OutOfTime)
 	}
@@ -348,15 +351,15 @@ func (s *supervisor) gone(daemons bool) bool {
 	return false
 }
 
-// dismissWatchdog ends the watchdog. It reports whether the watchdog had begun to end
-// the command, and the supervisor had not heard that yet.
+// dismissWatchdog ends the watchdog. It reports whether the watchdog may have sent
+// SIGTERM to the command.
 func (s *supervisor) dismissWatchdog() (ending bool) {
 	if s.said == nil {
 		_ = s.dog.orders.Close() // nobody reads it
-		return false
+		return s.due
 	}
 	s.said = nil
-	return slices.Contains(s.dog.dismiss(), saidEnding)
+	return slices.Contains(s.dog.dismiss(), saidDue) || s.due
 }
 
 // finish reaps the command, and takes the terminal back.

@@ -33,7 +33,7 @@ func TestArmedWatchdogNeedsNoNewThread(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if said := <-dog.said; said != word {
+		if said := nextStep(dog); said != word {
 			t.Fatalf("the watchdog says %q, want %q", said, word)
 		}
 		table, err := processes()
@@ -82,6 +82,14 @@ func TestWatchdogIgnoresGODEBUG(t *testing.T) {
 	})
 }
 
+// nextStep is the next word with which a watchdog says what it has done.
+func nextStep(dog *watchdog) string {
+	if said := <-dog.said; said != saidDue {
+		return said
+	}
+	return <-dog.said
+}
+
 // armedWatchdog starts a watchdog that has an hour left for a command.
 func armedWatchdog(t *testing.T) *watchdog {
 	t.Helper()
@@ -117,7 +125,7 @@ func TestWatchdogCatchesUpWithNewEnds(t *testing.T) {
 	if _, err := dog.orders.WriteString(lines); err != nil {
 		t.Fatal(err)
 	}
-	if said := <-dog.said; said != saidEnding {
+	if said := nextStep(dog); said != saidEnding {
 		t.Fatalf("the watchdog says %q, want %q", said, saidEnding)
 	}
 	counts, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", dog.cmd.Process.Pid))

@@ -32,6 +32,7 @@ type order struct {
 // What a watchdog says, one word to a line.
 const (
 	saidArmed  = "armed"  // it knows what to end, and when
+	saidDue    = "due"    // it is about to send SIGTERM
 	saidEnding = "ending" // it has sent SIGTERM
 )
 
@@ -278,6 +279,7 @@ func (w *watcher) begin(why string) {
 		return
 	}
 	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
+	w.say(saidDue) // this process may be stopped right after the signal
 	w.family().terminate(true)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.

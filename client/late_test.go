@@ -2,11 +2,15 @@ package client_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -170,5 +174,49 @@ func TestLongWaitOfAHandleRunsOnAfterItsClientIsClosed(t *testing.T) {
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 		handle, _ := client.NewLockHandle(c, "l", "me")
 		equal(t, "Acquire", handle.Acquire(t.Context(), 0, true), nil)
+	})
+}
+
+// leaderlessAtTheGrant returns a client whose wait for the lock "l" is granted in ten seconds.
+// Before it can read the grant's end, the leader dies. There is no other for the given time.
+func (s *served) leaderlessAtTheGrant(outage time.Duration) client.Client {
+	time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+	held, leader := s.holdLock(), s.Leader()
+	time.AfterFunc(10*time.Second, func() {
+		_, _ = s.Node(leader).Client().Release(s.t.Context(), &client.ReleaseRequest{LockID: "l", ClientID: "holder", Version: held.Version})
+	})
+	var once sync.Once
+	fail := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == pb.RaftLock_GetLockInfo_FullMethodName {
+			once.Do(func() {
+				s.Partition()
+				s.crash(leader)
+				time.AfterFunc(outage, s.Heal)
+			})
+		}
+		return invoke(ctx, method, req, reply, conn, opts...)
+	}
+	c := must[client.Client](s.t)(client.Dial(client.Config{
+		Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(fail)},
+	}))
+	s.t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func workFor(d time.Duration) func(context.Context, int64) error {
+	return func(context.Context, int64) error {
+		time.Sleep(d)
+		return nil
+	}
+}
+
+// The renewal of a grant that seems to be over waits for a leader, too. Then the grant still
+// seems to be over, although it has its whole TTL.
+func TestRenewalThatWaitedForALeaderKeepsItsGrant(t *testing.T) {
+	const ttl = 2 * time.Second
+	serve(t, func(t *testing.T, s *served) {
+		err := client.Do(t.Context(), s.leaderlessAtTheGrant(ttl*3/2), "l", workFor(ttl), client.WithTTL(ttl))
+		equal(t, "the error", err, nil)
 	})
 }

@@ -47,7 +47,8 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	lock, delivered := res.Lock, err == nil
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
-	} else if err == nil {
+	}
+	if err == nil {
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
 	if delivered && wasEndedBy(ctx, err) {
@@ -121,24 +122,31 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 // A first renewal in the background gets a third of what is left. A write may take an eighth
 // of the TTL. So a grant with less than three eighths is nearly over.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
-	if lock.ExpiresAt.IsZero() {
-		return lock, from, nil
-	}
-	remaining := lock.ExpiresAt.Sub(l.clock.Now())
-	drift := l.clock.Since(from) / driftShare
-	if ttl <= 0 && drift > margin(remaining) { // begin would widen the margin to drift
-		if drift < remaining/2 {
-			return l.narrowMargin(ctx, lock, from, drift)
+	for i := 0; i < maxRefreshes && !lock.ExpiresAt.IsZero(); i++ {
+		remaining := lock.ExpiresAt.Sub(l.clock.Now())
+		drift := l.clock.Since(from) / driftShare
+		if ttl <= 0 && drift > margin(remaining) { // begin would widen the margin to drift
+			if drift < remaining/2 {
+				return l.narrowMargin(ctx, lock, from, drift)
+			}
+		} else if remaining > margin(ttl)+ttl/8*3 {
+			break
 		}
-	} else if remaining > margin(ttl)+ttl/8*3 {
-		return lock, from, nil
-	}
-	renewed, at, err := l.confirm(ctx, lock, ttl)
-	if err == nil || errors.Is(err, ErrLockLost) || errors.Is(err, ErrClientClosed) || wasEndedBy(ctx, err) {
-		return renewed, at, err
+		renewed, at, err := l.confirm(ctx, lock, ttl)
+		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrClientClosed) || wasEndedBy(ctx, err) {
+			return nil, at, err
+		}
+		if err != nil {
+			break
+		}
+		lock, from = renewed, at
 	}
 	return lock, from, nil
 }
+
+// maxRefreshes bounds the renewals of refresh. One that has waited for a leader leaves a grant
+// that still seems to be over. So does every one if writes are too slow for the TTL.
+const maxRefreshes = 3
 
 // narrowMargin reads the end of a grant for the default TTL again, after a long call. Most
 // likely the call has waited, which takes nothing from the grant. The grant is of use without

@@ -220,3 +220,12 @@ func TestRenewalThatWaitedForALeaderKeepsItsGrant(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// The outage outlasts the retries of that renewal. It says nothing about the grant.
+func TestWithWaitOutlastsAnOutageAtItsGrant(t *testing.T) {
+	const ttl = 2 * time.Second
+	serve(t, func(t *testing.T, s *served) {
+		err := client.Do(t.Context(), s.leaderlessAtTheGrant(time.Minute), "l", workFor(ttl), client.WithTTL(ttl), client.WithWait(5*time.Minute))
+		equal(t, "the error", err, nil)
+	})
+}

@@ -116,8 +116,8 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 
 // refresh renews a grant that seems to be over, or nearly. Its end may count from long before
 // the grant: a try has waited for a leader, or the end could not be read after a wait. An
-// overloaded member refuses that read, but takes renewals. It fails only with the loss of the
-// grant, or the end of ctx or the client.
+// overloaded member refuses that read, but takes renewals. It fails with the loss of the
+// grant, or the end of ctx or the client. Other failures count only if nothing seems left.
 //
 // A first renewal in the background gets a third of what is left. A write may take an eighth
 // of the TTL. So a grant with less than three eighths is nearly over.
@@ -133,13 +133,16 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 			break
 		}
 		renewed, at, err := l.confirm(ctx, lock, ttl)
-		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrClientClosed) || wasEndedBy(ctx, err) {
+		switch {
+		case err == nil:
+			lock, from = renewed, at
+		case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
 			return nil, at, err
+		case l.hasEnded(lock): // WithWait goes on if the failure may pass
+			return nil, at, fmt.Errorf("%w: %w", errExpired, err)
+		default:
+			return lock, from, nil
 		}
-		if err != nil {
-			break
-		}
-		lock, from = renewed, at
 	}
 	return lock, from, nil
 }

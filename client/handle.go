@@ -176,7 +176,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		if last.look() == nil {
 			return nil, h.heldError()
 		}
-		if !last.settled.Load() {
+		if !last.settled.Load() && ctx.Err() == nil { // with an ended ctx, release takes a time of its own
 			_ = last.release(ctx) // or the next grant would wait for what is left of it
 		}
 	}

@@ -229,3 +229,19 @@ func TestWithWaitOutlastsAnOutageAtItsGrant(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// A handle gives back its last grant before it asks for a new one. That must not outlast ctx.
+func TestAcquireOfAHandleWithAnEndedContextReleasesNothing(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.ClientOn(0)
+		handle := acquired(t, cl, "a", time.Second)
+		time.Sleep(2 * time.Second)
+		c.HangDisk(0)
+		defer c.MendDisk(0)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		begun := time.Now()
+		is(t, "the error", handle.Acquire(ctx, time.Second, true), context.Canceled)
+		equal(t, "the time that it took", time.Since(begun), time.Duration(0))
+	})
+}

@@ -27,6 +27,7 @@ import (
 //     longer, never shorter. Its callers hear "unknown" unless it is seen applied or overwritten.
 //  7. A member that was down or cut off lacks the quiet time. So the leader commits an entry
 //     when it hears that member again, when it has sent it a snapshot, and before a hand-over.
+//     It does the same for a member that has written the last entry late.
 //  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go),
 //     but only for what is left. So a new leader drops a thousandth of the time since the
 //     anchor: the old one may have told ends by a slower clock.
@@ -97,6 +98,9 @@ func (c *clusterClock) heard() {
 func (c *clusterClock) applied(stamp command.Time) {
 	c.anchor = mark{stamp, c.counted}
 }
+
+// isQuiet reports whether the last entry was applied more than an election time-out ago.
+func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }
 
 // handedOver drops the time since the last entry. The old leader held renewals back during
 // the hand-over, so that time must not count against holders (rule 10).

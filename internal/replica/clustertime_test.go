@@ -397,6 +397,38 @@ func TestRule7MemberThatReturnsWithANewStreamCatchesUpWithTime(t *testing.T) {
 	}
 }
 
+// A member whose disk hangs answers heartbeats, but applies nothing.
+func TestRule7MemberWhoseDiskHungCatchesUpWithTime(t *testing.T) {
+	l := newHarness(t, 3)
+	old, back := l.nodes[0], l.nodes[1]
+	l.elect(old)
+	back.diskHung = true
+	l.acquire(old, "a", "me", 10*time.Second)
+	l.pass(5 * time.Second)
+	back.diskHung = false
+	l.pass(time.Second)
+	old.cut = true
+	l.elect(back)
+	left := l.freedAfter("a", time.Minute)
+	requireBetween(t, "lived", 6*time.Second+left, 10*time.Second-slack, 10*time.Second+slack+testElection)
+}
+
+func TestRule7MemberThatIsAlwaysLateDoesNotKeepTheLogGrowing(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, slow := l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	slow.diskHung = true
+	l.acquire(leader, "a", "me", time.Minute)
+	before := leader.r.commit
+	for range 5 {
+		l.pass(3 * testElection)
+		l.flush(slow)
+	}
+	if more := leader.r.commit - before; more > 1 {
+		t.Errorf("an idle cluster has committed %d entries", more)
+	}
+}
+
 func TestRule7HandOverToAMemberJustStarted(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.nodes[0]

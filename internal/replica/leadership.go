@@ -15,7 +15,8 @@ type leadership struct {
 
 	restarts int // how often it has started again since it last served
 
-	stampWanted bool // an entry is wanted, although no call waits
+	stampWanted bool   // an entry is wanted, although no call waits
+	forLate     uint64 // the index of the last entry that was wanted because a member wrote late
 
 	// A promotion survives a power cut when a majority has on disk that it is committed.
 	// Every entry that is proposed after it was applied tells them.
@@ -101,6 +102,15 @@ func (l *leadership) applied(b *batch, tick int) {
 
 // wantStamp asks for an entry, so that other members learn the cluster time.
 func (l *leadership) wantStamp() { l.stampWanted = l.stampWanted || l.serving() }
+
+// writtenLate takes the news that a member has written the last entry long after its commit.
+// It lacks that time. The entry that tells it asks for no other: a slow disk is always late.
+func (l *leadership) writtenLate(index uint64) {
+	if index > l.forLate {
+		l.forLate = index + 1
+		l.wantStamp()
+	}
+}
 
 // lateSuccessor is the member whose hand-over may be what ends this leadership, or 0. A hand-over
 // that began more than stallTimeouts ago is not.

@@ -5,8 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -331,4 +336,48 @@ func TestRule10RenewalSurvivesTheVoteOfAnEarlierSuccessor(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// The leader's answer is on its way when a follower's machine is suspended. The caller's machine
+// runs on, and cannot know of that.
+func TestSuspendedFollowerTellsWhatIsLeftNow(t *testing.T) {
+	const ttl, asleep = 10 * time.Second, 6 * time.Second
+	for name, ask := range map[string]func(*testing.T, pb.RaftLockClient, int64) (*durationpb.Duration, error){
+		"acquire": func(t *testing.T, rpc pb.RaftLockClient, _ int64) (*durationpb.Duration, error) {
+			res, err := rpc.Acquire(t.Context(), &pb.AcquireRequest{LockId: "b", ClientId: "me", Ttl: durationpb.New(ttl)})
+			return res.GetLock().GetRemaining(), err
+		},
+		"renew": func(t *testing.T, rpc pb.RaftLockClient, token int64) (*durationpb.Duration, error) {
+			res, err := rpc.Renew(t.Context(), &pb.RenewRequest{LockId: "a", ClientId: "me", Version: token, NewTtl: durationpb.New(ttl)})
+			return res.GetLock().GetRemaining(), err
+		},
+		"read": func(t *testing.T, rpc pb.RaftLockClient, _ int64) (*durationpb.Duration, error) {
+			res, err := rpc.GetLockInfo(t.Context(), &pb.GetLockInfoRequest{LockId: "a"})
+			return res.GetLockInfo().GetRemaining(), err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				leader := c.Leader()
+				follower, cfg := (leader+1)%3, c.ClientConfig()
+				conn, err := grpc.NewClient("passthrough:///"+cfg.Endpoints[follower],
+					append(cfg.DialOptions, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				held, err := c.ClientOn(follower).Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.Delay(leader, follower, tick, 0)
+				time.AfterFunc(tick/2, func() { c.Pause(follower) })
+				time.AfterFunc(asleep, func() { c.Wake(follower) })
+				told, err := ask(t, pb.NewRaftLockClient(conn), held.Lock.Version)
+				if left := told.AsDuration(); err != nil || left > ttl-asleep || left < ttl-asleep-time.Second {
+					t.Errorf("told that %v are left of %v after %v: %v", left, ttl, asleep, err)
+				}
+			}, testcluster.WithGRPC())
+		})
+	}
 }

@@ -39,6 +39,7 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		a = m.loop.NewCall(r.patience)
 		a.Cmd, a.Resumes = *cmd, r.queued
 		a.Refusal = m.cfg.Limits.Check(cmd)
+		before := m.loop.Slept()
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil && r.cutShort(&a.Reply.Result, cmd) {
 			m.loop.Recycle(a)
@@ -46,6 +47,9 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		}
 		if f == nil {
 			a.Reply.Unsure = r.unsure
+			if slept := m.loop.Slept() - before; slept > 0 { // nobody knows whether the answer came before or after
+				a.Reply.At, a.Reply.Timed = a.Reply.At.Add(-slept), false
+			}
 			return a, "", nil
 		}
 		f = r.note(f, a, cmd)
@@ -162,8 +166,23 @@ func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration 
 	return d
 }
 
-// read makes a linearizable read; a read may always be repeated.
+// read makes a linearizable read. If the machine was suspended meanwhile, nobody knows how old
+// the answer is. So it reads once more, and takes further suspends off the ends.
 func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
+	loop := c.member.loop
+	before := loop.Slept()
+	rep, err := c.readOnce(ctx, op, kind, about)
+	if err != nil || loop.Slept() == before {
+		return rep, err
+	}
+	before = loop.Slept()
+	rep, err = c.runningOn().readOnce(ctx, op, kind, about)
+	rep.At = rep.At.Add(before - loop.Slept())
+	return rep, err
+}
+
+// readOnce gets one answer to a read; a read may always be repeated.
+func (c *localClient) readOnce(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
 	if c.closed.Load() {
 		return replica.Reply{}, ErrorOf(op, clientClosed, nil)
 	}
@@ -200,9 +219,9 @@ func (c *localClient) runningOn() *localClient {
 }
 
 // confirm asks once more how long a grant has left, when the answer could not
-// say so: it had waited elsewhere, or its leader was not serving. A grant that
-// cannot be confirmed, or is gone, counts as having nothing left. It reports
-// whether the question was answered.
+// say so: it had waited elsewhere, its leader was not serving, or this machine was
+// suspended. A grant that cannot be confirmed, or is gone, counts as having nothing
+// left. It reports whether the question was answered.
 func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered bool) {
 	if rep.Timed {
 		return true

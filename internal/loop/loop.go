@@ -56,6 +56,7 @@ type Loop struct {
 	ready    chan struct{} // closed when the member can serve
 	view     atomic.Pointer[View]
 	waitsFor atomic.Pointer[string] // why run has not begun
+	slept    atomic.Int64           // see Slept
 
 	// What belongs to the goroutine of run.
 	log      *raft.MemoryStorage
@@ -140,6 +141,10 @@ func (l *Loop) IsReady() bool { return isClosed(l.ready) }
 // Leader says who leads.
 func (l *Loop) Leader() *View { return l.view.Load() }
 
+// Slept is how long the machine has been suspended, as of the last turn. If it grows during a
+// call, the answer may be older than this member's clock shows.
+func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }
+
 // Explain sets the text of WhyNotRunning.
 func (l *Loop) Explain(why string) { l.waitsFor.Store(&why) }
 
@@ -183,6 +188,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		r.Begin(now)
 		if mark, slept := clock.CountSleep(awake); slept > 0 { // after take: no call of this turn was sent later
 			awake = mark
+			l.slept.Add(int64(slept))
 			r.MissedTime()
 		}
 		for range ticks.Due(now) {

@@ -157,7 +157,7 @@ func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration 
 	}
 	d := backoff(r.policy, r.tries)
 	r.tries++
-	if cmd.Kind == command.Renew && f.Code != pb.ErrorCode_RATE_LIMITED && r.tries == 1 {
+	if cmd.Kind == command.Renew && f.Code != pb.ErrorCode_RATE_LIMITED {
 		return 0 // a leader that handed over may have held it back, and the TTL runs again
 	}
 	if cmd.Wait && f.Outcome() == failure.OutcomeUnknown {

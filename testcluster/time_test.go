@@ -1,6 +1,9 @@
 package testcluster_test
 
 import (
+	"context"
+	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -9,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
@@ -380,4 +384,67 @@ func TestSuspendedFollowerTellsWhatIsLeftNow(t *testing.T) {
 			}, testcluster.WithGRPC())
 		})
 	}
+}
+
+// endsDuringSuspends makes a call while some members are suspended faster than the cluster commits.
+// Their disks are the fastest, so they have most of the log.
+func endsDuringSuspends(t *testing.T, c *testcluster.Cluster, size int, suspended []int, call func() error) error {
+	t.Helper()
+	for i := range size {
+		if !slices.Contains(suspended, i) {
+			c.DelayDisk(i, beat, 0)
+		}
+	}
+	done := make(chan error, 1)
+	time.AfterFunc(beat, func() { done <- call() })
+	for i := 0; i < 300 && len(done) == 0; i++ {
+		for _, member := range suspended {
+			c.Pause(member)
+		}
+		time.Sleep(tick / 2)
+		for _, member := range suspended {
+			c.Wake(member)
+		}
+		time.Sleep(tick / 2)
+	}
+	if len(done) == 0 {
+		t.Error("the leadership goes back and forth as long as the suspends go on")
+	}
+	return <-done
+}
+
+// The successor hands the leadership back before it has served. The request must not send it there
+// again and again.
+func TestHandOverToAMemberThatIsSuspendedAgainAndAgainEnds(t *testing.T) {
+	for what, ask := range map[string]func(context.Context, *raftlock.Node) error{
+		"transfer": func(ctx context.Context, n *raftlock.Node) error { return n.TransferLeadership(ctx, name(1)) },
+		"removal":  func(ctx context.Context, n *raftlock.Node) error { return n.RemoveMember(ctx, name(0)) },
+	} {
+		t.Run(what, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				c.TransferLeadership(0)
+				node := c.Node(2)
+				err := endsDuringSuspends(t, c, 3, []int{1}, func() error { return ask(t.Context(), node) })
+				if err != nil && !errors.Is(err, raftlock.ErrChangeRefused) {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+// Two members on one host are suspended together. They must not pass the leadership to each other.
+func TestTwoMembersThatAreSuspendedAgainAndAgainHandOverToAThird(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		cl := c.ClientOn(2)
+		hold(t, cl, "a", "me")
+		err := endsDuringSuspends(t, c, 5, []int{0, 1}, func() error {
+			_, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
+			return err
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
 }

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"cmp"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
@@ -106,6 +108,32 @@ func (r *Replica) HandOver() {
 	}
 }
 
+// retire is HandOver for a leader that misses time faster than it commits. Its successor may
+// have retired too, and refuse. So after a hand-over that failed, the next member is asked.
+func (r *Replica) retire() {
+	r.retiredAt = cmp.Or(r.ticks, 1)
+	if l := &r.leader; l.tried != 0 && !l.handingOver {
+		l.target = r.voterAfter(l.tried)
+	}
+	r.HandOver()
+}
+
+// retired reports whether this member has retired lately.
+func (r *Replica) retired() bool {
+	return r.retiredAt != 0 && r.ticks-r.retiredAt <= stallTimeouts*r.cfg.ElectionTicks
+}
+
+// voterAfter is the reachable voter whose id comes next after last, or else the one with the
+// smallest id. 0 means nobody.
+func (r *Replica) voterAfter(last uint64) (next uint64) {
+	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) { // in the order of the ids
+		if kind == raft.ProgressTypePeer && id != r.cfg.Self && r.links.active(id, r.ticks) && (next == 0 || next <= last && id > last) {
+			next = id
+		}
+	})
+	return next
+}
+
 // transfer tells raft to transfer the leadership. The entry of HandOver is applied.
 func (r *Replica) transfer() {
 	if to := r.successor(); to != 0 {
@@ -129,6 +157,9 @@ func (r *Replica) giveUpHandOver() {
 func (r *Replica) takesOver(m *raftpb.Message) bool {
 	if r.disk.hangs {
 		return false // it would lead without a disk
+	}
+	if r.retired() {
+		return false // it would hand back before it serves, and be asked again
 	}
 	if m.GetFrom() == r.lead {
 		r.handedTerm = m.GetTerm() + 1

@@ -72,6 +72,7 @@ type Replica struct {
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
+	retiredAt  int    // the tick at which it last handed over because it misses time; 0 if never
 	endTick    int    // when a leader that was removed ends; 0 in all others
 	endErr     error  // with what it ends
 	askedTerm  uint64 // the last term in which its requests for votes have left
@@ -203,7 +204,7 @@ func (r *Replica) MissedTime() {
 	}
 	r.cfg.Logger.Warn("this process was paused, or its clock jumped: locks are safe, nothing to do")
 	if r.leader.restarts%maxRestarts == 0 {
-		r.HandOver()
+		r.retire()
 	}
 }
 

@@ -51,6 +51,8 @@ type Node struct {
 	watchers  *watchlog.Log
 	recorder  *observe.Recorder
 
+	storedTerm uint64 // what the storage had at Open
+
 	done chan struct{} // closed when everything has ended
 
 	mu       sync.Mutex
@@ -98,7 +100,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	n := &Node{cfg: cfg, bootstrap: start, done: make(chan struct{})}
+	n := &Node{cfg: cfg, bootstrap: start, storedTerm: found.Hard.GetTerm(), done: make(chan struct{})}
 	n.life = lifetime.New(boot.Clock, cfg.Logger.With("member", cfg.Name))
 	n.recorder = observe.New(n.life.Clock, n.life.Logger)
 	n.loop = loop.New(loop.Config{
@@ -173,13 +175,16 @@ func (n *Node) IsLeader() bool { return n.loop.Leader().Leads }
 func (n *Node) Leader() (name, clientAddress string) { return n.peers.Leader() }
 
 // ClusterID returns the id that the cluster got when it was made, in hexadecimal;
-// "" until then. It tells apart clusters of the same name.
+// "" until this member knows of the first election. Before that, the first start may
+// begin anew, with another id. It tells apart clusters of the same name.
 func (n *Node) ClusterID() string {
-	id := n.bootstrap.Identity().ClusterID
-	if id == 0 {
+	id := n.bootstrap.Identity()
+	// Clients keep the first id that they hear. An election shows that a majority was started.
+	elected := id.Joined || max(n.storedTerm, n.loop.Term()) > 1
+	if !id.Started || !elected {
 		return ""
 	}
-	return fmt.Sprintf("%016x", id)
+	return fmt.Sprintf("%016x", id.ClusterID)
 }
 
 // Metrics returns what this member has measured. Give the node to prommetrics.NewMember

@@ -142,6 +142,43 @@ func (c *Cluster) Unstart(i int) {
 	m.mu.disk = disk
 }
 
+// MarkStarted takes Unstart back, but not the log: member i was started, and has met no leader.
+func (c *Cluster) MarkStarted(i int) {
+	c.tb.Helper()
+	if !c.isAlive("MarkStarted") {
+		return
+	}
+	disk, id := c.identityOf(i)
+	id.Started = true
+	if err := disk.SaveIdentity(id); err != nil {
+		c.tb.Fatal(err)
+	}
+}
+
+// HasCluster reports whether the disk of member i, which is down, has a cluster id.
+func (c *Cluster) HasCluster(i int) bool {
+	c.tb.Helper()
+	if !c.isAlive("HasCluster") {
+		return false
+	}
+	_, id := c.identityOf(i)
+	return id.ClusterID != 0
+}
+
+// identityOf loads the disk of member i, which is down.
+func (c *Cluster) identityOf(i int) (*raftlock.MemoryStorage, raftlock.Identity) {
+	c.tb.Helper()
+	m := c.roll.list()[i]
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.disk = m.mu.disk.Reopen()
+	found, err := m.mu.disk.Load()
+	if err != nil {
+		c.tb.Fatal(err)
+	}
+	return m.mu.disk, *found.Identity
+}
+
 // Configure gives member i another InitialCluster for its next start: itself and others.
 func (c *Cluster) Configure(i int, others ...int) {
 	if !c.isAlive("Configure") {

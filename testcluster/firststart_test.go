@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -100,4 +101,39 @@ func TestPowerCutAfterARemovalWhileAFounderNeverRan(t *testing.T) {
 		c.Restart(1)
 		becomesReady(t, c.Node(0))
 	})
+}
+
+// callsInVain has a client make a call that no member can serve.
+func callsInVain(t *testing.T, cl client.Client) {
+	t.Helper()
+	if _, err := cl.Acquire(limit(t, 8*time.Second), &client.AcquireRequest{LockID: "early", ClientID: "a"}); err == nil {
+		t.Fatal("a member has served")
+	}
+}
+
+// A client calls during a first start that begins anew, with another cluster id. It must not
+// keep the first id. That holds even if the member that it has met was started.
+func TestClientOutlivesAFirstStartThatBeginsAnew(t *testing.T) {
+	for _, met := range []string{"not started", "started"} {
+		t.Run(met, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				for i := range 3 {
+					c.Crash(i)
+					c.Unstart(i)
+				}
+				if met == "started" {
+					c.MarkStarted(0)
+				}
+				c.Restart(0)
+				cl := remote(t, c, nil, 0, 1, 2)
+				callsInVain(t, cl)
+				c.LoseDisk(0)
+				for i := range 3 {
+					c.Restart(i)
+				}
+				becomesReady(t, c.Node(0))
+				serving(t, cl)
+			}, grpcOnly()...)
+		})
+	}
 }

@@ -23,8 +23,11 @@ func forgetFirstStart(t *testing.T, c *testcluster.Cluster) {
 	for i := range 3 {
 		c.Restart(i)
 	}
-	until(t, "that it forgets", func() bool { return c.Node(late).ClusterID() == "" })
+	time.Sleep(5 * tick) // it needs two rounds
 	c.Crash(late)
+	if c.HasCluster(late) {
+		t.Fatal("it has not forgotten the first start")
+	}
 	c.Crash(other)
 	mount()
 	c.Heal()

@@ -80,3 +80,26 @@ func TestWipedFounderThatDialsFirst(t *testing.T) {
 		endsUnready(t, c, 0)
 	})
 }
+
+// A client first meets a wiped founder that knows that it was a second cluster. It must
+// not keep the id of that cluster.
+func TestClientThatFirstMeetsADoubtedFounder(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		grow(t, c)
+		c.LoseDisk(0)
+		c.Configure(0)
+		c.Restart(0)
+		_ = over(t, c.Node(0))
+		c.Crash(1)
+		c.Crash(2)
+		c.Restart(0)
+		cl := remote(t, c, nil, 0, 1, 2)
+		callsInVain(t, cl)
+		c.Crash(0)
+		c.Restart(1)
+		c.Restart(2)
+		becomesReady(t, c.Node(1))
+		time.Sleep(10 * time.Second) // the client connects again
+		serving(t, cl)
+	}, grpcOnly()...)
+}

@@ -57,6 +57,7 @@ type Loop struct {
 	view     atomic.Pointer[View]
 	waitsFor atomic.Pointer[string] // why run has not begun
 	slept    atomic.Int64           // see Slept
+	term     atomic.Uint64          // the latest; unlike the view, it stays after Close
 
 	// What belongs to the goroutine of run.
 	log      *raft.MemoryStorage
@@ -144,6 +145,9 @@ func (l *Loop) Leader() *View { return l.view.Load() }
 // Slept is how long the machine has been suspended, as of the last turn. If it grows during a
 // call, the answer may be older than this member's clock shows.
 func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }
+
+// Term is the member's term as of the last turn; 0 before the first one.
+func (l *Loop) Term() uint64 { return l.term.Load() }
 
 // Explain sets the text of WhyNotRunning.
 func (l *Loop) Explain(why string) { l.waitsFor.Store(&why) }
@@ -317,6 +321,7 @@ func (l *Loop) publish(st *replica.Status) {
 	}
 	next := view // only this copy goes to the heap
 	next.changed = make(chan struct{})
+	l.term.Store(st.Term)
 	l.view.Store(&next)
 	close(old.changed)
 }

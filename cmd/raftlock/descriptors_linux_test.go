@@ -152,18 +152,63 @@ func TestServeKeepsFilesFromStrangersAtThePeerPort(t *testing.T) {
 // Neither can they if the host of the member has most files open itself.
 func TestStrangersAtThePeerPortLeaveABusyHostItsLastFiles(t *testing.T) {
 	t.Parallel()
+	for name, host := range map[string]struct {
+		limit uint64
+		open  []*os.File
+	}{
+		"most":             {256, openFiles(t, 190)},
+		"nearly all":       {1024, openFiles(t, 950)},
+		"the high numbers": {256, slices.Concat(openFiles(t, 160), make([]*os.File, 61), openFiles(t, 32))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCrew(t, 1)
+			c.inherited = host.open
+			floodPeerPort(t, c, host.limit)
+		})
+	}
+}
+
+// openFiles returns files for a member to inherit.
+func openFiles(t *testing.T, n int) []*os.File {
+	t.Helper()
 	file, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = file.Close() })
-	c := newCrew(t, 1)
-	c.inherited = slices.Repeat([]*os.File{file}, 190)
-	floodPeerPort(t, c, 256)
+	return slices.Repeat([]*os.File{file}, n)
 }
 
 // floodPeerPort starts a member that may open so many files, and checks that a flood leaves it some.
 func floodPeerPort(t *testing.T, c *crew, files uint64) {
+	t.Helper()
+	startFlooded(t, c, files)
+	c.stop("n1")
+	if said := c.runs["n1"].err.String(); strings.Contains(said, "too many open files") {
+		t.Errorf("strangers have used up the files:\n%s", said)
+	}
+}
+
+// Strangers at the peer port get the lowest file numbers, which are those that clients may have.
+func TestStrangersAtThePeerPortDoNotKeepClientsOut(t *testing.T) {
+	t.Parallel()
+	c := newCrew(t, 1)
+	c.inherited = openFiles(t, 70)
+	startFlooded(t, c, 256)
+	for i := range 8 {
+		conn, err := net.Dial("tcp", c.clients["n1"])
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		if _, err := conn.Read(make([]byte, 1)); err != nil { // the server's first frame
+			t.Errorf("client %d: %v", i, err)
+		}
+	}
+}
+
+// startFlooded starts a member that may open so many files, and floods its peer port.
+func startFlooded(t *testing.T, c *crew, files uint64) {
 	t.Helper()
 	c.start("n1")
 	c.ready("n1")
@@ -179,8 +224,4 @@ func floodPeerPort(t *testing.T, c *crew, files uint64) {
 		t.Cleanup(func() { _ = flood[i].Close() })
 	}
 	_, _ = flood[len(flood)-1].Read(make([]byte, 1)) // until the member has accepted all
-	c.stop("n1")
-	if said := c.runs["n1"].err.String(); strings.Contains(said, "too many open files") {
-		t.Errorf("strangers have used up the files:\n%s", said)
-	}
 }

@@ -11,4 +11,4 @@ import (
 func filesRunLow(net.Conn) (limit uint64, tight, low bool) { return math.MaxUint64, false, false }
 
 // MaxStrangers is how many connections of strangers the peer port may keep.
-func MaxStrangers(net.Conn) int { return maxKept / 2 }
+func MaxStrangers() int { return maxKept / 2 }

@@ -16,31 +16,26 @@ import (
 // others, whatever else the process has open. Files are tight in the last quarter of
 // those that clients may take.
 func filesRunLow(c net.Conn) (limit uint64, tight, low bool) {
+	socket, ok := c.(syscall.Conn)
+	if !ok {
+		return fileLimit(), false, false // in memory, or wrapped by the host
+	}
 	limit = fileLimit()
-	number, room := fileNumber(c), limit-kept(limit)
-	return limit, number >= room-room/4, number >= room
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return limit, false, false // it is closed
+	}
+	err = raw.Control(func(fd uintptr) {
+		room := limit - kept(limit)
+		tight, low = uint64(fd) >= room-room/4, uint64(fd) >= room
+	})
+	return limit, tight, low && err == nil
 }
 
-// MaxStrangers is how many connections of strangers the peer port may keep, now that c has
-// come. They may take half of the kept files. But the host may have most of those open. So
-// if c has one of the last files, only a few may stay.
-func MaxStrangers(c net.Conn) int {
-	limit := fileLimit()
-	if fileNumber(c) >= limit-kept(limit)/4 {
-		return int(kept(limit) / 16)
-	}
-	return int(kept(limit) / 2)
-}
-
-// fileNumber is 0 for a connection that is in memory, wrapped by the host, or closed.
-func fileNumber(c net.Conn) (number uint64) {
-	if socket, ok := c.(syscall.Conn); ok {
-		if raw, err := socket.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { number = uint64(fd) }) // fails if it is closed
-		}
-	}
-	return number
-}
+// MaxStrangers is how many connections of strangers the peer port may keep. Their share of the
+// files is small, because the host may have most files open. A host that has nearly all of them
+// open can still run out. With fewer than 8, a flood from one address would displace the members.
+func MaxStrangers() int { return int(min(max(fileLimit()/32, 8), maxKept/2)) }
 
 func kept(limit uint64) uint64 { return min(limit/2, maxKept) }
 

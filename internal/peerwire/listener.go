@@ -17,7 +17,7 @@ func (l linkListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		l.transport.makeRoom(conn)
+		l.transport.makeRoom()
 		link, err := l.transport.admit(conn, true)
 		if err != nil {
 			l.transport.warn("refuse a connection", conn.RemoteAddr(), err)

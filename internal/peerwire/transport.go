@@ -37,7 +37,7 @@ type Config struct {
 	UntrustedBytes int64
 	// MaxUntrusted returns how many connections may be open that are not trusted yet. It is
 	// asked for each new one. With nil, only the limit on all connections applies.
-	MaxUntrusted func(net.Conn) int
+	MaxUntrusted func() int
 	// Logger is told of connections that are refused and of a listener that
 	// fails; nil means nobody is.
 	Logger *slog.Logger
@@ -56,7 +56,7 @@ type limits struct {
 	// untrusted is Config.UntrustedBytes.
 	untrusted int64
 	// strangers is Config.MaxUntrusted.
-	strangers func(net.Conn) int
+	strangers func() int
 }
 
 var defaultLimits = limits{accepted: 256, opening: 10 * time.Second, lingering: time.Second}
@@ -282,10 +282,10 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 
 // makeRoom closes connections that are not trusted, until there is room for a new
 // one: those who only connect must not keep the members out.
-func (t *Transport) makeRoom(fresh net.Conn) {
+func (t *Transport) makeRoom() {
 	room := t.limits.accepted
 	if t.limits.strangers != nil {
-		room = t.limits.strangers(fresh)
+		room = t.limits.strangers()
 	}
 	for oldest := t.surplus(room); oldest != nil; oldest = t.surplus(room) {
 		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))

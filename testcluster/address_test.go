@@ -32,6 +32,13 @@ func reaches(t *testing.T, c *testcluster.Cluster, i, other int, addr string) {
 	})
 }
 
+// certifiedOrNot runs a test without certificates, and with them.
+func certifiedOrNot(t *testing.T, size int, test func(t *testing.T, c *testcluster.Cluster)) {
+	t.Helper()
+	t.Run("no certificates", func(t *testing.T) { bubble(t, size, test) })
+	t.Run("certificates", func(t *testing.T) { bubble(t, size, test, testcluster.WithPeerCertificates()) })
+}
+
 // The members that run need no restart, although their configuration has the old address.
 func TestNameComesBackAtAnotherAddress(t *testing.T) {
 	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -144,6 +151,27 @@ func TestNameComesBackElsewhereWhileAMemberStarts(t *testing.T) {
 	})
 }
 
+// addElsewhereDuringStart is addElsewhere while member slow is connected, but not ready.
+func addElsewhereDuringStart(t *testing.T, c *testcluster.Cluster, slow, i int) (addr string) {
+	t.Helper()
+	c.Crash(slow)
+	churn(t, c.ClientOn(0), 5)
+	c.DelayDisk(slow, 2*time.Second, 0)
+	c.Restart(slow)
+	time.Sleep(1200 * time.Millisecond) // all have greeted it
+	addr = addElsewhere(t, c, i)
+	c.MendDisk(slow)
+	return addr
+}
+
+// No other peer greets the slow member again. So only the new member tells it the address.
+func TestNameComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
+	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		reaches(t, c, 1, 2, addElsewhereDuringStart(t, c, 1, 2))
+	})
+}
+
 // A name was added again and has moved since. A member that missed both has the right address.
 func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
 	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
@@ -168,7 +196,7 @@ func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
 // A member was replaced and has moved. One that missed both starts with the right address.
 // A peer with the old one is the first and the last to talk to it.
 func TestOutdatedPeerDoesNotOverruleTheConfiguration(t *testing.T) {
-	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const away, moved, outdated = 1, 2, 4
 		c.TransferLeadership(0)
 		c.Crash(away)
@@ -272,7 +300,7 @@ func TestNewcomerDoesNotHideThePlaceOfAMovedMember(t *testing.T) {
 // A moved member was replaced, and leads. One that has the right address was cut off meanwhile.
 // A peer with the old address talks to it last.
 func TestOutdatedPeerDoesNotMisleadAMemberThatWasCutOff(t *testing.T) {
-	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const away, moved, outdated = 1, 2, 4
 		c.Crash(moved)
 		addr := c.Move(moved)

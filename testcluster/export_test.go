@@ -19,6 +19,17 @@ func WithTLS(server *tls.Config) Option {
 	}
 }
 
+// WithPeerCertificates has the members refuse a peer that is not at the address that they
+// know, as they do with TLS.
+func WithPeerCertificates() Option {
+	return func(c *Cluster) { c.network.Certified = true }
+}
+
+// SpeaksFor lets a member check the certificate of its peer.
+func (s socket) SpeaksFor(name, addr string) error {
+	return s.PeerStream.(interface{ SpeaksFor(name, addr string) error }).SpeaksFor(name, addr)
+}
+
 // WithoutRest has the members send every heartbeat in a bubble, too, as in production.
 func WithoutRest() Option {
 	return func(c *Cluster) { c.rest = nil }

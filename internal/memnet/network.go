@@ -24,6 +24,9 @@ type Network struct {
 	// Seed decides what becomes of frames in foul weather. Set it before the
 	// first stream is dialled.
 	Seed uint64
+	// Certified gives each transport a certificate for its own address only, as TLS
+	// does. Set it before the first stream is dialled.
+	Certified bool
 
 	mu struct {
 		sync.Mutex

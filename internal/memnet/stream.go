@@ -85,6 +85,14 @@ func (s *stream) Recv() ([]byte, error) {
 	return frame, nil
 }
 
+// SpeaksFor returns an error if the network is Certified, and the peer is not at addr.
+func (s *stream) SpeaksFor(_, addr string) error {
+	if s.owner.network.Certified && addr != s.remote {
+		return fmt.Errorf("memnet: the certificate of %s is not valid for %s", s.remote, addr)
+	}
+	return nil
+}
+
 // Close ends the stream on both sides; across a cut link only on this one.
 func (s *stream) Close() error {
 	s.owner.network.hangUp(s)

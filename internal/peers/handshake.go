@@ -225,14 +225,18 @@ type certified interface {
 // speaksFor refuses who shows the certificate of another than it says it is: a client, for
 // instance, whose certificate is of the same authority. Of one whose address is not known
 // here, the address that it tells has to do; who tells none is nobody.
+//
+// The address that is known here may be outdated. So this member still learns from a peer whose
+// certificate fits the address that it tells. That peer's next hello may then be accepted.
 func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 	checked, ok := stream.(certified)
 	if !ok {
 		return nil
 	}
+	said := theirs.Addresses[theirs.Name]
 	addr, err := p.Address(theirs.Name)
 	if err != nil {
-		addr = theirs.Addresses[theirs.Name]
+		addr = said
 	}
 	err = checked.SpeaksFor(theirs.Name, addr)
 	if err != nil && addr == "" {
@@ -240,6 +244,9 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 		return mine.Stranger(theirs)
 	}
 	if err != nil {
+		if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
+			p.learn(theirs)
+		}
 		return bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)
 	}
 	return nil

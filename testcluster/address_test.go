@@ -172,6 +172,17 @@ func TestNameComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
 	})
 }
 
+// The place was empty when the slow member stopped.
+func TestEmptyPlaceComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
+	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.LoseDisk(2)
+		replace(t, c, 0, 2)
+		churn(t, c.ClientOn(1), 5) // its disk has the replacement
+		reaches(t, c, 1, 2, addElsewhereDuringStart(t, c, 1, 2))
+	})
+}
+
 // A name was added again and has moved since. A member that missed both has the right address.
 func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
 	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {

@@ -60,7 +60,10 @@ func (p *Peers) cameBackUnseen(m *membership.Member) bool {
 		return false
 	}
 	was := p.cfg.Stored.Find(m.Name)
-	return was != nil && was.Node != 0 && was.Node != m.Node && was.Address != m.Address && p.bootstrap.ToldAddress(m.Name) == m.Address
+	if was == nil || was.Address == m.Address || p.bootstrap.ToldAddress(m.Name) != m.Address {
+		return false
+	}
+	return m.Since > was.Since || was.Node != 0 && was.Node != m.Node // a roster from a peer has no tenancies
 }
 
 // learn adds the members that a peer knows and this member's log does not name yet. The

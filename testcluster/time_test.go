@@ -448,3 +448,43 @@ func TestTwoMembersThatAreSuspendedAgainAndAgainHandOverToAThird(t *testing.T) {
 		}
 	})
 }
+
+// A member that cannot read the end of a renewed grant tells the TTL. That must count from before
+// the renewal's stamp, and include every suspend.
+func TestUnreadEndOfARenewalAfterASuspend(t *testing.T) {
+	const ttl, trip = 10 * time.Second, 6 * tick
+	for name, again := range map[string]time.Duration{"before the call": 0, "also during the read": 5 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				leader := c.Leader()
+				cl := c.ClientOn(leader)
+				held, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.Delay((leader+1)%3, leader, trip, 0)
+				c.Delay((leader+2)%3, leader, trip, 0)
+				c.Pause(leader)
+				time.Sleep(tick)
+				c.Wake(leader)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				time.AfterFunc(trip+tick, func() { // the renewal is committed, and the read is under way
+					c.Pause(leader)
+					time.Sleep(again)
+					c.Wake(leader)
+					time.Sleep(tick)
+					cancel()
+				})
+				end := time.Now().Add(ttl)
+				res, err := cl.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Lock.Version, NewTTL: ttl})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if over := res.Lock.ExpiresAt.Sub(end); over > tick || over < -2*tick {
+					t.Errorf("the told end is %v after the TTL", over)
+				}
+			})
+		})
+	}
+}

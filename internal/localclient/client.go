@@ -177,6 +177,7 @@ func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 		return &client.RenewResult{Error: detail}, err
 	}
 	cmd := command.Command{Kind: command.Renew, Lock: req.LockID, Client: req.ClientID, Version: req.Version, TTL: command.Span(req.NewTTL)}
+	before := c.member.loop.Slept()
 	a, _, err := c.run(ctx, op, &cmd)
 	if err != nil {
 		return &client.RenewResult{Error: detailOf(err)}, err
@@ -188,7 +189,11 @@ func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 		return &client.RenewResult{Error: detail}, err
 	}
 	if !c.confirm(ctx, rep) {
-		rep.Remaining = cmd.TTL // rep.At is before the stamp, from which the renewal counts
+		// The renewal counts from its stamp, so rep.At must be before that. After a suspend it may not be.
+		if slept := c.member.loop.Slept() - before; slept > 0 {
+			rep.At = a.FirstArrival().Add(-slept)
+		}
+		rep.Remaining = cmd.TTL
 	}
 	return &client.RenewResult{Renewed: true, Lock: lockOf(rep)}, nil
 }

@@ -41,7 +41,8 @@
 // new end and has lost its parent is found only by its group. That fails if the group is
 // a daemon's, or was made after the last new end. A chain of processes that each make a
 // new group and live for only milliseconds may be ended late. If a read of /proc
-// hangs, no signal is sent until it returns.
+// hangs, no signal is sent until it returns. If /proc cannot be read until half a second
+// after SIGKILL, only the command's own group is ended.
 //
 // At a terminal, a command that reads can stall with its lock: inside unshare --pid, or in
 // $(...) while another command has the terminal. A pager in the same pipeline can stop the

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -244,14 +245,24 @@ func (f family) isDaemon(p process, table map[int]process) bool {
 	return p.group != f.group && p.session != table[os.Getpid()].session
 }
 
-// left lists who still runs. When the table cannot be read, the group alone
-// counts, and is taken to be there as long as it can be signalled.
+// blindPatience is how long after SIGKILL a table that cannot be read is waited for.
+const blindPatience = 500 * time.Millisecond
+
+// staysBlind reports whether the table still cannot be read, long after SIGKILL was due.
+// The group has got that signal, and nobody else can be found.
+func staysBlind(killAt Instant) bool {
+	if Now() < killAt.Add(blindPatience) {
+		return false
+	}
+	_, err := processes()
+	return err != nil
+}
+
+// left lists who still runs. When the table cannot be read, the group is taken to be
+// there: see staysBlind.
 func (f family) left(daemons bool) []process {
 	table, err := processes()
 	if err != nil {
-		if unix.Kill(-f.group, 0) != nil {
-			return nil
-		}
 		return []process{{pid: f.group, group: f.group}}
 	}
 	return slices.DeleteFunc(f.living(table), func(p process) bool { return !daemons && f.isDaemon(p, table) })

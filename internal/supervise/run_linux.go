@@ -326,7 +326,7 @@ func (s *supervisor) look() {
 		return
 	}
 	// The command has ended; what it leaves behind must end too.
-	s.over = s.gone(daemons)
+	s.over = s.gone(daemons) || s.stopping && staysBlind(s.killAt)
 	if !s.over && !s.stopping {
 		s.begin(ByItself)
 	}

@@ -308,7 +308,7 @@ func (w *watcher) look() {
 		}
 		w.family().kill(true)
 	}
-	w.over = w.gone()
+	w.over = w.gone() || staysBlind(w.killAt)
 }
 
 // forget drops the groups that are empty: the system may give their numbers to strangers.

@@ -1,0 +1,47 @@
+package supervise
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// limitFiles lets the supervisor open no more files, until undo is called.
+func (r *rig) limitFiles() (undo func()) {
+	r.t.Helper()
+	var before unix.Rlimit
+	pid := r.cmd.Process.Pid
+	if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &before); err != nil {
+		r.t.Fatalf("the supervisor has ended: %v", err)
+	}
+	_ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 3, Max: before.Max}, nil) // it may have ended
+	return func() { _ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &before, nil) }
+}
+
+// The table cannot be read any more when the command ends. The supervisor must not keep the
+// lock for ever.
+func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{
+		Script: "trap '' TERM; sleep 600 & say ready; until [ -e go ]; do sleep 0.01; done; exit 3",
+		TTL:    long, Grace: time.Millisecond, NoTerminal: true,
+	})
+	r.hears("ready")
+	r.limitFiles()
+	r.tell("go")
+	if o := r.result(); o.Code != 3 || o.Reason != ByItself {
+		t.Errorf("%+v", o)
+	}
+	r.died()
+}
+
+// tell makes a file that the script waits for.
+func (r *rig) tell(word string) {
+	r.t.Helper()
+	if err := os.WriteFile(filepath.Join(r.dir, word), nil, 0o600); err != nil {
+		r.t.Fatal(err)
+	}
+}

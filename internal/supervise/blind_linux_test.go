@@ -38,6 +38,32 @@ func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
 	r.died()
 }
 
+// Files are short now and then. A process whose line cannot be read has not ended for that.
+func TestShortageOfFilesHidesNobody(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{
+		Script: `timeout 600 sh -c 'trap "" TERM; : >ready; until [ -e done ]; do sleep 0.01; done' &
+until [ -e go ]; do sleep 0.01; done`,
+		TTL: long, Grace: long / 2, NoTerminal: true,
+	})
+	r.hears("ready")
+	r.tell("go")
+	defer r.tell("done")
+	for end := Now().Add(500 * time.Millisecond); Now() < end; {
+		if r.cmd.Process.Signal(unix.SIGWINCH) != nil { // it looks after each event
+			t.Fatal("the supervisor has ended, and a process of its command runs")
+		}
+		undo := r.limitFiles()
+		<-time.After(20 * time.Microsecond)
+		undo()
+		<-time.After(20 * time.Microsecond)
+	}
+	r.tell("done")
+	if o := r.result(); o.Code != 0 || r.lives() {
+		t.Errorf("it has returned, perhaps before its family has ended: %+v", o)
+	}
+}
+
 // tell makes a file that the script waits for.
 func (r *rig) tell(word string) {
 	r.t.Helper()

@@ -52,7 +52,7 @@ func processes() (map[int]process, error) {
 
 // addProcesses adds those that a table lacks.
 func addProcesses(table map[int]process) error {
-	entries, err := os.ReadDir("/proc")
+	entries, err := insist(os.ReadDir, "/proc")
 	if err != nil {
 		return fmt.Errorf("list the processes: %w", err)
 	}
@@ -61,15 +61,33 @@ func addProcesses(table map[int]process) error {
 		if _, has := table[pid]; err != nil || has {
 			continue
 		}
-		stat, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "stat"))
-		if err != nil {
-			continue // it has ended meanwhile
+		stat, err := insist(os.ReadFile, filepath.Join("/proc", entry.Name(), "stat"))
+		if isShortage(err) {
+			return fmt.Errorf("list the processes: %w", err)
+		} else if err != nil {
+			continue // it has ended meanwhile, or is hidden
 		}
 		if p, ok := parseStat(pid, stat); ok {
 			table[pid] = p
 		}
 	}
 	return nil
+}
+
+// insist repeats a read during a shortage, for a few milliseconds. A table needs many reads,
+// and one of them would nearly always fail.
+func insist[T any](read func(string) (T, error), name string) (content T, err error) {
+	for range 1000 {
+		if content, err = read(name); !isShortage(err) {
+			break
+		}
+	}
+	return content, err
+}
+
+// isShortage reports whether a read has failed for lack of files or memory.
+func isShortage(err error) bool {
+	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOMEM)
 }
 
 // parseStat reads pid (name) state parent group session … threads … started …; a

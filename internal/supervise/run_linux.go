@@ -552,7 +552,7 @@ func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 	}
 	table, err := processes()
 	if err != nil {
-		return 0, 0 // another will come
+		return 1, 0 // there may be one
 	}
 	known := map[int]bool{s.child.pid: true}
 	for _, pid := range s.family.others {

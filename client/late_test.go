@@ -245,3 +245,34 @@ func TestAcquireOfAHandleWithAnEndedContextReleasesNothing(t *testing.T) {
 		equal(t, "the time that it took", time.Since(begun), time.Duration(0))
 	})
 }
+
+// lateOnce is a client whose first Acquire returns after then has run.
+type lateOnce struct {
+	client.RaftLockClient
+	once sync.Once
+	then func()
+}
+
+func (c *lateOnce) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	defer c.once.Do(c.then)
+	return c.RaftLockClient.Acquire(ctx, req)
+}
+
+// A grant has 3 s left, and its renewal fails. WithWait goes on, whenever and however it failed.
+func TestWithWaitOutlastsAFailedRenewalOfItsGrant(t *testing.T) {
+	for after, failure := range map[time.Duration]error{
+		2950 * time.Millisecond: client.ErrUnavailable, // between the local end and the end
+		4 * time.Second:         client.ErrTimeout,     // it found no connection, so its outcome is known
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(&lateOnce{RaftLockClient: c.Client(), then: func() { time.Sleep(7 * time.Second) }})
+			m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+				m.onRenew(nil)
+				time.Sleep(after)
+				return nil, failure
+			})
+			err := client.Do(t.Context(), m, "l", workFor(0), client.WithTTL(10*time.Second), client.WithWait(time.Minute))
+			equal(t, "the error after "+after.String(), err, nil)
+		})
+	}
+}

@@ -138,7 +138,7 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 			lock, from = renewed, at
 		case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
 			return nil, at, err
-		case l.hasEnded(lock): // WithWait goes on if the failure may pass
+		case lock.ExpiresAt.Sub(l.clock.Now()) <= margin(ttl): // WithWait goes on if the failure may pass
 			return nil, at, fmt.Errorf("%w: %w", errExpired, err)
 		default:
 			return lock, from, nil

@@ -56,7 +56,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			req.RequestID, req.Attempt = "", 0
 		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-		if missed || mayPass(err) || gaveUp(err) && !wasEndedBy(ctx, err) {
+		if missed || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
 			if pause(ctx, own, holdPause); ctx.Err() == nil {
 				continue
 			}
@@ -125,6 +125,12 @@ func (o *holdOptions) takeUnhurried(ctx context.Context, c RaftLockClient) (*lea
 // gaveUp reports whether a call has timed out without an answer.
 func gaveUp(err error) bool {
 	return errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
+}
+
+// timedOut reports whether an Acquire has timed out without an answer, or the renewal of its
+// grant has. Any other ErrTimeout ends the wait.
+func timedOut(err error) bool {
+	return gaveUp(err) || errors.Is(err, ErrTimeout) && errors.Is(err, errExpired)
 }
 
 // missedGrant reports whether a grant came and went while its answers were lost. The table

@@ -276,3 +276,12 @@ func TestWithWaitOutlastsAFailedRenewalOfItsGrant(t *testing.T) {
 		})
 	}
 }
+
+// The outage pauses the TTL of the grant that was given up. The wait must not stand behind it.
+func TestWithWaitDoesNotWaitForItsOwnGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.leaderlessAtTheGrant(time.Minute)
+		err := client.Do(t.Context(), c, "l", workFor(0), client.WithTTL(9*time.Second), client.WithWait(77*time.Second))
+		equal(t, "the error", err, nil)
+	})
+}

@@ -58,11 +58,25 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
 	}
 	if err != nil {
-		l.releaseBehind()
+		go l.abandon(ctx)
 		want.RequestID = ""
 		return nil, err
 	}
 	return l, nil
+}
+
+// abandon releases a grant that is of no use. A wait with a deadline may ask again, and would
+// stand behind this grant. So the release is repeated for as long as such a wait lasts.
+func (l *lease) abandon(wait context.Context) {
+	for {
+		err := afterWork(wait, l.clock, l.release)
+		if l.settled.Load() || wouldRepeat(err) || wait.Value(inTimeKey{}) == nil {
+			return
+		}
+		if pause(wait, l.clock, holdPause); wait.Err() != nil {
+			return // the grant lapses
+		}
+	}
 }
 
 // acquireOnce is acquire for who does not repeat the call: what it may have won is

@@ -285,3 +285,17 @@ func TestWithWaitDoesNotWaitForItsOwnGrant(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// Once looks at the record again when it has the lock. The outage outlasts the retries of that.
+func TestOnceWithWaitOutlastsAnOutageAtItsGrant(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		late := &lateOnce{RaftLockClient: cl, then: func() {
+			cl.DropAnswers()
+			time.AfterFunc(2*time.Second, cl.Mend)
+		}}
+		ran, err := client.Once(t.Context(), late, "job", time.Hour, workFor(0), client.WithWait(time.Minute))
+		equal(t, "the error", err, nil)
+		equal(t, "ran", ran, true)
+	})
+}

@@ -160,18 +160,17 @@ func isDoneAt(record *LockInfo, at time.Time) bool {
 // isDue looks again, now that no other instance can run the job. It releases a record
 // whose period is over.
 func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
-	ctx := h.Context()
-	if within := j.options.req.WaitTimeout; within != 0 {
-		limited, cancel := j.clock.WithTimeout(ctx, within-j.clock.Now().Sub(begun))
-		defer cancel()
-		ctx = limited
-	}
-	record, err := j.look(ctx)
-	if err == nil && (j.isDone(record) || record.Version > before.Version) {
+	var done bool
+	err := j.options.persist(h.Context(), j.client, begun, func(ctx context.Context) error {
+		record, err := j.look(ctx)
+		done = err == nil && (j.isDone(record) || record.Version > before.Version)
+		if err != nil || done || record.OwnerID == "" {
+			return err
+		}
+		return j.erase(ctx, record)
+	})
+	if done {
 		return false, nil
-	}
-	if err == nil && record.OwnerID != "" {
-		err = j.erase(ctx, record)
 	}
 	if err = withLoss(err, h.ctx.ended()); err != nil {
 		return false, fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -147,23 +148,29 @@ func isPaused(err error) bool {
 	return detailsOf(err)["recovery"] != "" && !errors.Is(err, ErrOutcomeUnknown)
 }
 
-// prepare makes a call that must succeed before the work can start. With WithWait it
-// repeats the call, as take does, until that time has passed since begun.
+// prepare is persist for a call without which there is no lock. Its error says that.
 func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
+	err := o.persist(ctx, c, begun, call)
+	return o.explain(err, cmp.Or(o.req.WaitTimeout, clock.Of(c).Now().Sub(begun)))
+}
+
+// persist makes a call that must succeed before the work can start. With WithWait it
+// repeats the call, as take does, until that time has passed since begun.
+func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
 	own := clock.Of(c)
 	within := o.req.WaitTimeout
 	if within == 0 {
-		return o.explain(call(ctx), own.Now().Sub(begun))
+		return call(ctx)
 	}
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	for {
 		err := call(ctx)
 		if errors.Is(err, ErrLockLost) || !mayPass(err) && !errors.Is(err, ErrTimeout) {
-			return o.explain(err, within)
+			return err
 		}
 		if pause(ctx, own, holdPause); ctx.Err() != nil {
-			return o.explain(endedAfter(ctx, err), within)
+			return endedAfter(ctx, err)
 		}
 	}
 }

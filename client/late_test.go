@@ -299,3 +299,19 @@ func TestOnceWithWaitOutlastsAnOutageAtItsGrant(t *testing.T) {
 		equal(t, "ran", ran, true)
 	})
 }
+
+// The context ends just after the client has delivered the grant. Then the program shuts down.
+func TestShutdownRightAfterTheGrantLeavesNoGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dial(0, 1, 2)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		m := newMachine(&lateOnce{RaftLockClient: c, then: cancel})
+		m.onRelease(lostRelease) // as if Close came first
+		_, err := client.Hold(ctx, m, "l")
+		is(t, "the error", err, context.Canceled)
+		equal(t, "Close", c.Close(), nil)
+		time.Sleep(5 * time.Second) // the release gives up
+		isFree(t, s.Client(), "l")
+	})
+}

@@ -21,6 +21,7 @@ import (
 // loses its RequestID: a repeat with it could get the grant that is about to end.
 func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
 	want.RequestID = cmp.Or(want.RequestID, rand.Text())
+	wanted := ctx.Err() == nil // a withdrawal is not withdrawn
 	asLongAsCtx := want.Wait && want.WaitTimeout == 0
 	if asLongAsCtx {
 		want.WaitTimeout = longestWait
@@ -41,10 +42,10 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 		return nil, refusalOr(err, res)
 	}
 	l.version = res.Lock.Version
+	lock, delivered := res.Lock, wanted && err == nil
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
-	lock, delivered := res.Lock, err == nil
 	if err == nil && l.clock.SleptSince(from) > 0 {
 		lock, from, err = l.confirm(ctx, lock, want.TTL)
 	}

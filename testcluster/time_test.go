@@ -488,3 +488,38 @@ func TestUnreadEndOfARenewalAfterASuspend(t *testing.T) {
 		})
 	}
 }
+
+// Member 0 has handed over because it was suspended, and takes no hand-over for a while. It has most
+// of the log, so the leader asks it first.
+func TestHandOverGoesOnToTheNextMember(t *testing.T) {
+	for what, leave := range map[string]func(*testing.T, *testcluster.Cluster, int) error{
+		"close": func(_ *testing.T, c *testcluster.Cluster, leader int) error {
+			defer c.Crash(leader)
+			return c.Node(leader).Close()
+		},
+		"removal": func(t *testing.T, c *testcluster.Cluster, leader int) error {
+			return c.Node(0).RemoveMember(t.Context(), name(leader))
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				c.TransferLeadership(0)
+				cl := c.Node(0).Client()
+				_ = endsDuringSuspends(t, c, 3, []int{0}, func() error {
+					_, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{})
+					return err
+				})
+				time.Sleep(2 * election)
+				old := c.Leader()
+				c.DelayDisk(3-old, 2*beat, 0)
+				if err := leave(t, c, old); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(beat)
+				if leader, _ := c.Node(3 - old).Leader(); leader != name(3-old) {
+					t.Errorf("the leader is %q, want %s", leader, name(3-old))
+				}
+			})
+		})
+	}
+}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -108,30 +109,15 @@ func (r *Replica) HandOver() {
 	}
 }
 
-// retire is HandOver for a leader that misses time faster than it commits. Its successor may
-// have retired too, and refuse. So after a hand-over that failed, the next member is asked.
+// retire is HandOver for a leader that misses time faster than it commits.
 func (r *Replica) retire() {
 	r.retiredAt = cmp.Or(r.ticks, 1)
-	if l := &r.leader; l.tried != 0 && !l.handingOver {
-		l.target = r.voterAfter(l.tried)
-	}
 	r.HandOver()
 }
 
 // retired reports whether this member has retired lately.
 func (r *Replica) retired() bool {
 	return r.retiredAt != 0 && r.ticks-r.retiredAt <= stallTimeouts*r.cfg.ElectionTicks
-}
-
-// voterAfter is the reachable voter whose id comes next after last, or else the one with the
-// smallest id. 0 means nobody.
-func (r *Replica) voterAfter(last uint64) (next uint64) {
-	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) { // in the order of the ids
-		if kind == raft.ProgressTypePeer && id != r.cfg.Self && r.links.active(id, r.ticks) && (next == 0 || next <= last && id > last) {
-			next = id
-		}
-	})
-	return next
 }
 
 // transfer tells raft to transfer the leadership. The entry of HandOver is applied.
@@ -182,21 +168,35 @@ func (r *Replica) noteHandOver(m *raftpb.Message) {
 	}
 }
 
-// watchHandOver ends a hand-over that has no successor any more, or that raft gave up.
+// watchHandOver asks the next member when raft has given one up: that one may have retired.
+// It ends a hand-over that has no successor any more.
 func (r *Replica) watchHandOver() {
-	if r.leader.handingOver && (r.successor() == 0 || r.leader.transferee != 0 && r.raw.BasicStatus().LeadTransferee == 0) {
+	l := &r.leader
+	if !l.handingOver {
+		return
+	}
+	failed := l.transferee != 0 && r.raw.BasicStatus().LeadTransferee == 0
+	if failed {
+		l.asked, l.transferee = append(l.asked, l.transferee), 0
+	}
+	if r.successor() == 0 {
 		r.giveUpHandOver()
+	} else if failed {
+		r.HandOver() // its entry takes the renewals that were held back
 	}
 }
 
 // successor is the target of the transfer, if there is one. Otherwise it is the
-// reachable voter that has most of the log. 0 means nobody. raft's own RecentActive is
-// of no use here: raft clears it once in every election timeout.
+// reachable voter that has most of the log. 0 means nobody. A hand-over asks each member once.
+// raft's own RecentActive is of no use here: raft clears it once in every election timeout.
 func (r *Replica) successor() uint64 {
 	var best, match uint64
 	target := r.leader.target
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if kind != raft.ProgressTypePeer || id == r.cfg.Self || !r.links.active(id, r.ticks) || target != 0 && id != target {
+			return
+		}
+		if slices.Contains(r.leader.asked, id) {
 			return
 		}
 		if best == 0 || pr.Match > match || pr.Match == match && id < best {

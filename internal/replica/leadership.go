@@ -23,11 +23,12 @@ type leadership struct {
 	promoted uint64 // the index of the last promotion that this member has applied as leader
 	settled  uint64 // the same, as of the proposal of the last applied batch
 
-	handingOver bool   // the leadership is to go to another member
-	target      uint64 // to which; 0 means the one that has most of the log
-	transferee  uint64 // the member that raft has been told of; 0 before that
-	tried       uint64 // the last transferee of this term. With a slow disk, it asks for votes after raft has given up
-	triedAt     int    // the tick at which raft was told of it
+	handingOver bool     // the leadership is to go to another member
+	target      uint64   // to which; 0 means the one that has most of the log
+	transferee  uint64   // the member that raft has been told of; 0 before that
+	asked       []uint64 // the members that have not taken this hand-over
+	tried       uint64   // the last transferee of this term. With a slow disk, it asks for votes after raft has given up
+	triedAt     int      // the tick at which raft was told of it
 
 	commit  uint64 // the commit index at the last tick
 	stalled int    // for how many ticks an entry has waited, and none was committed
@@ -121,6 +122,6 @@ func (l *leadership) lateSuccessor(tick, electionTicks int) uint64 {
 	return l.tried
 }
 
-func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferee = false, 0, 0 }
+func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferee, l.asked = false, 0, 0, nil }
 
 func (l *leadership) stepDown() { *l = leadership{start: startEntry{number: l.start.number}} }

@@ -523,3 +523,24 @@ func TestHandOverGoesOnToTheNextMember(t *testing.T) {
 		})
 	}
 }
+
+// With slow disks, a successor needs long to find out that it cannot serve. Its predecessor must
+// still refuse the leadership then, or the two would pass it back and forth.
+func TestMemberTakesNoHandOverWhileItsSuspendsGoOn(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		node := c.Node(1)
+		_ = endsDuringSuspends(t, c, 3, []int{0}, func() error {
+			time.Sleep(25 * election) // its own clock runs half of that time
+			done := make(chan error, 1)
+			go func() { done <- node.TransferLeadership(t.Context(), name(0)) }()
+			for ; len(done) == 0; time.Sleep(tick) {
+				if leader, _ := node.Leader(); leader == name(0) {
+					t.Error("it has taken the leadership again")
+					break
+				}
+			}
+			return <-done // it is refused either way
+		})
+	})
+}

@@ -115,7 +115,7 @@ func (r *Replica) retire() {
 	r.HandOver()
 }
 
-// retired reports whether this member has retired lately.
+// retired reports whether this member has retired lately, or has gone on missing time since.
 func (r *Replica) retired() bool {
 	return r.retiredAt != 0 && r.ticks-r.retiredAt <= stallTimeouts*r.cfg.ElectionTicks
 }

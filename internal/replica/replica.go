@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -72,7 +73,7 @@ type Replica struct {
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
-	retiredAt  int    // the tick at which it last handed over because it misses time; 0 if never
+	retiredAt  int    // the tick at which it last retired, or missed time while retired; 0 if never
 	endTick    int    // when a leader that was removed ends; 0 in all others
 	endErr     error  // with what it ends
 	askedTerm  uint64 // the last term in which its requests for votes have left
@@ -199,6 +200,9 @@ const maxRestarts = 10
 // answers: its followers may have counted that time. If it misses time faster than it commits,
 // it would never answer. Then it hands over.
 func (r *Replica) MissedTime() {
+	if r.retired() {
+		r.retiredAt = cmp.Or(r.ticks, 1) // its successors may need longer to retire than it stays retired
+	}
 	if !r.leader.paused() {
 		return
 	}

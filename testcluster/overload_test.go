@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -294,4 +295,23 @@ func TestGrantsThatWaitedSurviveAnOverloadedFollower(t *testing.T) {
 		}
 		calls.Wait()
 	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
+}
+
+// A cluster of one serves before its first tick. The limits must hold from its first entry on.
+func TestLimitsHoldRightAfterARestart(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		ctx := callctx.WithQuota(t.Context(), callctx.Quota{Locks: 1})
+		acquire := func(lock string) error {
+			_, err := c.Node(0).Client().Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: "billing::web", TTL: longTTL})
+			return err
+		}
+		if err := acquire("a"); err != nil {
+			t.Fatal(err)
+		}
+		c.Crash(0)
+		c.Restart(0)
+		if err := acquire("b"); !errors.Is(err, client.ErrRateLimit) {
+			t.Errorf("a second lock: got %v, want ErrRateLimit", err)
+		}
+	})
 }

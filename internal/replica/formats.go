@@ -59,8 +59,8 @@ func (r *Replica) reader(member uint64) command.Format {
 	return max(reads, command.OldestFormat)
 }
 
-// agreeOnFormat finds out what may be written. It comes with every meeting, and
-// with every tick, for members come and go.
+// agreeOnFormat finds out what may be written. It comes with every meeting and every
+// tick, for members come and go, and before a leader's first entry.
 func (r *Replica) agreeOnFormat() {
 	all := []command.Format{r.formats.own}
 	r.raw.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {

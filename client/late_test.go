@@ -315,3 +315,24 @@ func TestShutdownRightAfterTheGrantLeavesNoGrant(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	})
 }
+
+// A grant has 3 s left. A deposed leader commits its renewal, but cannot tell the new end.
+// The end that was known still counts, whatever comes of the next renewals.
+func TestRenewalWithoutItsEndKeepsANewGrant(t *testing.T) {
+	for _, endless := range []int{1, 3} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(&lateOnce{RaftLockClient: c.Client(), then: func() { time.Sleep(7 * time.Second) }})
+			left := endless
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				if left--; left < 0 {
+					m.onRenew(nil)
+					return brokenRenewal(ctx, req)
+				}
+				res, err := m.RaftLockClient.Renew(ctx, req)
+				res.Lock.ExpiresAt = time.Now() // as a member answers then
+				return res, err
+			})
+			equal(t, "the error", client.Do(t.Context(), m, "l", workFor(time.Minute), client.WithTTL(10*time.Second)), nil)
+		})
+	}
+}

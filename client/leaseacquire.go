@@ -149,6 +149,7 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 		}
 		renewed, at, err := l.confirm(ctx, lock, ttl)
 		switch {
+		case err == nil && l.hasEnded(renewed): // a deposed leader cannot tell the new end; the known one stays
 		case err == nil:
 			lock, from = renewed, at
 		case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):

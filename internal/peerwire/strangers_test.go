@@ -113,6 +113,27 @@ func TestFloodFromSomeHostsDoesNotDisplaceAHandshake(t *testing.T) {
 	}
 }
 
+// A process that may open 256 or 1024 files has room for only 8 or 32 strangers. Each host
+// of the flood opens a silent and a talking connection in turn.
+func TestFloodFromFewHostsDoesNotDisplaceAHandshakeInASmallRoom(t *testing.T) {
+	for _, c := range []struct{ room, hosts int }{{8, 4}, {8, 6}, {32, 16}, {32, 30}} {
+		member := &link{host: "member"}
+		member.heard.Store(true)
+		strangers := []*link{member}
+		for i := range 8 * c.room {
+			if len(strangers) == c.room {
+				strangers = without(strangers, oldestOfFlood(strangers))
+			}
+			fresh := &link{host: strconv.Itoa(i % c.hosts)}
+			fresh.heard.Store(i/c.hosts%2 == 0)
+			strangers = append(strangers, fresh)
+		}
+		if strangers[0] != member {
+			t.Errorf("%d hosts have displaced the member, with room for %d", c.hosts, c.room)
+		}
+	}
+}
+
 // A stranger listens at the address of a member that is down. The error of TLS repeats
 // what is wrong in its certificate, and each member logs that error once a second.
 func TestStrangerCannotMakeADialErrorLong(t *testing.T) {

@@ -305,6 +305,7 @@ func (t *Transport) surplus(room int) *link {
 
 // oldestOfFlood returns the oldest of the largest group of similar strangers. The oldest of
 // all is often a member: a flood fills the port faster than a distant member shakes hands.
+// Of groups of the same size, that of the host with most strangers counts.
 func oldestOfFlood(strangers []*link) *link {
 	type key struct {
 		host  string
@@ -314,11 +315,16 @@ func oldestOfFlood(strangers []*link) *link {
 		oldest *link
 		size   int
 	}
+	ofHost := map[string]int{}
+	for _, l := range strangers {
+		ofHost[l.host]++
+	}
 	groups, largest := map[key]group{}, group{}
 	for _, l := range strangers {
 		k := key{l.host, l.heard.Load()}
 		g := group{cmp.Or(groups[k].oldest, l), groups[k].size + 1}
-		if groups[k] = g; g.size > largest.size {
+		groups[k] = g
+		if g.size > largest.size || g.size == largest.size && ofHost[l.host] > ofHost[largest.oldest.host] {
 			largest = g
 		}
 	}

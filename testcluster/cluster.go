@@ -41,6 +41,7 @@ type Cluster struct {
 	rest    *loop.Rest // nil outside of a bubble
 	journal journal
 	watch   watch
+	tick    time.Duration // the members' TickInterval
 	seed    uint64        // of the faults
 	over    chan struct{} // closed, under mu, when the test has ended
 
@@ -114,7 +115,7 @@ func New(tb testing.TB, size int, opts ...Option) *Cluster {
 	}
 	checkBubble(tb)
 	checkSockets(tb)
-	c := &Cluster{tb: tb, network: memnet.New(), seed: rand.Uint64(), over: make(chan struct{})}
+	c := &Cluster{tb: tb, tick: tick, network: memnet.New(), seed: rand.Uint64(), over: make(chan struct{})}
 	if inBubble() {
 		c.rest = loop.NewRest(c.mayRest)
 	}
@@ -195,7 +196,7 @@ func (c *Cluster) start(i int) {
 		Name: m.name, ClusterName: clusterName, InitialCluster: m.mu.initial,
 		Storage: m.mu.hold, Transport: nic{m.mu.transport, m.mu.hold.process},
 		Logger:        slog.New(slog.NewTextHandler(&c.journal, nil)),
-		ClientAddress: c.clientAddress(i), TickInterval: tick, Limits: c.limits, Snapshots: c.snaps,
+		ClientAddress: c.clientAddress(i), TickInterval: c.tick, Limits: c.limits, Snapshots: c.snaps,
 	})
 	if err != nil {
 		c.tb.Fatalf("testcluster: start member %d: %v", i, err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
@@ -33,6 +34,11 @@ func (s socket) SpeaksFor(name, addr string) error {
 // WithoutRest has the members send every heartbeat in a bubble, too, as in production.
 func WithoutRest() Option {
 	return func(c *Cluster) { c.rest = nil }
+}
+
+// WithTick gives the members another TickInterval.
+func WithTick(d time.Duration) Option {
+	return func(c *Cluster) { c.tick = d }
 }
 
 // CountRests counts how often the members begin to rest, if they do.

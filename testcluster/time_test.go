@@ -544,3 +544,38 @@ func TestMemberTakesNoHandOverWhileItsSuspendsGoOn(t *testing.T) {
 		})
 	})
 }
+
+// A leader that closes holds renewals back for its hand-over, and waits only 2 s for that. With long
+// election timeouts, the hand-over has neither succeeded nor failed by then. The next leader counts
+// that time.
+func TestRule10RenewalSurvivesALeaderThatClosesDuringItsHandOver(t *testing.T) {
+	const ttl, hop = 10 * time.Second, time.Millisecond
+	for name, fault := range map[string]func(*testcluster.Cluster){
+		"its disk hangs": func(c *testcluster.Cluster) { c.HangDisk(0) },
+		"its successor is cut off": func(c *testcluster.Cluster) {
+			time.AfterFunc(2*hop+hop/2, func() { c.Isolate(1) }) // it has written the entry of the hand-over
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+				c.TransferLeadership(0)
+				c.Delay(testcluster.Everyone, testcluster.Everyone, hop, 0)
+				for i := 2; i < 5; i++ {
+					c.Delay(i, 0, time.Duration(i)*hop, 0)
+				}
+				leader, cl := c.Node(0), c.ClientOn(3)
+				held := take(t, cl, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
+				time.Sleep(ttl - time.Second)
+				fault(c)
+				var closing sync.WaitGroup
+				closing.Go(func() { _ = leader.Close() }) // it fails if the disk hangs
+				time.Sleep(10 * hop)
+				if _, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: ttl}); err != nil {
+					t.Error(err)
+				}
+				closing.Wait()
+				c.Crash(0)
+			}, testcluster.WithTick(250*time.Millisecond))
+		})
+	}
+}

@@ -110,6 +110,18 @@ func (r *Replica) HandOver() {
 	}
 }
 
+// LeaveWithoutSuccessor takes the news that this member will end, although it may still lead. A
+// hand-over that is under way is given up, and renewals wait for nothing any more. It reports
+// whether entries must still reach the other members.
+func (r *Replica) LeaveWithoutSuccessor() bool {
+	if !r.leads() {
+		return false
+	}
+	r.giveUpHandOver()
+	r.leader.leaving, r.proposals.refused = true, false
+	return len(r.proposals.first)+len(r.proposals.flight) > 0 && r.successor() != 0
+}
+
 // retire is HandOver for a leader that misses time faster than it commits.
 func (r *Replica) retire() {
 	r.retiredAt = cmp.Or(r.ticks, 1)

@@ -329,6 +329,29 @@ func TestLearnerBehind(t *testing.T) {
 	}, append(grpcOnly(), smallSnapshots())...)
 }
 
+// A learner with a slower disk keeps up with a busy cluster, but always lacks hundreds of
+// entries. It must get its vote while the load lasts.
+func TestLearnerThatKeepsUpVotesUnderLoad(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Node(0).Client()
+		learner, _, addr := c.Enter()
+		if err := c.Node(0).AddMember(limit(t, time.Minute), name(learner), addr); err != nil {
+			t.Fatal(err)
+		}
+		c.DelayDisk(learner, 3*tick, 0)
+		c.Restart(learner)
+		for range 10_000 {
+			begun := time.Now()
+			give(t, cl, hold(t, cl, "lock", "owner"))
+			if time.Since(begun) >= tick && memberOf(t, c, learner).Voter { // it has waited for that disk
+				return
+			}
+			time.Sleep(tick / 50)
+		}
+		t.Errorf("after two seconds it is %+v", memberOf(t, c, learner))
+	})
+}
+
 // The leader crashes while its snapshot is on the way to a newcomer: the next
 // leader sends its own.
 func TestLeaderCrashesDuringTransfer(t *testing.T) {

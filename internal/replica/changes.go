@@ -32,6 +32,14 @@ func (ch *changes) noteCommit(commit uint64, tick, electionTicks int) {
 	}
 }
 
+// isClose reports whether a learner with the log up to match is close enough to vote. In a busy
+// cluster, a slower disk always lacks many entries. There it is enough to have what was
+// committed at most one election timeout ago.
+func (ch *changes) isClose(match, commit uint64, tick, electionTicks int) bool {
+	busy, recent := ch.newer > ch.older+promoteBehind, tick%(2*electionTicks) <= electionTicks
+	return match+promoteBehind >= commit || busy && recent && match >= ch.newer
+}
+
 // noteAnswer has the requests that wait looked at again when a member has written.
 func (ch *changes) noteAnswer(m *raftpb.Message) {
 	if len(ch.waiting) > 0 && m.GetType() == raftpb.MsgAppResp {

@@ -106,3 +106,23 @@ func TestLearnerKnowsThatThereIsNoLeader(t *testing.T) {
 	l.pass(testElection)
 	l.acquire(learner, "a", "me", time.Hour)
 }
+
+// Only in a busy cluster may a learner lack many entries, and only recent ones.
+func TestLearnerOfABusyClusterMayLackRecentEntries(t *testing.T) {
+	const commit, timeout = 3000, 10
+	for name, tc := range map[string]struct {
+		older, match uint64
+		tick         int
+		want         bool
+	}{
+		"keeps up":       {1000, 2000, 3 * timeout, true},
+		"too late":       {1000, 2000, 3*timeout + 1, false},
+		"lacks the mark": {1000, 1999, 3 * timeout, false},
+		"one burst":      {2000, 2000, 3 * timeout, false},
+	} {
+		ch := changes{older: tc.older, newer: 2000}
+		if got := ch.isClose(tc.match, commit, tc.tick, timeout); got != tc.want {
+			t.Errorf("%s: close is %v", name, got)
+		}
+	}
+}

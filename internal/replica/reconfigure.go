@@ -14,7 +14,7 @@ import (
 
 // The way of membership requests: from the plan into the log, and from there to the roster.
 
-// promoteBehind is how many entries a learner may lack when it is promoted. So few are
+// promoteBehind is how many entries a learner may always lack when it is promoted. So few are
 // on their way to it already.
 const promoteBehind = 256
 
@@ -139,7 +139,8 @@ func (r *Replica) promoteLearner() {
 	needed := max(r.roster.Index, r.changes.older)
 	r.raw.WithProgress(func(node uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if kind == raft.ProgressTypeLearner && pr.State == tracker.StateReplicate && pr.Match >= needed &&
-			pr.Match+promoteBehind >= r.commit && r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) {
+			r.changes.isClose(pr.Match, r.commit, r.ticks, r.cfg.ElectionTicks) &&
+			r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) {
 			ready = node
 		}
 	})

@@ -425,18 +425,7 @@ func TestRepeatedRenewalInTimeSurvivesAHandOver(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		from, to := c.Leader(), follower(c)
 		cl := c.Node(to).Client()
-		held := take(t, cl, &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
-		time.Sleep(time.Second - 8*tick)
-		c.DelayDisk(from, 7*tick, 0)
-		done := make(chan error, 1)
-		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
-		time.Sleep(tick / 2)
-		c.Drop(to, from, 1)
-		time.AfterFunc(tick/10, c.Heal)
-		_, err := cl.Renew(limit(t, time.Minute), &client.RenewRequest{LockID: "lock", ClientID: "owner", Version: held.Version, NewTTL: longTTL})
-		if err := errors.Join(err, <-done); err != nil {
-			t.Error(err)
-		}
+		renewOverABrokenStream(t, c, from, to, cl, cl)
 	})
 }
 
@@ -447,19 +436,23 @@ func TestRemoteRenewalInTimeSurvivesAHandOver(t *testing.T) {
 		cfg := c.ClientConfig()
 		cfg.Endpoints = cfg.Endpoints[to : to+1]
 		cl := c.Dial(cfg)
-		held := take(t, c.ClientOn(from), &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
-		time.Sleep(time.Second - 8*tick)
-		c.DelayDisk(from, 7*tick, 0)
-		done := make(chan error, 1)
-		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
-		time.Sleep(tick / 2)
-		c.Drop(to, from, 1)
-		time.AfterFunc(tick/10, c.Heal)
-		_, err := cl.Renew(limit(t, time.Minute), &client.RenewRequest{LockID: "lock", ClientID: "owner", Version: held.Version, NewTTL: longTTL})
-		if err := errors.Join(err, <-done); err != nil {
-			t.Error(err)
-		}
+		renewOverABrokenStream(t, c, from, to, c.ClientOn(from), cl)
 	}, testcluster.WithGRPC())
+}
+
+func renewOverABrokenStream(t *testing.T, c *testcluster.Cluster, from, to int, taker, cl client.Client) {
+	held := take(t, taker, &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
+	time.Sleep(time.Second - 8*tick)
+	c.DelayDisk(from, 7*tick, 0)
+	done := make(chan error, 1)
+	go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name(to)) }()
+	time.Sleep(tick / 2)
+	c.Drop(to, from, 1)
+	time.AfterFunc(tick/10, c.Heal)
+	_, err := cl.Renew(limit(t, time.Minute), &client.RenewRequest{LockID: "lock", ClientID: "owner", Version: held.Version, NewTTL: longTTL})
+	if err := errors.Join(err, <-done); err != nil {
+		t.Error(err)
+	}
 }
 
 // The leader keeps the renewal for longer than a call waits for a leader. When it steps down,

@@ -31,18 +31,13 @@ func TestServeKeepsFilesForItself(t *testing.T) {
 		}
 	}
 	take("before")
-	pid := c.runs["n1"].Process.Pid
-	if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 64, Max: 64}, nil); err != nil {
-		t.Fatal(err)
-	}
+	limitFiles(t, c, 64)
 
 	const idle = 100
 	ended := make(chan struct{}, idle)
 	for range idle {
 		conn, err := net.Dial("tcp", c.clients["n1"])
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		go func() {
 			for b := make([]byte, 1024); ; { // the server's first frame may come
@@ -54,10 +49,8 @@ func TestServeKeepsFilesForItself(t *testing.T) {
 		}()
 	}
 	open := func() int {
-		files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
-		if err != nil {
-			t.Fatal(err)
-		}
+		files, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.runs["n1"].Process.Pid))
+		noError(t, err)
 		return len(files)
 	}
 	eventually(t, "the member has taken or refused all", func() bool { return len(ended) >= idle-32 || open() >= 64 })
@@ -81,9 +74,7 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 		c := newCrew(t, 1, "--client-cert", files.Cert, "--client-key", files.Key, "--client-ca", files.CA, "--listen-health", health)
 		c.start("n1")
 		c.ready("n1")
-		if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 256, Max: 256}, nil); err != nil {
-			t.Fatal(err)
-		}
+		limitFiles(t, c, 256)
 		flood := make([]net.Conn, 200)
 		for i := range flood {
 			var err error
@@ -93,9 +84,7 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 		}
 		_, _ = flood[50].Read(make([]byte, 1)) // until the member has run short of files
 		locks, err := client.Dial(client.Config{Endpoints: []string{c.clients["n1"]}, TLSFiles: client.TLSFiles(files), DialTimeout: patience})
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		if _, err := locks.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
 			t.Errorf("during a flood at the %s port: %v", port, err)
 		}
@@ -118,9 +107,7 @@ func TestStrangersAtTheHealthPortLeaveFilesForClients(t *testing.T) {
 	c := newCrew(t, 1, "--listen-health", health)
 	c.start("n1")
 	c.ready("n1")
-	if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 256, Max: 256}, nil); err != nil {
-		t.Fatal(err)
-	}
+	limitFiles(t, c, 256)
 	answers := func(host byte, addr, request string) bool {
 		conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}).Dial("tcp", addr)
 		noError(t, err)
@@ -168,13 +155,17 @@ func TestStrangersAtThePeerPortLeaveABusyHostItsLastFiles(t *testing.T) {
 	}
 }
 
+// limitFiles lets the member open only so many files.
+func limitFiles(t *testing.T, c *crew, n uint64) {
+	t.Helper()
+	noError(t, unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, nil))
+}
+
 // openFiles returns files for a member to inherit.
 func openFiles(t *testing.T, n int) []*os.File {
 	t.Helper()
 	file, err := os.Open(os.DevNull)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	t.Cleanup(func() { _ = file.Close() })
 	return slices.Repeat([]*os.File{file}, n)
 }
@@ -197,9 +188,7 @@ func TestStrangersAtThePeerPortDoNotKeepClientsOut(t *testing.T) {
 	startFlooded(t, c, 256)
 	for i := range 8 {
 		conn, err := net.Dial("tcp", c.clients["n1"])
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		if _, err := conn.Read(make([]byte, 1)); err != nil { // the server's first frame
 			t.Errorf("client %d: %v", i, err)
@@ -212,9 +201,7 @@ func startFlooded(t *testing.T, c *crew, files uint64) {
 	t.Helper()
 	c.start("n1")
 	c.ready("n1")
-	if err := unix.Prlimit(c.runs["n1"].Process.Pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: files, Max: files}, nil); err != nil {
-		t.Fatal(err)
-	}
+	limitFiles(t, c, files)
 	flood := make([]net.Conn, 100)
 	for i := range flood {
 		var err error

@@ -370,14 +370,11 @@ func TestSuspendedFollowerTellsWhatIsLeftNow(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
-				held, err := c.ClientOn(follower).Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
-				if err != nil {
-					t.Fatal(err)
-				}
+				held := take(t, c.ClientOn(follower), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
 				c.Delay(leader, follower, tick, 0)
 				time.AfterFunc(tick/2, func() { c.Pause(follower) })
 				time.AfterFunc(asleep, func() { c.Wake(follower) })
-				told, err := ask(t, pb.NewRaftLockClient(conn), held.Lock.Version)
+				told, err := ask(t, pb.NewRaftLockClient(conn), held.Version)
 				if left := told.AsDuration(); err != nil || left > ttl-asleep || left < ttl-asleep-time.Second {
 					t.Errorf("told that %v are left of %v after %v: %v", left, ttl, asleep, err)
 				}
@@ -458,10 +455,7 @@ func TestUnreadEndOfARenewalAfterASuspend(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 				leader := c.Leader()
 				cl := c.ClientOn(leader)
-				held, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
-				if err != nil {
-					t.Fatal(err)
-				}
+				held := take(t, cl, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
 				c.Delay((leader+1)%3, leader, trip, 0)
 				c.Delay((leader+2)%3, leader, trip, 0)
 				c.Pause(leader)
@@ -477,7 +471,7 @@ func TestUnreadEndOfARenewalAfterASuspend(t *testing.T) {
 					cancel()
 				})
 				end := time.Now().Add(ttl)
-				res, err := cl.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Lock.Version, NewTTL: ttl})
+				res, err := cl.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: ttl})
 				if err != nil {
 					t.Fatal(err)
 				}

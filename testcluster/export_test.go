@@ -142,17 +142,13 @@ func (c *Cluster) Unstart(i int) {
 	if !c.isAlive("Unstart") {
 		return
 	}
-	m := c.roll.list()[i]
+	_, id := c.identityOf(i)
+	id.Started = false
+	m, disk := c.roll.list()[i], raftlock.NewMemoryStorage()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	found, err := m.mu.disk.Reopen().Load()
-	if err != nil {
-		c.tb.Fatal(err)
-	}
-	id, disk := *found.Identity, raftlock.NewMemoryStorage()
-	id.Started = false
 	born := raftlock.Identity{Name: id.Name, ClusterName: id.ClusterName, Incarnation: id.Incarnation}
-	_, err = disk.Load()
+	_, err := disk.Load()
 	if err := errors.Join(err, disk.SaveIdentity(born), disk.Bootstrap(id)); err != nil {
 		c.tb.Fatal(err)
 	}

@@ -16,11 +16,11 @@ import (
 // others, whatever else the process has open. Files are tight in the last quarter of
 // those that clients may take.
 func filesRunLow(c net.Conn) (limit uint64, tight, low bool) {
+	limit = fileLimit()
 	socket, ok := c.(syscall.Conn)
 	if !ok {
-		return fileLimit(), false, false // in memory, or wrapped by the host
+		return limit, false, false // in memory, or wrapped by the host
 	}
-	limit = fileLimit()
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return limit, false, false // it is closed

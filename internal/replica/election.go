@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -122,13 +121,8 @@ func (r *Replica) LeaveWithoutSuccessor() bool {
 	return len(r.proposals.first)+len(r.proposals.flight) > 0 && r.successor() != 0
 }
 
-// retire is HandOver for a leader that misses time faster than it commits.
-func (r *Replica) retire() {
-	r.retiredAt = cmp.Or(r.ticks, 1)
-	r.HandOver()
-}
-
-// retired reports whether this member has retired lately, or has gone on missing time since.
+// retired reports whether MissedTime has begun a hand-over lately, or this member has gone on
+// missing time since.
 func (r *Replica) retired() bool {
 	return r.retiredAt != 0 && r.ticks-r.retiredAt <= stallTimeouts*r.cfg.ElectionTicks
 }

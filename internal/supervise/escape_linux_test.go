@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -145,9 +144,7 @@ func TestOrphanInTheGroupOfAJob(t *testing.T) {
 	dog := &watcher{out: &lockedBuffer{}}
 	dog.take(order{Group: r.pidIn("command"), End: Now().Add(long)})
 	dog.take(order{End: Now().Add(long)})
-	if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	r.tell("go")
 	r.hears("ended")
 	orphan := r.command()
 	if !slices.ContainsFunc(dog.family().left(true), func(p process) bool { return p.pid == orphan.pid }) {

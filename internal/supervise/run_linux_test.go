@@ -671,9 +671,7 @@ func TestWatchdogIsDeaf(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	r.tell("go")
 	if o := r.result(); o.Reason != ByItself || o.Code != 0 {
 		t.Errorf("%+v", o)
 	}
@@ -720,9 +718,7 @@ func TestLeftBehind(t *testing.T) {
 		if o := r.result(); o.Code != 0 {
 			t.Errorf("%+v", o)
 		}
-		if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		r.tell("go")
 		r.hears("done")
 	})
 }
@@ -798,9 +794,7 @@ func TestOrphansAreReaped(t *testing.T) {
 		return n == 1
 	})
 	eventually(t, "it is gone", func() bool { return r.child(pid).pid == 0 })
-	if err := os.WriteFile(filepath.Join(r.dir, "go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	r.tell("go")
 	if o := r.result(); o.Code != 0 {
 		t.Errorf("%+v", o)
 	}

@@ -239,17 +239,17 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 		addr = said
 	}
 	err = checked.SpeaksFor(theirs.Name, addr)
-	if err != nil && addr == "" {
+	if err == nil {
+		return nil
+	}
+	if addr == "" {
 		mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
 		return mine.Stranger(theirs)
 	}
-	if err != nil {
-		if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
-			p.learn(theirs)
-		}
-		return bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)
+	if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
+		p.learn(theirs)
 	}
-	return nil
+	return bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)
 }
 
 // refuseCertificate tells a peer why its certificate is refused, or that it was removed.

@@ -263,6 +263,7 @@ func hearForCommand(signals chan os.Signal) (children chan os.Signal) {
 // acquire waits for the lock with take. After an error, the hold may still be releasing a part
 // of its set in the background. The exit would cut that off, so acquire releases it, too.
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
+	s.witness.reserve = l.grace + l.guard()
 	err := l.waitFor(s, take)
 	if e, ok := errors.AsType[*exit](err); err != nil && (!ok || e.code != exitNoCluster) {
 		s.witness.releaseAll()

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"io"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -63,4 +65,92 @@ type endless struct{ late }
 
 func (endless) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
 	return &client.RenewResult{Renewed: true, Lock: &client.Lock{Version: 1, ExpiresAt: time.Now()}}, nil
+}
+
+// A grant comes late, and then the cluster is gone for a moment. The hold would renew only after
+// the watchdog has ended the command. So the command must not start with that grant.
+func TestCommandDoesNotStartWithAGrantThatIsRenewedTooLate(t *testing.T) {
+	const ttl = 30 * time.Second
+	for name, c := range map[string]struct {
+		grace, left time.Duration
+		outage      error // nil: renewals cannot tell the new end
+	}{
+		"a long --kill-after":      {ttl / 3, 15 * time.Second, client.ErrUnavailable},
+		"the default --kill-after": {usualGrace, 8 * time.Second, client.ErrUnavailable},
+		"answers without an end":   {ttl / 3, 15 * time.Second, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := &locking{name: "a", ttl: ttl, grace: c.grace}
+				locks := &unsteady{end: time.Now().Add(c.left), back: time.Now().Add(time.Second), outage: c.outage, gives: ttl}
+				held := holdFor(t, l, locks)
+				for range 300 {
+					time.Sleep(ttl / 300)
+					if left := locks.left(); left < margin(ttl)+l.guard()+l.grace {
+						t.Errorf("the watchdog ends the command with %v left, although the cluster answers", left)
+						break
+					}
+				}
+				_ = held.Release(t.Context())
+			})
+		})
+	}
+}
+
+// Every renewal leaves little time. That must not put off the command for ever.
+func TestSlowRenewalsDoNotPutOffTheCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, begun := &locking{name: "a", ttl: 30 * time.Second, grace: 10 * time.Second}, time.Now()
+		held := holdFor(t, l, &unsteady{end: begun.Add(20 * time.Second), gives: 20 * time.Second})
+		if took := time.Since(begun); took > l.ttl/3 {
+			t.Errorf("the command starts after %v", took)
+		}
+		_ = held.Release(t.Context())
+	})
+}
+
+// holdFor takes the lock as raftlock lock does.
+func holdFor(t *testing.T, l *locking, locks client.Client) (held *client.Held) {
+	t.Helper()
+	s := &invocation{cmd: lockCommand(), witness: newWitness(locks, l.ttl, l.name)}
+	s.cmd.SetContext(t.Context())
+	err := l.acquire(s, func(ctx context.Context) (err error) {
+		held, err = client.Hold(ctx, s.witness, l.name, l.options()...)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return held
+}
+
+// unsteady is a client whose renewals work only from the time back on.
+type unsteady struct {
+	late
+	back   time.Time
+	outage error
+	gives  time.Duration // what a renewal leaves
+
+	mu  sync.Mutex
+	end time.Time
+}
+
+func (u *unsteady) left() time.Duration {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return time.Until(u.end)
+}
+
+func (u *unsteady) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+	return &client.AcquireResult{Acquired: true, Lock: &client.Lock{Version: 1, ExpiresAt: time.Now().Add(u.left())}}, nil
+}
+
+func (u *unsteady) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	if time.Now().Before(u.back) {
+		return &client.RenewResult{Renewed: u.outage == nil, Lock: &client.Lock{Version: 1, ExpiresAt: time.Now()}}, u.outage
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.end = time.Now().Add(u.gives)
+	return &client.RenewResult{Renewed: true, Lock: &client.Lock{Version: 1, ExpiresAt: u.end}}, nil
 }

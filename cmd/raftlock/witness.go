@@ -17,7 +17,8 @@ import (
 // the one that ends first counts.
 type witness struct {
 	client.Client
-	ttl time.Duration
+	ttl     time.Duration
+	reserve time.Duration // the watchdog sends SIGTERM this long before an end; set before the first call
 
 	mu     sync.Mutex
 	locks  map[string]supervise.Instant     // the end of each; 0 until it is granted
@@ -106,15 +107,39 @@ func (w *witness) releaseAll() {
 // refresh renews a grant that has come late. The hold would do that after a third of what
 // is left, and the watchdog may end the command before then. After a refusal the grant
 // has no time left, so the hold does not begin.
+//
+// It tries again while the hold's first renewal would be too late for the watchdog. It gives
+// up when the watchdog would have ended a command under the first grant.
 func (w *witness) refresh(ctx context.Context, req *client.AcquireRequest, lock *client.Lock) {
 	left := time.Until(lock.ExpiresAt)
 	if !w.has(req.LockID) || left <= 0 || left >= w.ttl-w.ttl/10 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, left/2)
+	early := w.reserve + margin(w.ttl)
+	giveUp := time.NewTimer(left - early)
+	defer giveUp.Stop()
+	for {
+		w.renewLate(ctx, req, lock)
+		left = time.Until(lock.ExpiresAt)
+		if left <= early || left-left/3 >= early+w.ttl/12 { // the twelfth is for the answer
+			return
+		}
+		select {
+		case <-time.After(min(w.ttl/50, time.Second)):
+		case <-giveUp.C:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// renewLate makes one attempt of refresh, and puts the outcome into lock.
+func (w *witness) renewLate(ctx context.Context, req *client.AcquireRequest, lock *client.Lock) {
+	ctx, cancel := context.WithTimeout(ctx, time.Until(lock.ExpiresAt)/2)
 	defer cancel()
 	res, err := w.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: lock.Version, NewTTL: w.ttl})
-	switch { // after any other failure, the hold tries again
+	switch { // any other failure changes nothing
 	case grantIsOver(err):
 		lock.ExpiresAt = time.Now()
 	case err == nil && res.Renewed && res.Lock != nil && res.Lock.ExpiresAt.After(lock.ExpiresAt):

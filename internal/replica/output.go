@@ -56,9 +56,24 @@ func (r *Replica) send(m *raftpb.Message) {
 		r.tellCommitInPreVote(m)
 		r.notices.toPeer(m, r.now, &r.out)
 	default:
+		r.tellHoldingBack(m)
 		r.notices.toPeer(m, r.now, &r.out)
 	}
 }
+
+// holdsBack reports whether a renewal or release has arrived at this leader, and is not proposed.
+func (r *Replica) holdsBack() bool { return len(r.proposals.first) > 0 }
+
+// tellHoldingBack marks a leader's message that must not count as time in contact (rule 10).
+// raft does not use RejectHint in these messages, and older builds ignore it.
+func (r *Replica) tellHoldingBack(m *raftpb.Message) {
+	if r.holdsBack() && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat) {
+		m.RejectHint = new(uint64(1))
+	}
+}
+
+// saysHoldingBack reports whether a leader's message has that mark.
+func saysHoldingBack(m *raftpb.Message) bool { return m.GetRejectHint() != 0 }
 
 // tell puts a message about a call into the output.
 func (r *Replica) tell(to uint64, m frame.Forward) {

@@ -184,7 +184,7 @@ func raftConfig(cfg *Config, log raft.Storage, applied uint64) *raft.Config {
 func (r *Replica) Begin(now time.Time) {
 	r.now = now
 	jumped := r.clock.turn(now)
-	if r.leader.serving() {
+	if r.leader.serving() && !r.holdsBack() {
 		r.clock.heard()
 	}
 	if jumped {
@@ -280,7 +280,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 			r.beat = r.ticks
 			// A leader counts from its first entry on. The time before that entry
 			// is time without a leader.
-			if r.stampTerm == r.term {
+			if r.stampTerm == r.term && !saysHoldingBack(m) {
 				r.clock.heard()
 			}
 		}

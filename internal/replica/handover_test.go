@@ -1,0 +1,108 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/membership"
+)
+
+// renewalOf takes lock "a" for ttl, and returns a renewal of it.
+func renewalOf(l *harness, n *testNode, ttl time.Duration) command.Command {
+	grant := l.acquire(n, "a", "me", ttl).Result.Lock
+	return command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: grant.Version, TTL: command.Span(time.Hour)}
+}
+
+// askForTransfer gives a node a request to hand over to another.
+func askForTransfer(l *harness, n *testNode, to string) {
+	n.r.Submit(&Call{Change: &membership.Request{Transfer: to}, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now})
+	l.settle()
+}
+
+// The first successor's disk hangs before it asks for votes. Two election timeouts later it tells
+// the leader its term. The leader holds a renewal back then: its second successor is lost.
+func TestRule10RenewalSurvivesTheTermOfAnEarlierSuccessor(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.pass(2 * testElection)
+	renewal := renewalOf(l, old, testElection+7*testTick)
+	old.r.leader.target = 2
+	old.r.HandOver()
+	for old.r.leader.transferee == 0 {
+		for _, n := range l.nodes {
+			l.turn(n, 0)
+			l.node(2).diskHung = old.r.leader.transferee != 0
+		}
+	}
+	l.pass(testElection + 5*testTick)
+	l.node(3).cut = true
+	askForTransfer(l, old, "n3")
+	requireRenewed(l, old, renewal)
+}
+
+// A transfer begins while a leader without a successor stays for its last entries.
+func TestRule10RenewalSurvivesATransferAtALeaderThatLeaves(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.pass(2 * testElection)
+	renewal := renewalOf(l, old, testElection)
+	l.pass(testElection - 2*testTick)
+	old.r.LeaveWithoutSuccessor()
+	l.node(2).cut = true
+	askForTransfer(l, old, "n2")
+	l.submit(old, renewal)
+	l.pass(5 * testTick)
+	old.stopped = true
+	requireHeldAtNextLeader(l)
+}
+
+// The leader's disk hangs. It ends while its offer waits for a lost member, and raft takes no entry.
+func TestRule10RenewalSurvivesALeaderThatLeavesDuringItsOffer(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	renewal := renewalOf(l, old, 2*testElection+4*testTick)
+	old.diskHung = true
+	old.r.HandOver()
+	l.pass(2*testElection - 2*testTick)
+	l.node(2).cut = true
+	l.pass(4 * testTick)
+	l.submit(old, renewal)
+	l.pass(4 * testTick)
+	old.r.LeaveWithoutSuccessor()
+	l.pass(2 * testTick)
+	old.stopped = true
+	requireHeldAtNextLeader(l)
+}
+
+// The successor reaches only the leader. It deposes that one, and nobody else hears of the
+// hand-over. The leader's disk is slow, so the renewal has waited beyond the lock's end.
+func TestRule10RenewalSurvivesASuccessorThatReachesOnlyTheLeader(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	renewal := renewalOf(l, old, testElection)
+	l.pass(testElection - 4*testTick)
+	for _, n := range l.nodes[2:] {
+		n.cutFrom = 2
+	}
+	old.diskHung = true
+	old.r.HandOver()
+	l.pass(testTick)
+	l.submit(old, renewal)
+	l.pass(7 * testTick)
+	l.flush(old)
+	l.settle()
+	if old.r.leads() {
+		t.Fatal("the successor has not deposed the leader")
+	}
+	old.stopped = true
+	requireHeldAtNextLeader(l)
+}
+
+// requireHeldAtNextLeader requires that lock "a" is still held when the next leader serves.
+func requireHeldAtNextLeader(l *harness) {
+	l.t.Helper()
+	if next := l.leader(); next.owner("a") != "me" {
+		l.t.Errorf("node %d has expired the lock", next.id)
+	}
+}

@@ -573,3 +573,25 @@ func TestRule10RenewalSurvivesALeaderThatClosesDuringItsHandOver(t *testing.T) {
 		})
 	}
 }
+
+// The leader is closed during a transfer to a member that cannot take over. Another one can.
+func TestCloseDuringATransferAsksTheOtherMembers(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		time.Sleep(2 * election)
+		leader := c.Node(0)
+		c.HangDisk(1)
+		var transfer sync.WaitGroup
+		defer transfer.Wait()
+		transfer.Go(func() { _ = leader.TransferLeadership(t.Context(), name(1)) }) // it cannot succeed
+		time.Sleep(tick)
+		if err := leader.Close(); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(beat)
+		if next, _ := c.Node(2).Leader(); next != name(2) {
+			t.Errorf("the leader is %q, want %s", next, name(2))
+		}
+		c.Crash(0)
+	})
+}

@@ -63,7 +63,7 @@ const lastEntries = 250 * time.Millisecond
 // HandOver gives the leadership away before the member ends, if it has it and another can take
 // it. If that fails within limit, the renewals that were held back still go to the others.
 func (l *Loop) HandOver(limit time.Duration) {
-	if !l.Leader().Leads || !l.Do((*replica.Replica).HandOver) {
+	if !l.Leader().Leads || !l.Do((*replica.Replica).HandOverToAny) {
 		return
 	}
 	l.awaitSuccessor(limit)

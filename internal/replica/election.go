@@ -109,6 +109,13 @@ func (r *Replica) HandOver() {
 	}
 }
 
+// HandOverToAny is HandOver for a leader that must go. If a transfer is under way, its target is
+// not the only member to ask any more. The request follows the leadership.
+func (r *Replica) HandOverToAny() {
+	r.leader.target = 0
+	r.HandOver()
+}
+
 // LeaveWithoutSuccessor takes the news that this member will end, although it may still lead. A
 // hand-over that is under way is given up, and renewals wait for nothing any more. It reports
 // whether entries must still reach the other members.

@@ -209,7 +209,7 @@ func (r *Replica) MissedTime() {
 	r.cfg.Logger.Warn("this process was paused, or its clock jumped: locks are safe, nothing to do")
 	if r.leader.restarts%maxRestarts == 0 {
 		r.retiredAt = cmp.Or(r.ticks, 1)
-		r.HandOver()
+		r.HandOverToAny()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -38,6 +39,7 @@ type Client struct {
 		node   *raftlock.Node // the one that local is of
 		closed bool
 		policy *client.RetryPolicy
+		left   []*raftlock.Node // they are closing, and may take long to end
 	}
 }
 
@@ -104,7 +106,7 @@ func (c *Client) at() (client.Client, error) {
 	for tried := range members {
 		i := (c.mu.member + tried) % members
 		node := c.cluster.running(i)
-		if node == nil || hasEnded(node) || node.Err() != nil { // it may be unable to let go of its disk
+		if node == nil || hasEnded(node) || node.Err() != nil || slices.Contains(c.mu.left, node) { // it may be unable to let go of its disk
 			continue
 		}
 		if node != c.mu.node {
@@ -119,6 +121,15 @@ func (c *Client) at() (client.Client, error) {
 		return c.mu.local, nil
 	}
 	return nil, errAllDown
+}
+
+// leave takes the news that the member of local is closing.
+func (c *Client) leave(local client.Client) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if local == c.mu.local {
+		c.mu.left = append(slices.DeleteFunc(c.mu.left, hasEnded), c.mu.node)
+	}
 }
 
 func hasEnded(n *raftlock.Node) bool { return isClosed(n.Done()) }

@@ -204,3 +204,17 @@ func TestDefaultWaitOfAClusterWithShortWaitsSurvivesItsLeader(t *testing.T) {
 		within(t, "the wait", time.Since(begun), wait, wait+time.Second)
 	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultWait: wait, MaxWait: wait}))
 }
+
+// A member with a hanging disk answers ErrClosed long before it has ended.
+func TestClientLeavesAMemberThatIsClosing(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		cl, node := c.ClientOn(1), c.Node(1)
+		c.HangDisk(1)
+		hold(t, c.ClientOn(0), "a", "me")
+		go node.Close()
+		time.Sleep(tick)
+		hold(t, cl, "b", "me")
+		c.Crash(1) // or the cluster would report it as failed
+	})
+}

@@ -93,6 +93,7 @@ func goes[T any](ctx context.Context, p *passage, call func(ctx context.Context,
 		case !errors.Is(a.err, raftlock.ErrClosed) || p.client.cluster.isOver():
 			return a.result, p.unlessUnsure(a.err)
 		}
+		p.client.leave(local)
 		if ce := (*client.ClientError)(nil); ctx.Err() != nil && errors.As(a.err, &ce) {
 			return a.result, crashedUnder(ce, ctx.Err())
 		}

@@ -7,7 +7,7 @@ SHELL := bash
 GO        ?= go
 FUZZTIME  ?= 10s
 FUZZ      ?= .
-FUZZBUILD ?= -fuzz=.
+RACE      ?= .
 DURATION  ?= 10m
 BENCH     ?= .
 BENCHPKGS ?= ./...
@@ -57,8 +57,9 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 # processes. make race-long has them.
 NORACE := pb|examples/.*|tests/.*|internal/(bootstrap|command|frame|input|membership|replica|simulation|testport)
 .PHONY: race
-race: ## run the short tests under the race detector (needs a C compiler)
-	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m ./testcluster $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)))?$$')
+race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for testcluster)
+	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)|testcluster))?$$')
+	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m -run '$(RACE)' ./testcluster
 
 .PHONY: race-long
 race-long: ## run every test under the race detector
@@ -174,7 +175,7 @@ fuzz: ## run the fuzz targets (FUZZ=regexp), four at a time, for FUZZTIME each (
 	grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z0-9_]+' . | sed -E 's,/[^/]*:func , ,' | sort | \
 	{ grep -E '$(FUZZ)' || true; } >"$$bins/targets"; \
 	cut -d ' ' -f 1 "$$bins/targets" | uniq | while read -r dir; do \
-		$(GO) test -c $(FUZZBUILD) -o "$$bins/$${dir//\//_}.test" "$$dir"; \
+		$(GO) test -c -fuzz=. -o "$$bins/$${dir//\//_}.test" "$$dir"; \
 	done; \
 	export bins cache; xargs -P 4 -n 2 bash -c ' \
 		if (cd "$$0" && "$$bins/$${0//\//_}.test" -test.run="^\$$" -test.fuzz="^$$1\$$" -test.fuzztime=$(FUZZTIME) \

@@ -351,6 +351,13 @@ func (o *simOracle) hiddenByDisk(k *simCall, token int64) bool {
 	return m.alive && m.disk.hung && o.entryOf(token).leader == m.node && m.r.Table().LastToken() < token
 }
 
+// hiddenByCut reports whether the leader's answer cannot reach the caller's member. The leader
+// cannot tell whether it has arrived, so it must not shorten the grant. The check goes on when
+// the cut is mended.
+func (o *simOracle) hiddenByCut(k *simCall, leader *simMember) bool {
+	return k.m != leader && o.s.faults.cut(leader, k.m)
+}
+
 // simKeeps is for how long a lock may be kept for a caller who has gone.
 const simKeeps = command.Span(2 * time.Second)
 
@@ -372,7 +379,7 @@ func (o *simOracle) watchLocks() {
 		if v.Version == left.call.run.told {
 			continue // another attempt of the call was answered: a shorter grant would make two holders
 		}
-		if o.hiddenByDisk(left.call, v.Version) {
+		if o.hiddenByDisk(left.call, v.Version) || o.hiddenByCut(left.call, leader) {
 			continue
 		}
 		if o.kept[v.ID].token != v.Version {

@@ -57,23 +57,12 @@ func (l *Loop) FinishTurn(ctx context.Context) error {
 	return err
 }
 
-// lastEntries is how long a leader without a successor stays, so that its last entries leave.
-const lastEntries = 250 * time.Millisecond
-
 // HandOver gives the leadership away before the member ends, if it has it and another can take
-// it. If that fails within limit, the renewals that were held back still go to the others.
+// it. It waits up to limit for the new leader, which may need this member's vote.
 func (l *Loop) HandOver(limit time.Duration) {
 	if !l.Leader().Leads || !l.Do((*replica.Replica).HandOverToAny) {
 		return
 	}
-	l.awaitSuccessor(limit)
-	if sends, _ := Look(l.life.Ctx, l, (*replica.Replica).LeaveWithoutSuccessor); sends { // false if the member has ended
-		_ = l.life.Pause(l.life.Ctx, lastEntries) // it fails only if the member ends
-	}
-}
-
-// awaitSuccessor waits up to limit for the new leader, which may need this member's vote.
-func (l *Loop) awaitSuccessor(limit time.Duration) {
 	timer := l.life.Clock.NewTimer(limit)
 	defer timer.Stop()
 	for {

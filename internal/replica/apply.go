@@ -36,10 +36,6 @@ func (r *Replica) mayPropose() bool {
 		return false
 	case l.mustPropose():
 		return true
-	case l.stage != leaderNone && (l.leaving || r.disk.endsLeadership(r.ticks)) && len(p.first) > 0 && r.successor() != 0:
-		// Renewals must go now: the next leader counts the time for which they waited. If the disk
-		// hangs, raft takes entries for one tick before the offer, and for one after it has failed.
-		return true
 	case !l.serving() || l.handingOver && !l.stampWanted:
 		return false
 	case len(p.flight) == 0:

@@ -104,13 +104,6 @@ func (c *clusterClock) applied(stamp command.Time) {
 // isQuiet reports whether the last entry was applied more than an election time-out ago.
 func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }
 
-// handedOver drops the time since the last entry. The old leader held renewals back during
-// the hand-over, so that time must not count against holders (rule 10).
-func (c *clusterClock) handedOver() { c.contact = c.anchor.at }
-
-// deposed is handedOver where the last entry may be old. It drops only as much as a hand-over takes.
-func (c *clusterClock) deposed() { c.contact = max(c.anchor.at, c.contact-c.maxJump) }
-
 // rebase fixes the cluster time at which this member's leadership begins, and
 // returns it. It is called when the no-op of its term is applied.
 func (c *clusterClock) rebase() command.Time {

@@ -35,13 +35,8 @@ func (w *diskWatch) look(tick int, given, done uint64) (changed bool) {
 		w.mark, w.since = given, tick
 	}
 	was := w.hangs
-	w.hangs = w.hangsAt(tick)
+	w.hangs = done < w.mark && tick-w.since >= 2*w.electionTicks
 	return w.hangs != was
-}
-
-// hangsAt reports whether the disk hangs at a tick, if it writes nothing until then.
-func (w *diskWatch) hangsAt(tick int) bool {
-	return w.done < w.mark && tick-w.since >= 2*w.electionTicks
 }
 
 // busy reports whether a write was under way at the last tick.
@@ -78,10 +73,6 @@ func (w *diskWatch) checkOffer(tick int, transferring bool) {
 		w.silenced = true
 	}
 }
-
-// endsLeadership reports whether the leadership is offered, or will be at the next tick, and
-// messages still go out.
-func (w *diskWatch) endsLeadership(tick int) bool { return w.hangsAt(tick+1) && !w.silenced }
 
 func (w *diskWatch) endOffer() { w.offered, w.silenced = false, false }
 

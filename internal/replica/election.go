@@ -116,18 +116,6 @@ func (r *Replica) HandOverToAny() {
 	r.HandOver()
 }
 
-// LeaveWithoutSuccessor takes the news that this member will end, although it may still lead. A
-// hand-over that is under way is given up, and renewals wait for nothing any more. It reports
-// whether entries must still reach the other members.
-func (r *Replica) LeaveWithoutSuccessor() bool {
-	if !r.leads() {
-		return false
-	}
-	r.giveUpHandOver()
-	r.leader.leaving, r.proposals.refused = true, false
-	return len(r.proposals.first)+len(r.proposals.flight) > 0 && r.successor() != 0
-}
-
 // retired reports whether MissedTime has begun a hand-over lately, or this member has gone on
 // missing time since.
 func (r *Replica) retired() bool {
@@ -163,23 +151,8 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	}
 	if m.GetFrom() == r.lead {
 		r.handedTerm = m.GetTerm() + 1
-		r.clock.handedOver()
 	}
 	return true
-}
-
-// noteHandOver tells the clock of a hand-over to another member. That one may fail, and this
-// member may win the next election. Only a successor's request for a vote has a context. If it
-// lacks committed entries, its hand-over was given up. It deposes the leader all the same,
-// which may hold renewals back for the next hand-over.
-func (r *Replica) noteHandOver(m *raftpb.Message) {
-	switch {
-	case m.GetType() != raftpb.MsgVote || len(m.GetContext()) == 0 || m.GetTerm() <= r.term:
-	case m.GetIndex() >= r.commit:
-		r.clock.handedOver()
-	default:
-		r.clock.deposed()
-	}
 }
 
 // watchHandOver asks the next member when raft has given one up: that one may have retired.

@@ -41,11 +41,13 @@ func TestRule10HandOverThatFailsIsNotCharged(t *testing.T) {
 	for _, winner := range []uint64{2, 3} {
 		l := newHarness(t, 3)
 		old, successor := l.leader(), l.node(2)
-		l.acquire(old, "a", "me", time.Second)
+		renewal := renewalOf(l, old, time.Second)
 		l.pass(time.Second - 2*testTick)
 		old.diskHung, successor.refuses = true, raftpb.MsgVoteResp
 		old.r.HandOver()
-		l.pass(7 * testTick)
+		l.pass(testTick)
+		l.submit(old, renewal)
+		l.pass(6 * testTick)
 		old.diskHung = false
 		l.pass(testTick)
 		if old.r.leads() || successor.r.leads() {

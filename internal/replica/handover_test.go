@@ -41,14 +41,13 @@ func TestRule10RenewalSurvivesTheTermOfAnEarlierSuccessor(t *testing.T) {
 	requireRenewed(l, old, renewal)
 }
 
-// A transfer begins while a leader without a successor stays for its last entries.
+// The leader ends while its transfer waits for a lost member.
 func TestRule10RenewalSurvivesATransferAtALeaderThatLeaves(t *testing.T) {
 	l := newHarness(t, 5)
 	old := l.leader()
 	l.pass(2 * testElection)
 	renewal := renewalOf(l, old, testElection)
 	l.pass(testElection - 2*testTick)
-	old.r.LeaveWithoutSuccessor()
 	l.node(2).cut = true
 	askForTransfer(l, old, "n2")
 	l.submit(old, renewal)
@@ -69,7 +68,6 @@ func TestRule10RenewalSurvivesALeaderThatLeavesDuringItsOffer(t *testing.T) {
 	l.pass(4 * testTick)
 	l.submit(old, renewal)
 	l.pass(4 * testTick)
-	old.r.LeaveWithoutSuccessor()
 	l.pass(2 * testTick)
 	old.stopped = true
 	requireHeldAtNextLeader(l)

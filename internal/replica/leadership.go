@@ -29,7 +29,6 @@ type leadership struct {
 	asked       []uint64 // the members that have not taken this hand-over
 	tried       uint64   // the last transferee of this term. With a slow disk, it asks for votes after raft has given up
 	triedAt     int      // the tick at which raft was told of it
-	leaving     bool     // no hand-over came about, and the member is about to end
 
 	commit  uint64 // the commit index at the last tick
 	stalled int    // for how many ticks an entry has waited, and none was committed

@@ -329,3 +329,22 @@ func TestSecondReadOfAGrantThatHangsCostsNoLock(t *testing.T) {
 		}
 	})
 }
+
+// The client is closed while Hold renews a new grant. The caller gets no lock that it could release.
+func TestCloseDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		m := f.member(n1, grantsAndReads(time.Minute, func(context.Context) error {
+			return status.Error(codes.ResourceExhausted, "over the limit")
+		}))
+		c := f.client(nil, n1)
+		time.AfterFunc(time.Minute+10*time.Millisecond, func() { _ = c.Close() })
+		if _, err := Hold(t.Context(), c, "l"); !is(err, ErrClientClosed) {
+			t.Errorf("Hold: %v", err)
+		}
+		time.Sleep(time.Second) // the member ends the renewal
+		if len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) == 0 {
+			t.Error("the grant was neither released nor withdrawn")
+		}
+	})
+}

@@ -336,3 +336,18 @@ func TestRenewalWithoutItsEndKeepsANewGrant(t *testing.T) {
 		})
 	}
 }
+
+// A client in process is closed before the first renewal of a grant, and refuses that renewal.
+func TestCloseBeforeTheFirstRenewalLeavesNoGrant(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Node(0).Client()
+		late := &lateOnce{RaftLockClient: cl, then: func() {
+			time.Sleep(7 * time.Second)
+			_ = cl.Close()
+		}}
+		_, err := client.Hold(t.Context(), late, "l", client.WithTTL(10*time.Second))
+		is(t, "the error", err, client.ErrClientClosed)
+		time.Sleep(time.Second)
+		isFree(t, c.Client(), "l")
+	})
+}

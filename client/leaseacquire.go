@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -41,6 +42,11 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if !granted {
 		return nil, refusalOr(err, res)
 	}
+	call := &trackedCall{}
+	if r, ok := c.(*remote); ok { // after its Close, it withdraws only calls that it still tracks
+		call, _ = r.track(ctx, want)
+	}
+	defer call.end()
 	l.version = res.Lock.Version
 	lock, delivered := res.Lock, wanted && err == nil
 	if err == nil && ctx.Err() != nil {
@@ -52,7 +58,8 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil {
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
-	if delivered && wasEndedBy(ctx, err) {
+	if delivered && (wasEndedBy(ctx, err) || errors.Is(err, ErrClientClosed)) {
+		call.outcome = withdrawal.Cancelled
 		withdraw(ctx, c, want) // Close waits for a withdrawal, but not for the release below
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {

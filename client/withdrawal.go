@@ -38,7 +38,7 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
 	if !c.withdrawals.Begin(key) {
 		c.end()
-		return nil, false
+		return &trackedCall{}, false
 	}
 	return &trackedCall{client: c, key: key, caller: ctx}, true
 }

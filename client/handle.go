@@ -142,7 +142,7 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open.Err() != nil { // Close did not see it
-		l.releaseBehind()
+		go l.abandon(ctx)
 		return shutError(op)
 	}
 	h.mu.lease = l

@@ -71,11 +71,11 @@ type lease struct {
 		lock    *Lock      // as last granted
 		from    clock.Mark // the local end is left after it
 		left    time.Duration
-		alarm   *clock.Entry // never runs after the local end; may run before
-		renewal *clock.Entry // nil unless keep was called
-		over    error        // why it is not held any more
-		failure error        // of the last renewal; nil if it succeeded
-		unheard bool         // eager, and a renewal has ended with an unknown outcome
+		alarm   *clock.Entry  // never runs after the local end; may run before
+		renewal *clock.Entry  // nil unless keep was called
+		over    error         // why it is not held any more
+		failure error         // of the last renewal; nil if it succeeded
+		unheard time.Duration // if eager, the longest TTL of a renewal with an unknown outcome
 		cancels []context.CancelCauseFunc
 
 		slept chan struct{} // one slot, never closed; nil unless sleeps was called
@@ -246,8 +246,8 @@ func (l *lease) endLocked(cause error) {
 		cancel(cause)
 	}
 	l.mu.cancels = nil
-	if l.mu.unheard && errors.Is(cause, errExpired) {
-		l.releaseAt(l.mu.lock.ExpiresAt)
+	if l.mu.unheard > 0 && errors.Is(cause, errExpired) {
+		l.releaseAt(l.mu.lock.ExpiresAt, l.mu.unheard)
 	}
 	if counter, ok := l.client.(metrics.LossCounter); ok && errors.Is(cause, ErrLockLost) {
 		counter.CountLostLock()
@@ -301,18 +301,17 @@ func (l *lease) askToRelease(ctx context.Context) error {
 	return nil
 }
 
-// releaseBehind releases behind the caller's back, for a while.
-func (l *lease) releaseBehind() {
-	go func() {
-		ctx, cancel := l.clock.WithTimeout(l.caller, releaseLimit)
-		defer cancel()
-		_ = l.release(ctx) // nobody is there to be told; the grant lapses
-	}()
-}
-
-// releaseAt releases at the known end of the grant. Until then, the holder has time to stop.
-func (l *lease) releaseAt(end time.Time) {
-	l.clock.AfterFunc(end.Sub(l.clock.Now()), l.releaseBehind)
+// releaseAt releases what a renewal for ttl may have won. It begins at the known end of the grant:
+// until then, the holder has time to stop. It repeats the release until ttl after that end.
+func (l *lease) releaseAt(end time.Time, ttl time.Duration) {
+	var release func()
+	release = func() {
+		err := afterWork(l.caller, l.clock, l.release)
+		if !l.settled.Load() && !wouldRepeat(err) && l.clock.Now().Sub(end) < ttl {
+			l.clock.AfterFunc(retryPause(ttl), release)
+		}
+	}
+	l.clock.AfterFunc(end.Sub(l.clock.Now()), release)
 }
 
 // isRefusal reports whether a Renew or Release was refused because the grant

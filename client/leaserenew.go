@@ -32,7 +32,9 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	if !errors.Is(err, context.Canceled) { // that would not explain a loss
 		l.mu.failure = err
 	}
-	l.mu.unheard = l.mu.unheard || l.eager && errors.Is(err, ErrOutcomeUnknown)
+	if l.eager && errors.Is(err, ErrOutcomeUnknown) {
+		l.mu.unheard = max(l.mu.unheard, ttl)
+	}
 	l.mu.Unlock()
 	if err == nil {
 		err = l.raise(lock, from, ttl)
@@ -41,7 +43,7 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	}
 	over := l.look()
 	if l.eager && errors.Is(over, errExpired) {
-		l.releaseAt(l.grant().ExpiresAt) // the renewal may have come through
+		l.releaseAt(l.grant().ExpiresAt, ttl) // the renewal may have come through
 	}
 	switch {
 	case over == nil:

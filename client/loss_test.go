@@ -669,3 +669,27 @@ func TestMarginOfADefaultTTLAfterALongWait(t *testing.T) {
 		equal(t, "held at the local end", handle.IsHeld(), false)
 	})
 }
+
+// The outage that hid the answer of a renewal also fails the release of what it has won.
+// The handle repeats that release, but not for longer than the renewal can last.
+func TestReleaseOfALateRenewalIsRepeated(t *testing.T) {
+	for _, outage := range []time.Duration{20 * time.Second, 2 * time.Minute} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			handle := acquired(t, m, "a", time.Second)
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				_, _ = m.RaftLockClient.Renew(ctx, req)
+				return brokenRenewal(ctx, req)
+			})
+			m.onRelease(lostRelease)
+			is(t, "the renewal", handle.Renew(t.Context(), time.Minute), client.ErrOutcomeUnknown)
+			time.Sleep(outage)
+			m.mend()
+			_, _, before := m.calls()
+			time.Sleep(10 * time.Second)
+			_, _, after := m.calls()
+			equal(t, "a release after the outage", after > before, outage < time.Minute)
+			isFree(t, m, "a")
+		})
+	}
+}

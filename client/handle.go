@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -221,6 +222,9 @@ func (h *lockHandle) Renew(ctx context.Context, newTTL time.Duration) error {
 		return notHeldError(op)
 	}
 	err := l.renew(ctx, newTTL)
+	if errors.Is(err, errReleased) {
+		return NewClientError(op, err, pb.ErrorCode_LOCK_NOT_HELD, nil)
+	}
 	if err != nil && !isRefusal(err) && l.look() != nil {
 		return NewClientError(op, fmt.Errorf("%w: %w", ErrNotLockOwner, err), pb.ErrorCode_LOCK_NOT_HELD, nil)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -412,5 +413,16 @@ func TestDefaultTTLAfterASleep(t *testing.T) {
 		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 4*time.Second)
 		sleep = 6 * time.Second
 		is(t, "a grant that was slept through", newHandle(t, reader{m}, "b").Acquire(t.Context(), 0, false), client.ErrLockLost)
+	})
+}
+
+func TestRenewAfterReleaseIsAClientError(t *testing.T) {
+	withHandle(t, func(t *testing.T, _ *machine, h client.LockHandle) {
+		succeeds(t, h.Release(t.Context()))
+		err := h.Renew(t.Context(), time.Minute)
+		isNot(t, "Renew", err, client.ErrLockLost)
+		if e, ok := errors.AsType[*client.ClientError](err); !ok || e.Op != "Renew" || e.Code != pb.ErrorCode_LOCK_NOT_HELD {
+			t.Errorf("Renew: %v, want a ClientError with LOCK_NOT_HELD", err)
+		}
 	})
 }

@@ -495,3 +495,22 @@ func TestOnceMeetsAnotherRecordAfterARefusedRenewal(t *testing.T) {
 		startOnce(t, cl).reports(false)
 	})
 }
+
+// An outage begins at the grant, and costs the lock before Once has looked at the record again.
+// Without a leader the TTL is paused, so Once must also release that grant.
+func TestOnceWithWaitOutlastsALossBeforeItsJob(t *testing.T) {
+	for within, want := range map[time.Duration]error{50 * time.Second: nil, 40 * time.Second: client.ErrTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			late := &lateOnce{RaftLockClient: c.Client(), then: func() {
+				c.Partition()
+				time.AfterFunc(42*time.Second, c.Heal)
+			}}
+			begun := time.Now()
+			ran, err := client.Once(t.Context(), late, "job", time.Hour, workFor(0), client.WithTTL(20*time.Second), client.WithWait(within))
+			if took := time.Since(begun); ran != (want == nil) || !errors.Is(err, want) || took > within {
+				t.Errorf("with a wait of %v: %v, %v after %v", within, ran, err, took)
+			}
+		})
+	}
+}

@@ -138,8 +138,8 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 
 // refresh renews a grant that seems to be over, or nearly. Its end may count from long before
 // the grant: a try has waited for a leader, or the end could not be read after a wait. An
-// overloaded member refuses that read, but takes renewals. It fails with the loss of the
-// grant, or the end of ctx or the client. Other failures count only if nothing seems left.
+// overloaded member refuses that read, but takes renewals. A renewal may wait for a leader,
+// while the TTL is paused. So only ctx and the client's RequestTimeout bound it.
 //
 // A first renewal in the background gets a third of what is left. A write may take an eighth
 // of the TTL. So a grant with less than three eighths is nearly over.
@@ -155,19 +155,25 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 			break
 		}
 		renewed, at, err := l.confirm(ctx, lock, ttl)
-		switch {
-		case err == nil && l.hasEnded(renewed): // a deposed leader cannot tell the new end; the known one stays
-		case err == nil:
+		if err != nil {
+			return lock, from, l.unlessUsable(ctx, err, lock, ttl)
+		}
+		if !l.hasEnded(renewed) { // a deposed leader cannot tell the new end; the known one stays
 			lock, from = renewed, at
-		case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
-			return nil, at, err
-		case lock.ExpiresAt.Sub(l.clock.Now()) <= margin(ttl): // WithWait goes on if the failure may pass
-			return nil, at, fmt.Errorf("%w: %w", errExpired, err)
-		default:
-			return lock, from, nil
 		}
 	}
 	return lock, from, nil
+}
+
+// unlessUsable is the error of a refresh that failed with err. It is nil if the grant is still of use.
+func (l *lease) unlessUsable(ctx context.Context, err error, lock *Lock, ttl time.Duration) error {
+	switch {
+	case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
+		return err
+	case lock.ExpiresAt.Sub(l.clock.Now()) <= margin(ttl):
+		return fmt.Errorf("%w: %w", errExpired, err) // WithWait goes on if the failure may pass
+	}
+	return nil
 }
 
 // maxRefreshes bounds the renewals of refresh. One that has waited for a leader leaves a grant
@@ -180,8 +186,7 @@ const maxRefreshes = 3
 func (l *lease) narrowMargin(ctx context.Context, lock *Lock, from clock.Mark, gain time.Duration) (*Lock, clock.Mark, error) {
 	limited, cancel := l.clock.WithTimeout(ctx, gain)
 	defer cancel()
-	at := l.clock.Mark()
-	read, err := l.readEnd(limited, *lock)
+	read, at, err := l.confirm(limited, lock, 0)
 	if err == nil || errors.Is(err, ErrLockLost) || wasEndedBy(ctx, err) {
 		return read, at, err
 	}

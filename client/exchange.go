@@ -383,7 +383,7 @@ func (s *course) pause(x *exchange) time.Duration {
 	}
 	d := s.policy.pause(*n)
 	*n++
-	if x.op == "Renew" && s.unsure && s.tries == 1 {
+	if x.hurries && s.unsure && s.tries == 1 {
 		return 0 // a leader that handed over may have held it back, and the TTL runs again
 	}
 	return s.bounded(x, d)

@@ -177,7 +177,7 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	}
 	answer := new(pb.RenewResponse)
 	x := &exchange{
-		op: op, method: pb.RaftLock_Renew_FullMethodName, lane: laneUrgent, only: only, quiet: only != nil,
+		op: op, method: pb.RaftLock_Renew_FullMethodName, lane: laneUrgent, only: only, quiet: only != nil, hurries: true,
 		fault: fault, lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		ask: always(&pb.RenewRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: askDuration(req.NewTTL),

@@ -17,9 +17,8 @@ type RetryPolicy struct {
 	// Default 3; 0 is none.
 	MaxRetries int
 
-	// InitialBackoff is the pause before the first repeat. Default 100 ms. A member
-	// repeats a renewal at once, unless it is overloaded. So does a client of Dial,
-	// the first time, if the outcome is unknown.
+	// InitialBackoff is the pause before the first repeat. Default 100 ms.
+	// A renewal may be repeated without a pause, because its TTL is running.
 	InitialBackoff time.Duration
 
 	// MaxBackoff is the longest pause. Default 5 s. A call that may stand in a

@@ -47,9 +47,7 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		}
 		if f == nil {
 			a.Reply.Unsure = r.unsure
-			if slept := m.loop.Slept() - before; slept > 0 { // nobody knows whether the answer came before or after
-				a.Reply.At, a.Reply.Timed = a.Reply.At.Add(-slept), false
-			}
+			m.countSuspends(&a.Reply, a.Reply.At, before)
 			return a, "", nil
 		}
 		f = r.note(f, a, cmd)
@@ -166,28 +164,25 @@ func (r *repeats) pause(f *failure.Failure, cmd *command.Command) time.Duration 
 	return d
 }
 
-// read makes a linearizable read. If the machine was suspended meanwhile, nobody knows how old
-// the answer is. So it reads once more, and takes further suspends off the ends.
-func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
-	loop := c.member.loop
-	before := loop.Slept()
-	rep, err := c.readOnce(ctx, op, kind, about)
-	if err != nil || loop.Slept() == before {
-		return rep, err
+// countSuspends corrects a reply if the machine was suspended since loop.Slept was before, and
+// reports that. Nobody knows then how old the reply is. It counts from an instant, less the suspends.
+func (m *Member) countSuspends(rep *replica.Reply, from time.Time, before time.Duration) bool {
+	slept := m.loop.Slept() - before
+	if slept > 0 {
+		rep.At, rep.Timed = from.Add(-slept), false
 	}
-	before = loop.Slept()
-	rep, err = c.runningOn().readOnce(ctx, op, kind, about)
-	rep.At = rep.At.Add(before - loop.Slept())
-	return rep, err
+	return slept > 0
 }
 
-// readOnce gets one answer to a read; a read may always be repeated.
-func (c *localClient) readOnce(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
+// read makes a linearizable read, which may always be repeated. After a suspend it reads again,
+// but only once: many suspends must not starve it.
+func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
 	if c.closed.Load() {
 		return replica.Reply{}, ErrorOf(op, clientClosed, nil)
 	}
 	m, policy := c.member, c.policy.Load()
-	for tries := 0; ; tries++ {
+	before, second := m.loop.Slept(), false
+	for tries := 0; ; {
 		a := m.loop.NewCall(m.loop.Patience())
 		a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters = kind, about.LockID, about.Version, about.IncludeWaiters
 		sent := m.life.Clock.Now()
@@ -196,7 +191,11 @@ func (c *localClient) readOnce(ctx context.Context, op string, kind replica.Read
 			rep := a.Reply
 			rep.At = sent
 			m.loop.Recycle(a)
-			return rep, nil
+			if !m.countSuspends(&rep, sent, before) || second {
+				return rep, nil
+			}
+			before, second, tries = m.loop.Slept(), true, 0
+			continue
 		}
 		if m.life.Ctx.Err() != nil {
 			f = f.AtClosing()
@@ -207,6 +206,7 @@ func (c *localClient) readOnce(ctx context.Context, op string, kind replica.Read
 		if err := m.life.Pause(ctx, backoff(policy, tries)); err != nil {
 			return replica.Reply{}, ErrorOf(op, f, err)
 		}
+		tries++
 	}
 }
 

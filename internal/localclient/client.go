@@ -190,9 +190,7 @@ func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 	}
 	if !c.confirm(ctx, rep) {
 		// The renewal counts from its stamp, so rep.At must be before that. After a suspend it may not be.
-		if slept := c.member.loop.Slept() - before; slept > 0 {
-			rep.At = a.FirstArrival().Add(-slept)
-		}
+		c.member.countSuspends(rep, a.FirstArrival(), before)
 		rep.Remaining = cmd.TTL
 	}
 	return &client.RenewResult{Renewed: true, Lock: lockOf(rep)}, nil

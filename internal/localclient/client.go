@@ -249,12 +249,10 @@ func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequ
 func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	const op = "GetLockInfo"
 	if req == nil {
-		_, err := c.refuse(op, nilRequest)
-		return nil, err
+		return nil, ErrorOf(op, nilRequest, nil)
 	}
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
-		_, err := c.refuse(op, f)
-		return nil, err
+		return nil, ErrorOf(op, f, nil)
 	}
 	if req.IncludeWaiters {
 		if err := c.beginListing(ctx, op); err != nil {
@@ -267,8 +265,7 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 		return nil, err
 	}
 	if !rep.Found {
-		_, err := c.refuse(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"})
-		return nil, err
+		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
 	}
 	lock := fsm.Listed{Lock: rep.Result.Lock}
 	if req.IncludeWaiters {
@@ -280,12 +277,10 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	const op = "GetLocks"
 	if req == nil {
-		_, err := c.refuse(op, nilRequest)
-		return &client.GetLocksResult{}, err
+		return &client.GetLocksResult{}, ErrorOf(op, nilRequest, nil)
 	}
 	if f := checkListing(req); f != nil {
-		_, err := c.refuse(op, f)
-		return &client.GetLocksResult{}, err
+		return &client.GetLocksResult{}, ErrorOf(op, f, nil)
 	}
 	if req.After != 0 {
 		return c.awaitChanges(ctx, op, req)

@@ -25,12 +25,10 @@ import (
 func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	const op = "GetBackoffAdvice"
 	if req == nil {
-		_, err := c.refuse(op, nilRequest)
-		return nil, err
+		return nil, ErrorOf(op, nilRequest, nil)
 	}
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
-		_, err := c.refuse(op, f)
-		return nil, err
+		return nil, ErrorOf(op, f, nil)
 	}
 	return lookFor(ctx, c, op, func(r *replica.Replica) *client.BackoffAdvice {
 		lock := r.Table().Peek(req.LockID)
@@ -43,8 +41,7 @@ func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffA
 func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	const op = "GetStatus"
 	if req == nil {
-		_, err := c.refuse(op, nilRequest)
-		return nil, err
+		return nil, ErrorOf(op, nilRequest, nil)
 	}
 	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
 		return &client.ClusterStatus{
@@ -77,8 +74,7 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	const op = "Health"
 	if req == nil {
-		_, err := c.refuse(op, nilRequest)
-		return nil, err
+		return nil, ErrorOf(op, nilRequest, nil)
 	}
 	var health *client.HealthStatus
 	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {

@@ -39,9 +39,7 @@ func TestHoldKeepsAGrantThatSeemsNearlyOver(t *testing.T) {
 	for _, short := range []time.Duration{100 * time.Millisecond, 310 * time.Millisecond, 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFleet(t)
-			f.member(n1, grantsAndReads(grantedTTL-short, func(context.Context) error {
-				return status.Error(codes.ResourceExhausted, "over the limit")
-			}))
+			f.member(n1, grantsAndReads(grantedTTL-short, overLimit))
 			err := Do(t.Context(), f.client(nil, n1), "l", func(context.Context, int64) error {
 				time.Sleep(grantedTTL)
 				return nil
@@ -57,6 +55,11 @@ func unanswered(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
+
+func overLimit(context.Context) error { return status.Error(codes.ResourceExhausted, "over the limit") }
+
+// givenBack reports whether a member has got a release or a withdrawal.
+func givenBack(m *fakeMember) bool { return len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) > 0 }
 
 // The read of a grant's end must not use up the grant.
 func TestGrantOutlastsALostRead(t *testing.T) {
@@ -90,7 +93,7 @@ func TestShutdownDuringTheReadLeavesNoGrant(t *testing.T) {
 			if err := c.Close(); err != nil {
 				t.Error(err)
 			}
-			if len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) == 0 {
+			if !givenBack(m) {
 				t.Errorf("%v: the grant was neither released nor withdrawn", want)
 			}
 		})
@@ -102,9 +105,7 @@ func TestShutdownDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
 	for _, wait := range []time.Duration{time.Minute, grantedTTL - time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFleet(t)
-			m := f.member(n1, grantsAndReads(wait, func(context.Context) error {
-				return status.Error(codes.ResourceExhausted, "over the limit")
-			}))
+			m := f.member(n1, grantsAndReads(wait, overLimit))
 			c := f.client(nil, n1)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -116,7 +117,7 @@ func TestShutdownDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
 				t.Error(err)
 			}
 			time.Sleep(time.Second) // the member ends the renewal
-			if len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) == 0 {
+			if !givenBack(m) {
 				t.Errorf("after %v: the grant was neither released nor withdrawn", wait)
 			}
 		})
@@ -157,15 +158,12 @@ func writesIn(t *testing.T, write, wait, after, cut time.Duration) *remote {
 			switch since := time.Since(from); {
 			case method == "Acquire":
 				time.Sleep(wait)
-				answer := granted(req.(*pb.AcquireRequest), 7)
-				answer.Lock.Remaining = req.(*pb.AcquireRequest).GetTtl()
-				return answer, nil
 			case since >= 0 && since < cut:
 				return nil, status.Error(codes.Unavailable, "the connection broke")
 			case method == "Renew":
 				time.Sleep(write)
 			}
-			return yes(ctx, method, req)
+			return grantsAsAsked(ctx, method, req)
 		})
 	}
 	return f.client(func(cfg *Config) { cfg.RetryPolicy.JitterFactor = 0 }, n1, n2, n3)
@@ -232,21 +230,26 @@ func TestLateGrantOutlastsSlowWrites(t *testing.T) {
 	}
 }
 
+// grantsAllButHeld is a member that grants after a wait. It never grants the lock "held".
+func grantsAllButHeld(wait time.Duration) script {
+	return func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		if ask, ok := req.(*pb.AcquireRequest); ok {
+			if ask.GetLockId() == "held" {
+				return nil, unanswered(ctx)
+			}
+			time.Sleep(wait)
+		}
+		return yes(ctx, method, req)
+	}
+}
+
 // A member takes only so many calls on a connection, and waits can take all places. The lock
 // must not lie idle while the read stands behind them.
 func TestReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const places, wait = 2, time.Minute
 		f := newFleet(t)
-		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			if ask, ok := req.(*pb.AcquireRequest); ok {
-				if ask.GetLockId() == "held" {
-					return nil, unanswered(ctx)
-				}
-				time.Sleep(wait)
-			}
-			return yes(ctx, method, req)
-		})
+		m := f.member(n1, grantsAllButHeld(wait))
 		m.server.Stop()
 		m.start(grpc.MaxConcurrentStreams(places))
 		// The next wait takes the place that the grant has left, before the read can.
@@ -277,15 +280,7 @@ func TestSecondReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const places, wait = 2, 3 * time.Minute
 		f := newFleet(t)
-		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			if ask, ok := req.(*pb.AcquireRequest); ok {
-				if ask.GetLockId() == "held" {
-					return nil, unanswered(ctx)
-				}
-				time.Sleep(wait)
-			}
-			return yes(ctx, method, req)
-		})
+		m := f.member(n1, grantsAllButHeld(wait))
 		m.server.Stop()
 		m.start(grpc.MaxConcurrentStreams(places), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))
 		c := f.client(nil, n1)
@@ -334,16 +329,14 @@ func TestSecondReadOfAGrantThatHangsCostsNoLock(t *testing.T) {
 func TestCloseDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		m := f.member(n1, grantsAndReads(time.Minute, func(context.Context) error {
-			return status.Error(codes.ResourceExhausted, "over the limit")
-		}))
+		m := f.member(n1, grantsAndReads(time.Minute, overLimit))
 		c := f.client(nil, n1)
 		time.AfterFunc(time.Minute+10*time.Millisecond, func() { _ = c.Close() })
 		if _, err := Hold(t.Context(), c, "l"); !is(err, ErrClientClosed) {
 			t.Errorf("Hold: %v", err)
 		}
 		time.Sleep(time.Second) // the member ends the renewal
-		if len(m.heardOf("Release"))+len(m.heardOf("CancelWait")) == 0 {
+		if !givenBack(m) {
 			t.Error("the grant was neither released nor withdrawn")
 		}
 	})

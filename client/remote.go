@@ -26,15 +26,14 @@ type remote struct {
 	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
 
 	// life ends with the client, and with it every call; afterlife, a bounded
-	// time later, ends the withdrawals of those calls.
-	life, afterlife       context.Context
-	endLife, endAfterlife context.CancelFunc
+	// time later, ends the withdrawals of those calls. busy ends with the last of both, after Close.
+	life, afterlife, busy          context.Context
+	endLife, endAfterlife, endBusy context.CancelFunc
 
 	mu struct {
 		sync.Mutex
 		closed  bool
-		running int           // calls and withdrawals
-		idle    chan struct{} // closed by the last of them once closed is set
+		running int // calls and withdrawals
 	}
 	closing sync.Once
 }
@@ -53,7 +52,7 @@ func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
 	c.withdrawing = make(chan struct{}, urgentWithdrawals)
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.afterlife, c.endAfterlife = context.WithCancel(context.Background())
-	c.mu.idle = make(chan struct{})
+	c.busy, c.endBusy = context.WithCancel(context.Background())
 	tap := &wiretap{changed: func(int) {}}
 	if cfg.EnableMetrics {
 		c.metrics = newCounters()
@@ -92,7 +91,7 @@ func (c *remote) end() {
 	defer c.mu.Unlock()
 	c.mu.running--
 	if c.mu.closed && c.mu.running == 0 {
-		close(c.mu.idle)
+		c.endBusy()
 	}
 }
 
@@ -103,31 +102,21 @@ func (c *remote) Close() error {
 		c.mu.Lock()
 		c.mu.closed = true
 		if c.mu.running == 0 {
-			close(c.mu.idle)
+			c.endBusy()
 		}
 		c.mu.Unlock()
 		c.endLife()
-		c.await(c.mu.idle, closeGrace)
+		pause(c.busy, c.clock, closeGrace)
 		c.endAfterlife()
-		over := make(chan struct{})
+		closing, closed := context.WithCancel(context.Background())
 		go func() { // gRPC may take seconds for a connection whose other side reads nothing
 			c.endpoints.close()
-			<-c.mu.idle
-			close(over)
+			<-c.busy.Done()
+			closed()
 		}()
-		c.await(over, closeForce)
+		pause(closing, c.clock, closeForce)
 	})
 	return nil
-}
-
-// await waits until over is closed, at most for d.
-func (c *remote) await(over <-chan struct{}, d time.Duration) {
-	timer := c.clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-over:
-	case <-timer.C:
-	}
 }
 
 // SetRetryPolicy governs the repeats of calls that begin after it.

@@ -97,19 +97,17 @@ type autoRenewer struct {
 
 	mu struct {
 		sync.Mutex
-		begun  bool // by Start, or forestalled by Stop
-		cancel context.CancelFunc
-		err    error // set before done is closed
+		cancel context.CancelFunc // nil before Start and Stop
+		err    error              // set before done is closed
 	}
 }
 
 func (r *autoRenewer) Start(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.mu.begun {
+	if r.mu.cancel != nil {
 		return
 	}
-	r.mu.begun = true
 	ctx, cancel := context.WithCancel(ctx)
 	r.mu.cancel = cancel
 	go func() {
@@ -122,12 +120,11 @@ func (r *autoRenewer) Start(ctx context.Context) {
 
 func (r *autoRenewer) Stop(ctx context.Context) error {
 	r.mu.Lock()
-	if !r.mu.begun {
-		r.mu.begun = true
+	if r.mu.cancel == nil {
+		r.mu.cancel = func() {} // a later Start does nothing
 		close(r.done)
-	} else if r.mu.cancel != nil {
-		r.mu.cancel()
 	}
+	r.mu.cancel()
 	r.mu.Unlock()
 	select {
 	case <-r.done:

@@ -29,9 +29,7 @@ func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx contex
 	if err != nil {
 		return err
 	}
-	defer func() { _ = afterWork(ctx, h.lease.clock, h.Release) }() // also when fn panics
-	err = fn(h.ctx, h.Token())
-	return withLoss(err, h.set.loss())
+	return withLoss(workUnder(ctx, h, fn))
 }
 
 // DoWithLock tries once to take a lock for ttl (zero means the cluster's

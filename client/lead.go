@@ -63,7 +63,7 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 		if err != nil {
 			return err
 		}
-		result, loss := serveTerm(ctx, h, fn)
+		result, loss := workUnder(ctx, h, fn)
 		if loss == nil {
 			return result
 		}
@@ -82,8 +82,8 @@ func markedAsLead(metadata map[string]string) map[string]string {
 	return marked
 }
 
-// serveTerm calls fn under a hold and releases it, also when fn panics.
-func serveTerm(ctx context.Context, h *Held, fn func(context.Context, int64) error) (result, loss error) {
+// workUnder calls fn under a hold and releases it, also when fn panics.
+func workUnder(ctx context.Context, h *Held, fn func(context.Context, int64) error) (result, loss error) {
 	defer func() { _ = afterWork(ctx, h.lease.clock, h.Release) }() // what is not released ends with its TTL
 	result = fn(h.ctx, h.Token())
 	return result, h.set.loss()

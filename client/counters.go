@@ -33,8 +33,11 @@ func newCounters() *counters {
 	return c
 }
 
-// ended counts a call that took d.
+// ended counts a call that took d. c is nil if metrics are off.
 func (c *counters) ended(name string, ok bool, d time.Duration) {
+	if c == nil {
+		return
+	}
 	c.count(name, func(o *operation) {
 		o.end(ok)
 		o.observe(d)

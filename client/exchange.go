@@ -62,7 +62,7 @@ type reason struct{ where, why string }
 func (c *remote) run(ctx context.Context, x *exchange) *failure {
 	begun := c.clock.Now().Add(-c.age(x))
 	f := c.attend(ctx, x)
-	if c.metrics != nil && !x.quiet {
+	if !x.quiet {
 		c.metrics.ended(x.op, f == nil, c.clock.Now().Sub(begun))
 	}
 	return f
@@ -70,9 +70,7 @@ func (c *remote) run(ctx context.Context, x *exchange) *failure {
 
 // count counts a call that failed before there was anything to carry out.
 func (c *remote) count(op string, f *failure) *failure {
-	if c.metrics != nil {
-		c.metrics.ended(op, false, 0)
-	}
+	c.metrics.ended(op, false, 0)
 	return f
 }
 

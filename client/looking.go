@@ -46,9 +46,7 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 	}
 	begun := c.clock.Now()
 	result, f := c.listing(ctx, req)
-	if c.metrics != nil {
-		c.metrics.ended(op, f == nil, c.clock.Now().Sub(begun))
-	}
+	c.metrics.ended(op, f == nil, c.clock.Now().Sub(begun))
 	if f != nil {
 		return &GetLocksResult{}, f.err(op)
 	}

@@ -89,9 +89,7 @@ func (c *remote) succeeded(op string, t *streamed) time.Duration {
 	took := c.clock.Now().Sub(t.sent)
 	t.call.Recycle()
 	c.endpoints.done(t.at)
-	if c.metrics != nil {
-		c.metrics.ended(op, true, took)
-	}
+	c.metrics.ended(op, true, took)
 	c.end()
 	return took
 }

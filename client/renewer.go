@@ -160,7 +160,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 			wait = interval
 		case errors.Is(err, errReleased), wasEndedBy(ctx, err) && !errors.Is(err, ErrLockLost):
 			return // its holder did not want it any more, and may have released it since
-		case r.isLost(err):
+		case errors.Is(err, ErrLockLost), isRefusal(err), !r.handle.IsHeld():
 			r.mu.Lock()
 			r.mu.err = asLoss(err)
 			r.mu.Unlock()
@@ -178,11 +178,6 @@ func (r *autoRenewer) due() time.Duration {
 		return r.interval
 	}
 	return renewalDue(left, r.interval, r.ttl)
-}
-
-// isLost reports whether a renewal that failed was the last one.
-func (r *autoRenewer) isLost(err error) bool {
-	return errors.Is(err, ErrLockLost) || isRefusal(err) || !r.handle.IsHeld()
 }
 
 func asLoss(err error) error {

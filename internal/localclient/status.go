@@ -3,6 +3,7 @@ package localclient
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -171,10 +172,7 @@ func (m *Member) suspects() []string {
 }
 
 func withNotes(message string, notes []string) string {
-	for _, note := range notes {
-		message += "; " + note
-	}
-	return message
+	return strings.Join(append([]string{message}, notes...), "; ")
 }
 
 func (m *Member) notServing(st *replica.Status) string {

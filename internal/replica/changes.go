@@ -22,13 +22,14 @@ type changes struct {
 
 	// Two earlier commit indexes. A member that lacks the older one does not keep up.
 	older, newer uint64
+	notedAt      int // the tick at which newer was the commit index
 }
 
 // noteCommit remembers the commit index once in two election timeouts. That is how long a
 // write may take before the disk counts as hanging.
 func (ch *changes) noteCommit(commit uint64, tick, electionTicks int) {
 	if tick%(2*electionTicks) == 0 {
-		ch.older, ch.newer = ch.newer, commit
+		ch.older, ch.newer, ch.notedAt = ch.newer, commit, tick
 	}
 }
 
@@ -36,7 +37,7 @@ func (ch *changes) noteCommit(commit uint64, tick, electionTicks int) {
 // cluster, a slower disk always lacks many entries. There it is enough to have what was
 // committed at most one election timeout ago.
 func (ch *changes) isClose(match, commit uint64, tick, electionTicks int) bool {
-	busy, recent := ch.newer > ch.older+promoteBehind, tick%(2*electionTicks) <= electionTicks
+	busy, recent := ch.newer > ch.older+promoteBehind, tick-ch.notedAt <= electionTicks
 	return match+promoteBehind >= commit || busy && recent && match >= ch.newer
 }
 

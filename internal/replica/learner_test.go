@@ -120,7 +120,8 @@ func TestLearnerOfABusyClusterMayLackRecentEntries(t *testing.T) {
 		"lacks the mark": {1000, 1999, 3 * timeout, false},
 		"one burst":      {2000, 2000, 3 * timeout, false},
 	} {
-		ch := changes{older: tc.older, newer: 2000}
+		ch := changes{newer: tc.older}
+		ch.noteCommit(2000, 2*timeout, timeout)
 		if got := ch.isClose(tc.match, commit, tc.tick, timeout); got != tc.want {
 			t.Errorf("%s: close is %v", name, got)
 		}

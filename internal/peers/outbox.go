@@ -64,9 +64,10 @@ const (
 	maxOutboxBytes = 64 << 20 // of raft messages that wait for one peer, and as much of calls
 	maxFrameFill   = 2 << 20  // a frame takes no further message beyond this
 
-	// maxAnswerBytes may wait for a peer that sends calls. One that reads its answers
-	// never has so many.
-	maxAnswerBytes = 2 * maxOutboxBytes
+	// maxAnswerBytes may wait for a peer that sends calls. All that it sends at once must fit:
+	// acquires, repeated acquires and renewals. A call of a few bytes can get a grant with
+	// 11 kB of metadata. Such answers share that memory with the table.
+	maxAnswerBytes = 3 * replica.MaxSentCalls * (12 << 10)
 
 	minRedial = 20 * time.Millisecond
 	maxRedial = time.Second

@@ -57,11 +57,27 @@ func TestAnswersThatNobodyReadsAreBounded(t *testing.T) {
 	o, ended := &outbox{wake: make(chan struct{}, 1)}, false
 	o.mu.up, o.mu.end = true, func() { ended = true }
 	answer := frame.Forward{Kind: frame.Result, Result: command.Result{Lock: command.Lock{Metadata: command.Metadata{{Key: "k", Value: strings.Repeat("v", 10_000)}}}}}
-	for range 5 * maxOutboxBytes / 10_000 {
+	for range 2 * maxAnswerBytes / 10_000 {
 		o.forward([]frame.Forward{answer})
 	}
 	if o.mu.room > maxAnswerBytes+20_000 || !ended {
 		t.Errorf("%d bytes wait, the stream has ended: %t", o.mu.room, ended)
+	}
+}
+
+// A holder's repeated Acquire has a few bytes, and its answer has all the metadata. If such answers
+// ended the stream, the answers to renewals would be lost with it, again and again.
+func TestAnswersToAllThatAPeerSendsAtOnceFit(t *testing.T) {
+	o, ended := &outbox{wake: make(chan struct{}, 1)}, false
+	o.mu.up, o.mu.end = true, func() { ended = true }
+	id, pair := strings.Repeat("i", 256), command.Pair{Key: strings.Repeat("k", 64), Value: strings.Repeat("v", 256)}
+	grant := frame.Forward{Kind: frame.Result}
+	grant.Result.Lock = command.Lock{ID: id, Owner: id, Request: id[:128], Metadata: slices.Repeat(command.Metadata{pair}, 32)}
+	for _, grant.Yields = range []bool{true, true, false} { // acquires, repeated acquires, renewals
+		o.forward(slices.Repeat([]frame.Forward{grant}, replica.MaxSentCalls))
+	}
+	if ended {
+		t.Errorf("the stream ends when %d bytes wait", o.mu.room)
 	}
 }
 

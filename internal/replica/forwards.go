@@ -27,7 +27,7 @@ type forwards struct {
 // How much of one lane the leader gets before it has answered. It is more than the leader
 // proposes at a time. The rest waits here, where it delays nobody.
 const (
-	maxSentCalls = 2 * maxInflight * maxBatchCommands
+	MaxSentCalls = 2 * maxInflight * maxBatchCommands
 	maxSentBytes = 2 * maxInflight * maxBatchBytes
 )
 
@@ -50,7 +50,7 @@ func (f *forwards) add(c *Call) {
 func (f *forwards) send(leader, term uint64, now time.Time, out *Output) (exits []exit) {
 	for lane, queue := range f.queue {
 		taken, sent := 0, &f.sent[lane]
-		for ; taken < len(queue) && sent.calls < maxSentCalls && sent.bytes < maxSentBytes; taken++ {
+		for ; taken < len(queue) && sent.calls < MaxSentCalls && sent.bytes < maxSentBytes; taken++ {
 			c := queue[taken]
 			if !c.take() {
 				exits = append(exits, exit{c, failure.NotProposed})

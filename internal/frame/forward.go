@@ -60,7 +60,8 @@ type Forward struct {
 
 // Size is about how many bytes a forward takes.
 func (m *Forward) Size() int {
-	return m.Cmd.Size() + (&command.Command{Metadata: m.Result.Lock.Metadata}).Size()
+	l := &m.Result.Lock
+	return m.Cmd.Size() + (&command.Command{Lock: l.ID, Client: l.Owner, Request: l.Request, Metadata: l.Metadata}).Size()
 }
 
 // IsCall reports whether a forward is a call, and not about one.

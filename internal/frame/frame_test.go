@@ -232,3 +232,12 @@ func TestAnswerWithImpossibleNumbersIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// A renewal's answer waits for the frame before it. Long names must not make that frame larger.
+func TestSizeCountsTheNamesInAnAnswer(t *testing.T) {
+	id := strings.Repeat("i", 256)
+	m := Forward{Kind: Result, Result: command.Result{Lock: command.Lock{ID: id, Owner: id, Request: id[:128]}}}
+	if encoded := len(appendForward(nil, &m, command.NewestFormat)); m.Size() < encoded {
+		t.Errorf("an answer of %d bytes counts as %d", encoded, m.Size())
+	}
+}

@@ -144,3 +144,33 @@ func TestAwayStartsWithTheUpdatedList(t *testing.T) {
 		caughtUp(t, c, 1)
 	})
 }
+
+// The new members were given only one founder, and the log has no address of the other. The
+// member that was away must still learn of the only one that can be elected.
+func TestAwayWhileNobodyKnowsAFoundersAddress(t *testing.T) {
+	bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
+		add := func() int {
+			i, newcomer, addr := c.Enter()
+			if err := c.Node(c.Leader()).AddMember(limit(t, time.Minute), newcomer, addr); err != nil {
+				t.Fatal(err)
+			}
+			c.Configure(i, 1)
+			c.Restart(i)
+			votes(t, c, i+1)
+			return i
+		}
+		away, behind := add(), add()
+		c.Crash(away)
+		ahead := add()
+		c.TransferLeadership(ahead)
+		c.Crash(behind)
+		held := hold(t, c.ClientOn(ahead), "held", "owner")
+		for _, i := range []int{0, 1, ahead} {
+			c.Crash(i)
+		}
+		for _, i := range []int{ahead, behind, away} {
+			c.Restart(i)
+		}
+		give(t, c.ClientOn(c.Leader()), held)
+	})
+}

@@ -98,8 +98,8 @@ func (a *Bootstrap) SetMembers(now *membership.Roster) {
 }
 
 // NewerMembers returns the members as a peer knows them, if the peer is ahead of this member.
-// Otherwise it returns nil. It also returns nil if an address is missing: this member could
-// not answer a leader whose address it does not know.
+// Otherwise it returns nil. It also returns nil if the address of a new name is missing: this
+// member could not answer a leader whose address it does not know.
 func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -111,7 +111,11 @@ func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 		m := &told.Members[i]
 		m.Address = theirs.Addresses[m.Name]
 		if m.Address == "" && m.Node != 0 && !slices.Contains(a.hello.Initial, m.Name) {
-			return nil
+			known := a.mu.roster.Find(m.Name)
+			if known == nil {
+				return nil
+			}
+			m.Address = known.Address
 		}
 	}
 	return told

@@ -155,3 +155,30 @@ func (d *doneElsewhere) Release(ctx context.Context, req *client.ReleaseRequest)
 	<-time.After(2 * time.Second)
 	return d.halfSet.Release(ctx, req)
 }
+
+// The cluster fails during the call for the second lock of a set, and is back a moment later.
+func TestOutageDuringASetFreesItsLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour}, lockCommand()
+		cmd.SetContext(t.Context())
+		locks := &brokenSet{}
+		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...)})
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitNoCluster {
+			t.Errorf("exit code %d: %v", code, err)
+		}
+		if !locks.released.Load() {
+			t.Error("raftlock exits, and the first lock is held")
+		}
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}
+
+// brokenSet is a halfSet that has no leader for its second lock.
+type brokenSet struct{ halfSet }
+
+func (b *brokenSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req.LockID == "a" {
+		return b.halfSet.Acquire(ctx, req)
+	}
+	return nil, client.ErrLeaderUnavailable
+}

@@ -265,7 +265,7 @@ func hearForCommand(signals chan os.Signal) (children chan os.Signal) {
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
 	s.witness.reserve = l.grace + l.guard()
 	err := l.waitFor(s, take)
-	if e, ok := errors.AsType[*exit](err); err != nil && (!ok || e.code != exitNoCluster) {
+	if err != nil {
 		s.witness.releaseAll()
 	}
 	return err

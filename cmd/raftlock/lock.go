@@ -64,7 +64,7 @@ and CONT. Exit codes:
 
   COMMAND's own, and 128+n if signal n ended it
   64   a flag or an argument is wrong
-  69   no member of the cluster can be reached
+  69   no member can be reached, or there is no leader; with --wait, when that was over
   70   the watchdog failed; COMMAND has not run, or was ended
   75   another holder has the lock: with --try, or when --wait was over
   76   the lock was lost, and COMMAND was ended
@@ -88,7 +88,7 @@ func (l *locking) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
 	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; renewed after each third")
-	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock; default: no limit")
+	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, also during an outage; default: no limit, but an outage can end the wait")
 	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
 	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; may be given several times")

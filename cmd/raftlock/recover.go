@@ -167,7 +167,8 @@ func backupCommand() *cobra.Command {
 		Use:   "backup --data-dir DIR FILE",
 		Short: "Write the locks of a member to a file",
 		Long: `Writes the locks that a member knows to FILE, for raftlock restore. The member may
-run meanwhile. The command needs room for a copy of the data directory beside FILE.`,
+run meanwhile. The command needs room for a copy of the data directory beside FILE.
+If it is killed, the copy stays. A backup to that directory removes it after 12 hours.`,
 		Example: "  raftlock backup --data-dir /var/lib/raftlock locks.backup",
 		Args:    exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {

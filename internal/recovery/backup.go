@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/bootstrap"
@@ -22,6 +24,13 @@ import (
 // copyAttempts is how often Backup copies a directory that changes meanwhile.
 const copyAttempts = 5
 
+const (
+	// scratchPrefix begins the name of a backup's temporary directory.
+	scratchPrefix = ".raftlock-backup-"
+	// staleAfter is far longer than a backup takes. A younger directory may be in use.
+	staleAfter = 12 * time.Hour
+)
+
 // Backup writes what a data directory knows to a file, which is a snapshot. The member may
 // run. An older file of that name is replaced only by a whole new one. It returns how many
 // locks are held. It needs room for a copy of the directory beside the file.
@@ -33,7 +42,8 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
 		return 0, err
 	}
-	scratch, err := os.MkdirTemp(parent, ".raftlock-backup-")
+	removeStale(parent)
+	scratch, err := os.MkdirTemp(parent, scratchPrefix)
 	if err != nil {
 		return 0, err
 	}
@@ -50,6 +60,20 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 		return 0, err
 	}
 	return s.table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
+}
+
+// removeStale removes the temporary directories that killed backups have left in parent.
+// A failure must not cost the backup, so it is ignored.
+func removeStale(parent string) {
+	entries, _ := os.ReadDir(parent)
+	for _, entry := range entries {
+		if !entry.IsDir() || !strings.HasPrefix(entry.Name(), scratchPrefix) {
+			continue
+		}
+		if info, err := entry.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
+			_ = os.RemoveAll(filepath.Join(parent, entry.Name()))
+		}
+	}
 }
 
 // readCopy reads a directory that may be in use, by way of a copy.

@@ -254,6 +254,23 @@ func TestTokensGrowWithAWrongClock(t *testing.T) {
 	}
 }
 
+func TestBackupRemovesWhatAKilledOneHasLeft(t *testing.T) {
+	t.Parallel()
+	s, parent := newSite(t, "n1"), t.TempDir()
+	ages := map[string]time.Duration{".raftlock-backup-1": 23 * time.Hour, ".raftlock-backup-2": time.Hour, "other": 23 * time.Hour}
+	for name, age := range ages {
+		s.must(os.MkdirAll(filepath.Join(parent, name, "copy"), 0o700))
+		s.must(os.Chtimes(filepath.Join(parent, name), time.Time{}, time.Now().Add(-age)))
+	}
+	_, err := recovery.Backup(t.Context(), s.dir("n1"), filepath.Join(parent, "backup"))
+	s.must(err)
+	for name := range ages {
+		if _, err := os.Stat(filepath.Join(parent, name)); (err != nil) != (name == ".raftlock-backup-1") {
+			t.Errorf("%s: the error of stat is %v", name, err)
+		}
+	}
+}
+
 func TestWhatIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

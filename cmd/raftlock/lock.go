@@ -87,7 +87,7 @@ and CONT. Exit codes:
 func (l *locking) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
-	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; renewed after each third")
+	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; it is renewed at least three times in that time")
 	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, also during an outage; default: no limit, but an outage can end the wait")
 	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
@@ -490,6 +490,9 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 
 // ended is how the command has ended.
 func (l *locking) ended(s *invocation, result supervise.Result, held holding) error {
+	if result.Reason == supervise.LockLost && !grantIsOver(held.Err()) {
+		result.Reason = supervise.OutOfTime // the hold and the watchdog give up at the same time
+	}
 	switch result.Reason {
 	case supervise.OutOfTime:
 		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time%s; the command was ended", l.what(), s.witness.whyNotRenewed())}

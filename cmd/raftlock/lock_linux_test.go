@@ -626,6 +626,7 @@ func (i interrupting) GetLockInfo(ctx context.Context, _ *client.GetLockInfoRequ
 // A waiter hears of its grant late. The watchdog must not end the command before the first renewal is due.
 func TestLateGrantIsRenewedAtOnce(t *testing.T) {
 	w := newWitness(late{}, time.Hour, "a")
+	w.reserve = 20 * time.Minute
 	held, err := client.Hold(t.Context(), w, "a", client.WithTTL(time.Hour))
 	if err != nil {
 		t.Fatal(err)
@@ -659,7 +660,8 @@ func TestSignalDuringTheFirstRenewalFreesTheLock(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	w := newWitness(leaving{locks, cancel}, 2*time.Hour, "a") // so a grant of one hour counts as late
+	w := newWitness(leaving{locks, cancel}, time.Hour, "a")
+	w.reserve = 45 * time.Minute // so every grant counts as late
 	if _, err := client.Hold(ctx, w, "a", client.WithTTL(time.Hour)); !errors.Is(err, context.Canceled) {
 		t.Errorf("Hold returns %v", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,7 +35,7 @@ func TestRefusedFirstRenewalIsALoss(t *testing.T) {
 	}
 }
 
-// overtaken is a client whose grants arrive when a quarter of their time is over.
+// overtaken is a client whose grants arrive when three quarters of their time are over.
 type overtaken struct {
 	client.Client
 	meanwhile func()
@@ -43,7 +44,7 @@ type overtaken struct {
 func (o overtaken) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	res, err := o.Client.Acquire(ctx, req)
 	if err == nil {
-		res.Lock.ExpiresAt = res.Lock.ExpiresAt.Add(-req.TTL / 4)
+		res.Lock.ExpiresAt = res.Lock.ExpiresAt.Add(-req.TTL / 4 * 3)
 		o.meanwhile()
 	}
 	return res, err
@@ -51,7 +52,9 @@ func (o overtaken) Acquire(ctx context.Context, req *client.AcquireRequest) (*cl
 
 // A member that has lost its leader answers a renewal with no time left. The grant keeps its end.
 func TestFirstRenewalDoesNotShortenAGrant(t *testing.T) {
-	held, err := client.Hold(t.Context(), newWitness(endless{}, time.Hour, "a"), "a", client.WithTTL(time.Hour))
+	w := newWitness(endless{}, time.Hour, "a")
+	w.reserve = 20 * time.Minute
+	held, err := client.Hold(t.Context(), w, "a", client.WithTTL(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,4 +156,66 @@ func (u *unsteady) Renew(context.Context, *client.RenewRequest) (*client.RenewRe
 	defer u.mu.Unlock()
 	u.end = time.Now().Add(u.gives)
 	return &client.RenewResult{Renewed: true, Lock: &client.Lock{Version: 1, ExpiresAt: u.end}}, nil
+}
+
+// A renewal succeeds, but leaves little time: it has waited for a leader, or cannot tell the new
+// end. The hold would renew again only after the watchdog has ended the command.
+func TestRenewalThatLeavesLittleTimeIsRepeated(t *testing.T) {
+	const ttl = 30 * time.Second
+	for name, c := range map[string]struct {
+		left, took time.Duration // of the grant, and of the first renewal
+		endless    time.Duration // for so long, renewals cannot tell the new end
+	}{
+		"a grant whose end is unknown": {took: ttl / 2},
+		"a grant that is nearly over":  {left: ttl / 100, took: ttl / 2},
+		"while the command runs":       {left: ttl, endless: ttl/3 + ttl/4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := &locking{name: "a", ttl: ttl, grace: ttl / 3}
+				locks := &slowAtFirst{took: c.took}
+				locks.end, locks.back, locks.gives = time.Now().Add(c.left), time.Now().Add(c.endless), ttl
+				held := holdFor(t, l, locks)
+				for range 300 {
+					time.Sleep(ttl / 300)
+					if left := locks.left(); left < margin(ttl)+l.guard()+l.grace {
+						t.Errorf("the watchdog ends the command with %v left, although the cluster answers", left)
+						break
+					}
+				}
+				_ = held.Release(t.Context())
+			})
+		})
+	}
+}
+
+// A grant whose release has failed must expire.
+func TestNoRenewalFollowsARelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &locking{name: "a", ttl: 30 * time.Second, grace: usualGrace}
+		locks := &unsteady{end: time.Now().Add(l.ttl), gives: l.ttl} // a release changes nothing here
+		_ = holdFor(t, l, locks).Release(t.Context())
+		time.Sleep(l.ttl)
+		if left := locks.left(); left > 0 {
+			t.Errorf("the grant has %v left", left)
+		}
+	})
+}
+
+// slowAtFirst is a client that is late with the answer to the first renewal that can wait for it.
+type slowAtFirst struct {
+	unsteady
+	took time.Duration
+	done atomic.Bool
+}
+
+func (s *slowAtFirst) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < s.took && !s.done.Load() {
+		return nil, client.ErrTimeout
+	}
+	res, err := s.unsteady.Renew(ctx, req)
+	if !s.done.Swap(true) {
+		<-time.After(s.took)
+	}
+	return res, err
 }

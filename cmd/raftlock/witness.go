@@ -63,14 +63,7 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 	res, err := w.Client.Acquire(ctx, req)
 	if err == nil && res.Acquired && res.Lock != nil {
 		w.note(req.LockID, ends(res.Lock))
-		w.refresh(ctx, req, res.Lock)
-		if ctx.Err() != nil && req.RequestID != "" {
-			// The hold would release in the background, too late for a process that exits.
-			// A repeat whose context has ended withdraws the grant, and Close waits for that.
-			again := *req
-			again.Attempt = 2
-			return w.Client.Acquire(ctx, &again)
-		}
+		w.shorten(req.LockID, res.Lock)
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if _, needed := w.locks[req.LockID]; needed {
@@ -104,46 +97,11 @@ func (w *witness) releaseAll() {
 	calls.Wait()
 }
 
-// refresh renews a grant that has come late. The hold would do that after a third of what
-// is left, and the watchdog may end the command before then. After a refusal the grant
-// has no time left, so the hold does not begin.
-//
-// It tries again while the hold's first renewal would be too late for the watchdog. It gives
-// up when the watchdog would have ended a command under the first grant.
-func (w *witness) refresh(ctx context.Context, req *client.AcquireRequest, lock *client.Lock) {
-	left := time.Until(lock.ExpiresAt)
-	if !w.has(req.LockID) || left <= 0 || left >= w.ttl-w.ttl/10 {
-		return
-	}
-	early := w.reserve + margin(w.ttl)
-	giveUp := time.NewTimer(left - early)
-	defer giveUp.Stop()
-	for {
-		w.renewLate(ctx, req, lock)
-		left = time.Until(lock.ExpiresAt)
-		if left <= early || left-left/3 >= early+w.ttl/12 { // the twelfth is for the answer
-			return
-		}
-		select {
-		case <-time.After(min(w.ttl/50, time.Second)):
-		case <-giveUp.C:
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// renewLate makes one attempt of refresh, and puts the outcome into lock.
-func (w *witness) renewLate(ctx context.Context, req *client.AcquireRequest, lock *client.Lock) {
-	ctx, cancel := context.WithTimeout(ctx, time.Until(lock.ExpiresAt)/2)
-	defer cancel()
-	res, err := w.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: lock.Version, NewTTL: w.ttl})
-	switch { // any other failure changes nothing
-	case grantIsOver(err):
-		lock.ExpiresAt = time.Now()
-	case err == nil && res.Renewed && res.Lock != nil && res.Lock.ExpiresAt.After(lock.ExpiresAt):
-		lock.ExpiresAt = res.Lock.ExpiresAt
+// shorten lets a grant end, for the hold, when the watchdog would end the command. So the hold
+// renews in time for the watchdog, and starts no command under a grant that is nearly over.
+func (w *witness) shorten(name string, lock *client.Lock) {
+	if w.has(name) {
+		lock.ExpiresAt = lock.ExpiresAt.Add(-w.reserve)
 	}
 }
 
@@ -158,6 +116,7 @@ func (w *witness) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 	res, err := w.Client.Renew(ctx, req)
 	if err == nil && res.Renewed && res.Lock != nil {
 		w.note(req.LockID, ends(res.Lock))
+		w.shorten(req.LockID, res.Lock)
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // the hold is over: that explains nothing
 		w.mu.Lock()

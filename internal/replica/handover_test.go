@@ -97,6 +97,39 @@ func TestRule10RenewalSurvivesASuccessorThatReachesOnlyTheLeader(t *testing.T) {
 	requireHeldAtNextLeader(l)
 }
 
+// The leader is deposed in a turn in which a heartbeat is due. That heartbeat still goes out.
+func TestRule10RenewalSurvivesTheLastHeartbeatOfADeposedLeader(t *testing.T) {
+	for _, ticks := range []time.Duration{6, 7} { // one of two ticks has a heartbeat
+		l := newHarness(t, 5)
+		old := l.leader()
+		renewal := renewalOf(l, old, testElection)
+		l.pass(testElection - 4*testTick)
+		for _, n := range l.nodes[2:] {
+			n.cutFrom = 2
+		}
+		old.r.HandOver()
+		for old.r.leader.transferee == 0 {
+			for _, n := range l.nodes {
+				l.turn(n, 0)
+				l.node(2).stopped = old.r.leader.transferee != 0
+			}
+		}
+		l.pass(2 * testTick)
+		l.submit(old, renewal)
+		l.pass((ticks - 2) * testTick)
+		l.node(2).stopped = false
+		for range 2 {
+			l.turn(l.node(2), 0)
+		}
+		l.pass(testTick)
+		if old.r.leads() {
+			t.Fatal("the successor has not deposed the leader")
+		}
+		old.stopped = true
+		requireHeldAtNextLeader(l)
+	}
+}
+
 // requireHeldAtNextLeader requires that lock "a" is still held when the next leader serves.
 func requireHeldAtNextLeader(l *harness) {
 	l.t.Helper()

@@ -65,9 +65,10 @@ func (r *Replica) send(m *raftpb.Message) {
 func (r *Replica) holdsBack() bool { return len(r.proposals.first) > 0 }
 
 // tellHoldingBack marks a leader's message that must not count as time in contact (rule 10).
+// A leader that was deposed in this turn has passed its calls on, so it marks all that are left.
 // raft does not use RejectHint in these messages, and older builds ignore it.
 func (r *Replica) tellHoldingBack(m *raftpb.Message) {
-	if r.holdsBack() && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat) {
+	if (r.holdsBack() || !r.leads()) && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat) {
 		m.RejectHint = new(uint64(1))
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/membership"
 )
@@ -128,6 +130,30 @@ func TestRule10RenewalSurvivesTheLastHeartbeatOfADeposedLeader(t *testing.T) {
 		old.stopped = true
 		requireHeldAtNextLeader(l)
 	}
+}
+
+// The leader is late for the turn that takes the renewal. Its successor fails, and it leads again.
+func TestRule10RenewalSurvivesALateTurnOfALeaderThatIsElectedAgain(t *testing.T) {
+	l := newHarness(t, 3)
+	old, successor := l.leader(), l.node(2)
+	renewal := &Call{Cmd: renewalOf(l, old, testElection), Done: make(chan struct{}, 1), Patience: HoldLimit}
+	l.pass(testElection - 4*testTick)
+	successor.refuses = raftpb.MsgVoteResp
+	old.r.HandOver()
+	for old.r.leader.transferee == 0 {
+		for _, n := range l.nodes {
+			l.turn(n, 0)
+		}
+	}
+	renewal.Arrive(l.now)
+	old.stopped = true
+	l.pass(6 * testTick)
+	old.stopped, successor.cut = false, true
+	old.r.Begin(l.now)
+	old.r.Submit(renewal)
+	l.settle()
+	l.elect(old)
+	requireHeldAtNextLeader(l)
 }
 
 // requireHeldAtNextLeader requires that lock "a" is still held when the next leader serves.

@@ -183,11 +183,7 @@ func raftConfig(cfg *Config, log raft.Storage, applied uint64) *raft.Config {
 // turn has arrived by then, and nothing later has.
 func (r *Replica) Begin(now time.Time) {
 	r.now = now
-	jumped := r.clock.turn(now)
-	if r.leader.serving() && !r.holdsBack() {
-		r.clock.heard()
-	}
-	if jumped {
+	if jumped := r.clock.turn(now); jumped {
 		r.MissedTime()
 	}
 }
@@ -305,6 +301,9 @@ func (r *Replica) Step(m *raftpb.Message) error {
 func (r *Replica) Advance(emit func(*Output)) error {
 	if r.endTick != 0 && r.ticks >= r.endTick {
 		return r.endErr
+	}
+	if r.leader.serving() && !r.holdsBack() { // not in Begin: a renewal may have waited for this turn
+		r.clock.heard()
 	}
 	r.forwardCalls()
 	r.propose()

@@ -151,6 +151,7 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	}
 	if m.GetFrom() == r.lead {
 		r.handedTerm = m.GetTerm() + 1
+		r.clock.handedOver()
 	}
 	return true
 }

@@ -156,6 +156,26 @@ func TestRule10RenewalSurvivesALateTurnOfALeaderThatIsElectedAgain(t *testing.T)
 	requireHeldAtNextLeader(l)
 }
 
+// The leader's disk hangs. Its successor is paused, and reads an old heartbeat with the offer.
+func TestRule10RenewalSurvivesAPausedSuccessor(t *testing.T) {
+	l := newHarness(t, 3)
+	old, successor := l.leader(), l.node(2)
+	renewal := renewalOf(l, old, 2*testElection+4*testTick)
+	old.diskHung = true
+	old.r.leader.wantStamp()
+	l.pass(2*testElection - 2*testTick)
+	successor.stopped = true
+	l.pass(4 * testTick)
+	if old.r.raw.BasicStatus().LeadTransferee != successor.id {
+		t.Fatal("the leadership is not offered")
+	}
+	l.submit(old, renewal)
+	l.pass(4 * testTick)
+	successor.stopped = false
+	l.settle()
+	requireHeldAtNextLeader(l)
+}
+
 // requireHeldAtNextLeader requires that lock "a" is still held when the next leader serves.
 func requireHeldAtNextLeader(l *harness) {
 	l.t.Helper()

@@ -36,7 +36,7 @@ import (
 //  10. A command carries its arrival, and expires its lock only if the end had come by then.
 //     A stamp is never later than the arrival of a renewal or release that the entry leaves
 //     behind. So a slow disk does not expire a lock whose renewal came in time. While
-//     such a call waits to be proposed, the leader's messages say so, and do not count as
+//     such a call is not committed, the leader's messages say so, and do not count as
 //     contact (2). So the next leader does not count that time, however this term ends.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it

@@ -176,6 +176,21 @@ func TestRule10RenewalSurvivesAPausedSuccessor(t *testing.T) {
 	requireHeldAtNextLeader(l)
 }
 
+// The renewal is proposed, but its entry gets lost. Heartbeats arrive until the leader is cut off.
+func TestRule10RenewalSurvivesTheLossOfItsEntry(t *testing.T) {
+	l := newHarness(t, 3)
+	old := l.leader()
+	renewal := renewalOf(l, old, testElection)
+	l.pass(testElection - 4*testTick)
+	old.cut = true
+	l.submit(old, renewal)
+	l.pass(6 * testTick)
+	old.cut, old.deaf = false, true
+	l.pass(2 * testTick)
+	old.cut = true
+	requireHeldAtNextLeader(l)
+}
+
 // requireHeldAtNextLeader requires that lock "a" is still held when the next leader serves.
 func requireHeldAtNextLeader(l *harness) {
 	l.t.Helper()

@@ -61,8 +61,8 @@ func (r *Replica) send(m *raftpb.Message) {
 	}
 }
 
-// holdsBack reports whether a renewal or release has arrived at this leader, and is not proposed.
-func (r *Replica) holdsBack() bool { return len(r.proposals.first) > 0 }
+// holdsBack reports whether a renewal or release has arrived at this leader, and is not committed.
+func (r *Replica) holdsBack() bool { return r.proposals.firstBeyond(r.commit) }
 
 // tellHoldingBack marks a leader's message that must not count as time in contact (rule 10).
 // A leader that was deposed in this turn has passed its calls on, so it marks all that are left.

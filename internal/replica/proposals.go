@@ -44,6 +44,7 @@ type batch struct {
 	starts      uint64  // the leader's start that is complete with this entry; 0 for none
 	settles     uint64  // the last promotion that was applied before this entry was proposed
 	handsOver   bool    // the leadership is transferred once this entry is applied
+	hasFirst    bool    // it has a renewal or release
 }
 
 func (p *proposals) add(c *Call) {
@@ -66,6 +67,13 @@ func (p *proposals) placeOf(c *Call) int {
 }
 
 func (p *proposals) waiting() int { return len(p.first) + len(p.queue) }
+
+// firstBeyond reports whether a renewal or release is not in the log up to an index.
+func (p *proposals) firstBeyond(index uint64) bool {
+	return len(p.first) > 0 || slices.ContainsFunc(p.flight, func(b *batch) bool {
+		return b.hasFirst && (b.index == 0 || b.index > index)
+	})
+}
 
 // fillsBatch reports whether the calls that wait are a full batch, by number or bytes.
 func (p *proposals) fillsBatch() bool {
@@ -114,7 +122,7 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 // add puts a call's command into the batch, with its defaults. It returns its size.
 func (b *batch) add(c *Call, limits *Limits) int {
 	c.stage = stageProposed
-	b.calls = append(b.calls, c)
+	b.calls, b.hasFirst = append(b.calls, c), b.hasFirst || c.goesFirst()
 	b.entry.Commands = append(b.entry.Commands, c.Cmd)
 	cmd := &b.entry.Commands[len(b.entry.Commands)-1]
 	limits.resolve(cmd)

@@ -37,7 +37,8 @@ import (
 //     A stamp is never later than the arrival of a renewal or release that the entry leaves
 //     behind. So a slow disk does not expire a lock whose renewal came in time. While
 //     such a call is not committed, the leader's messages say so, and do not count as
-//     contact (2). So the next leader does not count that time, however this term ends.
+//     contact (2). So the next leader does not count that time, and the call can be repeated
+//     there. That is no promise: a paused member takes old messages for new ones.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.

@@ -105,9 +105,9 @@ func (c *clusterClock) applied(stamp command.Time) {
 // isQuiet reports whether the last entry was applied more than an election time-out ago.
 func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }
 
-// handedOver drops the time since the last entry. A successor that was paused has counted old
-// messages as new, and leads before it reads the marked ones (rule 10).
-func (c *clusterClock) handedOver() { c.contact = c.anchor.at }
+// handedOver drops as much time as a hand-over takes. A member that was paused has counted old
+// messages as new, although the leader held renewals back by then (rule 10).
+func (c *clusterClock) handedOver() { c.contact = max(c.anchor.at, c.contact-c.maxJump) }
 
 // rebase fixes the cluster time at which this member's leadership begins, and
 // returns it. It is called when the no-op of its term is applied.

@@ -156,6 +156,14 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	return true
 }
 
+// noteHandOver tells the clock of a hand-over to another member. That one may fail, and this
+// member may win the next election. Only a successor's request for a vote has a context.
+func (r *Replica) noteHandOver(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgVote && len(m.GetContext()) > 0 && m.GetTerm() > r.term {
+		r.clock.handedOver()
+	}
+}
+
 // watchHandOver asks the next member when raft has given one up: that one may have retired.
 // It ends a hand-over that has no successor any more.
 func (r *Replica) watchHandOver() {

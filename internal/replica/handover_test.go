@@ -198,3 +198,78 @@ func requireHeldAtNextLeader(l *harness) {
 		l.t.Errorf("node %d has expired the lock", next.id)
 	}
 }
+
+// The successor is paused for a moment. It then reads a heartbeat from before the renewal, when
+// the lock's end has passed. The leader's disk is slow, or hangs so that no entry goes first.
+func TestRule10RenewalSurvivesAHeartbeatThatIsReadLate(t *testing.T) {
+	for _, slow := range []time.Duration{testElection, 2*testElection - 2*testTick} {
+		l := newHarness(t, 3)
+		old, successor := l.leader(), l.node(2)
+		renewal := renewalOf(l, old, slow+7*testTick)
+		old.diskHung = true
+		l.submit(old, command.Command{Kind: command.Acquire, Lock: "b", Client: "me", Attempt: 1})
+		l.pass(slow)
+		successor.stopped = true
+		l.pass(2 * testTick)
+		if slow == testElection {
+			old.r.HandOver()
+		}
+		l.pass(2 * testTick)
+		l.submit(old, renewal)
+		l.pass(5 * testTick)
+		successor.stopped = false
+		l.settle()
+		l.flush(old)
+		l.pass(testTick)
+		if !successor.r.leads() {
+			t.Fatalf("after %v: the successor does not lead", slow)
+		}
+		requireHeldAtNextLeader(l)
+	}
+}
+
+// The successor gets no votes. The member that has read a heartbeat late is elected instead.
+func TestRule10RenewalSurvivesAPauseOfTheMemberThatIsElectedInstead(t *testing.T) {
+	l := newHarness(t, 3)
+	old, paused := l.leader(), l.node(3)
+	renewal := renewalOf(l, old, testElection)
+	l.pass(testElection - 7*testTick)
+	old.diskHung, l.node(2).refuses = true, raftpb.MsgVoteResp
+	old.r.HandOver()
+	l.pass(2 * testTick)
+	paused.stopped = true
+	l.pass(2 * testTick)
+	l.submit(old, renewal)
+	l.pass(5 * testTick)
+	paused.stopped, old.diskHung = false, false
+	l.pass(testTick)
+	if old.r.leads() {
+		t.Fatal("the successor has not deposed the leader")
+	}
+	l.elect(paused)
+	requireHeldAtNextLeader(l)
+}
+
+// The renewal waits for a late turn of the leader. That one is deposed, and elected again.
+func TestRule10RenewalSurvivesALateTurnInAHandOver(t *testing.T) {
+	l := newHarness(t, 3)
+	old, successor := l.leader(), l.node(2)
+	renewal := renewalOf(l, old, testElection)
+	l.pass(testElection - 4*testTick)
+	successor.stopped, successor.refuses = true, raftpb.MsgVoteResp
+	old.r.leader.target = successor.id
+	old.r.HandOver()
+	l.pass(testTick)
+	c := &Call{Cmd: renewal, Done: make(chan struct{}, 1), Patience: HoldLimit}
+	c.Arrive(l.now)
+	l.jump(5 * testTick)
+	old.r.Begin(l.now)
+	old.r.Submit(c)
+	successor.stopped = false
+	l.settle()
+	if old.r.leads() {
+		t.Fatal("the successor has not deposed the leader")
+	}
+	l.elect(old)
+	requireHeldAtNextLeader(l)
+}

@@ -251,6 +251,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if r.keepsFromRaft(m) {
 		return nil
 	}
+	r.noteHandOver(m)
 	r.noteOwnVote(m)
 	r.noteWritten(m)
 	r.changes.noteAnswer(m)

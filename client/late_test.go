@@ -351,3 +351,16 @@ func TestCloseBeforeTheFirstRenewalLeavesNoGrant(t *testing.T) {
 		isFree(t, c.Client(), "l")
 	})
 }
+
+// The machine sleeps in the queue, and its deadline stands still. So the cluster ends the wait
+// long before that deadline. The lock is free in between.
+func TestWaitWithADeadlineQueuesAgainAfterASleep(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		acquired(t, c.Client(), "l", 90*time.Second)
+		m := newMachine(c.Client())
+		time.AfterFunc(time.Second, func() { m.sleep(55 * time.Second) })
+		ctx, cancel := m.Clock().WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		equal(t, "the error", client.Do(ctx, m, "l", workFor(0)), nil)
+	})
+}

@@ -102,7 +102,9 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 	if _, tooLong := longestAllowed(err); tooLong {
 		return o.takeUnhurried(ctx, c)
 	}
-	if e, ok := errors.AsType[*ClientError](err); ok && waitIsOver(err) {
+	// The deadline stands still while the machine sleeps. If it is still far, take waits again.
+	near := deadline.Sub(clock.Of(c).Now()) <= 2*early
+	if e, ok := errors.AsType[*ClientError](err); ok && waitIsOver(err) && near {
 		<-ctx.Done() // in a moment
 		err = NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
 	}

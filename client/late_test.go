@@ -364,3 +364,24 @@ func TestWaitWithADeadlineQueuesAgainAfterASleep(t *testing.T) {
 		equal(t, "the error", client.Do(ctx, m, "l", workFor(0)), nil)
 	})
 }
+
+// A call finds no connection in its time, so its outcome is known. That is the renewal of a
+// grant after a sleep, or the Acquire itself.
+func TestWithWaitOutlastsATimeoutOfKnownOutcome(t *testing.T) {
+	timeout := client.NewClientError("call", client.ErrTimeout, pb.ErrorCode_TIMEOUT, map[string]string{"outcome": "not_proposed"})
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		late := &lateOnce{RaftLockClient: c.Client()}
+		m := newMachine(late)
+		late.then = func() { m.sleep(time.Second) }
+		m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+			m.mend()
+			return nil, timeout
+		})
+		equal(t, "the error after a renewal", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Hour)), nil)
+		m.onAcquire(func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+			m.mend()
+			return nil, timeout
+		})
+		equal(t, "the error after an Acquire", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Hour)), nil)
+	})
+}

@@ -133,7 +133,8 @@ func gaveUp(err error) bool {
 // timedOut reports whether an Acquire has timed out without an answer, or the renewal of its
 // grant has. Any other ErrTimeout ends the wait.
 func timedOut(err error) bool {
-	return gaveUp(err) || errors.Is(err, ErrTimeout) && errors.Is(err, errExpired)
+	unsent := detailsOf(err)[detailOutcome] == outcomeNotProposed
+	return gaveUp(err) || errors.Is(err, ErrTimeout) && (unsent || errors.Is(err, errExpired))
 }
 
 // missedGrant reports whether a grant came and went while its answers were lost. The table

@@ -40,6 +40,7 @@ type LockHandle interface {
 	// already stays. It returns at the end of the grant, too. If the outcome is
 	// unknown the lock stays held until the end that is known for sure; after
 	// that end it never comes back, and what a late renewal has won is released.
+	// The handle tries that for newTTL. After a longer outage, the grant may have to expire.
 	//
 	// Errors: ErrNotLockOwner if the handle does not hold the lock, with
 	// ErrLockLost unless it gave it back itself, and those of

@@ -141,7 +141,8 @@ func (o *outbox) forward(forwards []frame.Forward) (unsent []uint64) {
 	}
 	for i := range forwards {
 		f := &forwards[i]
-		if f.IsCall() && (!o.mu.up || o.mu.room > maxOutboxBytes) {
+		ahead := o.mu.room - o.mu.backlogBytes // a call passes the backlog
+		if f.IsCall() && (!o.mu.up || ahead > maxOutboxBytes) {
 			unsent = append(unsent, f.ID)
 		} else if o.mu.room > maxAnswerBytes {
 			o.overflow()

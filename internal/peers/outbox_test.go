@@ -113,6 +113,21 @@ func TestAnswersOvertakeThoseThatYield(t *testing.T) {
 	})
 }
 
+// A former leader can still have a backlog of grants for the member that leads now. Its own
+// renewals pass that backlog, so the backlog must not take their room.
+func TestBacklogLeavesRoomForCalls(t *testing.T) {
+	o := &outbox{wake: make(chan struct{}, 1)}
+	o.mu.up = true
+	grant := frame.Forward{Kind: frame.Result, Yields: true}
+	grant.Result.Lock.Metadata = command.Metadata{{Key: "k", Value: strings.Repeat("v", 10_000)}}
+	o.forward(slices.Repeat([]frame.Forward{grant}, 2*maxOutboxBytes/10_000))
+	renewal := frame.Forward{Kind: frame.Call, ID: 7, Cmd: command.Command{Kind: command.Renew}}
+	unsent := o.forward([]frame.Forward{renewal})
+	if queued := slices.ContainsFunc(o.mu.queue.Forwards, func(f frame.Forward) bool { return f.IsCall() }); !queued || len(unsent) > 0 {
+		t.Errorf("unsent are %v, the renewal is queued: %t", unsent, queued)
+	}
+}
+
 // slowStream sends a frame only when the test takes it.
 type slowStream struct {
 	Stream

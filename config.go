@@ -87,8 +87,8 @@ type Limits struct {
 	Bytes int64
 
 	// Pending is how many calls may be under way that are not yet applied; a
-	// wait in a queue does not count. Renewals, releases and plain cancels have as many places
-	// of their own. So have repeated acquires and cancels with a RequestID. Default 65 536, at most
+	// wait in a queue does not count. Renewals and releases have as many places of
+	// their own, and so have repeated acquires and cancels. Default 65 536, at most
 	// 1 million; and 64 MiB of commands of each of the three kinds. As many
 	// calls of GetLocks may wait for changes. The calls that share a waiter, beyond two
 	// for each, have the same limits; more fail with client.ErrWaitQueueFull.

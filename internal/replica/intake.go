@@ -15,8 +15,8 @@ type lane uint8
 
 const (
 	laneNormal  lane = iota // acquires, enqueues, listings
-	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals; single reads
-	laneUrgent              // renewals, releases, cancels; changes of the members
+	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals, cancels; single reads
+	laneUrgent              // renewals, releases; changes of the members
 	laneUnheard             // requests to end grants whose callers have gone
 	laneEnds                // reads of the ends of new grants; the rounds of reads of other members
 	laneNone                // the replica's own calls; no limit
@@ -44,9 +44,9 @@ func laneOf(c *Call) lane {
 			return laneAgain
 		}
 		return laneNormal
-	case command.Withdraw:
-		return laneAgain // thousands come at once when callers give up
-	case command.Release, command.Renew, command.Cancel, command.Abandon:
+	case command.Withdraw, command.Cancel, command.Abandon:
+		return laneAgain // thousands come at once when callers give up, and wait behind acquires
+	case command.Release, command.Renew:
 		return laneUrgent
 	case command.Detach:
 		return laneUnheard // there may be one for each acquire

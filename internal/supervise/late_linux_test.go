@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -118,4 +119,35 @@ func (u *untilSignal) Write(line []byte) (int, error) {
 		u.said <- strings.TrimSpace(string(line))
 	}
 	return len(line), err
+}
+
+// Many commands give up their cleanup at a second SIGTERM. So the supervisor sends its own
+// only if the watchdog does not.
+func TestCommandGetsOneSIGTERMAtTheEnd(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		reason      Reason
+		left, heard time.Duration // until the end, and until the watchdog is heard
+		want        unix.Signal
+	}{
+		"the hold expires at the watchdog's time": {LockLost, 2 * time.Hour, time.Minute, unix.SIGKILL},
+		"the supervisor was stopped":              {OutOfTime, time.Hour, time.Millisecond, unix.SIGKILL},
+		"the watchdog is stopped":                 {LockLost, 2 * time.Hour, time.Hour, unix.SIGTERM},
+		"no time is left to hear the watchdog":    {OutOfTime, 0, time.Millisecond, unix.SIGTERM},
+		"the lock is lost long before its end":    {LockLost, 3 * time.Hour, time.Millisecond, unix.SIGTERM},
+	} {
+		s := byHand(t, nil, nil)
+		s.Grace, s.Guard, s.end = time.Hour, time.Hour, Now().Add(c.left)
+		synctest.Test(t, func(*testing.T) {
+			said := make(chan string, 2)
+			s.said = said
+			defer time.AfterFunc(c.heard, func() { said <- saidDue; said <- saidEnding }).Stop()
+			s.begin(c.reason)
+		})
+		_ = unix.Kill(s.family.group, unix.SIGKILL) // the first signal decides the status
+		var status unix.WaitStatus
+		if _, err := unix.Wait4(s.family.group, &status, 0, nil); err != nil || status.Signal() != c.want {
+			t.Errorf("%s: the command has ended of %v, want %v (%v)", name, status.Signal(), c.want, err)
+		}
+	}
 }

@@ -297,8 +297,34 @@ func (s *supervisor) begin(reason Reason) {
 	if s.reason != ByItself {
 		return
 	}
+	sent := s.awaitWatchdog()
 	s.stop(reason)
-	s.family.terminate(reason != ByItself)
+	if !sent {
+		s.family.terminate(reason != ByItself)
+	}
+}
+
+// awaitWatchdog reports whether the watchdog has sent SIGTERM: a command may give up its cleanup
+// at a second one. Once the watchdog is due, it waits until termAt, or for a moment if this
+// process is late itself. It never puts off SIGKILL beyond its last time.
+func (s *supervisor) awaitWatchdog() (sent bool) {
+	if s.said == nil || !s.late(s.end) {
+		return false
+	}
+	until := min(max(s.termAt(), Now().Add(pace)), s.end.Add(-s.Guard/2))
+	for limit := time.After(until.Sub(Now())); !sent; {
+		select {
+		case word, alive := <-s.said:
+			if !alive {
+				return false // attend hears that, too
+			}
+			s.heard(word, alive)
+			sent = word == saidEnding
+		case <-limit:
+			return false
+		}
+	}
+	return true
 }
 
 // stop notes that the command has been told to end, and until when it may.

@@ -473,13 +473,14 @@ func notRun(err error) error {
 // reason to change the command's exit code: the lock lapses. That there is none
 // to give back is, as somebody has taken it away while the command ran. A refusal
 // after the lock's end does not show that: the lock may have expired during the
-// release. loud is for a user who is told nothing else.
+// release. Neither does a hold that has expired: the supervisor knows whether the
+// command has ended in time. loud is for a user who is told nothing else.
 func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
 	defer cancel()
 	err := held.Release(ctx)
 	refused := grantIsOver(err)
-	if errors.Is(err, client.ErrLockLost) || refused && supervise.Now() < w.first() {
+	if refused && (errors.Is(err, client.ErrLockLost) || supervise.Now() < w.first()) {
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 	}
 	if err != nil && !refused && loud {

@@ -116,13 +116,13 @@ func (o *once) call(ctx context.Context, locks client.RaftLockClient, turns chan
 // may exit with 0 although it has stopped halfway. That is no success.
 func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error, giveUp func()) error {
 	result, err := o.supervise(s, t)
-	// During an outage, Once tries to record until the lock expires. A signal ends that
+	// During an outage, Once tries to record until the hold expires. A signal ends that
 	// after the present attempt.
 	later, stop := signal.NotifyContext(context.Background(), heeded(endings()...)...)
 	defer stop()
 	signal.Stop(told) // now it has every signal that has come
 	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
-	lost := t.ctx.Err() != nil
+	lost := grantIsOver(t.Err()) // if the hold has only expired, that was after the command's end
 	if exited && !lost && len(told) == 0 {
 		t.result <- nil
 		defer context.AfterFunc(later, giveUp)()

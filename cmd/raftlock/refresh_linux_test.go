@@ -219,3 +219,17 @@ func (s *slowAtFirst) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 	}
 	return res, err
 }
+
+// The command ends by itself during an outage, just before the watchdog would end it. The hold
+// expires before the release begins. Nobody else can have had the lock.
+func TestHoldThatExpiresAfterTheCommandIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &locking{name: "a", ttl: 30 * time.Second, grace: usualGrace, log: io.Discard}
+		locks := &unsteady{end: time.Now().Add(l.ttl), back: time.Now().Add(time.Hour), outage: client.ErrUnavailable}
+		held := holdFor(t, l, locks)
+		<-held.Done()
+		if err := l.release(newWitness(locks, l.ttl, l.name), held, true); err != nil {
+			t.Errorf("the grant has %v left, and raftlock says: %v", locks.left(), err)
+		}
+	})
+}

@@ -649,13 +649,11 @@ func fullPipe(t *testing.T) (unread, log *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = unread.Close(), log.Close() })
-	if err := log.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
+	size, err := unix.FcntlInt(unread.Fd(), unix.F_GETPIPE_SZ, 0) // log.Fd would end its deadlines
+	if err != nil {
 		t.Fatal(err)
 	}
-	for err == nil {
-		_, err = log.Write(make([]byte, 4096))
-	}
-	if !errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := log.Write(make([]byte, size)); err != nil {
 		t.Fatal(err)
 	}
 	return unread, log

@@ -141,6 +141,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	defer c.end()
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
+		next := c.clock.Now().Add(pingInterval)
 		ctx, done := e.pingContext(p)
 		better := c.betterThan(ctx, e, &alone)
 		done()
@@ -154,7 +155,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 		if alone != 1 { // the first answer without a leader decides nothing
 			e.endIdlePings(p)
 		}
-		pause(p.ctx, c.clock, pingInterval)
+		pause(p.ctx, c.clock, max(0, next.Sub(c.clock.Now())))
 	}
 }
 
@@ -176,6 +177,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 	})
 	patience := c.clock.NewTimer(pingPatience)
 	defer patience.Stop()
+	silent := false
 	select {
 	case leader := <-here:
 		if *alone++; leader {
@@ -187,6 +189,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 	case <-ctx.Done():
 		return nil
 	case <-patience.C:
+		silent = true
 	}
 	others := c.endpoints.snapshot()
 	elsewhere := make(chan *endpoint, len(others))
@@ -195,7 +198,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 			continue
 		}
 		pings.Go(func() {
-			if answered, leader := c.ping(ctx, other); answered && leader {
+			if c.awaitServing(ctx, other) {
 				elsewhere <- other
 			}
 		})
@@ -206,11 +209,29 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 	case <-ctx.Done():
 		return nil
 	case other := <-elsewhere:
-		if len(here) > 0 {
+		if len(here) > 0 || !silent && c.serves(ctx, e) { // the election may have ended for both
 			return nil
 		}
 		return other
 	}
+}
+
+// awaitServing pings a member until it serves. False means that ctx has ended. One ping is
+// not enough during an election: the new leader keeps a waiter's turn for only 2 s.
+func (c *remote) awaitServing(ctx context.Context, e *endpoint) bool {
+	for ctx.Err() == nil {
+		if c.serves(ctx, e) {
+			return true
+		}
+		pause(ctx, c.clock, pingInterval/2)
+	}
+	return false
+}
+
+// serves reports whether a member answers a ping, and has a leader.
+func (c *remote) serves(ctx context.Context, e *endpoint) bool {
+	answered, leader := c.ping(ctx, e)
+	return answered && leader
 }
 
 // ping reports whether a member answers, be it with an error, and whether it has a

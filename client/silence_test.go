@@ -144,6 +144,64 @@ func TestWaitsLeaveACutOffMemberThatRefusesPings(t *testing.T) {
 	})
 }
 
+// leaderFrom has a member say that it has no leader until an instant.
+func leaderFrom(m *fakeMember, at time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.onPing = func(context.Context) (any, error) { return &pb.PingResponse{HasLeader: !time.Now().Before(at)}, nil }
+}
+
+// A new leader keeps a waiter's turn for 2 s. The wait must come by then, however long the
+// election has taken.
+func TestWaitsFindTheLeaderOfALongElection(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		for election := 1100 * time.Millisecond; election < 6*time.Second; election += 500 * time.Millisecond {
+			synctest.Test(t, func(t *testing.T) {
+				f, stop := newFleet(t), make(chan struct{})
+				old, other := f.member(n1, waits), f.member(n2, waits)
+				c := f.client(silencing(f, stop, n1), n1, n2)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				c.endpoints.choose(ctx, laneCalls, false, false)
+				synctest.Wait() // both are connected, and the first comes first
+				go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
+				time.Sleep(2900 * time.Millisecond)
+				leaderFrom(old, time.Now().Add(time.Hour))
+				leaderFrom(other, time.Now().Add(election))
+				if hangs {
+					close(stop)
+				}
+				time.Sleep(election + 1600*time.Millisecond)
+				if len(other.acquires()) != 1 {
+					t.Errorf("hangs %v, election of %v: the wait has not come in time", hangs, election)
+				}
+			})
+		}
+	}
+}
+
+// The member takes part in the election, and hears of the new leader as soon as the others.
+func TestWaitsStayThroughALongElection(t *testing.T) {
+	for election := 1100 * time.Millisecond; election < 6*time.Second; election += 500 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			leaderFrom(f.member(n1, waits), time.Now().Add(election))
+			other := f.member(n2, waits)
+			leaderFrom(other, time.Now().Add(election))
+			c := f.client(nil, n1, n2)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			c.endpoints.choose(ctx, laneCalls, false, false)
+			synctest.Wait() // both are connected, and the first comes first
+			go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
+			time.Sleep(election + 5*time.Second)
+			if len(other.acquires()) != 0 {
+				t.Errorf("election of %v: the wait has left", election)
+			}
+		})
+	}
+}
+
 // A wait that ends before its member is pinged must still lead to that ping.
 func TestShortPlainWaitsLeaveASilentMember(t *testing.T) {
 	for _, d := range []time.Duration{100 * time.Millisecond, 1500 * time.Millisecond} {

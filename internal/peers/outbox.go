@@ -313,8 +313,17 @@ func (o *outbox) markUp(end context.CancelFunc) {
 	o.mu.Unlock()
 	reads := o.peer.Newest()
 	o.peers.loop.DoInOrder(func(r *replica.Replica) { // after the end of the stream before
-		r.OutboundUp(o.id, replica.Cargo{Raft: raft, Calls: calls}, reads)
+		if !o.hasSuccessor() {
+			r.OutboundUp(o.id, replica.Cargo{Raft: raft, Calls: calls}, reads)
+		}
 	})
+}
+
+// hasSuccessor reports whether the peer was removed, and admitted again with the same id. Then
+// the replica counts on the streams of a new outbox. Only the loop gets an answer that lasts.
+func (o *outbox) hasSuccessor() bool {
+	now := o.peers.directory.Load().byNode[o.id]
+	return now != nil && now != o && now.calls != o
 }
 
 // markDown tells the loop that the stream has ended.
@@ -332,7 +341,9 @@ func (o *outbox) markDown() {
 	o.mu.Unlock()
 	o.peers.loop.DoInOrder(func(r *replica.Replica) { // behind the answers that have come
 		r.Unsent(unsent...)
-		r.OutboundDown(o.id, replica.Cargo{Raft: o.why == bootstrap.SendsRaft, Calls: calls})
+		if !o.hasSuccessor() {
+			r.OutboundDown(o.id, replica.Cargo{Raft: o.why == bootstrap.SendsRaft, Calls: calls})
+		}
 	})
 }
 

@@ -71,6 +71,11 @@ const (
 
 	minRedial = 20 * time.Millisecond
 	maxRedial = time.Second
+
+	// linger is how long the stream to a removed peer stays open after its last frame. Close
+	// drops what the transport has not written yet. It is short, because the peer may hear of
+	// its removal only when it dials again.
+	linger = 50 * time.Millisecond
 )
 
 func newOutbox(p *Peers, name string, id uint64) *outbox {
@@ -384,6 +389,7 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 			}
 		}
 		if closing {
+			_ = o.peers.life.Pause(o.ctx, linger) // ended: so has the stream
 			return errRemovedPeer
 		}
 	}

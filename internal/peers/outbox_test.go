@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/frame"
@@ -126,6 +127,42 @@ func TestBacklogLeavesRoomForCalls(t *testing.T) {
 	if queued := slices.ContainsFunc(o.mu.queue.Forwards, func(f frame.Forward) bool { return f.IsCall() }); !queued || len(unsent) > 0 {
 		t.Errorf("unsent are %v, the renewal is queued: %t", unsent, queued)
 	}
+}
+
+// Over TCP a frame is written after Send has returned, and Close drops it until then. The last
+// frame for a removed peer may be the answer to the call that removed it.
+func TestLastAnswerLeavesBeforeTheStreamIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutbox(startMember(t, storage.NewMemoryStorage(), nil).peers, "n2", 2).calls
+		link := &bufferedStream{silentStream: silentStream{closed: make(chan struct{})}, written: make(chan bool, 1)}
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		serving.Go(func() { _ = o.serve(o.ctx, link) }) // it ends as it is made to
+		synctest.Wait()
+		o.forward([]frame.Forward{{Kind: frame.Result, ID: 7}})
+		o.closeAfterFlush()
+		if !<-link.written {
+			t.Error("the stream was closed before the answer was written")
+		}
+	})
+}
+
+// bufferedStream writes a frame a moment after Send, unless it is closed by then.
+type bufferedStream struct {
+	silentStream
+	written chan bool
+}
+
+func (s *bufferedStream) Send([]byte) error {
+	go func() {
+		select {
+		case <-s.closed:
+			s.written <- false
+		case <-time.After(time.Millisecond):
+			s.written <- true
+		}
+	}()
+	return nil
 }
 
 // slowStream sends a frame only when the test takes it.

@@ -58,12 +58,12 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil {
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
-	if delivered && (wasEndedBy(ctx, err) || errors.Is(err, ErrClientClosed)) {
-		call.outcome = withdrawal.Cancelled
-		withdraw(ctx, c, want) // Close waits for a withdrawal, but not for the release below
-	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
 		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
+	}
+	if delivered && err != nil {
+		call.outcome = withdrawal.Cancelled
+		withdraw(ctx, c, want) // Close waits for a withdrawal, but not for the release below
 	}
 	if err != nil {
 		go l.abandon(ctx)

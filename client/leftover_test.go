@@ -1,0 +1,44 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// A program closes its client when Hold has failed. That ends a release in the background.
+// The cluster is healthy, and must not keep a grant that the program never got.
+
+// closedAtOnce returns a machine with a client over the network. Its releases lose the race with Close.
+func (s *served) closedAtOnce(wrap func(client.Client) client.RaftLockClient) (m *machine, closeAndWait func()) {
+	c := s.dial(0, 1, 2)
+	m = newMachine(wrap(c))
+	m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+		time.Sleep(time.Millisecond)
+		return c.Release(ctx, req)
+	})
+	return m, func() {
+		equal(s.t, "Close", c.Close(), nil)
+		time.Sleep(3 * time.Second) // a grant that no call has learned of ends, too
+	}
+}
+
+// The grant seems to be over. Its renewal is applied, but the answer is lost.
+func TestGrantWithALostFirstRenewalIsWithdrawn(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		m, closeAndWait := s.closedAtOnce(func(c client.Client) client.RaftLockClient {
+			return &lateOnce{RaftLockClient: c, then: func() { time.Sleep(7 * time.Second) }}
+		})
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			_, _ = m.RaftLockClient.Renew(ctx, req)
+			time.Sleep(3 * time.Second)
+			return brokenRenewal(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(10*time.Second))
+		is(t, "the error", err, client.ErrOutcomeUnknown)
+		closeAndWait()
+		isFree(t, s.Client(), "l")
+	})
+}

@@ -50,6 +50,8 @@ type lease struct {
 	clientID string
 	version  int64
 
+	requestID string // of the Acquire
+
 	// eager says that what a late renewal may have won is released at the known end
 	// of the grant: no work has to be waited for.
 	eager bool

@@ -42,12 +42,9 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if !granted {
 		return nil, refusalOr(err, res)
 	}
-	call := &trackedCall{}
-	if r, ok := c.(*remote); ok { // after its Close, it withdraws only calls that it still tracks
-		call, _ = r.track(ctx, want)
-	}
+	call := keepTracking(ctx, c, want)
 	defer call.end()
-	l.version = res.Lock.Version
+	l.version, l.requestID = res.Lock.Version, want.RequestID
 	lock, delivered := res.Lock, wanted && err == nil
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)

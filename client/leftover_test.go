@@ -42,3 +42,31 @@ func TestGrantWithALostFirstRenewalIsWithdrawn(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	})
 }
+
+// The time of WithWait ends while the third lock is being written.
+func TestSetThatRunsOutOfTimeLeavesNoGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		m, closeAndWait := s.closedAtOnce(func(c client.Client) client.RaftLockClient { return c })
+		for i := range 3 {
+			s.DelayDisk(i, 50*time.Millisecond, 0)
+		}
+		_, err := client.Hold(t.Context(), m, "a", client.And("b", "c"), client.WithWait(230*time.Millisecond))
+		is(t, "the error", err, client.ErrTimeout)
+		closeAndWait()
+		isFree(t, s.Client(), "a")
+		isFree(t, s.Client(), "b")
+	})
+}
+
+// The client is closed while the set waits for its second lock.
+func TestCloseWhileASetWaitsLeavesNoGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		take(t, s.Client(), "b")
+		for _, c := range []client.Client{s.dial(0, 1, 2), s.Node(0).Client()} {
+			time.AfterFunc(time.Second, func() { _ = c.Close() })
+			is(t, "the error", client.Lead(t.Context(), c, "a", workFor(0), client.And("b")), client.ErrClientClosed)
+			time.Sleep(time.Second)
+			isFree(t, s.Client(), "a")
+		}
+	})
+}

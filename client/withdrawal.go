@@ -43,6 +43,17 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	return &trackedCall{client: c, key: key, caller: ctx}, true
 }
 
+// keepTracking is for a request whose call has returned, and that may yet have to be withdrawn.
+// After its Close, a client over the network withdraws only calls that it still tracks.
+func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *trackedCall {
+	r, ok := c.(*remote)
+	if !ok {
+		return &trackedCall{}
+	}
+	call, _ := r.track(ctx, req)
+	return call
+}
+
 // note takes how the call has ended; nil is a grant. A call that only ran out of attempts
 // or time is left alone, since its caller may repeat it. So is one whose caller is a
 // server that lost a connection.

@@ -341,3 +341,25 @@ func TestCloseDuringTheFirstRenewalLeavesNoGrant(t *testing.T) {
 		}
 	})
 }
+
+// The answer to an Acquire is lost, and the client is closed before Hold repeats the call.
+func TestCloseBetweenTheCallsOfWithWaitWithdraws(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method == "Acquire" {
+				return nil, status.Error(codes.Unavailable, "the connection broke")
+			}
+			return yes(ctx, method, req)
+		})
+		c := f.client(fewRetries(0), n1)
+		time.AfterFunc(holdPause/2, func() { _ = c.Close() })
+		if _, err := Hold(t.Context(), c, "l", WithWait(time.Minute)); !is(err, ErrClientClosed, ErrOutcomeUnknown) {
+			t.Errorf("Hold: %v", err)
+		}
+		time.Sleep(time.Second)
+		if len(m.heardOf("CancelWait")) == 0 {
+			t.Error("the request was not withdrawn")
+		}
+	})
+}

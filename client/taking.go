@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 )
 
 // How Hold and Do get their lock, and what they say when they do not.
@@ -58,7 +59,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
 		if missed || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
-			if pause(ctx, own, holdPause); ctx.Err() == nil {
+			if pauseBeforeRepeat(ctx, c, &req); ctx.Err() == nil {
 				continue
 			}
 			err = endedAfter(ctx, err)
@@ -71,6 +72,17 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		}
 		deadline, _ := ctx.Deadline() // the caller's may be earlier
 		return nil, o.explain(err, min(within, deadline.Sub(begun)))
+	}
+}
+
+// pauseBeforeRepeat pauses between two calls of a request. If the client is closed meanwhile,
+// it withdraws what the earlier calls may have won: the repeat will not be sent.
+func pauseBeforeRepeat(ctx context.Context, c RaftLockClient, req *AcquireRequest) {
+	call := keepTracking(ctx, c, req)
+	defer call.end()
+	pause(ctx, clock.Of(c), holdPause)
+	if req.Attempt > 1 && call.client != nil && call.client.life.Err() != nil {
+		call.outcome = withdrawal.Cancelled
 	}
 }
 

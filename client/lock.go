@@ -24,6 +24,9 @@ type Lock struct {
 	// own monotonic clock: the instant before the answered request was sent
 	// plus the time that the leader said was left. Comparing it with time.Now
 	// is right, printing it and comparing it elsewhere is not.
+	//
+	// It has no margin for clocks that run at different rates: the grant can end
+	// sooner, by 1.8 s in an hour at 500 ppm. Stop 1 % early, as Hold does.
 	ExpiresAt time.Time
 
 	// Metadata came with the Acquire.

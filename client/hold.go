@@ -38,7 +38,8 @@ func WithTTL(ttl time.Duration) HoldOption {
 // WithWait says how long to try: the lock is acquired within that time, or the error
 // is ErrTimeout. If another holds the lock, the error is also ErrLockHeld. If the cluster
 // does not answer, it is not. The wait for a held lock ends up to 250 ms sooner, so that
-// the answer is in time. 24 h at most. A grant that ends before its answer arrives can give ErrLockLost.
+// the answer is in time. The leader's clock measures it, and a faster one ends it sooner still.
+// 24 h at most. A grant that ends before its answer arrives can give ErrLockLost.
 // The default is to wait in the queue for as long as the context allows.
 func WithWait(longest time.Duration) HoldOption {
 	return func(o *holdOptions) {

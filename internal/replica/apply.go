@@ -252,7 +252,7 @@ func (r *Replica) Unheard(res *command.Result) {
 	l := &res.Lock
 	c := &Call{
 		Cmd:      command.Command{Kind: command.Detach, Lock: l.ID, Client: l.Owner, Request: l.Request, Version: l.Version},
-		Patience: r.requestTimeout,
+		Patience: r.unheardPatience(),
 	}
 	if CheckInput(&c.Cmd) != nil {
 		return // a peer has sent the result, and no grant has such names
@@ -260,3 +260,7 @@ func (r *Replica) Unheard(res *command.Result) {
 	c.Arrive(r.now)
 	r.Submit(c)
 }
+
+// unheardPatience is how long a request of Unheard may wait to be proposed. Nobody repeats it,
+// so it must outlast the calls before it.
+func (r *Replica) unheardPatience() time.Duration { return HoldLimit + r.requestTimeout }

@@ -14,7 +14,7 @@ import (
 )
 
 // HoldLimit is how long a call may wait to be proposed, at each member that it reaches.
-// A renewal waits longer at the leader.
+// A renewal waits longer at the leader, and so does the request to end an unheard grant.
 const HoldLimit = 5 * time.Second
 
 // MinWait is the shortest timeout of a wait that returns to its queue. 0 would mean the default.

@@ -35,6 +35,9 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	switch m.Kind {
 	case frame.Call:
 		c := &Call{Cmd: m.Cmd, from: from, session: session, id: m.ID, Patience: HoldLimit}
+		if c.Cmd.Kind == command.Detach {
+			c.Patience = r.unheardPatience()
+		}
 		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
 		if r.admitForwarded(c, arrived) && c.waits() {
 			r.waiters.remember(c)

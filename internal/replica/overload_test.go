@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -260,5 +261,41 @@ func checkRenewalPasses(t *testing.T, crowd int, prepare func(*harness) command.
 	l.settle()
 	if rep, ok := repliedTo(renewal); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
 		t.Errorf("the renewal: %+v, %t", rep.Failure, ok)
+	}
+}
+
+// Nobody repeats the request to end a grant whose caller has gone. So it must outlast the
+// acquires before it, which may wait for HoldLimit.
+func TestUnheardGrantEndsBehindABacklog(t *testing.T) {
+	for _, test := range []struct {
+		name           string
+		atFollower     bool
+		requestTimeout time.Duration
+	}{
+		{"at a follower", true, 30 * time.Second},
+		{"at the leader, with a short request timeout", false, time.Second},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			n := l.leader()
+			from := n
+			if test.atFollower {
+				from = l.nodes[n.id%3]
+			}
+			n.r.requestTimeout = test.requestTimeout
+			gone := l.submit(from, command.Command{Kind: command.Acquire, Lock: "a", Client: "gone", Attempt: 1, TTL: command.Span(time.Hour)})
+			l.pass(testTick)
+			n.diskHung = true
+			l.submit(n, command.Command{Kind: command.Acquire, Lock: "b", Client: "busy", Attempt: 1}) // an entry in flight: the rest gathers
+			l.settle()
+			from.r.Leave(gone, frame.Disconnected)
+			l.settle()
+			l.jump(HoldLimit + testTick) // as long as a backlog can take
+			n.diskHung = false
+			l.pass(2*time.Second + testElection)
+			if owner := n.owner("a"); owner != "" {
+				t.Errorf("%q has kept the lock", owner)
+			}
+		})
 	}
 }

@@ -16,7 +16,8 @@ type lane uint8
 const (
 	laneNormal  lane = iota // acquires, enqueues, listings
 	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals, cancels; single reads
-	laneUrgent              // renewals, releases; changes of the members
+	laneUrgent              // renewals, releases
+	laneChanges             // changes of the members
 	laneUnheard             // requests to end grants whose callers have gone
 	laneEnds                // reads of the ends of new grants; the rounds of reads of other members
 	laneNone                // the replica's own calls; no limit
@@ -53,7 +54,7 @@ func laneOf(c *Call) lane {
 	}
 	switch c.Read {
 	case readNone:
-		return laneUrgent
+		return laneChanges
 	case ReadTable:
 		return laneNormal
 	case ReadProbe:

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -297,5 +298,24 @@ func TestUnheardGrantEndsBehindABacklog(t *testing.T) {
 				t.Errorf("%q has kept the lock", owner)
 			}
 		})
+	}
+}
+
+// Changes of the members are made one at a time, and can wait for long. Meanwhile they must
+// not keep the room of renewals.
+func TestChangesLeaveRenewalsTheirRoom(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	n.limits.Pending = 2
+	kept := l.acquire(n, "kept", "me", time.Minute).Result.Lock.Version
+	for i := range n.limits.Pending {
+		add := membership.Change{Kind: membership.Add, Name: fmt.Sprint("new", i), Address: "new:1"}
+		c := &Call{Change: &membership.Request{Change: add}, Done: make(chan struct{}, 1), Patience: time.Minute}
+		c.Arrive(l.now)
+		n.r.Submit(c)
+	}
+	rep := l.do(n, command.Command{Kind: command.Renew, Lock: "kept", Client: "me", Version: kept, TTL: command.Span(time.Minute)})
+	if rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+		t.Errorf("the renewal: %+v, %v", rep.Failure, rep.Result.Code)
 	}
 }

@@ -182,7 +182,7 @@ func answerTo(c *Call, rep *Reply) frame.Forward {
 		m.Kind, m.Index, m.Now = frame.Index, rep.index, rep.Now
 	default:
 		m.Kind, m.Result, m.Remaining, m.Timed = frame.Result, rep.Result, rep.Remaining, rep.Timed
-		m.Yields = laneOf(c) != laneUrgent // thousands can come at once, and renewals must pass them
+		m.Yields = !c.goesFirst() && c.Change == nil // thousands can come at once, and renewals must pass them
 		if !c.returnsGrant(rep.Result.Code) {
 			m.Result.Lock.Metadata = nil // up to 10 kB that nobody reads
 		}

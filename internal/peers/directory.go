@@ -112,15 +112,13 @@ func (p *Peers) RemovePeers() {
 	next := *p.directory.Load()
 	next.byNode = maps.Clone(next.byNode)
 	var gone []*outbox
-	p.mu.Lock()
 	for _, node := range slices.Sorted(maps.Keys(next.byNode)) {
 		if o := next.byNode[node]; next.byName[o.name] != o {
 			gone = append(gone, o)
 			delete(next.byNode, node)
-			delete(p.clients, o.name)
 		}
 	}
-	p.mu.Unlock()
+	p.forgetClients(next.roster)
 	p.directory.Store(&next)
 	for _, o := range gone {
 		o.closeAfterFlush()

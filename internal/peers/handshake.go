@@ -93,7 +93,7 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	}
 	p.bootstrap.NoteHello(&answer)
 	if p.bootstrap.Identity().Members[name].Incarnation == answer.Incarnation { // or it may be of another cluster
-		p.met(name, answer.ClientAddress)
+		p.met(&answer)
 	}
 	return answer, stream.Close()
 }
@@ -359,7 +359,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 	id := p.bootstrap.Identity()
 	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
 	announce := func() {
-		p.greetedBy(&theirs)
+		p.met(&theirs)
 		p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
 	}
 	if !o.inbound.add(session, stream, carries, announce) {

@@ -244,7 +244,7 @@ func (o *outbox) connect(ctx context.Context) (Stream, error) {
 		o.empty(false)
 		return nil, err
 	}
-	o.peers.met(o.name, answer.ClientAddress)
+	o.peers.met(&answer)
 	o.peer = answer
 	return stream, nil
 }

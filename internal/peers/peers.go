@@ -2,6 +2,8 @@ package peers
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,7 +62,7 @@ type Peers struct {
 	logLimit, strangerLogLimit logLimiter
 
 	mu      sync.Mutex
-	clients map[string]string // where members serve clients, by name
+	clients map[uint64]string // where peers serve clients, by incarnation: a name can pass to another member
 }
 
 // New makes the peers of a member. There are none until addPeers.
@@ -68,7 +70,7 @@ func New(cfg Config) *Peers {
 	p := &Peers{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
 		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
-		clients: map[string]string{cfg.Boot.Name: cfg.Boot.ClientAddress},
+		clients: map[uint64]string{},
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p
@@ -87,25 +89,32 @@ func (p *Peers) Leader() (name, clientAddress string) {
 
 // ClientAddress is where a member serves clients; empty if that is not known.
 func (p *Peers) ClientAddress(name string) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.clients[name]
-}
-
-// met notes where a member serves clients.
-func (p *Peers) met(name, clientAddress string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.clients[name] = clientAddress
-}
-
-// greetedBy is met for a peer that has opened a stream for frames.
-func (p *Peers) greetedBy(theirs *bootstrap.Hello) {
-	p.mu.Lock() // first, so that RemovePeers forgets a peer that is removed meanwhile
-	defer p.mu.Unlock()
-	if p.outboxOf(theirs) != nil {
-		p.clients[theirs.Name] = theirs.ClientAddress
+	if name == p.cfg.Boot.Name {
+		return p.cfg.Boot.ClientAddress
 	}
+	m := p.directory.Load().roster.Find(name)
+	if m == nil {
+		return ""
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.clients[m.Incarnation]
+}
+
+// met notes where the sender of an accepted hello serves clients. It may be no member any more.
+func (p *Peers) met(theirs *bootstrap.Hello) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.clients[theirs.Incarnation] = theirs.ClientAddress
+}
+
+// forgetClients drops the client addresses of all that are not in a roster.
+func (p *Peers) forgetClients(now *membership.Roster) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.clients, func(incarnation uint64, _ string) bool {
+		return !slices.ContainsFunc(now.Members, func(m membership.Member) bool { return m.Incarnation == incarnation })
+	})
 }
 
 // outboxOf returns the way to the sender of a hello, or nil if that is no member. The name

@@ -26,25 +26,31 @@ import (
 
 // incoming lets one snapshot come at a time: the one that was offered last.
 type incoming struct {
-	mu     sync.Mutex
-	stream Stream
-	ended  chan struct{} // closed when stream's snapshot has ended
+	mu    sync.Mutex
+	last  Stream        // of the last offer; it may have ended
+	ended chan struct{} // closed when the snapshot that is coming has ended; nil if none is
 }
 
-// take breaks the stream of the snapshot that is coming, waits for its end, and
-// lets another one come; release says that this has ended. A disk that hangs can
+// take breaks the stream of the offer before, waits for the end of the snapshot that is
+// coming, and lets another one come; release says that this has ended. A disk that hangs can
 // keep the old one for long: it waits until ctx ends.
 func (in *incoming) take(ctx context.Context, stream Stream) error {
+	in.mu.Lock()
+	old := in.last
+	in.last = stream
+	in.mu.Unlock()
+	if old != nil {
+		_ = old.Close() // in favour of the newer one
+	}
 	for {
 		in.mu.Lock()
-		old, ended := in.stream, in.ended
-		if old == nil {
-			in.stream, in.ended = stream, make(chan struct{})
+		ended := in.ended
+		if ended == nil {
+			in.ended = make(chan struct{})
 			in.mu.Unlock()
 			return nil
 		}
 		in.mu.Unlock()
-		_ = old.Close() // in favour of the newer one
 		select {
 		case <-ended:
 		case <-ctx.Done():
@@ -57,7 +63,7 @@ func (in *incoming) release() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	close(in.ended)
-	in.stream, in.ended = nil, nil
+	in.ended = nil
 }
 
 // receiveSnapshot takes a snapshot over a stream of a peer. What goes wrong ends

@@ -119,13 +119,13 @@ func (st *simStorm) call() {
 	}
 }
 
-// operatorFillsLane reports whether the operator has as many requests under way as a
-// member admits. They count against the same limit as renewals, and that may be 1.
-func (st *simStorm) operatorFillsLane() bool {
+// othersFillLane reports whether other holders have as many renewals and releases under way
+// as a member admits. That limit may be 1.
+func (st *simStorm) othersFillLane() bool {
 	requests := map[*simCall]bool{} // a member that is answering may list a call twice
 	for _, m := range st.s.living() {
 		for _, k := range m.open {
-			if k.c.Change != nil {
+			if cmd := &k.c.Cmd; cmd.Client != "holder" && (cmd.Kind == command.Renew || cmd.Kind == command.Release) {
 				requests[k] = true
 			}
 		}
@@ -139,7 +139,7 @@ func (st *simStorm) renew() {
 	if !st.follow() {
 		return
 	}
-	term, crowded := st.term, st.operatorFillsLane()
+	term, crowded := st.term, st.othersFillLane()
 	if st.leader.r.Status().Term != term || !st.leader.r.Status().Serving {
 		s.fail("%s: %s has lost the leadership, and nothing is broken", st.kind.name, st.leader.name)
 		return
@@ -148,8 +148,8 @@ func (st *simStorm) renew() {
 		switch {
 		case s.oracle.handed[term] && (st.leader.r.Status().Term != term || !st.leader.alive):
 			// It has followed the leadership, or its member was removed meanwhile.
-		case rep.Failure == failure.Overloaded && (crowded || st.operatorFillsLane()):
-			// The operator's requests have reached the limit, not the storm's calls.
+		case rep.Failure == failure.Overloaded && (crowded || st.othersFillLane()):
+			// Other holders have reached the limit, not the storm's calls.
 		case rep.Failure != nil:
 			s.fail("%s: a renewal is refused: %v %s", st.kind.name, rep.Failure.Code, rep.Failure.Message)
 		case rep.Result.Code != pb.ErrorCode_OK:

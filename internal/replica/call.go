@@ -35,8 +35,8 @@ type Call struct {
 	Refusal *failure.Failure
 	// Patience is how long the call may wait to be proposed.
 	Patience time.Duration
-	// Resumes marks a wait that returns to its queue. The time that it is held without a
-	// leader counts against its wait, not against the request timeout.
+	// Resumes marks a wait that returns to its queue. The time until it is proposed or
+	// sent counts against its wait, not against the request timeout.
 	Resumes bool
 
 	// Done needs room for one token. It gets the token when reply is set and the
@@ -124,9 +124,12 @@ func (c *Call) finish(rep *Reply) {
 	}
 }
 
-// chargeHold takes the time that a resumed wait was held off its timeout. If its place is
-// gone, it must not join the queue for that time again.
+// chargeHold is for a call that is proposed or sent now. It takes the time that a resumed wait
+// was kept off its timeout. If its place is gone, it must not join the queue for that time again.
 func (c *Call) chargeHold(now time.Time) {
+	if !c.Resumes {
+		return
+	}
 	held := now.Sub(c.since)
 	c.since, c.Patience = now, c.Patience-held
 	c.Cmd.Timeout = max(c.Cmd.Timeout-command.Span(held), MinWait)

@@ -56,6 +56,7 @@ func (f *forwards) send(leader, term uint64, now time.Time, out *Output) (exits 
 				exits = append(exits, exit{c, failure.NotProposed})
 				continue
 			}
+			c.chargeHold(now)
 			c.id, c.stage = f.nextNumber(), stageForwarded
 			c.arrived = now // it may have been held; what a grant has left counts from here
 			f.calls[c.id] = c

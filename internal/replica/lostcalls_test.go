@@ -7,6 +7,7 @@ import (
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // acquireOf is an Acquire as a caller makes it.
@@ -208,5 +209,44 @@ func TestWaitsAreInterruptedWhenTheLeadershipIsLost(t *testing.T) {
 	l.pass(2 * testElection)
 	if rep, ok := repliedTo(c); !ok || rep.Failure != failure.WaitInterrupted || len(n.r.waiters.attached) != 0 {
 		t.Errorf("%+v, %t; %d calls wait at the old leader", rep, ok, len(n.r.waiters.attached))
+	}
+}
+
+// A wait that returns to its queue may be kept by a leader that cannot commit. If its place is
+// gone, it joins again only for what is left.
+func TestWaitThatALeaderKeptEndsInTime(t *testing.T) {
+	const timeout, kept = 3 * time.Second, 2 * time.Second
+	for name, stall := range map[string]func(l *harness, leader *testNode){
+		"in an entry that is lost": func(_ *harness, leader *testNode) { leader.cut = true },
+		"behind another entry": func(l *harness, leader *testNode) {
+			for _, n := range l.nodes {
+				n.diskHung = n != leader
+			}
+			l.submit(leader, acquireOf("b", "me"))
+			l.settle()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			leader := l.leader()
+			l.acquire(leader, "a", "me", time.Minute)
+			stall(l, leader)
+			wait := acquireOf("a", "you")
+			wait.Wait, wait.Timeout, wait.Request, wait.Attempt = true, command.Span(timeout), "r", 2
+			c := l.submit(leader, wait)
+			c.Resumes = true
+			l.pass(kept)
+			for _, n := range l.nodes {
+				n.cut, n.diskHung = false, false
+			}
+			l.pass(timeout - kept - testTick)
+			if rep, ok := repliedTo(c); ok {
+				t.Fatalf("before its time: %+v", rep)
+			}
+			l.pass(testElection)
+			if rep, ok := repliedTo(c); !ok || rep.Result.Code != pb.ErrorCode_TIMEOUT {
+				t.Errorf("after its time: answered %t, %v", ok, rep.Result.Code)
+			}
+		})
 	}
 }

@@ -104,6 +104,7 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 				late = append(late, c)
 				continue
 			}
+			c.chargeHold(m.now)
 			size += b.add(c, limits)
 		}
 		*queue = shift(*queue, taken)

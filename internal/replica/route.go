@@ -101,9 +101,6 @@ func (r *Replica) abandon(calls ...*Call) {
 // to be proposed, wherever they wait.
 func (r *Replica) retryHeld() {
 	for _, c := range r.intake.takeHeld() {
-		if c.Resumes {
-			c.chargeHold(r.now)
-		}
 		if r.givenUp(c) {
 			r.abandon(c)
 		} else {

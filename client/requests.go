@@ -24,6 +24,7 @@ type AcquireRequest struct {
 	// After a lost attempt, zero may count as 60 s, or begin again: the client
 	// does not know the default. Without a RequestID, the wait may then also end
 	// with a shorter one of the same ClientID.
+	// Like a TTL, it can be paused while the cluster commits nothing.
 	WaitTimeout time.Duration
 
 	// Priority orders the queue: higher first, equal ones in order of arrival.

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -33,6 +34,27 @@ func TestTryThatWaitedForALeaderKeepsItsGrant(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A grant for the default TTL can seem to be nearly over for the same reason.
+func TestGrantForTheDefaultTTLThatWaitedForALeaderKeepsItsTime(t *testing.T) {
+	const ttl = 3 * time.Second
+	for _, outage := range []time.Duration{2 * time.Second, 2600 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
+			remote := c.Dial(c.ClientConfig())
+			c.Partition()
+			time.Sleep(time.Second) // the leader steps down
+			time.AfterFunc(outage, c.Heal)
+			err := client.DoWithLock(t.Context(), remote, "a", "me", 0, func(context.Context) error {
+				time.Sleep(ttl / 3)
+				return nil
+			})
+			if err != nil {
+				t.Errorf("after an outage of %v: %v", outage, err)
+			}
+		})
+	}
 }
 
 // Renewals time out while the holder is cut off. A pause after each would use up the time that

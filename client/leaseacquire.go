@@ -139,14 +139,15 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 // while the TTL is paused. So only ctx and the client's RequestTimeout bound it.
 //
 // A first renewal in the background gets a third of what is left. A write may take an eighth
-// of the TTL. So a grant with less than three eighths is nearly over.
+// of the TTL. So a grant with less than three eighths is nearly over. The default TTL is not known
+// here: the time of the call plus what is left stands for it.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	for i := 0; i < maxRefreshes && !lock.ExpiresAt.IsZero(); i++ {
-		remaining := lock.ExpiresAt.Sub(l.clock.Now())
-		drift := l.clock.Since(from) / driftShare
-		if ttl <= 0 && drift > margin(remaining) { // begin would widen the margin to drift
-			if drift < remaining/2 {
-				return l.narrowMargin(ctx, lock, from, drift)
+		remaining, took := lock.ExpiresAt.Sub(l.clock.Now()), l.clock.Since(from)
+		drift := took / driftShare // begin would widen the margin to that
+		if ttl <= 0 && (drift > margin(remaining) || took/5 > remaining/3) {
+			if limit := max(drift, readTime); limit < remaining/2 {
+				return l.narrowMargin(ctx, lock, from, limit)
 			}
 		} else if remaining > margin(ttl)+ttl/8*3 {
 			break
@@ -177,11 +178,14 @@ func (l *lease) unlessUsable(ctx context.Context, err error, lock *Lock, ttl tim
 // that still seems to be over. So does every one if writes are too slow for the TTL.
 const maxRefreshes = 3
 
+// readTime is the least time that the read of narrowMargin gets.
+const readTime = 250 * time.Millisecond
+
 // narrowMargin reads the end of a grant for the default TTL again, after a long call. Most
 // likely the call has waited, which takes nothing from the grant. The grant is of use without
-// the read. So the read may fail, and gets only the time that it can win.
-func (l *lease) narrowMargin(ctx context.Context, lock *Lock, from clock.Mark, gain time.Duration) (*Lock, clock.Mark, error) {
-	limited, cancel := l.clock.WithTimeout(ctx, gain)
+// the read. So the read may fail, and gets only a short time.
+func (l *lease) narrowMargin(ctx context.Context, lock *Lock, from clock.Mark, limit time.Duration) (*Lock, clock.Mark, error) {
+	limited, cancel := l.clock.WithTimeout(ctx, limit)
 	defer cancel()
 	read, at, err := l.confirm(limited, lock, 0)
 	if err == nil || errors.Is(err, ErrLockLost) || wasEndedBy(ctx, err) {

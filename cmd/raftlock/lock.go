@@ -479,6 +479,9 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
 	defer cancel()
 	err := held.Release(ctx)
+	if errors.Is(err, client.ErrLockLost) && !grantIsOver(err) {
+		err = w.whyNotReleased() // a hold that has expired does not tell
+	}
 	refused := grantIsOver(err)
 	if refused && (errors.Is(err, client.ErrLockLost) || supervise.Now() < w.first()) {
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}

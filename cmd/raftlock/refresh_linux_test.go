@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -232,4 +233,48 @@ func TestHoldThatExpiresAfterTheCommandIsNoLoss(t *testing.T) {
 			t.Errorf("the grant has %v left, and raftlock says: %v", locks.left(), err)
 		}
 	})
+}
+
+// The hold expires after the command has ended, and then the cluster is back. Its answer to
+// the release counts: it may tell that the lock was taken away.
+func TestReleaseOfAnExpiredHoldIsHeard(t *testing.T) {
+	for name, c := range map[string]struct {
+		answer error
+		code   int
+		warns  bool
+	}{
+		"released":    {nil, exitDone, false},
+		"taken away":  {client.ErrNotLockOwner, exitLost, false},
+		"not reached": {client.ErrUnavailable, exitDone, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				l := &locking{name: "a", ttl: time.Hour, log: &log}
+				locks := &backAtTheRelease{answer: c.answer}
+				locks.end, locks.back, locks.outage = time.Now().Add(l.ttl), time.Now().Add(2*l.ttl), client.ErrUnavailable
+				w := newWitness(locks, l.ttl, l.name)
+				w.reserve = l.ttl / 3
+				held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+				if err != nil {
+					t.Fatal(err)
+				}
+				<-held.Done()
+				code := report(t.Context(), l.release(w, held, true), "raftlock lock", true, io.Discard)
+				if code != c.code || (log.Len() > 0) != c.warns {
+					t.Errorf("exit code %d, want %d; it says %q", code, c.code, &log)
+				}
+			})
+		})
+	}
+}
+
+// backAtTheRelease is an unsteady client with a given answer to a release.
+type backAtTheRelease struct {
+	unsteady
+	answer error
+}
+
+func (b *backAtTheRelease) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return &client.ReleaseResult{Released: b.answer == nil}, b.answer
 }

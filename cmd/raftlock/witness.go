@@ -25,12 +25,13 @@ type witness struct {
 	ends   chan supervise.Instant           // has the newest that was not taken; never closed
 	failed map[string]error                 // the last renewal of each lock; nil if it succeeded
 	grants map[string]client.ReleaseRequest // for each grant that is not known to be released
+	kept   map[string]error                 // why the release of such a grant has failed
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
 	w := &witness{
 		Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1),
-		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{},
+		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{}, kept: map[string]error{},
 	}
 	for _, name := range locks {
 		w.locks[name] = 0
@@ -78,10 +79,19 @@ func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*cli
 	res, err := w.Client.Release(ctx, req)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err == nil && w.grants[req.LockID].Version == req.Version {
-		delete(w.grants, req.LockID)
+	if w.grants[req.LockID].Version == req.Version {
+		if w.kept[req.LockID] = err; err == nil {
+			delete(w.grants, req.LockID)
+		}
 	}
 	return res, err
+}
+
+// whyNotReleased has the errors of the last release of each lock. It is nil if none failed.
+func (w *witness) whyNotReleased() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return errors.Join(slices.Collect(maps.Values(w.kept))...)
 }
 
 // releaseAll releases the grants that are left. No command may run under them.

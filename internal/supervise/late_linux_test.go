@@ -151,3 +151,27 @@ func TestCommandGetsOneSIGTERMAtTheEnd(t *testing.T) {
 		}
 	}
 }
+
+// A supervisor was stopped while a renewal was on its way, and the watchdog has sent SIGTERM.
+// It then hears of the new end and of the loss before it hears the watchdog.
+func TestLateEndBringsNoSecondSIGTERM(t *testing.T) {
+	t.Parallel()
+	unread, orders, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = unread.Close(), orders.Close() }()
+	s := byHand(t, orders, nil)
+	s.Grace, s.Guard, s.end = time.Hour, time.Hour, Now().Add(2*time.Hour) // the watchdog is due
+	said := make(chan string, 2)
+	said <- saidDue
+	said <- saidEnding
+	s.said = said
+	s.extend(Now().Add(5 * time.Hour))
+	s.begin(LockLost)
+	_ = unix.Kill(s.family.group, unix.SIGKILL) // the first signal decides the status
+	var status unix.WaitStatus
+	if _, err := unix.Wait4(s.family.group, &status, 0, nil); err != nil || status.Signal() != unix.SIGKILL {
+		t.Errorf("the command has ended of %v (%v)", status.Signal(), err)
+	}
+}

@@ -268,12 +268,16 @@ func (s *supervisor) extend(end Instant) {
 	if end <= s.end {
 		return
 	}
+	old := s.end
 	s.end = end
 	if s.said == nil {
 		return
 	}
 	// A stopped watchdog may have a full pipe. The wait for room must not put off the end.
 	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt().Sub(Now())))
+	if s.reason == ByItself {
+		s.awaitWatchdog(old) // the order may be too late, and the new end does not show that
+	}
 	if err != nil && Now() < s.termAt() { // otherwise the time is over, and look acts
 		s.begin(Unwatched)
 	}
@@ -297,7 +301,7 @@ func (s *supervisor) begin(reason Reason) {
 	if s.reason != ByItself {
 		return
 	}
-	sent := s.awaitWatchdog()
+	sent := s.awaitWatchdog(s.end)
 	s.stop(reason)
 	if !sent {
 		s.family.terminate(reason != ByItself)
@@ -305,13 +309,14 @@ func (s *supervisor) begin(reason Reason) {
 }
 
 // awaitWatchdog reports whether the watchdog has sent SIGTERM: a command may give up its cleanup
-// at a second one. Once the watchdog is due, it waits until termAt, or for a moment if this
-// process is late itself. It never puts off SIGKILL beyond its last time.
-func (s *supervisor) awaitWatchdog() (sent bool) {
-	if s.said == nil || !s.late(s.end) {
+// at a second one. Once the watchdog is due for end, it waits until termAt of that, or for a moment
+// if this process is late itself. It never puts off SIGKILL beyond its last time.
+func (s *supervisor) awaitWatchdog(end Instant) (sent bool) {
+	if s.said == nil || !s.late(end) {
 		return false
 	}
-	until := min(max(s.termAt(), Now().Add(pace)), s.end.Add(-s.Guard/2))
+	killAt := end.Add(-s.Guard / 2)
+	until := min(max(killAt.Add(-s.Grace), Now().Add(pace)), killAt)
 	for limit := time.After(until.Sub(Now())); !sent; {
 		select {
 		case word, alive := <-s.said:

@@ -141,14 +141,24 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if err != nil {
 		return err
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.open.Err() != nil { // Close did not see it
+	finish := l.untilHandedOver(ctx)
+	stored := h.store(l)
+	if finish(stored); !stored {
 		go l.abandon(ctx)
 		return shutError(op)
 	}
-	h.mu.lease = l
 	return nil
+}
+
+// store makes a lease the handle's. It returns false after Close, which did not see the lease.
+func (h *lockHandle) store(l *lease) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.open.Err() != nil {
+		return false
+	}
+	h.mu.lease = l
+	return true
 }
 
 // takeTurn waits while another call acquires. One that shall not wait is

@@ -70,3 +70,20 @@ func TestCloseWhileASetWaitsLeavesNoGrant(t *testing.T) {
 		}
 	})
 }
+
+// The handle is closed just as the grant arrives.
+func TestGrantThatMeetsAClosedHandleIsWithdrawn(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		m, closeAndWait := s.closedAtOnce(func(c client.Client) client.RaftLockClient { return c })
+		h, err := client.NewLockHandle(m, "l", "me")
+		equal(t, "NewLockHandle", err, nil)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			res, err := m.RaftLockClient.Acquire(ctx, req)
+			equal(t, "the handle's Close", h.Close(t.Context()), nil)
+			return res, err
+		})
+		is(t, "the error", h.Acquire(t.Context(), time.Minute, true), client.ErrClientClosed)
+		closeAndWait()
+		isFree(t, s.Client(), "l")
+	})
+}

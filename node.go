@@ -61,9 +61,10 @@ type Node struct {
 	closing  bool
 }
 
-// closeLimit bounds Close, handOverLimit its first part.
+// closeLimit bounds Close. The others bound its first two parts.
 const (
 	closeLimit    = 5 * time.Second
+	withdrawLimit = time.Second
 	handOverLimit = 2 * time.Second
 )
 
@@ -203,7 +204,8 @@ func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 // Close hands the leadership to another member, fails what is pending with
 // ErrClosed, and lets go of transport and storage. It takes at most 5 s; it
 // releases no lock. Close returns the first error of letting go; a second Close
-// waits for the first and returns the same.
+// waits for the first and returns the same. Before all that, it waits up to 1 s
+// until cancelled calls are withdrawn.
 func (n *Node) Close() error {
 	limit := n.life.Clock.NewTimer(closeLimit)
 	defer limit.Stop()
@@ -212,6 +214,7 @@ func (n *Node) Close() error {
 	n.closing = true
 	n.mu.Unlock()
 	if first {
+		n.local.AwaitWithdrawals(withdrawLimit)
 		n.loop.HandOver(handOverLimit)
 		n.life.End(ErrClosed)
 	}

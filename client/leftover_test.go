@@ -87,3 +87,40 @@ func TestGrantThatMeetsAClosedHandleIsWithdrawn(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	})
 }
+
+// A program with a member of its own closes that member when Hold has failed.
+func TestMemberThatIsClosedAfterAFailedSetLeavesNoGrant(t *testing.T) {
+	for after := range 3 { // the leader, and each follower
+		serve(t, func(t *testing.T, s *served) {
+			own := (s.Leader() + after) % 3
+			for i := range 3 {
+				s.DelayDisk(i, 50*time.Millisecond, 0)
+			}
+			_, err := client.Hold(t.Context(), s.Node(own).Client(), "a", client.And("b", "c"), client.WithWait(230*time.Millisecond))
+			is(t, "the error", err, client.ErrTimeout)
+			equal(t, "Close", s.Node(own).Close(), nil)
+			s.crash(own) // it only takes the closed member away
+			time.Sleep(5 * time.Second)
+			isFree(t, s.Node((own+1)%3).Client(), "a")
+		})
+	}
+}
+
+// Close waits only briefly for a withdrawal that cannot be committed.
+func TestMemberThatCannotWithdrawIsClosedInTime(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		own := (s.Leader() + 1) % 3
+		s.HangDisk((own + 1) % 3)
+		s.HangDisk((own + 2) % 3)
+		_, err := client.Hold(t.Context(), s.Node(own).Client(), "l", client.WithWait(10*time.Millisecond))
+		is(t, "the error", err, client.ErrOutcomeUnknown)
+		begun := time.Now()
+		equal(t, "Close", s.Node(own).Close(), nil)
+		if took := time.Since(begun); took > time.Second {
+			t.Errorf("Close took %v", took)
+		}
+		s.crash(own)
+		s.MendDisk((own + 1) % 3)
+		s.MendDisk((own + 2) % 3)
+	})
+}

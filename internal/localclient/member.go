@@ -88,6 +88,16 @@ func (m *Member) endAcquire(key withdrawal.Key, outcome withdrawal.Outcome) {
 	}
 }
 
+// AwaitWithdrawals waits up to limit for the withdrawals that are under way: the member's end
+// would leave their grants held. It does not wait without a leader.
+func (m *Member) AwaitWithdrawals(limit time.Duration) {
+	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, limit)
+	defer cancel()
+	for ctx.Err() == nil && m.withdrawals.Withdrawals() > 0 && m.loop.Leader().Lead != 0 {
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
+}
+
 func (m *Member) repeatWithdrawal(cmd *command.Command) {
 	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, withdrawLimit)
 	defer cancel()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -414,6 +415,32 @@ func TestCallWithAContextThatHasEnded(t *testing.T) {
 			t.Errorf("the error is %v", err)
 		}
 		if _, after, _ := c.Node(0).StateHash(t.Context()); after != before {
+			t.Error("the table has changed")
+		}
+	})
+}
+
+// A repeat whose context has ended is withdrawn. Invalid names must not reach the log that
+// way: an entry that fits into no frame would stop the cluster.
+func TestInvalidCallIsNotWithdrawn(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Node(c.Leader())
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		synctest.Wait()
+		_, before, _ := leader.StateHash(t.Context())
+		long := strings.Repeat("x", 300)
+		for _, req := range []client.AcquireRequest{
+			{LockID: long, ClientID: "me", RequestID: "r", Attempt: 2},
+			{LockID: "a", ClientID: long, RequestID: "r", Attempt: 2},
+			{LockID: "a", ClientID: "me", RequestID: long, Attempt: 2},
+		} {
+			if _, err := leader.Client().Acquire(ctx, &req); !errors.Is(err, client.ErrInvalidArgument) {
+				t.Errorf("the error is %v", err)
+			}
+		}
+		time.Sleep(time.Second)
+		if _, after, _ := leader.StateHash(t.Context()); after != before {
 			t.Error("the table has changed")
 		}
 	})

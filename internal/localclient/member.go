@@ -78,10 +78,12 @@ func (m *Member) endAcquire(key withdrawal.Key, outcome withdrawal.Outcome) {
 	if !m.withdrawals.End(key, outcome) {
 		return
 	}
+	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request}
+	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
-	started := m.withdrawals.Withdrawals() <= m.cfg.Limits.Pending && m.life.Go("withdraw a call", func() {
+	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Pending && m.life.Go("withdraw a call", func() {
 		defer m.withdrawals.Done(key)
-		m.repeatWithdrawal(&command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request})
+		m.repeatWithdrawal(&cmd)
 	})
 	if !started {
 		m.withdrawals.Done(key)

@@ -62,6 +62,21 @@ func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool
 	return l.view(), true
 }
 
+// AwaitsClaim implements fsm.Machine.
+func (t *table) AwaitsClaim(c *command.Command) bool {
+	if c.Kind != command.Acquire || !repeated(c) {
+		return false
+	}
+	if w, waits := t.queue.find(c.Lock, c.Caller()); waits {
+		return c.Wait && w.flags&waiterDetached != 0 // a try claims no place
+	}
+	g, _ := t.locks.get(c.Lock)
+	if !g.heldBy(c.Caller()) {
+		g, _ = t.shares.tree.get(c.Lock, t.shares.index[callerKey{c.Lock, c.Caller()}])
+	}
+	return g.flags&lockUnclaimed != 0
+}
+
 // Info is what a linearizable read of one lock answers; of a lock that the table
 // does not know, the id alone.
 func (t *table) Info(id string) (command.Lock, bool) {

@@ -41,6 +41,9 @@ type Machine interface {
 	// Refuses reports whether an Acquire at that time would be refused with LOCK_HELD and
 	// change nothing. Then it needs no entry.
 	Refuses(c *command.Command, at command.Time) (command.Lock, bool)
+	// AwaitsClaim reports whether a command is a repeat with a RequestID, and its wait or
+	// grant ends soon unless a call claims it.
+	AwaitsClaim(c *command.Command) bool
 	// Info describes one lock; false if the table does not know it.
 	Info(id string) (command.Lock, bool)
 	// Grant is Info. If the lock has a grant with this token, it shows that one and not the first.

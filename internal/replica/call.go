@@ -57,6 +57,7 @@ type Call struct {
 	lane    lane
 	stage   stage
 	asked   bool            // an Acquire that a round of reads did not refuse
+	claims  bool            // an Acquire that the table awaits: it passes the other acquires
 	probe   uint64          // a removal: the entry that the members who stay must have written
 	waiter  uint64          // at stageAttached: the waiter's number
 	slot    int             // at stageAttached: its index among the calls of that waiter

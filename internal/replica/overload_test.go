@@ -319,3 +319,66 @@ func TestChangesLeaveRenewalsTheirRoom(t *testing.T) {
 		t.Errorf("the renewal: %+v, %v", rep.Failure, rep.Result.Code)
 	}
 }
+
+// The table keeps the place or the grant of a caller who has gone for only 2 s. A backlog of
+// acquires can take longer, so a claim must not wait behind it.
+func TestClaimPassesABacklog(t *testing.T) {
+	for _, test := range []struct {
+		name                string
+		granted, atFollower bool
+	}{
+		{"of a place", false, false},
+		{"of a place, at a follower", false, true},
+		{"of a grant", true, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			n := l.leader()
+			from := n
+			if test.atFollower {
+				from = l.nodes[n.id%3]
+			}
+			token := l.acquire(n, "a", "holder", time.Hour).Result.Lock.Version
+			release := command.Command{Kind: command.Release, Lock: "a", Client: "holder", Version: token}
+			wait := command.Command{Kind: command.Acquire, Lock: "a", Client: "first", Request: "r", Attempt: 1, Wait: true}
+			gone := l.submit(n, wait)
+			l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "second", Attempt: 1, Wait: true})
+			l.settle()
+			n.r.Leave(gone, frame.Disconnected)
+			l.settle()
+			if test.granted {
+				l.do(n, release)
+			}
+			wait.Attempt = 2
+			l.behindBacklog(n, func() { l.submit(from, wait) })
+			l.do(n, release)
+			if owner := n.owner("a"); owner != "first" {
+				t.Errorf("%q has the lock", owner)
+			}
+		})
+	}
+}
+
+// behindBacklog calls submit when the leader has acquires for more than 2 s, and works them off.
+func (l *harness) behindBacklog(leader *testNode, submit func()) {
+	const write, writes = 150 * time.Millisecond, 16
+	for _, n := range l.nodes {
+		n.diskHung = true
+	}
+	heavy := command.Metadata{{Key: "k", Value: strings.Repeat("v", maxBatchBytes-maxCommandBytes)}} // a batch of its own
+	for range writes * maxInflight {
+		l.submit(leader, command.Command{Kind: command.Acquire, Lock: "b", Client: "busy", Attempt: 1, Metadata: heavy})
+	}
+	l.settle()
+	submit()
+	for range writes + 1 {
+		l.pass(write)
+		for _, n := range l.nodes {
+			l.flush(n)
+		}
+	}
+	for _, n := range l.nodes {
+		n.diskHung = false
+	}
+	l.pass(testTick)
+}

@@ -25,6 +25,7 @@ const (
 // proposals holds a leader's commands from their arrival until their entry is applied.
 type proposals struct {
 	first  []*Call // renewals and releases, by arrival
+	claims []*Call // the table waits only 2 s for these, and the queue can take longer
 	queue  []*Call // the others
 	flight []*batch
 
@@ -49,9 +50,12 @@ type batch struct {
 
 func (p *proposals) add(c *Call) {
 	c.stage = stageQueued
-	if c.goesFirst() {
+	switch {
+	case c.goesFirst():
 		p.first = slices.Insert(p.first, p.placeOf(c), c)
-	} else {
+	case c.claims:
+		p.claims = append(p.claims, c)
+	default:
 		p.queue = append(p.queue, c)
 	}
 }
@@ -66,7 +70,7 @@ func (p *proposals) placeOf(c *Call) int {
 	return sort.Search(n, func(i int) bool { return p.first[i].arrived.After(c.arrived) })
 }
 
-func (p *proposals) waiting() int { return len(p.first) + len(p.queue) }
+func (p *proposals) waiting() int { return len(p.first) + len(p.claims) + len(p.queue) }
 
 // firstBeyond reports whether a renewal or release is not in the log up to an index.
 func (p *proposals) firstBeyond(index uint64) bool {
@@ -81,7 +85,7 @@ func (p *proposals) fillsBatch() bool {
 		return true
 	}
 	size := 0
-	for _, queue := range [...][]*Call{p.first, p.queue} {
+	for _, queue := range [...][]*Call{p.first, p.claims, p.queue} {
 		for _, c := range queue {
 			if size += c.Cmd.Size(); size >= maxBatchBytes-maxCommandBytes {
 				return true
@@ -96,7 +100,7 @@ func (p *proposals) fillsBatch() bool {
 func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batch, late []*Call) {
 	b = p.newBatch()
 	size := 0
-	for _, queue := range [...]*[]*Call{&p.first, &p.queue} {
+	for _, queue := range [...]*[]*Call{&p.first, &p.claims, &p.queue} {
 		taken := 0
 		for ; taken < len(*queue) && len(b.calls) < maxBatchCommands && size < maxBatchBytes-maxCommandBytes; taken++ {
 			c := (*queue)[taken]
@@ -147,8 +151,8 @@ func (p *proposals) proposed(b *batch) {
 
 // putBack undoes fill when raft did not take the batch.
 func (p *proposals) putBack(b *batch) (exits []exit) {
-	first, queue := p.first, p.queue
-	p.first, p.queue = nil, nil
+	first, claims, queue := p.first, p.claims, p.queue
+	p.first, p.claims, p.queue = nil, nil, nil
 	for _, c := range b.calls {
 		if c.untake() {
 			p.add(c)
@@ -156,7 +160,7 @@ func (p *proposals) putBack(b *batch) (exits []exit) {
 			exits = append(exits, exit{c, failure.NotProposed})
 		}
 	}
-	p.first, p.queue = append(p.first, first...), append(p.queue, queue...)
+	p.first, p.claims, p.queue = append(p.first, first...), append(p.claims, claims...), append(p.queue, queue...)
 	p.recycle(b)
 	return exits
 }
@@ -243,13 +247,14 @@ func (p *proposals) failFlight(f *failure.Failure) (exits []exit) {
 
 func (p *proposals) dropLate(m moment) (late []*Call) {
 	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.state.Load() == callLeft })
+	late = dropIf(&p.claims, late, m.givenUp)
 	return dropIf(&p.queue, late, m.givenUp)
 }
 
 // stepDown returns the calls that were not proposed, for the next leader. Batches in
 // flight stay until they are applied or overwritten.
 func (p *proposals) stepDown(m moment) (exits []exit) {
-	for _, c := range slices.Concat(p.first, p.queue) {
+	for _, c := range slices.Concat(p.first, p.claims, p.queue) {
 		if c.Cmd.Kind == command.Renew { // it may have been kept beyond its patience
 			c.Patience = min(m.now.Sub(c.since)+HoldLimit, m.requestTimeout)
 		}
@@ -257,12 +262,12 @@ func (p *proposals) stepDown(m moment) (exits []exit) {
 			exits = append(exits, exit{call: c})
 		}
 	}
-	p.first, p.queue, p.last = nil, nil, 0
+	p.first, p.claims, p.queue, p.last = nil, nil, nil, 0
 	return exits
 }
 
 func (p *proposals) close() []exit {
-	return append(p.failFlight(failure.MemberClosed), failAll(slices.Concat(p.first, p.queue), failure.MemberGone)...)
+	return append(p.failFlight(failure.MemberClosed), failAll(slices.Concat(p.first, p.claims, p.queue), failure.MemberGone)...)
 }
 
 func (p *proposals) newBatch() *batch {

@@ -60,6 +60,7 @@ func (r *Replica) enqueue(c *Call) {
 	case c.Read != readNone || r.asksFirst(c):
 		r.reads.add(c)
 	default:
+		c.claims = r.table.AwaitsClaim(&c.Cmd)
 		r.proposals.add(c)
 	}
 }

@@ -128,7 +128,7 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 	if err != nil {
 		return err
 	}
-	from, lastRead := io.NewSectionReader(file, 0, file.Size()), p.life.Clock.Now()
+	from, left, lastRead := io.NewSectionReader(file, 0, file.Size()), file.Size(), p.life.Clock.Now()
 	return send.run(b, readerFunc(func(chunk []byte) (int, error) {
 		begun := p.life.Clock.Now()
 		n, err := from.Read(chunk)
@@ -136,6 +136,9 @@ func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, f
 		lastRead = begun.Add(took)
 		if took >= replica.TransferPatience {
 			return 0, fmt.Errorf("the disk took %v for one chunk", took) // it has broken the stream, not the peer
+		}
+		if left -= int64(n); err != nil && left > 0 {
+			return 0, fmt.Errorf("%d bytes are left: %v", left, err) // not around io.EOF, which is the end of a snapshot
 		}
 		patience.Reset(replica.TransferPatience) // the sender looks at no answer until the window is full
 		if waited > took {

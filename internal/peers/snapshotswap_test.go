@@ -2,6 +2,7 @@ package peers_test
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"sync"
 	"testing"
@@ -21,6 +22,7 @@ type swappedFile struct {
 	mu            sync.Mutex
 	older, newest uint64
 	swapped       bool
+	readErr       error // if set, the newest snapshot gives this instead of any bytes
 }
 
 func (d *swappedFile) swap() {
@@ -39,20 +41,41 @@ func (d *swappedFile) SaveSnapshot(meta *raftpb.SnapshotMetadata) error {
 func (d *swappedFile) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.swapped && d.readErr != nil {
+		file, err := d.MemoryStorage.OpenSnapshot(index)
+		return unreadable{file, d.readErr}, err
+	}
 	if d.swapped {
 		index = d.older
 	}
 	return d.MemoryStorage.OpenSnapshot(index)
 }
 
+type unreadable struct {
+	raftlock.SnapshotFile
+	err error
+}
+
+func (f unreadable) ReadAt([]byte, int64) (int, error) { return 0, f.err }
+
 // The checksums of such a file are right, and yet no peer takes it.
 func TestSnapshotWithTheBytesOfAnotherIsReplaced(t *testing.T) {
+	catchUpDespiteDamage(t, nil)
+}
+
+// A Storage may say so of a snapshot that has lost a part. It is not the snapshot's end.
+func TestSnapshotThatEndsBeforeItsSizeIsReplaced(t *testing.T) {
+	catchUpDespiteDamage(t, io.EOF)
+	catchUpDespiteDamage(t, fmt.Errorf("read block: %w", io.ErrUnexpectedEOF))
+}
+
+func catchUpDespiteDamage(t *testing.T, readErr error) {
 	inBubble(t, func(t *testing.T) {
 		network := memnet.New()
 		names := map[string]string{"n1": "n1", "n2": "n2", "n3": "n3"}
 		nodes, disks := map[string]*raftlock.Node{}, map[string]*swappedFile{}
 		for name := range names {
-			disks[name] = &swappedFile{MemoryStorage: raftlock.NewMemoryStorage()}
+			disks[name] = &swappedFile{MemoryStorage: raftlock.NewMemoryStorage(), readErr: readErr}
 			n, err := raftlock.Open(raftlock.Config{
 				Name: name, InitialCluster: names, Logger: slog.New(slog.DiscardHandler), Storage: disks[name],
 				Transport: network.Transport(name), Snapshots: raftlock.Snapshots{MinLogBytes: 4 << 10, KeepLogBytes: 1 << 10},

@@ -14,8 +14,8 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// Each leader change costs the wait one retry: the old leader sends it back, and does not hear
-// it return. A wait that is back in the queue must get all its retries back.
+// Each leader change costs the wait one attempt: the old leader sends it back, and does not hear
+// it return. That must not use up its retries.
 func TestWaitOutlivesManyLeaders(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		first := hold(t, c.Client(), "a", "first")
@@ -30,6 +30,27 @@ func TestWaitOutlivesManyLeaders(t *testing.T) {
 			stillWaits(t, wait)
 		}
 		give(t, c.Client(), first)
+		granted(t, wait, 0)
+	})
+}
+
+// The old leader sends a wait back. Its member hears of the successor only when the wait is on
+// its way to the old leader again.
+func TestWaitWithoutRetriesOutlivesAHandOver(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		old := c.Leader()
+		successor, there := (old+1)%3, (old+2)%3
+		first, cl := hold(t, c.ClientOn(old), "a", "first"), c.Node(there).Client()
+		cl.SetRetryPolicy(noRetries())
+		wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
+		c.Delay(successor, there, 20*time.Millisecond, 0)
+		c.Delay(there, old, 50*time.Millisecond, 0)
+		c.TransferLeadership(successor)
+		time.Sleep(time.Second)
+		c.Heal()
+		time.Sleep(10 * time.Second) // a place that nobody has claimed is gone
+		stillWaits(t, wait)
+		give(t, c.ClientOn(old), first)
 		granted(t, wait, 0)
 	})
 }

@@ -52,7 +52,7 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		}
 		f = r.note(f, a, cmd)
 		if ctxErr == nil && r.again(f, cmd) {
-			if f.Interrupted {
+			if f.Interrupted || r.cutOff {
 				continue
 			}
 			ctxErr = m.life.Pause(ctx, r.pause(f, cmd))
@@ -75,6 +75,7 @@ type repeats struct {
 	tries    int
 	unsure   bool // an attempt may have been applied
 	queued   bool // an attempt has stood in the lock's queue
+	cutOff   bool // the last attempt came to claim that place, and its leader was lost
 }
 
 // note takes a failure in, and returns what it means after those before it.
@@ -84,6 +85,7 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 			r.begun = r.member.life.Clock.Now()
 		}
 	}
+	r.cutOff = r.queued && f.Code == pb.ErrorCode_UNAVAILABLE && f.Outcome() == failure.OutcomeUnknown
 	switch {
 	case f.Outcome() == failure.OutcomeUnknown:
 		// Only now may another attempt find the traces of an earlier one.
@@ -100,6 +102,7 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 
 // again reports whether the call may be made again. One whose wait was
 // interrupted always may: it keeps its place, and what is left of its wait.
+// Its claim often goes to the old leader first, so a lost claim costs no retry either.
 func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 	waited, limit := r.member.life.Clock.Now().Sub(r.begun), r.member.cfg.RequestTimeout
 	if cmd.Wait && r.timeout >= 0 { // a negative one stays, and the leader refuses it
@@ -118,7 +121,7 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 		return true
 	case waited >= limit:
 		return false
-	case crowdedOut(f, cmd):
+	case r.cutOff, crowdedOut(f, cmd):
 		return true
 	}
 	return r.tries < r.policy.MaxRetries && slices.Contains(r.policy.RetryableErrors, f.Code)

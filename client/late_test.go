@@ -407,3 +407,51 @@ func TestWithWaitOutlastsATimeoutOfKnownOutcome(t *testing.T) {
 		equal(t, "the error after an Acquire", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Hour)), nil)
 	})
 }
+
+// A grant whose answer was late has less left. Its first renewal must not wait for a third of that.
+func TestHoldWhoseGrantCameLateOutlastsACut(t *testing.T) {
+	const ttl = 2 * time.Second
+	for cut := time.Duration(0); cut < ttl/4; cut += ttl / 20 {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			holder := c.Client()
+			m := newMachine(holder)
+			m.mu.acquire = func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				defer time.Sleep(ttl * 59 / 100)
+				return holder.Acquire(ctx, req)
+			}
+			h := mustHold(t, m, "a", client.WithTTL(ttl))
+			c.DelayDisk(0, ttl/21, 0)
+			time.Sleep(cut)
+			holder.Cut()
+			time.Sleep(ttl / 4)
+			holder.Mend()
+			time.Sleep(ttl)
+			if err := h.Release(t.Context()); err != nil {
+				t.Errorf("cut off after %v: %v", cut, err)
+			}
+		})
+	}
+}
+
+// A renewal that has waited for a leader counts from before that. If the next one counted from
+// the answer, too little would be left for another election.
+func TestHoldIsRenewedEveryThirdAlthoughAnswersAreLate(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			defer time.Sleep(ttl / 5)
+			return m.RaftLockClient.Renew(ctx, req)
+		})
+		begun := time.Now()
+		h := mustHold(t, m, "a", client.WithTTL(ttl))
+		time.Sleep(2*ttl - time.Second)
+		_, renewals, _ := m.calls()
+		equal(t, "the number of renewals", len(renewals), 5)
+		for i, at := range renewals {
+			equal(t, "a renewal's time", at.Sub(begun), time.Duration(i+1)*ttl/3)
+		}
+		is(t, "Release", h.Release(t.Context()), nil)
+		time.Sleep(ttl) // an answer may be on its way
+	})
+}

@@ -123,10 +123,18 @@ func (l *lease) keep(ttl time.Duration) {
 		default:
 			l.patient.end()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
-			l.mu.renewal.Set(interval)
+			l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, begun)))
 		}
 	})
-	l.mu.renewal.Set(interval)
+	l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.mu.from.Time())))
+}
+
+// restOfThirdLocked is how long it is until a third of ttl has passed since a call that began at
+// asked. A late answer must not delay the next renewal: too little would be left for an outage.
+// The call's time counts only as far as the lease lacks it. So a wait in the queue does not.
+func (l *lease) restOfThirdLocked(ttl time.Duration, asked time.Time) time.Duration {
+	lacks := ttl - margin(ttl) - l.leftLocked()
+	return ttl/3 - min(l.clock.Now().Sub(asked), lacks)
 }
 
 // renewalDue is when to renew a grant: after the interval, or after a third of what

@@ -62,7 +62,7 @@ func TestHolderOutlastsAnOutageOfAQuarterOfItsTTL(t *testing.T) {
 	for _, ttl := range []time.Duration{2000 * ms, 2410 * ms, 5610 * ms, 12010 * ms, 24810 * ms, defaultTTL} {
 		write := ttl / 50
 		for lost, after := range map[string]time.Duration{
-			"the renewal": ttl / 3, "its answer": ttl/3 + write/2, "the renewal, briefly": ttl / 6, "the second renewal": 2*(ttl/3) + write,
+			"the renewal": ttl / 3, "its answer": ttl/3 + write/2, "the renewal, briefly": ttl / 6, "the second renewal": 2 * (ttl / 3),
 		} {
 			for _, addresses := range [][]string{{n1}, {n1, n2, n3}} {
 				synctest.Test(t, func(t *testing.T) {
@@ -75,6 +75,7 @@ func TestHolderOutlastsAnOutageOfAQuarterOfItsTTL(t *testing.T) {
 					if err != nil {
 						t.Errorf("TTL %v, %d members, the network drops %s: %v", ttl, len(addresses), lost, err)
 					}
+					time.Sleep(ttl) // the members end their writes
 				})
 			}
 		}

@@ -257,7 +257,7 @@ func (c *Cluster) Leader() int {
 		return -1
 	}
 	leader := -1
-	c.wait("a leader", func() bool {
+	c.wait("leader", func() bool {
 		leader = c.leader()
 		return leader >= 0
 	})

@@ -54,12 +54,16 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 # One processor: with two, the detector itself can crash on timers in a synctest bubble
 # ("ThreadSanitizer: CHECK failed"). It finds races by their order, not by their timing.
 # Left out are the packages that run on one goroutine, or whose work is done by other
-# processes. make race-long has them.
+# processes. make race-long has them. testcluster runs beside the others, or a processor
+# would idle. What both need is compiled first, so only once.
 NORACE := pb|examples/.*|tests/.*|internal/(bootstrap|command|frame|input|membership|replica|simulation|testport)
+RACETEST := $(GO) test -race -short -vet=off -cpu 1 -timeout 20m
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for testcluster)
-	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)|testcluster))?$$')
-	$(GO) test -race -short -vet=off -cpu 1 -timeout 20m -run '$(RACE)' ./testcluster
+	$(GO) build -race ./testcluster
+	$(RACETEST) -run '$(RACE)' ./testcluster & longest=$$!; failed=; \
+	$(RACETEST) $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)|testcluster))?$$') || failed=1; \
+	wait $$longest; [ -z "$$failed" ]
 
 .PHONY: race-long
 race-long: ## run every test under the race detector

@@ -479,8 +479,8 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
 	defer cancel()
 	err := held.Release(ctx)
-	if errors.Is(err, client.ErrLockLost) && !grantIsOver(err) {
-		err = w.whyNotReleased() // a hold that has expired does not tell
+	if err != nil && !grantIsOver(err) {
+		err = w.whyNotReleased() // a hold that has expired does not tell, and a set tells only of one lock
 	}
 	refused := grantIsOver(err)
 	if refused && (errors.Is(err, client.ErrLockLost) || supervise.Now() < w.first()) {

@@ -278,3 +278,32 @@ type backAtTheRelease struct {
 func (b *backAtTheRelease) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	return &client.ReleaseResult{Released: b.answer == nil}, b.answer
 }
+
+// One lock of a set was taken away while the command ran. The failed release of another lock
+// must not hide that.
+func TestRefusedReleaseOfASetIsHeard(t *testing.T) {
+	for _, taken := range []string{"a", "b"} {
+		l := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: io.Discard}
+		w := newWitness(halfHeard{taken: taken}, l.ttl, l.names()...)
+		held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if code := report(t.Context(), l.release(w, held, true), "raftlock lock", true, io.Discard); code != exitLost {
+			t.Errorf("the lock %s was taken away, and the exit code is %d", taken, code)
+		}
+	}
+}
+
+// halfHeard is a client that refuses the release of one lock, and has no answer to the others.
+type halfHeard struct {
+	late
+	taken string
+}
+
+func (h halfHeard) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req.LockID == h.taken {
+		return nil, client.ErrNotLockOwner
+	}
+	return nil, client.ErrUnavailable
+}

@@ -109,12 +109,19 @@ type AdvancedClient interface {
 	// time-to-live; a plain Acquire of the same ClientID picks it up. Calling
 	// it again changes timeout and priority.
 	//
+	// Over the network, an attempt that the client gave up can arrive after the
+	// call has succeeded. It can queue the caller again, also after a CancelWait.
+	//
 	// Errors: ErrLockHeld (the caller holds the lock itself); ErrWaitQueueFull.
 	EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error)
 
 	// CancelWait leaves the queue of a lock. Every call that waits with the
 	// same identity ends with ErrNotWaiting. With req.RequestID it withdraws
 	// that one Acquire instead, and succeeds whatever it finds.
+	//
+	// Over the network, an attempt that the client gave up can arrive after the
+	// call has succeeded, and end a later wait. To prevent that, give each wait a
+	// Version of its own, and name it here.
 	//
 	// Errors: ErrNotWaiting (the caller is not in the queue);
 	// ErrVersionMismatch (it is, with another Version).

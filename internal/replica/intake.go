@@ -17,7 +17,7 @@ const (
 	laneNormal  lane = iota // acquires, enqueues, listings
 	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals, cancels; single reads
 	laneUrgent              // renewals, releases
-	laneChanges             // changes of the members
+	laneChanges             // changes of the members, and the reads of the index before them
 	laneUnheard             // requests to end grants whose callers have gone
 	laneEnds                // reads of the ends of new grants; the rounds of reads of other members
 	laneNone                // the replica's own calls; no limit
@@ -62,6 +62,9 @@ func laneOf(c *Call) lane {
 	}
 	if c.Read == ReadEnd || c.from != 0 { // another member's round may have such a read
 		return laneEnds
+	}
+	if c.Read == ReadIndex {
+		return laneChanges
 	}
 	return laneAgain
 }

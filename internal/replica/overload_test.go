@@ -382,3 +382,26 @@ func (l *harness) behindBacklog(leader *testNode, submit func()) {
 	}
 	l.pass(testTick)
 }
+
+// Each change of the members begins with a read of the index, and so does the admission of a
+// new member. Repeated acquires must not keep the room of that read.
+func TestRepeatsLeaveChangesTheirRead(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.leader()
+	for _, n := range l.nodes {
+		n.limits.Pending, n.diskHung = 4, true
+	}
+	l.pass(testTick)
+	for _, n := range []*testNode{l.nodes[leader.id%3], leader} {
+		for i := range n.limits.Pending {
+			l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "me", Attempt: 2})
+		}
+		read := &Call{Read: ReadIndex, Done: make(chan struct{}, 1), Patience: HoldLimit}
+		read.Arrive(l.now)
+		n.r.Submit(read)
+		l.settle()
+		if rep, ok := repliedTo(read); !ok || rep.Failure != nil {
+			t.Errorf("the read at member %d is answered: %v, with the failure %+v", n.id, ok, rep.Failure)
+		}
+	}
+}

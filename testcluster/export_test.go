@@ -101,14 +101,7 @@ func (j *journal) Show(tb testing.TB) { j.show(tb) }
 // term that it knows.
 func (c *Cluster) Logged(i int) (entries int, term uint64) {
 	c.tb.Helper()
-	m := c.roll.list()[i]
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mu.disk = m.mu.disk.Reopen()
-	found, err := m.mu.disk.Load()
-	if err != nil {
-		c.tb.Fatal(err)
-	}
+	_, found := c.load(i)
 	return len(found.Entries), found.Hard.GetTerm()
 }
 
@@ -142,7 +135,8 @@ func (c *Cluster) Unstart(i int) {
 	if !c.isAlive("Unstart") {
 		return
 	}
-	_, id := c.identityOf(i)
+	_, found := c.load(i)
+	id := *found.Identity
 	id.Started = false
 	m, disk := c.roll.list()[i], raftlock.NewMemoryStorage()
 	m.mu.Lock()
@@ -161,7 +155,8 @@ func (c *Cluster) MarkStarted(i int) {
 	if !c.isAlive("MarkStarted") {
 		return
 	}
-	disk, id := c.identityOf(i)
+	disk, found := c.load(i)
+	id := *found.Identity
 	id.Started = true
 	if err := disk.SaveIdentity(id); err != nil {
 		c.tb.Fatal(err)
@@ -174,12 +169,12 @@ func (c *Cluster) HasCluster(i int) bool {
 	if !c.isAlive("HasCluster") {
 		return false
 	}
-	_, id := c.identityOf(i)
-	return id.ClusterID != 0
+	_, found := c.load(i)
+	return found.Identity.ClusterID != 0
 }
 
-// identityOf loads the disk of member i, which is down.
-func (c *Cluster) identityOf(i int) (*raftlock.MemoryStorage, raftlock.Identity) {
+// load loads the disk of member i, which is down.
+func (c *Cluster) load(i int) (*raftlock.MemoryStorage, raftlock.Recovered) {
 	c.tb.Helper()
 	m := c.roll.list()[i]
 	m.mu.Lock()
@@ -189,7 +184,7 @@ func (c *Cluster) identityOf(i int) (*raftlock.MemoryStorage, raftlock.Identity)
 	if err != nil {
 		c.tb.Fatal(err)
 	}
-	return m.mu.disk, *found.Identity
+	return m.mu.disk, found
 }
 
 // Configure gives member i another InitialCluster for its next start: itself and others.

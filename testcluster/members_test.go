@@ -863,50 +863,30 @@ func TestAdditionThatIsOvertakenIsNoRefusal(t *testing.T) {
 	})
 }
 
-// A hand-over fails. Long after that, the leader loses its majority and is elected again.
+// A hand-over fails. The leader loses its majority, and is elected again long after the
+// hand-over. Meanwhile it has led, or the cluster had no leader.
 func TestOldHandOverRefusesNoTransfer(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		c.TransferLeadership(0)
-		held := hold(t, c.ClientOn(0), "lock", "owner")
-		c.HangDisk(1)
-		time.Sleep(time.Second)
-		if err := c.Node(0).TransferLeadership(limit(t, time.Minute), name(1)); !errors.Is(err, raftlock.ErrChangeRefused) {
-			t.Fatalf("the first transfer: %v", err)
-		}
-		c.MendDisk(1)
-		time.Sleep(2 * time.Second)
+	for _, long := range []struct{ lead, outage time.Duration }{{lead: 2 * time.Second}, {outage: 5 * time.Second}} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(0)
+			held := hold(t, c.ClientOn(0), "lock", "owner")
+			c.HangDisk(1)
+			time.Sleep(time.Second)
+			if err := c.Node(0).TransferLeadership(limit(t, time.Minute), name(1)); !errors.Is(err, raftlock.ErrChangeRefused) {
+				t.Fatalf("the first transfer: %v", err)
+			}
+			c.MendDisk(1)
+			time.Sleep(long.lead)
 
-		c.Cut(testcluster.Everyone, testcluster.Everyone)
-		_, _ = c.Node(0).Client().Release(limit(t, time.Second), releaseOf(held)) // it makes this log the longest
-		c.Heal()
-		c.Cut(1, 2)
-		c.Cut(2, 1)
-		if err := c.Node(0).TransferLeadership(limit(t, time.Minute), name(1)); err != nil {
-			t.Errorf("the second transfer: %v", err)
-		}
-	})
-}
-
-// A hand-over fails, and the cluster has no leader for long. Then the same member is elected.
-func TestHandOverBeforeAnOutageRefusesNoTransfer(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		c.TransferLeadership(0)
-		held := hold(t, c.ClientOn(0), "lock", "owner")
-		c.HangDisk(1)
-		time.Sleep(time.Second)
-		if err := c.Node(0).TransferLeadership(limit(t, time.Minute), name(1)); !errors.Is(err, raftlock.ErrChangeRefused) {
-			t.Fatalf("the first transfer: %v", err)
-		}
-		c.MendDisk(1)
-
-		c.Cut(testcluster.Everyone, testcluster.Everyone)
-		_, _ = c.Node(0).Client().Release(limit(t, time.Second), releaseOf(held)) // it makes this log the longest
-		time.Sleep(5 * time.Second)
-		c.Heal()
-		c.Cut(1, 2)
-		c.Cut(2, 1)
-		if err := c.Node(0).TransferLeadership(limit(t, time.Minute), name(1)); err != nil {
-			t.Errorf("the second transfer: %v", err)
-		}
-	})
+			c.Cut(testcluster.Everyone, testcluster.Everyone)
+			_, _ = c.Node(0).Client().Release(limit(t, time.Second), releaseOf(held)) // it makes this log the longest
+			time.Sleep(long.outage)
+			c.Heal()
+			c.Cut(1, 2)
+			c.Cut(2, 1)
+			if err := c.Node(0).TransferLeadership(limit(t, time.Minute), name(1)); err != nil {
+				t.Errorf("the second transfer, after an outage of %v: %v", long.outage, err)
+			}
+		})
+	}
 }

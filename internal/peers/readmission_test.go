@@ -67,11 +67,7 @@ func TestOutboxOfAnEarlierAdmissionEndsLate(t *testing.T) {
 		})
 		m.addN2(t)
 		for _, c := range []membership.Change{{Kind: membership.Bind, Node: node}, {Kind: membership.Replace}, {Kind: membership.Bind, Node: node}} {
-			c.Name, c.Since = "n2", m.peers.directory.Load().roster.Find("n2").Since
-			if f, _ := m.loop.ChangeMembers(t.Context(), &membership.Request{Change: c}); f != nil {
-				t.Error(f.Message)
-			}
-			synctest.Wait()
+			m.changeN2(t, c)
 		}
 		m.loop.Do(func(r *replica.Replica) { r.InboundUp(node, 1, replica.Cargo{Raft: true}, command.NewestFormat) })
 		connected := func() bool {

@@ -109,20 +109,14 @@ func TestRefusalsTravelWithoutMetadata(t *testing.T) {
 	}
 }
 
-// The answers to renewals and releases may overtake those to acquires.
-func TestAnswersToAcquiresYield(t *testing.T) {
-	for kind, want := range map[command.Kind]bool{command.Acquire: true, command.Renew: false, command.Release: false} {
+// The answers to renewals and releases may overtake those to calls that come in crowds.
+func TestAnswersToCrowdsYield(t *testing.T) {
+	for kind, want := range map[command.Kind]bool{
+		command.Acquire: true, command.Enqueue: true, command.Withdraw: true, command.Detach: true,
+		command.Renew: false, command.Release: false,
+	} {
 		if got := answerTo(&Call{Cmd: command.Command{Kind: kind}}, &Reply{}).Yields; got != want {
 			t.Errorf("the answer to a command of kind %d yields: %t", kind, got)
-		}
-	}
-}
-
-// Enqueues come in crowds, as acquires do. Each acquire can bring a withdrawal or a detachment.
-func TestAnswersToOtherCrowdsYield(t *testing.T) {
-	for _, kind := range []command.Kind{command.Enqueue, command.Withdraw, command.Detach} {
-		if !answerTo(&Call{Cmd: command.Command{Kind: kind}}, &Reply{}).Yields {
-			t.Errorf("renewals wait behind the answers to commands of kind %d", kind)
 		}
 	}
 }

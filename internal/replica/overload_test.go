@@ -235,23 +235,16 @@ func TestRepeatsAtTheLeaderLeaveAFollowerItsReads(t *testing.T) {
 func TestCancelsLeaveRenewalsTheirRoom(t *testing.T) {
 	id := strings.Repeat("i", 256)
 	cancel := command.Command{Kind: command.Cancel, Lock: id, Client: id}
-	checkRenewalPasses(t, maxSentBytes/cancel.Size()+1, func(*harness) command.Command { return cancel })
-}
-
-// checkRenewalPasses has a follower take a crowd of calls, and then a renewal. The leader must
-// be sent the renewal before it has answered anything, and must take it.
-func checkRenewalPasses(t *testing.T, crowd int, prepare func(*harness) command.Command) {
-	t.Helper()
+	crowd := maxSentBytes/cancel.Size() + 1
 	l := newHarness(t, 3)
 	n := l.leader()
 	from := l.nodes[n.id%3]
 	n.limits.Pending, from.limits.Pending = crowd, crowd+1
 	kept := l.acquire(from, "kept", "me", time.Minute).Result.Lock.Version
-	cmd := prepare(l)
 	l.pass(testTick) // the follower applies it all
 	n.stopped = true
 	for range crowd {
-		l.submit(from, cmd)
+		l.submit(from, cancel)
 	}
 	renewal := l.submit(from, command.Command{Kind: command.Renew, Lock: "kept", Client: "me", Version: kept, TTL: command.Span(time.Minute)})
 	l.turn(from, 0)

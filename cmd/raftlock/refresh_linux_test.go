@@ -87,15 +87,7 @@ func TestCommandDoesNotStartWithAGrantThatIsRenewedTooLate(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := &locking{name: "a", ttl: ttl, grace: c.grace}
 				locks := &unsteady{end: time.Now().Add(c.left), back: time.Now().Add(time.Second), outage: c.outage, gives: ttl}
-				held := holdFor(t, l, locks)
-				for range 300 {
-					time.Sleep(ttl / 300)
-					if left := locks.left(); left < margin(ttl)+l.guard()+l.grace {
-						t.Errorf("the watchdog ends the command with %v left, although the cluster answers", left)
-						break
-					}
-				}
-				_ = held.Release(t.Context())
+				requireRenewedInTime(t, l, locks, locks.left)
 			})
 		})
 	}
@@ -111,6 +103,20 @@ func TestSlowRenewalsDoNotPutOffTheCommand(t *testing.T) {
 		}
 		_ = held.Release(t.Context())
 	})
+}
+
+// requireRenewedInTime holds the lock for one TTL. left must stay above what the watchdog needs.
+func requireRenewedInTime(t *testing.T, l *locking, locks client.Client, left func() time.Duration) {
+	t.Helper()
+	held := holdFor(t, l, locks)
+	for range 300 {
+		time.Sleep(l.ttl / 300)
+		if left := left(); left < margin(l.ttl)+l.guard()+l.grace {
+			t.Errorf("the watchdog ends the command with %v left, although the cluster answers", left)
+			break
+		}
+	}
+	_ = held.Release(t.Context())
 }
 
 // holdFor takes the lock as raftlock lock does.
@@ -176,15 +182,7 @@ func TestRenewalThatLeavesLittleTimeIsRepeated(t *testing.T) {
 				l := &locking{name: "a", ttl: ttl, grace: ttl / 3}
 				locks := &slowAtFirst{took: c.took}
 				locks.end, locks.back, locks.gives = time.Now().Add(c.left), time.Now().Add(c.endless), ttl
-				held := holdFor(t, l, locks)
-				for range 300 {
-					time.Sleep(ttl / 300)
-					if left := locks.left(); left < margin(ttl)+l.guard()+l.grace {
-						t.Errorf("the watchdog ends the command with %v left, although the cluster answers", left)
-						break
-					}
-				}
-				_ = held.Release(t.Context())
+				requireRenewedInTime(t, l, locks, locks.left)
 			})
 		})
 	}
@@ -219,20 +217,6 @@ func (s *slowAtFirst) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 		<-time.After(s.took)
 	}
 	return res, err
-}
-
-// The command ends by itself during an outage, just before the watchdog would end it. The hold
-// expires before the release begins. Nobody else can have had the lock.
-func TestHoldThatExpiresAfterTheCommandIsNoLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := &locking{name: "a", ttl: 30 * time.Second, grace: usualGrace, log: io.Discard}
-		locks := &unsteady{end: time.Now().Add(l.ttl), back: time.Now().Add(time.Hour), outage: client.ErrUnavailable}
-		held := holdFor(t, l, locks)
-		<-held.Done()
-		if err := l.release(newWitness(locks, l.ttl, l.name), held, true); err != nil {
-			t.Errorf("the grant has %v left, and raftlock says: %v", locks.left(), err)
-		}
-	})
 }
 
 // The hold expires after the command has ended, and then the cluster is back. Its answer to

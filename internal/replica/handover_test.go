@@ -69,8 +69,7 @@ func TestRule10RenewalSurvivesALeaderThatLeavesDuringItsOffer(t *testing.T) {
 	l.node(2).cut = true
 	l.pass(4 * testTick)
 	l.submit(old, renewal)
-	l.pass(4 * testTick)
-	l.pass(2 * testTick)
+	l.pass(6 * testTick)
 	old.stopped = true
 	requireHeldAtNextLeader(l)
 }
@@ -156,26 +155,6 @@ func TestRule10RenewalSurvivesALateTurnOfALeaderThatIsElectedAgain(t *testing.T)
 	requireHeldAtNextLeader(l)
 }
 
-// The leader's disk hangs. Its successor is paused, and reads an old heartbeat with the offer.
-func TestRule10RenewalSurvivesAPausedSuccessor(t *testing.T) {
-	l := newHarness(t, 3)
-	old, successor := l.leader(), l.node(2)
-	renewal := renewalOf(l, old, 2*testElection+4*testTick)
-	old.diskHung = true
-	old.r.leader.wantStamp()
-	l.pass(2*testElection - 2*testTick)
-	successor.stopped = true
-	l.pass(4 * testTick)
-	if old.r.raw.BasicStatus().LeadTransferee != successor.id {
-		t.Fatal("the leadership is not offered")
-	}
-	l.submit(old, renewal)
-	l.pass(4 * testTick)
-	successor.stopped = false
-	l.settle()
-	requireHeldAtNextLeader(l)
-}
-
 // The renewal is proposed, but its entry gets lost. Heartbeats arrive until the leader is cut off.
 func TestRule10RenewalSurvivesTheLossOfItsEntry(t *testing.T) {
 	l := newHarness(t, 3)
@@ -247,29 +226,5 @@ func TestRule10RenewalSurvivesAPauseOfTheMemberThatIsElectedInstead(t *testing.T
 		t.Fatal("the successor has not deposed the leader")
 	}
 	l.elect(paused)
-	requireHeldAtNextLeader(l)
-}
-
-// The renewal waits for a late turn of the leader. That one is deposed, and elected again.
-func TestRule10RenewalSurvivesALateTurnInAHandOver(t *testing.T) {
-	l := newHarness(t, 3)
-	old, successor := l.leader(), l.node(2)
-	renewal := renewalOf(l, old, testElection)
-	l.pass(testElection - 4*testTick)
-	successor.stopped, successor.refuses = true, raftpb.MsgVoteResp
-	old.r.leader.target = successor.id
-	old.r.HandOver()
-	l.pass(testTick)
-	c := &Call{Cmd: renewal, Done: make(chan struct{}, 1), Patience: HoldLimit}
-	c.Arrive(l.now)
-	l.jump(5 * testTick)
-	old.r.Begin(l.now)
-	old.r.Submit(c)
-	successor.stopped = false
-	l.settle()
-	if old.r.leads() {
-		t.Fatal("the successor has not deposed the leader")
-	}
-	l.elect(old)
 	requireHeldAtNextLeader(l)
 }

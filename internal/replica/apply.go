@@ -245,6 +245,9 @@ func (r *Replica) endWaits(events []fsm.Event) {
 // Unheard takes a result that reached no caller. If it is a grant, the table is asked to
 // end it soon. The table does so unless another call knows of the grant. This member
 // need not lead: the request goes the way of any call.
+//
+// A request whose outcome is unknown is not repeated. If the first was applied, a new call may
+// have claimed the grant since. A second would then shorten a grant that its holder relies on.
 func (r *Replica) Unheard(res *command.Result) {
 	if res.Code != pb.ErrorCode_OK || res.Queued || res.Claim == 0 || !r.formats.writes.Has(command.KnowsWhoIsTold) {
 		return

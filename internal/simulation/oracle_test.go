@@ -36,6 +36,8 @@ type simOracle struct {
 
 	left   map[simAsk]simLeft // callers who have gone
 	kept   map[string]simKept // locks that were granted to them
+	asks   map[simAsk]uint64  // the term of each Acquire in the log that no Detach has followed
+	twice  map[simAsk]bool    // another Acquire has followed it in that term
 	tokens []simToken         // after each entry that gave one
 }
 
@@ -49,10 +51,10 @@ type simLeft struct {
 	call  *simCall
 }
 
-// simToken is the last token that an entry gave, and who proposed that entry.
+// simToken is the last token that an entry gave, and the term of that entry.
 type simToken struct {
-	last   int64
-	leader uint64 // its node
+	last int64
+	term uint64
 }
 
 // simKept is a grant to a caller who had gone.
@@ -86,6 +88,7 @@ func newSimOracle(s *sim) *simOracle {
 		s: s, entries: map[uint64]simEntry{}, states: map[uint64]uint64{}, leaders: map[uint64]uint64{},
 		stamped: map[simPlace]time.Duration{}, removed: map[uint64]bool{}, handed: map[uint64]bool{},
 		ended: map[uint64]time.Duration{}, left: map[simAsk]simLeft{}, kept: map[string]simKept{},
+		asks: map[simAsk]uint64{}, twice: map[simAsk]bool{},
 	}
 }
 
@@ -216,6 +219,21 @@ func (o *simOracle) first(m *simMember, e *raftpb.Entry) {
 			o.oldRules = o.s.now
 		}
 		o.stamp(e, &decoded)
+		o.noteAttempts(e.GetTerm(), decoded.Commands)
+	}
+}
+
+// noteAttempts notes which callers have two attempts in the table at once. The table cannot
+// tell them from two callers, of whom one may have been told. So it must not shorten their grant.
+func (o *simOracle) noteAttempts(term uint64, commands []command.Command) {
+	for _, c := range commands {
+		switch ask := (simAsk{c.Lock, c.Client, c.Request}); c.Kind {
+		case command.Acquire:
+			o.twice[ask] = c.Attempt > 1 && (o.twice[ask] || o.asks[ask] == term)
+			o.asks[ask] = term
+		case command.Detach:
+			delete(o.asks, ask)
+		}
 	}
 }
 
@@ -303,7 +321,7 @@ func (o *simOracle) compare(m *simMember) {
 
 func (o *simOracle) noteToken(index uint64, last int64) {
 	if n := len(o.tokens); n == 0 || last > o.tokens[n-1].last {
-		o.tokens = append(o.tokens, simToken{last, o.leaders[o.entries[index].term]})
+		o.tokens = append(o.tokens, simToken{last, o.entries[index].term})
 	}
 }
 
@@ -348,7 +366,7 @@ func (k *simCall) memberDied() bool { return !k.m.alive || k.m.life != k.life }
 // grant. The check goes on when the disk answers again.
 func (o *simOracle) hiddenByDisk(k *simCall, token int64) bool {
 	m := k.m
-	return m.alive && m.disk.hung && o.entryOf(token).leader == m.node && m.r.Table().LastToken() < token
+	return m.alive && m.disk.hung && o.leaders[o.entryOf(token).term] == m.node && m.r.Table().LastToken() < token
 }
 
 // hiddenByCut reports whether the leader's answer cannot reach the caller's member. The leader
@@ -356,6 +374,12 @@ func (o *simOracle) hiddenByDisk(k *simCall, token int64) bool {
 // the cut is mended.
 func (o *simOracle) hiddenByCut(k *simCall, leader *simMember) bool {
 	return k.m != leader && o.s.faults.cut(leader, k.m)
+}
+
+// hiddenByLeaderChange reports whether a grant is from an earlier term. Its answer or its Detach
+// may be lost with that leader. A Detach is never repeated: see Replica.Unheard.
+func (o *simOracle) hiddenByLeaderChange(token int64, leader *simMember) bool {
+	return o.entryOf(token).term != leader.r.Status().Term
 }
 
 // simKeeps is for how long a lock may be kept for a caller who has gone.
@@ -372,14 +396,15 @@ func (o *simOracle) watchLocks() {
 	now := leader.r.Table().Now()
 	for lock := range o.s.shape.locks {
 		v, _ := leader.r.Table().Info(simLock(lock))
-		left, gone := o.left[simAsk{v.ID, v.Owner, v.Request}]
+		ask := simAsk{v.ID, v.Owner, v.Request}
+		left, gone := o.left[ask]
 		if !gone || v.Version <= left.last || left.begun <= o.oldRules || left.call.memberDied() {
 			continue
 		}
-		if v.Version == left.call.run.told {
-			continue // another attempt of the call was answered: a shorter grant would make two holders
+		if v.Version == left.call.run.told || o.twice[ask] {
+			continue // another attempt of the call may have been answered: a shorter grant would make two holders
 		}
-		if o.hiddenByDisk(left.call, v.Version) || o.hiddenByCut(left.call, leader) {
+		if o.hiddenByDisk(left.call, v.Version) || o.hiddenByCut(left.call, leader) || o.hiddenByLeaderChange(v.Version, leader) {
 			continue
 		}
 		if o.kept[v.ID].token != v.Version {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -264,38 +263,6 @@ func (s *supervisor) next() Instant {
 // termAt is a little after the watchdog's: this is for when there is none.
 func (s *supervisor) termAt() Instant { return s.end.Add(-s.Guard/2 - s.Grace) }
 
-func (s *supervisor) extend(end Instant) {
-	if end <= s.end {
-		return
-	}
-	old := s.end
-	s.end = end
-	if s.said == nil {
-		return
-	}
-	// A stopped watchdog may have a full pipe. The wait for room must not put off the end.
-	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt().Sub(Now())))
-	if s.reason == ByItself {
-		s.awaitWatchdog(old) // the order may be too late, and the new end does not show that
-	}
-	if err != nil && Now() < s.termAt() { // otherwise the time is over, and look acts
-		s.begin(Unwatched)
-	}
-}
-
-// heard takes what the watchdog says. What it has begun needs no second SIGTERM.
-func (s *supervisor) heard(word string, alive bool) {
-	switch {
-	case !alive:
-		s.said = nil
-		s.begin(Unwatched)
-	case word == saidDue:
-		s.due = true
-	case word == saidEnding:
-		s.stop(OutOfTime)
-	}
-}
-
 // begin ends the command.
 func (s *supervisor) begin(reason Reason) {
 	if s.reason != ByItself {
@@ -306,30 +273,6 @@ func (s *supervisor) begin(reason Reason) {
 	if !sent {
 		s.family.terminate(reason != ByItself)
 	}
-}
-
-// awaitWatchdog reports whether the watchdog has sent SIGTERM: a command may give up its cleanup
-// at a second one. Once the watchdog is due for end, it waits until termAt of that, or for a moment
-// if this process is late itself. It never puts off SIGKILL beyond its last time.
-func (s *supervisor) awaitWatchdog(end Instant) (sent bool) {
-	if s.said == nil || !s.late(end) {
-		return false
-	}
-	killAt := end.Add(-s.Guard / 2)
-	until := min(max(killAt.Add(-s.Grace), Now().Add(pace)), killAt)
-	for limit := time.After(until.Sub(Now())); !sent; {
-		select {
-		case word, alive := <-s.said:
-			if !alive {
-				return false // attend hears that, too
-			}
-			s.heard(word, alive)
-			sent = word == saidEnding
-		case <-limit:
-			return false
-		}
-	}
-	return true
 }
 
 // stop notes that the command has been told to end, and until when it may.
@@ -380,17 +323,6 @@ func (s *supervisor) gone(daemons bool) bool {
 		}
 	}
 	return false
-}
-
-// dismissWatchdog ends the watchdog. It reports whether the watchdog may have sent
-// SIGTERM to the command.
-func (s *supervisor) dismissWatchdog() (ending bool) {
-	if s.said == nil {
-		_ = s.dog.orders.Close() // nobody reads it
-		return s.due
-	}
-	s.said = nil
-	return slices.Contains(s.dog.dismiss(), saidDue) || s.due
 }
 
 // finish reaps the command, and takes the terminal back.

@@ -1,15 +1,12 @@
 package supervise
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"math"
 	"os"
-	"os/exec"
 	"runtime"
 	"sync"
 	"time"
@@ -47,86 +44,6 @@ const forgetAfter = time.Second
 // backlog is how many orders may wait while the watchdog reads the table. Each lock of a
 // set brings new ends, and they may come faster than that.
 const backlog = 1024
-
-// watchdog is a watchdog as its supervisor sees it.
-type watchdog struct {
-	cmd    *exec.Cmd
-	orders *os.File
-	said   chan string // closed when the process has ended
-}
-
-func startWatchdog(log *os.File) (w *watchdog, err error) {
-	theirIn, orders, err := os.Pipe()
-	if err != nil {
-		return nil, fmt.Errorf("make a pipe: %w", err)
-	}
-	said, theirOut, err := os.Pipe()
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make a pipe: %w", err), theirIn.Close(), orders.Close())
-	}
-	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, said: make(chan string)}
-	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr = theirIn, theirOut, log
-	// For GOMAXPROCS, see reserveThreads. With GODEBUG, the runtime may write to an unread log, and hang.
-	// With GOGC=off, the watchdog would grow without bound.
-	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=", "GOGC=", "GOMEMLIMIT=")
-	w.cmd.Dir = "/"                                     // keeps no file system busy
-	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the terminal's signals pass by
-	err = startAndContinue(w.cmd)
-	_, _ = theirIn.Close(), theirOut.Close() // the child has its own
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("start a watchdog: %w", err), orders.Close(), said.Close())
-	}
-	go w.listen(said)
-	return w, nil
-}
-
-// listen passes on what the watchdog says until it has ended.
-func (w *watchdog) listen(said *os.File) {
-	for lines := bufio.NewScanner(said); lines.Scan(); {
-		w.said <- lines.Text()
-	}
-	_, _ = said.Close(), w.cmd.Wait() // that it has ended is all there is to know
-	close(w.said)
-}
-
-func (w *watchdog) tell(o order) error { return w.tellWithin(o, writeLimit) }
-
-func (w *watchdog) tellWithin(o order, limit time.Duration) error {
-	line, err := json.Marshal(o)
-	if err != nil {
-		return fmt.Errorf("encode an order: %w", err)
-	}
-	if err := w.orders.SetWriteDeadline(time.Now().Add(limit)); err != nil {
-		return fmt.Errorf("bound an order: %w", err)
-	}
-	if _, err := w.orders.Write(append(line, '\n')); err != nil {
-		return fmt.Errorf("order the watchdog: %w", err)
-	}
-	return nil
-}
-
-// dismiss ends the watchdog, and returns what it had said meanwhile. It must not
-// be told to end the command any more, so what cannot be done with an order is
-// done by force.
-func (w *watchdog) dismiss() (last []string) {
-	limit := time.NewTimer(writeLimit)
-	defer limit.Stop()
-	if w.tell(order{Quit: true}) != nil {
-		_ = w.cmd.Process.Kill() // it may have ended
-	}
-	for {
-		select {
-		case word, ok := <-w.said:
-			if !ok {
-				_ = w.orders.Close()
-				return last
-			}
-			last = append(last, word)
-		case <-limit.C:
-			_ = w.cmd.Process.Kill()
-		}
-	}
-}
 
 // deaf lists what must not end or stop a watchdog: it goes when its supervisor
 // goes. Without SIGPIPE it outlives the reader of its messages.

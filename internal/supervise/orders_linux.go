@@ -1,0 +1,161 @@
+package supervise
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// watchdog is a watchdog as its supervisor sees it.
+type watchdog struct {
+	cmd    *exec.Cmd
+	orders *os.File
+	said   chan string // closed when the process has ended
+}
+
+func startWatchdog(log *os.File) (w *watchdog, err error) {
+	theirIn, orders, err := os.Pipe()
+	if err != nil {
+		return nil, fmt.Errorf("make a pipe: %w", err)
+	}
+	said, theirOut, err := os.Pipe()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("make a pipe: %w", err), theirIn.Close(), orders.Close())
+	}
+	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, said: make(chan string)}
+	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr = theirIn, theirOut, log
+	// For GOMAXPROCS, see reserveThreads. With GODEBUG, the runtime may write to an unread log, and hang.
+	// With GOGC=off, the watchdog would grow without bound.
+	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=", "GOGC=", "GOMEMLIMIT=")
+	w.cmd.Dir = "/"                                     // keeps no file system busy
+	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the terminal's signals pass by
+	err = startAndContinue(w.cmd)
+	_, _ = theirIn.Close(), theirOut.Close() // the child has its own
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("start a watchdog: %w", err), orders.Close(), said.Close())
+	}
+	go w.listen(said)
+	return w, nil
+}
+
+// listen passes on what the watchdog says until it has ended.
+func (w *watchdog) listen(said *os.File) {
+	for lines := bufio.NewScanner(said); lines.Scan(); {
+		w.said <- lines.Text()
+	}
+	_, _ = said.Close(), w.cmd.Wait() // that it has ended is all there is to know
+	close(w.said)
+}
+
+func (w *watchdog) tell(o order) error { return w.tellWithin(o, writeLimit) }
+
+func (w *watchdog) tellWithin(o order, limit time.Duration) error {
+	line, err := json.Marshal(o)
+	if err != nil {
+		return fmt.Errorf("encode an order: %w", err)
+	}
+	if err := w.orders.SetWriteDeadline(time.Now().Add(limit)); err != nil {
+		return fmt.Errorf("bound an order: %w", err)
+	}
+	if _, err := w.orders.Write(append(line, '\n')); err != nil {
+		return fmt.Errorf("order the watchdog: %w", err)
+	}
+	return nil
+}
+
+// dismiss ends the watchdog, and returns what it had said meanwhile. It must not
+// be told to end the command any more, so what cannot be done with an order is
+// done by force.
+func (w *watchdog) dismiss() (last []string) {
+	limit := time.NewTimer(writeLimit)
+	defer limit.Stop()
+	if w.tell(order{Quit: true}) != nil {
+		_ = w.cmd.Process.Kill() // it may have ended
+	}
+	for {
+		select {
+		case word, ok := <-w.said:
+			if !ok {
+				_ = w.orders.Close()
+				return last
+			}
+			last = append(last, word)
+		case <-limit.C:
+			_ = w.cmd.Process.Kill()
+		}
+	}
+}
+
+func (s *supervisor) extend(end Instant) {
+	if end <= s.end {
+		return
+	}
+	old := s.end
+	s.end = end
+	if s.said == nil {
+		return
+	}
+	// A stopped watchdog may have a full pipe. The wait for room must not put off the end.
+	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt().Sub(Now())))
+	if s.reason == ByItself {
+		s.awaitWatchdog(old) // the order may be too late, and the new end does not show that
+	}
+	if err != nil && Now() < s.termAt() { // otherwise the time is over, and look acts
+		s.begin(Unwatched)
+	}
+}
+
+// heard takes what the watchdog says. What it has begun needs no second SIGTERM.
+func (s *supervisor) heard(word string, alive bool) {
+	switch {
+	case !alive:
+		s.said = nil
+		s.begin(Unwatched)
+	case word == saidDue:
+		s.due = true
+	case word == saidEnding:
+		s.stop(OutOfTime)
+	}
+}
+
+// awaitWatchdog reports whether the watchdog has sent SIGTERM: a command may give up its cleanup
+// at a second one. Once the watchdog is due for end, it waits until termAt of that, or for a moment
+// if this process is late itself. It never puts off SIGKILL beyond its last time.
+func (s *supervisor) awaitWatchdog(end Instant) (sent bool) {
+	if s.said == nil || !s.late(end) {
+		return false
+	}
+	killAt := end.Add(-s.Guard / 2)
+	until := min(max(killAt.Add(-s.Grace), Now().Add(pace)), killAt)
+	for limit := time.After(until.Sub(Now())); !sent; {
+		select {
+		case word, alive := <-s.said:
+			if !alive {
+				return false // attend hears that, too
+			}
+			s.heard(word, alive)
+			sent = word == saidEnding
+		case <-limit:
+			return false
+		}
+	}
+	return true
+}
+
+// dismissWatchdog ends the watchdog. It reports whether the watchdog may have sent
+// SIGTERM to the command.
+func (s *supervisor) dismissWatchdog() (ending bool) {
+	if s.said == nil {
+		_ = s.dog.orders.Close() // nobody reads it
+		return s.due
+	}
+	s.said = nil
+	return slices.Contains(s.dog.dismiss(), saidDue) || s.due
+}

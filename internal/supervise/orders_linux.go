@@ -93,6 +93,7 @@ func (w *watchdog) dismiss() (last []string) {
 	}
 }
 
+// extend takes a new end, and passes it on to the watchdog.
 func (s *supervisor) extend(end Instant) {
 	if end <= s.end {
 		return
@@ -103,11 +104,11 @@ func (s *supervisor) extend(end Instant) {
 		return
 	}
 	// A stopped watchdog may have a full pipe. The wait for room must not put off the end.
-	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt().Sub(Now())))
+	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt(s.end).Sub(Now())))
 	if s.reason == ByItself {
 		s.awaitWatchdog(old) // the order may be too late, and the new end does not show that
 	}
-	if err != nil && Now() < s.termAt() { // otherwise the time is over, and look acts
+	if err != nil && Now() < s.termAt(s.end) { // otherwise the time is over, and look acts
 		s.begin(Unwatched)
 	}
 }
@@ -125,15 +126,16 @@ func (s *supervisor) heard(word string, alive bool) {
 	}
 }
 
-// awaitWatchdog reports whether the watchdog has sent SIGTERM: a command may give up its cleanup
-// at a second one. Once the watchdog is due for end, it waits until termAt of that, or for a moment
-// if this process is late itself. It never puts off SIGKILL beyond its last time.
+// awaitWatchdog reports whether the watchdog has sent SIGTERM for end. The supervisor must not
+// send a second one: many commands give up their cleanup at that.
+//
+// If the watchdog is due, awaitWatchdog waits for its word until termAt. A supervisor that
+// is late still waits for a moment, but never beyond killBy.
 func (s *supervisor) awaitWatchdog(end Instant) (sent bool) {
 	if s.said == nil || !s.late(end) {
 		return false
 	}
-	killAt := end.Add(-s.Guard / 2)
-	until := min(max(killAt.Add(-s.Grace), Now().Add(pace)), killAt)
+	until := min(max(s.termAt(end), Now().Add(pace)), s.killBy(end))
 	for limit := time.After(until.Sub(Now())); !sent; {
 		select {
 		case word, alive := <-s.said:

@@ -122,7 +122,7 @@ func (s *supervisor) release() error {
 	if err := s.dog.tell(first); err != nil {
 		return err
 	}
-	if err := s.alarm.set(s.termAt()); err != nil {
+	if err := s.alarm.set(s.termAt(s.end)); err != nil {
 		return err
 	}
 	select {
@@ -253,15 +253,18 @@ func (s *supervisor) attend() {
 func (s *supervisor) next() Instant {
 	switch {
 	case !s.stopping:
-		return s.termAt()
+		return s.termAt(s.end)
 	case Now() < s.killAt:
 		return min(s.killAt, Now().Add(5*pace))
 	}
 	return Now().Add(pace)
 }
 
-// termAt is a little after the watchdog's: this is for when there is none.
-func (s *supervisor) termAt() Instant { return s.end.Add(-s.Guard/2 - s.Grace) }
+// termAt is when the supervisor sends SIGTERM for an end, if the watchdog has not.
+func (s Spec) termAt(end Instant) Instant { return s.killBy(end).Add(-s.Grace) }
+
+// killBy is the supervisor's last time for SIGKILL. The watchdog is half a Guard earlier.
+func (s Spec) killBy(end Instant) Instant { return end.Add(-s.Guard / 2) }
 
 // begin ends the command.
 func (s *supervisor) begin(reason Reason) {
@@ -280,7 +283,7 @@ func (s *supervisor) stop(reason Reason) {
 	if s.reason == ByItself {
 		s.reason = reason
 	}
-	at := min(Now().Add(s.Grace), s.end.Add(-s.Guard/2))
+	at := min(Now().Add(s.Grace), s.killBy(s.end))
 	if !s.stopping || at < s.killAt {
 		s.killAt = at
 	}
@@ -289,7 +292,7 @@ func (s *supervisor) stop(reason Reason) {
 
 // look does what is due.
 func (s *supervisor) look() {
-	if !s.stopping && Now() >= s.termAt() {
+	if !s.stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}
 	daemons := s.reason != ByItself
@@ -485,7 +488,7 @@ func (s *supervisor) continueInner() {
 // suspend stops this process, and the rest of its job if that is in the foreground.
 func (s *supervisor) suspend(table map[int]process, mine bool) {
 	if s.Notice != nil && mine {
-		left := s.termAt().Sub(Now()).Truncate(time.Second)
+		left := s.termAt(s.end).Sub(Now()).Truncate(time.Second)
 		s.Notice(fmt.Sprintf("stopped, and renewing nothing; if it is not continued within %v, the lock is lost and the command ended", left))
 		if s.continued(table) {
 			return // the notice has taken its time, and no second SIGCONT would come

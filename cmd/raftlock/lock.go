@@ -482,24 +482,19 @@ func notRun(err error) error {
 	return &exit{exitOwnFault, err}
 }
 
-// release gives the lock back. That the cluster cannot be reached for it is no
-// reason to change the command's exit code: the lock lapses. That there is none
-// to give back is, as somebody has taken it away while the command ran. A refusal
-// after the lock's end does not show that: the lock may have expired during the
-// release. Neither does a hold that has expired: the supervisor knows whether the
-// command has ended in time. loud is for a user who is told nothing else.
+// release gives the lock back. It returns an error only if somebody has taken the lock away.
+// If the cluster cannot be reached, the lock expires, and the command keeps its exit code.
+// An expired hold is no loss either: the supervisor knows whether the command has ended in
+// time. loud is for a user who is told nothing else.
 func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
 	defer cancel()
 	err := held.Release(ctx)
-	if err != nil && !grantIsOver(err) {
-		err = w.whyNotReleased() // a hold that has expired does not tell, and a set tells only of one lock
-	}
-	refused := grantIsOver(err)
-	if refused && (errors.Is(err, client.ErrLockLost) || supervise.Now() < w.first()) {
+	if w.takenAway() || errors.Is(err, client.ErrLockLost) && grantIsOver(err) {
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 	}
-	if err != nil && !refused && loud {
+	// A hold that has expired does not tell how its release went, and a set tells only of one lock.
+	if err := w.whyNotReleased(); err != nil && !grantIsOver(err) && loud {
 		l.say("the lock %s could not be released: %s; it will be free within %v", l.what(), reason(err), l.ttl)
 	}
 	return nil

@@ -291,3 +291,39 @@ func (h halfHeard) Release(_ context.Context, req *client.ReleaseRequest) (*clie
 	}
 	return nil, client.ErrUnavailable
 }
+
+// The cluster refuses the release of one lock at once. The release of another gets no answer
+// until the TTL is over. The refusal has come before the end, so it shows a loss.
+func TestRefusedReleaseCountsWhenItComes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: io.Discard}
+		locks := &halfLate{halfHeard: halfHeard{taken: "b"}}
+		w := newWitness(locks, l.ttl, l.names()...)
+		locks.expire = func() { // the clock of the witness is not virtual
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.locks["a"], w.locks["b"] = 1, 1
+		}
+		held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if code := report(t.Context(), l.release(w, held, true), "raftlock lock", true, io.Discard); code != exitLost {
+			t.Errorf("the exit code is %d", code)
+		}
+	})
+}
+
+// halfLate is a halfHeard client whose locks expire while a release waits for its answer.
+type halfLate struct {
+	halfHeard
+	expire func()
+}
+
+func (h *halfLate) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req.LockID != h.taken {
+		<-ctx.Done()
+		h.expire()
+	}
+	return h.halfHeard.Release(ctx, req)
+}

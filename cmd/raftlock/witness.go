@@ -26,12 +26,14 @@ type witness struct {
 	failed map[string]error                 // the last renewal of each lock; nil if it succeeded
 	grants map[string]client.ReleaseRequest // for each grant that is not known to be released
 	kept   map[string]error                 // why the release of such a grant has failed
+	taken  map[string]bool                  // that release was refused before the end of the grant
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
 	w := &witness{
 		Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1),
 		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{}, kept: map[string]error{},
+		taken: map[string]bool{},
 	}
 	for _, name := range locks {
 		w.locks[name] = 0
@@ -80,11 +82,20 @@ func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*cli
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.grants[req.LockID].Version == req.Version {
+		w.taken[req.LockID] = grantIsOver(err) && supervise.Now() < w.locks[req.LockID]
 		if w.kept[req.LockID] = err; err == nil {
 			delete(w.grants, req.LockID)
 		}
 	}
 	return res, err
+}
+
+// takenAway reports whether the release of a lock has shown that somebody took it away.
+// A refusal after the lock's end does not show that: the lock may have expired.
+func (w *witness) takenAway() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Contains(slices.Collect(maps.Values(w.taken)), true)
 }
 
 // whyNotReleased has the errors of the last release of each lock. It is nil if none failed.

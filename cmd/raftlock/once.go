@@ -126,10 +126,7 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	if exited && !lost && len(told) == 0 {
 		t.result <- nil
 		defer context.AfterFunc(later, giveUp)()
-		if err := <-finished; err != nil {
-			o.say("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(err))
-		}
-		return nil
+		return o.succeeded(s.witness, <-finished)
 	}
 	t.result <- errNotDone
 	<-finished
@@ -143,4 +140,18 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	}
 	sig := <-told
 	return &exit{exitSignal + number(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name)}
+}
+
+// succeeded is the end of a job whose command has succeeded. unrecorded is the error of Once.
+// A lock that was forced after its last renewal shows only at the release, after the record.
+func (o *once) succeeded(w *witness, unrecorded error) error {
+	counts := ", but the job counts as done"
+	if unrecorded != nil {
+		o.say("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(unrecorded))
+		counts = ""
+	}
+	if w.takenAway() {
+		return &exit{exitLost, fmt.Errorf("the lock %s was lost before its release: another may have had it meanwhile%s", o.what(), counts)}
+	}
+	return nil
 }

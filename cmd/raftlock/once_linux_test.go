@@ -213,3 +213,23 @@ func TestSignalEndsTheAttemptsToRecord(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
+
+// The lock is forced after its last renewal. Only the refused release shows that.
+func TestLockThatIsForcedAfterTheLastRenewal(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for line, says := range map[string]string{"lock job": "was lost", "once job --every 1h": "counts as done"} {
+		dir := t.TempDir()
+		script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done"
+		p := f.raftlock(append(strings.Fields(line), "--ttl", "1h", "--", "sh", "-c", script)...).start()
+		eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
+		f.ends("release job --force", 0, "")
+		touch(t, filepath.Join(dir, "go"))
+		if code := p.end(); code != exitLost || !strings.Contains(p.err.String(), says) {
+			t.Errorf("%s: exit code %d: %s", line, code, &p.err)
+		}
+	}
+	if f.owner("job:done") == "" {
+		t.Error("no success was recorded")
+	}
+}

@@ -78,8 +78,7 @@ func TestChainOfGroupsIsEnded(t *testing.T) {
 	t.Parallel()
 	// After a failure, the removal of the directory ends the chain.
 	const script = "echo 'trap \"\" TERM; sleep 0.005; set -m; bash chain &' >chain\nbash chain 2>/dev/null\n"
-	r := start(t, job{Script: script + forever, Renew: true})
-	r.hears("ready")
+	r := startReady(t, job{Script: script + forever, Renew: true}, nil)
 	r.kill(unix.SIGSTOP)
 	r.died()
 }

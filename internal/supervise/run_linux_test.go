@@ -3,6 +3,7 @@ package supervise
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,6 +36,7 @@ type rig struct {
 	alive *os.File     // reads as ended when nobody has it open for writing
 	lines chan outcome // closed when the process has ended
 	end   Instant      // the last that it has set
+	gone  atomic.Bool  // the process has ended
 }
 
 type lockedBuffer struct {
@@ -64,18 +67,37 @@ func start(t *testing.T, j job) *rig {
 	return startLogging(t, j, nil)
 }
 
+func (j job) withDefaults() job {
+	j.TTL = cmp.Or(j.TTL, 5*time.Second)
+	j.Grace = cmp.Or(j.Grace, 500*time.Millisecond)
+	j.Guard = cmp.Or(j.Guard, 1500*time.Millisecond) // what a busy machine may take to end a command
+	return j
+}
+
+// startReady starts a job with a short TTL, and waits until its script has said "ready". A busy
+// machine may use up the TTL before that. Then the job starts again, with twice the time.
+func startReady(t *testing.T, j job, log *os.File) *rig {
+	t.Helper()
+	for j = j.withDefaults(); j.TTL < patience; j.TTL, j.Guard = 2*j.TTL, 2*j.Guard {
+		halfway := Now().Add((j.TTL - j.Guard - j.Grace) / 2) // to SIGTERM: the test needs time, too
+		r := startLogging(t, j, log)
+		eventually(t, "the script says ready", func() bool { return r.has("ready") || r.gone.Load() })
+		if r.has("ready") && !r.gone.Load() && (j.Renew || Now() < halfway) {
+			return r
+		}
+		if o := r.result(); !o.Late && o.Reason != OutOfTime {
+			t.Fatalf("the job has ended before its time: %+v", o)
+		}
+		t.Logf("a TTL of %v is too short for this machine", j.TTL)
+	}
+	t.Fatal("the script is never ready in time")
+	return nil
+}
+
 // startLogging is start with another standard error than the rig's log.
 func startLogging(t *testing.T, j job, log *os.File) *rig {
 	t.Helper()
-	if j.TTL == 0 {
-		j.TTL = 5 * time.Second
-	}
-	if j.Grace == 0 {
-		j.Grace = 500 * time.Millisecond
-	}
-	if j.Guard == 0 {
-		j.Guard = 1500 * time.Millisecond // what a busy machine may take to end a command
-	}
+	j = j.withDefaults()
 	r := &rig{t: t, dir: t.TempDir(), lines: make(chan outcome, 1000)}
 	if err := unix.Mkfifo(filepath.Join(r.dir, "alive"), 0o600); err != nil {
 		t.Fatal(err)
@@ -116,6 +138,7 @@ func startLogging(t *testing.T, j job, log *os.File) *rig {
 			}
 		}
 		_ = r.cmd.Wait()
+		r.gone.Store(true)
 		close(r.lines)
 	}()
 	t.Cleanup(func() {
@@ -545,8 +568,7 @@ func TestEndedInTime(t *testing.T) {
 			}
 			t.Run("expired", func(t *testing.T) {
 				t.Parallel()
-				r := start(t, job{Script: script})
-				r.hears("ready")
+				r := startReady(t, job{Script: script}, nil)
 				at := r.died()
 				o := r.result()
 				before(t, at, r.end, "ended before the end")
@@ -556,8 +578,7 @@ func TestEndedInTime(t *testing.T) {
 			})
 			t.Run("stopped", func(t *testing.T) {
 				t.Parallel()
-				r := start(t, job{Script: script, Renew: true})
-				r.hears("ready")
+				r := startReady(t, job{Script: script, Renew: true}, nil)
 				r.kill(unix.SIGSTOP)
 				before(t, r.died(), r.lastEnd(), "ended before the end")
 				r.kill(unix.SIGCONT)
@@ -573,8 +594,7 @@ func TestEndedInTime(t *testing.T) {
 					t.Skip("not found, as documented")
 				}
 				t.Parallel()
-				r := start(t, job{Script: script, Renew: true})
-				r.hears("ready")
+				r := startReady(t, job{Script: script, Renew: true}, nil)
 				if name == "jobs" {
 					r.awaitRenewal() // a group that is younger than the last one is not found, as documented
 				}
@@ -591,8 +611,7 @@ func TestChainIsEnded(t *testing.T) {
 	t.Parallel()
 	// No shell function: dash ends that chain after 1000 calls. After a failure, the
 	// removal of the directory ends this one.
-	r := start(t, job{Script: "trap '' TERM\necho 'sh chain &' >chain\nsay ready\nsh chain", Renew: true})
-	r.hears("ready")
+	r := startReady(t, job{Script: "trap '' TERM\necho 'sh chain &' >chain\nsay ready\nsh chain", Renew: true}, nil)
 	r.kill(unix.SIGKILL)
 	before(t, r.died(), r.lastEnd(), "ended before the end")
 }
@@ -600,8 +619,7 @@ func TestChainIsEnded(t *testing.T) {
 // A watchdog that is stopped does nothing; then the supervisor does it.
 func TestStoppedWatchdog(t *testing.T) {
 	t.Parallel()
-	r := start(t, job{Script: "trap '' TERM\n" + forever})
-	r.hears("ready")
+	r := startReady(t, job{Script: "trap '' TERM\n" + forever}, nil)
 	dog := r.watchdog()
 	if err := unix.Kill(dog, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -635,8 +653,7 @@ func TestBothAreKilled(t *testing.T) {
 func TestUnreadLog(t *testing.T) {
 	t.Parallel()
 	_, log := fullPipe(t)
-	r := startLogging(t, job{Script: "trap '' TERM\n" + forever, Renew: true}, log)
-	r.hears("ready")
+	r := startReady(t, job{Script: "trap '' TERM\n" + forever, Renew: true}, log)
 	r.kill(unix.SIGSTOP)
 	before(t, r.died(), r.lastEnd(), "ended before the end")
 }

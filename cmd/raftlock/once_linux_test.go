@@ -48,12 +48,22 @@ func (f *fleet) occupy(lock string) {
 }
 
 // polite starts a command that exits with 0 when it is told to end, and waits until it runs.
+// On a busy machine, a short TTL may be over before that. Then it starts the command again.
 func (f *fleet) polite(args ...string) (p *program, token string) {
 	f.t.Helper()
 	file := filepath.Join(f.t.TempDir(), "token")
 	script := fmt.Sprintf("trap 'exit 0' TERM HUP; echo $RAFTLOCK_TOKEN >%[1]s.new; mv %[1]s.new %[1]s; sleep 120 & wait", file)
-	p = f.raftlock(append(args, "--", "sh", "-c", script)...).start()
-	eventually(f.t, "the command runs", func() bool { return exists(file) })
+	for attempts := 1; ; attempts++ {
+		p = f.raftlock(append(args, "--", "sh", "-c", script)...).start()
+		eventually(f.t, "the command runs", func() bool { return exists(file) || p.ended() })
+		if !p.ended() {
+			break
+		}
+		if code := p.end(); code != exitLost || attempts == 5 {
+			f.t.Fatalf("attempt %d: exit code %d before the command runs: %s", attempts, code, &p.err)
+		}
+		_ = os.Remove(file) // the command may not have got that far
+	}
 	text, err := os.ReadFile(file)
 	if err != nil {
 		f.t.Fatal(err)

@@ -35,12 +35,15 @@ func WithTTL(ttl time.Duration) HoldOption {
 	}
 }
 
-// WithWait says how long to try: the lock is acquired within that time, or the error
-// is ErrTimeout. If another holds the lock, the error is also ErrLockHeld. If the cluster
-// does not answer, it is not. The wait for a held lock ends up to 250 ms sooner, so that
-// the answer is in time. The leader's clock measures it, and a faster one ends it sooner still.
-// 24 h at most. A grant that ends before its answer arrives can give ErrLockLost.
-// The default is to wait in the queue for as long as the context allows.
+// WithWait sets how long Hold tries to get the lock, 24 h at most. The default is to wait in
+// the queue until the context ends.
+//
+// Hold keeps trying during an outage. If a grant expires before Hold can return it, Hold
+// starts over. When the time is up, the error is ErrTimeout. If another client holds the lock,
+// the error is also ErrLockHeld.
+//
+// The wait for a held lock ends up to 250 ms early, so that the cluster's answer arrives in
+// time. It ends earlier still if the leader's clock runs fast.
 func WithWait(longest time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if longest <= 0 {
@@ -108,8 +111,8 @@ type Held struct {
 // All holds of a client share one timer. From 64 holds on, they renew a little early, in
 // batches. A batch needs only a few messages on the stream.
 //
-// Hold returns the errors of RaftLockClient.Acquire, and ErrLockLost if the grant expired
-// before its answer arrived. The error names the lock, and the holder if that is the reason.
+// Hold returns the errors of RaftLockClient.Acquire. It returns ErrLockLost if it loses a grant
+// before it can return it; see WithWait. The error names the lock, and the holder if that is the reason.
 // After an error you have nothing to release. After ErrOutcomeUnknown, Hold withdraws its
 // request. If it cannot reach the cluster, a lock that the request got expires with its TTL.
 func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOption) (*Held, error) {
@@ -123,7 +126,7 @@ func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []H
 	if err != nil {
 		return nil, err
 	}
-	return o.hold(ctx, parent, c, clock.Of(c).Now())
+	return o.hold(ctx, parent, c, clock.Of(c).Now(), nil)
 }
 
 // optionsOf applies the options, checks them and fills in the defaults.
@@ -146,15 +149,29 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	return o, nil
 }
 
-// hold takes the locks. The time of WithWait counts from begun.
-func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time) (*Held, error) {
-	set, err := o.takeAll(ctx, c, begun)
-	if err != nil {
-		return nil, err
+// hold takes the locks, and then calls check unless that is nil. After an error of either, it
+// has released the locks. With WithWait it starts over if one of them has expired meanwhile.
+// That time counts from begun.
+func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
+	for {
+		set, err := o.takeAll(ctx, c, begun)
+		if err == nil {
+			work, cancel := context.WithCancelCause(parent)
+			set.onEnd(cancel)
+			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}
+			if check != nil {
+				err = check(h)
+			}
+			if err == nil {
+				return h, nil
+			}
+			o.releaseInTime(ctx, set, begun)
+		}
+		if o.req.WaitTimeout == 0 || !hasExpired(set.loss()) {
+			return nil, err
+		}
+		o.releaseExpired(ctx, c, set, begun) // if that uses up the wait, takeAll fails with an empty set
 	}
-	work, cancel := context.WithCancelCause(parent)
-	set.onEnd(cancel)
-	return &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}, nil
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context

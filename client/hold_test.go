@@ -412,12 +412,19 @@ func TestGrantForNobodyIsGivenBack(t *testing.T) {
 	})
 }
 
+// The first grant expires before its answer arrives. WithWait asks again.
+func TestWithWaitOutlastsAGrantThatCameTooLate(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		late := &lateOnce{RaftLockClient: c.Client(), then: func() { time.Sleep(2 * time.Second) }}
+		h := mustHold(t, late, "a", client.WithTTL(time.Second), client.WithWait(time.Minute))
+		equal(t, "the token", h.Token(), info(t, late, "a").Version)
+		equal(t, "the release", h.Release(t.Context()), nil)
+	})
+}
+
 // A grant whose time is over when the answer comes is none, unless the cluster renews it.
 func TestGrantThatCameTooLate(t *testing.T) {
-	for delay, wait := range map[time.Duration]client.HoldOption{
-		950 * time.Millisecond:  client.NoWait(),
-		1001 * time.Millisecond: client.WithWait(time.Minute),
-	} {
+	for _, delay := range []time.Duration{950 * time.Millisecond, 1001 * time.Millisecond} {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			m := newMachine(c.Client())
 			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
@@ -430,7 +437,7 @@ func TestGrantThatCameTooLate(t *testing.T) {
 					return nil, client.ErrUnavailable
 				})
 			}
-			_, err := client.Hold(t.Context(), m, "a", client.WithTTL(time.Second), wait)
+			_, err := client.Hold(t.Context(), m, "a", client.WithTTL(time.Second), client.NoWait())
 			is(t, "a grant that came after its local end", err, client.ErrLockLost)
 			synctest.Wait()
 			isFree(t, m, "a")

@@ -101,7 +101,7 @@ type candidate struct {
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now())
+		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now(), nil)
 		if err == nil || wouldRepeat(err) {
 			return h, err
 		}

@@ -123,7 +123,7 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 	}
 	renewed, err := l.askToRenew(ctx, ttl)
 	if isRefusal(err) {
-		err = fmt.Errorf("%w: %w", ErrLockLost, err)
+		err = fmt.Errorf("%w: %w", errExpired, err)
 	}
 	if renewed == nil { // its end, as it was heard of, does not count the sleep
 		own := *lock
@@ -169,7 +169,7 @@ func (l *lease) unlessUsable(ctx context.Context, err error, lock *Lock, ttl tim
 	case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
 		return err
 	case lock.ExpiresAt.Sub(l.clock.Now()) <= margin(ttl):
-		return fmt.Errorf("%w: %w", errExpired, err) // WithWait goes on if the failure may pass
+		return fmt.Errorf("%w: %w", errExpired, err)
 	}
 	return nil
 }

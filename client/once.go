@@ -95,9 +95,17 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	if err != nil || j.isDone(before) {
 		return false, err
 	}
-	h, err := j.holdIfDue(ctx, before, begun)
-	if h == nil {
+	var due bool
+	h, err := j.options.hold(ctx, ctx, j.client, begun, func(h *Held) (err error) {
+		due, err = j.isDue(h, before, begun)
+		return err
+	})
+	if err != nil {
 		return false, err
+	}
+	if !due {
+		j.options.releaseInTime(ctx, h.set, begun)
+		return false, nil
 	}
 	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
 	start := j.clock.Mark()
@@ -108,26 +116,6 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 		return true, fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", j.options.req.LockID, err)
 	}
 	return true, nil
-}
-
-// holdIfDue takes the lock, and returns nil if the job must not run. While WithWait has time
-// left, it takes a lost lock again: fn has not been called yet.
-func (j *job) holdIfDue(ctx context.Context, before *LockInfo, begun time.Time) (*Held, error) {
-	for {
-		h, err := j.options.hold(ctx, ctx, j.client, begun)
-		if err != nil {
-			return nil, err
-		}
-		due, err := j.isDue(h, before, begun)
-		if due {
-			return h, nil
-		}
-		j.options.releaseInTime(ctx, h.set, begun)
-		if !errors.Is(err, ErrLockLost) || ctx.Err() != nil || j.clock.Now().Sub(begun) >= j.options.req.WaitTimeout {
-			return nil, err
-		}
-		_ = j.options.persist(ctx, j.client, begun, h.set.release) // or the wait would stand behind this grant
-	}
 }
 
 // ended says why the context has ended, nil if it has not. The error is both its cause

@@ -22,7 +22,10 @@ import (
 //
 // The other options apply to each lock. The time of WithWait is for all of them together.
 // After a timeout, Hold waits up to 500 ms more to release those that it got.
-// If one lock is lost, the work's context ends. The others are kept until Release.
+// If one expires while Hold waits for the next, WithWait starts over. Without WithWait, or
+// after a forced release, the error is ErrLockLost.
+//
+// If one lock is lost later, the work's context ends. The others are kept until Release.
 func And(lockIDs ...string) HoldOption {
 	return func(o *holdOptions) { o.and = append(o.and, lockIDs...) }
 }
@@ -31,7 +34,7 @@ func And(lockIDs ...string) HoldOption {
 type leaseSet []*lease
 
 // takeAll takes the locks of a hold and starts their renewals. After an error it has
-// released them again.
+// released those that it got, and returns their leases.
 func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.Time) (leaseSet, error) {
 	if len(o.and) > 0 {
 		return o.takeSet(ctx, c, begun)
@@ -53,7 +56,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	for _, name := range slices.Compact(names) {
 		l, err := o.about(name).take(wait, c, begun)
 		if err != nil {
-			return nil, o.giveUp(ctx, set, begun, err)
+			return set, o.giveUp(ctx, set, begun, err)
 		}
 		finish := l.untilHandedOver(ctx)
 		defer func() { finish(why == nil) }()
@@ -68,7 +71,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
 	})
 	if err != nil {
-		return nil, o.giveUp(ctx, set, begun, err)
+		return set, o.giveUp(ctx, set, begun, err)
 	}
 	return set, nil
 }
@@ -133,6 +136,17 @@ func (o *holdOptions) releaseInTime(ctx context.Context, set leaseSet, begun tim
 		return
 	}
 	<-releasing.Done()
+}
+
+// releaseExpired pauses, and then repeats the release of a set while WithWait has time left.
+// TTLs are paused during an outage, so the next attempt would wait behind these grants.
+func (o *holdOptions) releaseExpired(ctx context.Context, c RaftLockClient, set leaseSet, begun time.Time) {
+	own := set[0].clock
+	ctx, cancel := own.WithTimeout(ctx, o.req.WaitTimeout-own.Now().Sub(begun))
+	defer cancel()
+	if pause(ctx, own, holdPause); ctx.Err() == nil { // with an ended ctx, release takes a time of its own
+		_ = set.each(func(l *lease) error { return o.persist(ctx, c, begun, l.release) })
+	}
 }
 
 // startRelease releases in the background. The context that it returns ends with that.

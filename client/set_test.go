@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -181,5 +182,50 @@ func TestRefusedSetIsGivenUpInTime(t *testing.T) {
 			t.Errorf("it took %v", took)
 		}
 		time.Sleep(5 * time.Second) // the release gives up
+	})
+}
+
+// The set has "a" and "b", and waits for "c". Both expire in an outage. Without a leader their
+// TTLs are paused, so Hold must also release them: the wait ends before they would expire.
+func TestSetWithWaitOutlastsAnOutage(t *testing.T) {
+	for within, want := range map[time.Duration]error{50 * time.Second: nil, 40 * time.Second: client.ErrTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			cl := c.Client()
+			other := mustHold(t, cl, "c", client.WithTTL(time.Hour))
+			time.AfterFunc(time.Second, func() { c.Partition() })
+			time.AfterFunc(42*time.Second, func() {
+				c.Heal()
+				_ = other.Release(t.Context())
+			})
+			begun := time.Now()
+			h, err := client.Hold(t.Context(), cl, "c", client.And("a", "b"), client.WithTTL(20*time.Second), client.WithWait(within))
+			if took := time.Since(begun); !errors.Is(err, want) || took > within {
+				t.Fatalf("with a wait of %v: %v after %v", within, err, took)
+			}
+			if err == nil {
+				equal(t, "the token", h.Token(), info(t, cl, "c").Version)
+				equal(t, "the release", h.Release(t.Context()), nil)
+			}
+		})
+	}
+}
+
+// Each attempt loses its first lock at once. Hold pauses between them, and stops with ctx.
+func TestSetThatStartsOverPausesAndEndsWithItsContext(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		take(t, c.Client(), "b")
+		m.onRenew(brokenRenewal)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		begun := time.Now()
+		_, err := client.Hold(ctx, m, "a", client.And("b"), client.WithTTL(100*time.Millisecond), client.WithWait(time.Hour))
+		is(t, "the error", err, context.Canceled)
+		equal(t, "the time that it took", time.Since(begun), time.Second)
+		if acquires, _, _ := m.calls(); len(acquires) > 30 {
+			t.Errorf("%d calls of Acquire in a second", len(acquires))
+		}
+		isFree(t, m, "a")
 	})
 }

@@ -58,7 +58,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			req.RequestID, req.Attempt = "", 0
 		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-		if missed || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
+		if missed || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
 			if pauseBeforeRepeat(ctx, c, &req); ctx.Err() == nil {
 				continue
 			}
@@ -142,12 +142,15 @@ func gaveUp(err error) bool {
 	return errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
 }
 
-// timedOut reports whether an Acquire has timed out without an answer, or the renewal of its
-// grant has. Any other ErrTimeout ends the wait.
+// timedOut reports whether an Acquire has timed out without an answer. Any other ErrTimeout
+// ends the wait.
 func timedOut(err error) bool {
 	unsent := detailsOf(err)[detailOutcome] == outcomeNotProposed
-	return gaveUp(err) || errors.Is(err, ErrTimeout) && (unsent || errors.Is(err, errExpired))
+	return gaveUp(err) || errors.Is(err, ErrTimeout) && unsent
 }
+
+// hasExpired reports whether a grant has expired, and another may last.
+func hasExpired(err error) bool { return errors.Is(err, errExpired) && !wouldRepeat(err) }
 
 // missedGrant reports whether a grant came and went while its answers were lost. The table
 // refuses its RequestID from then on, so a wait needs a new one.

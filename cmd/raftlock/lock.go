@@ -113,8 +113,7 @@ type locking struct {
 	clientID string
 	grace    time.Duration
 
-	log    io.Writer
-	waited time.Duration // the part of wait that earlier attempts have used
+	log io.Writer
 }
 
 // arguments reads NAME -- COMMAND [ARG...].
@@ -265,23 +264,11 @@ func hearForCommand(signals chan os.Signal) (children chan os.Signal) {
 // of its set in the background. The exit would cut that off, so acquire releases it, too.
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
 	s.witness.reserve = l.grace + l.guard()
-	err := l.waitFor(s, func(ctx context.Context) error { return l.insist(ctx, take) })
+	err := l.waitFor(s, take)
 	if err != nil {
 		s.witness.releaseAll()
 	}
 	return err
-}
-
-// insist repeats take while --wait has time left, if a grant has expired before the command could
-// start. In an outage, that happens to the locks that a set has already.
-func (l *locking) insist(ctx context.Context, take func(context.Context) error) error {
-	for begun := time.Now(); ; {
-		err := take(ctx)
-		l.waited = time.Since(begun)
-		if !errors.Is(err, client.ErrLockLost) || grantIsOver(err) || l.waited >= l.wait || ctx.Err() != nil {
-			return err
-		}
-	}
 }
 
 // waitFor calls take, and cancels it at a signal. It returns when take has. After an error,
@@ -348,7 +335,7 @@ func (l *locking) options() []client.HoldOption {
 	case l.try:
 		opts = append(opts, client.NoWait())
 	case l.wait > 0:
-		opts = append(opts, client.WithWait(l.wait-l.waited))
+		opts = append(opts, client.WithWait(l.wait))
 	}
 	if l.clientID != "" {
 		opts = append(opts, client.WithClientID(l.clientID))

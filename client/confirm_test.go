@@ -201,7 +201,7 @@ func TestRenewersRepeatAtOnceAfterATimeout(t *testing.T) {
 	outlasts(t, 0, 3400*time.Millisecond)
 }
 
-// The answer of a try comes late. However little is left of the grant, writes that take less
+// The answer of a try comes late. However little is left of the grant, renewals that take less
 // than an eighth of the TTL must not cost the lock.
 func TestLateGrantOutlastsSlowWrites(t *testing.T) {
 	const ttl = 3 * time.Second

@@ -138,18 +138,16 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 // overloaded member refuses that read, but takes renewals. A renewal may wait for a leader,
 // while the TTL is paused. So only ctx and the client's RequestTimeout bound it.
 //
-// A first renewal in the background gets a third of what is left. A write may take an eighth
-// of the TTL. So a grant with less than three eighths is nearly over. The default TTL is not known
-// here: the time of the call plus what is left stands for it.
+// The default TTL is not known here. The time of the call plus what is left stands for it.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	for i := 0; i < maxRefreshes && !lock.ExpiresAt.IsZero(); i++ {
 		remaining, took := lock.ExpiresAt.Sub(l.clock.Now()), l.clock.Since(from)
 		drift := took / driftShare // begin would widen the margin to that
-		if ttl <= 0 && (drift > margin(remaining) || took/5 > remaining/3) {
+		if ttl <= 0 && (drift > margin(remaining) || remaining < leastLeft(took+remaining)) {
 			if limit := max(drift, readTime); limit < remaining/2 {
 				return l.narrowMargin(ctx, lock, from, limit)
 			}
-		} else if remaining > margin(ttl)+ttl/8*3 {
+		} else if remaining > margin(ttl)+leastLeft(ttl) {
 			break
 		}
 		renewed, at, err := l.confirm(ctx, lock, ttl)
@@ -162,6 +160,11 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 	}
 	return lock, from, nil
 }
+
+// leastLeft is how much a new grant must have left to go without a refresh. Its first renewal
+// in the background gets a third of that, so an eighth of the TTL. That is for the whole call.
+// The twentieth in WithTTL is for one disk write: a renewal can wait for several.
+func leastLeft(ttl time.Duration) time.Duration { return ttl / 8 * 3 }
 
 // unlessUsable is the error of a refresh that failed with err. It is nil if the grant is still of use.
 func (l *lease) unlessUsable(ctx context.Context, err error, lock *Lock, ttl time.Duration) error {

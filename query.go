@@ -12,6 +12,9 @@ import (
 const (
 	pageLocks = 1_000   // locks that one page holds at most
 	pageBytes = 3 << 20 // bytes of a page, below the 4 MiB of a message
+
+	// listedWaiters is how much of a queue is listed. With the longest names, that fills a page.
+	listedWaiters = 10_000
 )
 
 // tableView is the state of a table at one entry: all that is replicated and
@@ -160,7 +163,7 @@ func (t shareTree) all(l *lockRecord, fn func(g lockRecord) bool) {
 func (v *tableView) Describe(lock command.Lock) fsm.Listed {
 	listed := fsm.Listed{Lock: lock}
 	if lock.Waiters > 0 {
-		listed.Queue = v.queue.views(lock.ID)
+		listed.Queue = v.queue.firstViews(lock.ID, listedWaiters)
 	}
 	if !lock.Held() {
 		return listed
@@ -199,7 +202,9 @@ func hasKey(m command.Metadata, key string) bool {
 	return slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == key })
 }
 
-func (t waiterTree) views(lock string) (vs []fsm.Waiter) {
+func (t waiterTree) views(lock string) []fsm.Waiter { return t.firstViews(lock, t.Len()) }
+
+func (t waiterTree) firstViews(lock string, limit int) (vs []fsm.Waiter) {
 	t.of(lock, func(w waiter) bool {
 		vs = append(vs, fsm.Waiter{
 			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
@@ -207,7 +212,7 @@ func (t waiterTree) views(lock string) (vs []fsm.Waiter) {
 			Priority: w.priority, Position: int32(len(vs)), Share: w.terms.wants(),
 			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
 		})
-		return true
+		return len(vs) < limit
 	})
 	return vs
 }

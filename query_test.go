@@ -205,6 +205,29 @@ func TestListPageEnds(t *testing.T) {
 	}
 }
 
+// Limits.LockWaiters allows queues that do not fit into a message.
+func TestLongQueueFitsIntoAMessage(t *testing.T) {
+	const waiters = 13_000
+	tab := newTable()
+	e := &command.Entry{Stamp: 1, Bounds: command.Bounds{LockWaiters: waiters, Locks: 2, Waiters: waiters}}
+	for i := range 1 + waiters {
+		e.Commands = append(e.Commands, command.Command{
+			Kind: command.Acquire, Lock: "L", Client: fmt.Sprintf("%0256d", i), Wait: true, TTL: 1 << 60, Timeout: 1 << 60,
+		})
+	}
+	tab.apply(e)
+	l := tab.clone().List(&fsm.Query{Waiters: true}).Locks[0]
+	if size := listedSize(&l); size > 4<<20 {
+		t.Errorf("the page has %d bytes", size)
+	}
+	if l.Waiters != waiters || len(l.Grants) != 1 {
+		t.Errorf("%d wait, and %d holders are listed", l.Waiters, len(l.Grants))
+	}
+	if !slices.Equal(l.Queue, tab.waiters("L")[:10_000]) {
+		t.Error("the list is not the start of the queue")
+	}
+}
+
 func TestInfo(t *testing.T) {
 	tab := listing(t)
 	if l, ok := tab.Info("nothing"); ok || l.Held() || l.ID != "nothing" || l.Version != 0 {

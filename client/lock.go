@@ -61,7 +61,8 @@ type LockInfo struct {
 	// WaiterCount is how many identities wait.
 	WaiterCount int32
 
-	// WaitersInfo is the queue in its order, if it was asked for.
+	// WaitersInfo is the queue in its order, if it was asked for. The list ends
+	// after 10 000 waiters, so it may be shorter than WaiterCount.
 	WaitersInfo []*WaiterInfo
 
 	// Metadata came with the Acquire.

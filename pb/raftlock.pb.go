@@ -2119,7 +2119,7 @@ type LockInfo struct {
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// How many identities wait.
 	WaiterCount int32 `protobuf:"varint,6,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
-	// The queue in its order, if the request asked for it.
+	// The queue in its order, up to 10 000 waiters, if the request asked for it.
 	WaitersInfo []*WaiterInfo `protobuf:"bytes,7,rep,name=waiters_info,json=waitersInfo,proto3" json:"waiters_info,omitempty"`
 	// What came with the Acquire.
 	Metadata map[string]string `protobuf:"bytes,8,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`

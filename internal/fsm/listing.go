@@ -48,7 +48,7 @@ type Page struct {
 // Listed is one lock of a page.
 type Listed struct {
 	command.Lock
-	Queue  []Waiter
+	Queue  []Waiter // its start, if it is too long for a page
 	Grants []Holder // by token; as many as fit into a page
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/internal/input"
@@ -42,6 +43,16 @@ func nilRequest() *failure {
 // checkIDs checks who asks for what.
 func checkIDs(lock, client string) *input.Fault {
 	return cmp.Or(input.ID("lock_id", lock), input.ID("client_id", client))
+}
+
+// checkRelease allows each name that a member can show for a holder. With permissions, it
+// writes "::" before the name of a client in a member's process.
+func checkRelease(req *ReleaseRequest) *input.Fault {
+	holder := req.ClientID
+	if req.Force && len(holder) > input.MaxID {
+		holder = strings.TrimPrefix(holder, "::")
+	}
+	return checkIDs(req.LockID, holder)
 }
 
 func checkAcquire(req *AcquireRequest) *input.Fault {

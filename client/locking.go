@@ -116,7 +116,7 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 		detail, err := c.count(op, nilRequest()).refuse(op)
 		return &ReleaseResult{Error: detail}, err
 	}
-	fault := faulty(checkIDs(req.LockID, req.ClientID))
+	fault := faulty(checkRelease(req))
 	var t streamed
 	if fault == nil && !req.Force {
 		t = c.tryStream(ctx, laneUrgent, &callstream.Request{Kind: callstream.Release, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})

@@ -70,14 +70,14 @@ func (t *table) AwaitsClaim(c *command.Command) bool {
 	if c.Kind != command.Acquire || !repeated(c) {
 		return false
 	}
-	if w, waits := t.queue.find(c.Lock, c.Caller()); waits {
-		return c.Wait && w.flags&waiterDetached != 0 // a try claims no place
+	if _, waits := t.queue.find(c.Lock, c.Caller()); waits {
+		return c.Wait // a try claims no place
 	}
 	g, _ := t.locks.get(c.Lock)
 	if !g.heldBy(c.Caller()) {
 		g, _ = t.shares.tree.get(c.Lock, t.shares.index[callerKey{c.Lock, c.Caller()}])
 	}
-	return g.flags&lockUnclaimed != 0
+	return g.flags&(lockUnclaimed|lockOneCall) != 0
 }
 
 // Info is what a linearizable read of one lock answers; of a lock that the table

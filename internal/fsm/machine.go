@@ -42,7 +42,7 @@ type Machine interface {
 	// change nothing. Then it needs no entry.
 	Refuses(c *command.Command, at command.Time) (command.Lock, bool)
 	// AwaitsClaim reports whether a command is a repeat with a RequestID, and its wait or
-	// grant ends soon unless a call claims it.
+	// grant may end soon unless a call claims it. The entry that detaches it may be on its way.
 	AwaitsClaim(c *command.Command) bool
 	// Info describes one lock; false if the table does not know it.
 	Info(id string) (command.Lock, bool)

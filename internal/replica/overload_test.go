@@ -352,6 +352,62 @@ func TestClaimPassesABacklog(t *testing.T) {
 	}
 }
 
+// After a leader change, claims arrive before the first entry has detached their waiters.
+func TestClaimAtANewLeaderPassesABacklog(t *testing.T) {
+	l := newHarness(t, 3)
+	old := l.leader()
+	next := l.nodes[old.id%3]
+	token := l.acquire(old, "a", "holder", time.Hour).Result.Lock.Version
+	wait := command.Command{Kind: command.Acquire, Lock: "a", Client: "first", Request: "r", Attempt: 1, Wait: true}
+	l.submit(old, wait)
+	l.submit(old, command.Command{Kind: command.Enqueue, Lock: "a", Client: "second"})
+	l.settle()
+	old.r.HandOver()
+	for range 20 {
+		for _, n := range l.nodes {
+			if !next.r.leads() {
+				l.turn(n, 0)
+			}
+		}
+	}
+	if !next.r.leads() || next.r.leader.serving() {
+		t.Fatal("the successor is not about to serve")
+	}
+	wait.Attempt = 2
+	l.behindBacklog(next, func() {
+		l.submit(next, wait)
+		l.submit(next, command.Command{Kind: command.Release, Lock: "a", Client: "holder", Version: token})
+	})
+	if owner := next.owner("a"); owner != "first" {
+		t.Errorf("%q has the lock", owner)
+	}
+}
+
+// A claim can also arrive while the entry that tells of its caller's loss is on its way.
+func TestClaimThatComesBeforeTheDetachPassesABacklog(t *testing.T) {
+	for name, granted := range map[string]bool{"of a place": false, "of a grant": true} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			n := l.leader()
+			token := l.acquire(n, "a", "holder", time.Hour).Result.Lock.Version
+			release := command.Command{Kind: command.Release, Lock: "a", Client: "holder", Version: token}
+			wait := command.Command{Kind: command.Acquire, Lock: "a", Client: "first", Request: "r", Attempt: 1, Wait: true}
+			gone := l.submit(n, wait)
+			l.do(n, command.Command{Kind: command.Enqueue, Lock: "a", Client: "second"})
+			if granted {
+				l.do(n, release)
+			}
+			n.r.Leave(gone, frame.Disconnected)
+			wait.Attempt = 2
+			l.behindBacklog(n, func() { l.submit(n, wait) })
+			l.do(n, release)
+			if owner := n.owner("a"); owner != "first" {
+				t.Errorf("%q has the lock", owner)
+			}
+		})
+	}
+}
+
 // behindBacklog calls submit when the leader has acquires for more than 2 s, and works them off.
 func (l *harness) behindBacklog(leader *testNode, submit func()) {
 	const write, writes = 150 * time.Millisecond, 16

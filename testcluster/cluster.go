@@ -23,8 +23,9 @@ const (
 	patience = 30 * time.Second
 	// poll is how often it looks.
 	poll = 2 * time.Millisecond
-	// glance is how long a look at a member may take that could not answer.
-	glance = 10 * tick
+	// glance is how long a look at a member may take that could not answer. Members
+	// makes two round trips, and on slow links each takes up to an election timeout.
+	glance = 20 * tick
 )
 
 // Cluster is a lock cluster of one test. Its methods may be called
@@ -295,7 +296,7 @@ func (c *Cluster) elected(n *raftlock.Node, name string, follows map[string]stri
 			votes++
 		}
 	}
-	return err == nil && votes > voters/2
+	return err == nil && votes > voters/2 && n.IsLeader()
 }
 
 // belong counts the members that have not been removed.

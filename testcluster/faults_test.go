@@ -475,3 +475,12 @@ func TestFailureTellsTheSeed(t *testing.T) {
 		t.Errorf("it was told: %s", &f.told)
 	}
 }
+
+// Leader finds the leader also if a round trip takes most of an election timeout.
+func TestLeaderOverSlowLinks(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.Delay(testcluster.Everyone, testcluster.Everyone, 45*time.Millisecond, 0)
+		hold(t, c.ClientOn(0), "a", "me")
+		c.Leader()
+	})
+}

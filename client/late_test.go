@@ -455,3 +455,41 @@ func TestHoldIsRenewedEveryThirdAlthoughAnswersAreLate(t *testing.T) {
 		time.Sleep(ttl) // an answer may be on its way
 	})
 }
+
+// A follower and a client over the network both count from when they sent the call. So a grant
+// lacks the time of its call up to three times. Two thirds must still be left at each renewal.
+func TestRenewalsMakeUpForWhatASlowGrantLacks(t *testing.T) {
+	const ttl, took = 9 * time.Second, 900 * time.Millisecond
+	for name, hold := range map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error{
+		"Do": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
+			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
+		},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			var end time.Time
+			delay := func(lock *client.Lock) {
+				lock.ExpiresAt = lock.ExpiresAt.Add(-2 * took)
+				end = lock.ExpiresAt
+				time.Sleep(took)
+			}
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				res, err := m.RaftLockClient.Acquire(ctx, req)
+				delay(res.Lock)
+				return res, err
+			})
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				if left := time.Until(end); left < ttl/3*2-ttl/100 {
+					t.Errorf("%s renews with %v left", name, left)
+				}
+				res, err := m.RaftLockClient.Renew(ctx, req)
+				if err == nil {
+					delay(res.Lock)
+				}
+				return res, err
+			})
+			equal(t, "the error of "+name, hold(t.Context(), m, workFor(2*ttl)), nil)
+			time.Sleep(ttl) // an answer may be on its way
+		})
+	}
+}

@@ -50,7 +50,8 @@ type lease struct {
 	clientID string
 	version  int64
 
-	requestID string // of the Acquire
+	requestID string        // of the Acquire
+	took      time.Duration // by the call that told the first end
 
 	// eager says that what a late renewal may have won is released at the known end
 	// of the grant: no work has to be waited for.
@@ -94,9 +95,9 @@ func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
 	lock = completed(lock, from, ttl)
 	left := lock.ExpiresAt.Sub(from.Time())
 	early := margin(min(left, ttl))
+	l.took = l.clock.Since(from)
 	if ttl <= 0 { // the time since from may have been a wait, or a stop under the grant
-		took := l.clock.Since(from)
-		early = max(margin(left-took), took/driftShare)
+		early = max(margin(left-l.took), l.took/driftShare)
 	}
 	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-early
 	l.mu.alarm = l.clock.Agenda().Alarm(l.expire)

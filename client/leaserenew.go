@@ -123,18 +123,23 @@ func (l *lease) keep(ttl time.Duration) {
 		default:
 			l.patient.end()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
-			l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, begun)))
+			l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.clock.Now().Sub(begun))))
 		}
 	})
-	l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.mu.from.Time())))
+	l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.took)))
 }
 
-// restOfThirdLocked is how long it is until a third of ttl has passed since a call that began at
-// asked. A late answer must not delay the next renewal: too little would be left for an outage.
-// The call's time counts only as far as the lease lacks it. So a wait in the queue does not.
-func (l *lease) restOfThirdLocked(ttl time.Duration, asked time.Time) time.Duration {
-	lacks := ttl - margin(ttl) - l.leftLocked()
-	return ttl/3 - min(l.clock.Now().Sub(asked), lacks)
+// restOfThirdLocked is how long it is until a third of ttl is gone, after a call that took so long.
+func (l *lease) restOfThirdLocked(ttl, took time.Duration) time.Duration {
+	return ttl/3 - lostToCall(l.mu.lock.ExpiresAt.Sub(l.clock.Now()), ttl, took)
+}
+
+// lostToCall is how much of ttl a grant lacks because its call took so long. The next renewal
+// comes that much sooner: too little would be left for an outage. A wait in the queue takes
+// nothing from the grant. A slow commit can count three times: at the leader, at a follower,
+// and in a client over the network.
+func lostToCall(remaining, ttl, took time.Duration) time.Duration {
+	return max(0, min(3*took, ttl-remaining))
 }
 
 // renewalDue is when to renew a grant: after the interval, or after a third of what

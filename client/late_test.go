@@ -464,6 +464,9 @@ func TestRenewalsMakeUpForWhatASlowGrantLacks(t *testing.T) {
 		"Do": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
 			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
 		},
+		"RunWithLock": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
+			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(ctx context.Context) error { return work(ctx, 0) })
+		},
 	} {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			m := newMachine(c.Client())
@@ -492,4 +495,28 @@ func TestRenewalsMakeUpForWhatASlowGrantLacks(t *testing.T) {
 			time.Sleep(ttl) // an answer may be on its way
 		})
 	}
+}
+
+// The interval counts from the call, not from its answer.
+func TestAutoRenewerKeepsItsIntervalAlthoughAnswersAreLate(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			defer time.Sleep(ttl / 5)
+			return m.RaftLockClient.Renew(ctx, req)
+		})
+		begun := time.Now()
+		r := newRenewer(t, acquired(t, m, "a", ttl), ttl/3, ttl)
+		r.Start(t.Context())
+		time.Sleep(2*ttl - time.Second)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+		_, renewals, _ := m.calls()
+		equal(t, "the number of renewals", len(renewals), 5)
+		for i, at := range renewals {
+			if due := time.Duration(i+1) * ttl / 3; at.Sub(begun) > due {
+				t.Errorf("a renewal came after %v, and was due after %v", at.Sub(begun), due)
+			}
+		}
+	})
 }

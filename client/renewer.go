@@ -57,8 +57,8 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // NewAutoRenewer returns a renewer of a handle's lock, which does nothing before
 // Start. Every interval it renews, to last for another ttl each time; interval
 // must be shorter than ttl, a third of it is a good choice. A grant that has less
-// left than ttl is renewed sooner: when a third of that has passed. So is a grant
-// that its holder would give up before the interval is over, or within 50 ms after.
+// left than ttl is renewed sooner: at the latest when a third of that has passed. So is
+// a grant that its holder would give up before the interval is over, or within 50 ms after.
 // A longer interval leaves less time for retries: one member that hangs can then cost the lock.
 //
 // Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
@@ -148,16 +148,18 @@ func (r *autoRenewer) Err() error {
 }
 
 func (r *autoRenewer) run(ctx context.Context) {
-	interval := r.due()
-	wait := interval
+	var took time.Duration
+	if own, ok := r.handle.(*lockHandle); ok && own.last() != nil {
+		took = own.last().took
+	}
+	interval, wait := r.due(took)
 	for r.sleep(ctx, wait) {
 		begun := r.clock.Now()
 		err := r.renew(ctx, interval)
 		switch {
 		case err == nil:
 			r.patient.end()
-			interval = r.due()
-			wait = interval
+			interval, wait = r.due(r.clock.Now().Sub(begun))
 		case errors.Is(err, errReleased), wasEndedBy(ctx, err) && !errors.Is(err, ErrLockLost):
 			return // its holder did not want it any more, and may have released it since
 		case errors.Is(err, ErrLockLost), isRefusal(err), !r.handle.IsHeld():
@@ -171,13 +173,18 @@ func (r *autoRenewer) run(ctx context.Context) {
 	}
 }
 
-// due is how long to wait before the next renewal of what is held now.
-func (r *autoRenewer) due() time.Duration {
-	left, tells := r.horizon.left(r.handle, r.clock.Now())
-	if !tells {
-		return r.interval
+// due returns the interval for what is held now, and how long to wait after a call that took so long.
+func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
+	if r.pace != nil {
+		took = 0 // it has passed on another clock
 	}
-	return renewalDue(left, r.interval, r.ttl)
+	now := r.clock.Now()
+	left, tells := r.horizon.left(r.handle, now)
+	if !tells {
+		return r.interval, r.interval - took
+	}
+	interval = renewalDue(left, r.interval, r.ttl)
+	return interval, min(interval, r.interval-lostToCall(r.horizon.expires.Sub(now), r.ttl, took))
 }
 
 func asLoss(err error) error {

@@ -22,7 +22,7 @@ type holdOptions struct {
 //
 // The lock is renewed at least every third of the TTL. With a TTL of 2 s or more, a holder
 // keeps the lock through a network outage of up to a quarter of the TTL. That needs
-// retries, and disks that write in less than a twentieth of the TTL.
+// retries, and disks that write in less than a thirtieth of the TTL.
 //
 // With a shorter TTL, or without retries, a member that hangs can cost the lock. The holder is
 // still told first.

@@ -163,7 +163,7 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 
 // leastLeft is how much a new grant must have left to go without a refresh. Its first renewal
 // in the background gets a third of that, so an eighth of the TTL. That is for the whole call.
-// The twentieth in WithTTL is for one disk write: a renewal can wait for several.
+// The thirtieth in WithTTL is for one disk write: a renewal can wait for several.
 func leastLeft(ttl time.Duration) time.Duration { return ttl / 8 * 3 }
 
 // unlessUsable is the error of a refresh that failed with err. It is nil if the grant is still of use.

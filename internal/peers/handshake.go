@@ -86,7 +86,7 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	addr, _ := p.Address(name) // greet has said so if there is none
 	p.loop.Explain(p.missing.note(name, addr, err))
 	if err != nil {
-		if why := plainly(err); p.life.Ctx.Err() == nil && p.logLimit.isNew(name+" "+why) {
+		if why := plainly(err); p.life.Ctx.Err() == nil && p.askLogLimit.isNew(name+" "+why) {
 			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)
 		}
 		return answer, err

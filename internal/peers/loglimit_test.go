@@ -1,8 +1,10 @@
 package peers
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -96,6 +98,29 @@ func TestStrangerHidesNoWarningAboutAMember(t *testing.T) {
 			if got := b.node.log.count(reason); got != 1 {
 				t.Errorf("%d lines say %q, want 1", got, reason)
 			}
+		}
+	})
+}
+
+// A stranger listens at the address of a member that the first start waits for. It shows a new
+// certificate each time, and the error of the dial repeats the names in it.
+func TestStrangerAtAnAddressHidesNoWarningAboutAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int64
+		n := startMember(t, storage.NewMemoryStorage(), func(context.Context, string) (Stream, error) {
+			return nil, fmt.Errorf("certificate is valid for web-%d, not somewhere", dials.Add(1))
+		})
+		n.addN2(t)
+		for range 2 * maxSaid {
+			_, _ = n.peers.Ask(t.Context(), "n2") // it fails each time
+		}
+		if n.log.count(fmt.Sprintf("web-%d,", dials.Load())) != 0 {
+			t.Error("the stranger is logged without a limit")
+		}
+		n2 := besieged{n2: bootstrap.Hello{Identity: storage.Identity{Name: "n2"}}}
+		n.peers.Accept(&wrongCertificate{recited: recited{frames: n2.says(bootstrap.Asks)}})
+		if got := n.log.count("the certificate is not that of member"); got != 1 {
+			t.Errorf("%d lines say why n2 is refused, want 1", got)
 		}
 	})
 }

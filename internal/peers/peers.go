@@ -60,6 +60,7 @@ type Peers struct {
 	admitting atomic.Int32 // admissions that go on
 
 	logLimit, strangerLogLimit logLimiter
+	askLogLimit                logLimiter // a stranger at a member's address chooses these texts
 
 	mu      sync.Mutex
 	clients map[uint64]string // where peers serve clients, by incarnation: a name can pass to another member
@@ -70,7 +71,7 @@ func New(cfg Config) *Peers {
 	p := &Peers{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
 		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
-		clients: map[uint64]string{},
+		askLogLimit: logLimiter{clock: cfg.Life.Clock}, clients: map[uint64]string{},
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p

@@ -72,7 +72,7 @@ const (
 // the call on, also when it returns an error. It reads the log back, which may
 // take a while, and returns without waiting for the other members; see Ready.
 // The same call serves the first start and every restart. If InitialCluster does not fit
-// the log, Open asks the others for up to 5 s whether the members have changed meanwhile.
+// the log, Open asks the others for up to 8 s whether the members have changed meanwhile.
 //
 // The first start needs all initial members up at some time together; a restart
 // needs a majority. Errors: a fault in cfg, or one around ErrCorrupt, ErrLocked

@@ -351,5 +351,5 @@ func (h *Hello) CarriesData() bool { return h.Frames || h.Calls || h.Snapshot }
 // Newest is the newest format that a member reads.
 func (h *Hello) Newest() command.Format { return command.Format(min(h.Entries, 255)) }
 
-// HandshakeTimeout bounds the exchange of hellos.
+// HandshakeTimeout bounds the exchange of hellos at the member that is dialed.
 const HandshakeTimeout = 5 * time.Second

@@ -68,7 +68,7 @@ func TestHellosDoNotPileUpDials(t *testing.T) {
 		if open := dials.Load(); open > 100 {
 			t.Errorf("%d dials go on after all hellos were answered", open)
 		}
-		time.Sleep(bootstrap.HandshakeTimeout)
+		time.Sleep(greetLimit)
 		if left := n.peers.admitting.Load(); left != 0 {
 			t.Errorf("%d admissions still count", left)
 		}

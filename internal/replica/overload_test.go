@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -452,5 +453,32 @@ func TestRepeatsLeaveChangesTheirRead(t *testing.T) {
 		if rep, ok := repliedTo(read); !ok || rep.Failure != nil {
 			t.Errorf("the read at member %d is answered: %v, with the failure %+v", n.id, ok, rep.Failure)
 		}
+	}
+}
+
+// Repeats of one wait all count as claims. They must not keep every other acquire from the log.
+func TestFloodOfClaimsLeavesRoomForOthers(t *testing.T) {
+	for name, size := range map[string]int{"by number": 0, "by bytes": 10 << 10} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 1)
+			n := l.leader()
+			l.acquire(n, "a", "holder", time.Hour)
+			wait := command.Command{Kind: command.Acquire, Lock: "a", Client: "busy", Request: "r", Attempt: 1, Wait: true}
+			l.submit(n, wait)
+			l.settle()
+			wait.Attempt, wait.Metadata = 2, command.Metadata{{Key: "k", Value: strings.Repeat("v", size)}}
+			other := l.submit(n, command.Command{Kind: command.Acquire, Lock: "b", Client: "other", Attempt: 1})
+			for range 2 * maxBatchCommands {
+				l.submit(n, wait)
+			}
+			b, _ := n.r.proposals.fill(n.r.moment, &n.r.clock, &n.limits)
+			if !slices.Contains(b.calls, other) {
+				t.Error("the batch has only claims")
+			}
+			if last := b.calls[len(b.calls)-1]; !b.calls[0].claims || !last.claims {
+				t.Error("the claims do not come first, or do not get the room that is left")
+			}
+			n.r.dispatch(n.r.proposals.putBack(b))
+		})
 	}
 }

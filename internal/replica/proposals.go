@@ -100,9 +100,9 @@ func (p *proposals) fillsBatch() bool {
 func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batch, late []*Call) {
 	b = p.newBatch()
 	size := 0
-	for _, queue := range [...]*[]*Call{&p.first, &p.claims, &p.queue} {
+	takeFrom := func(queue *[]*Call, calls, bytes int) {
 		taken := 0
-		for ; taken < len(*queue) && len(b.calls) < maxBatchCommands && size < maxBatchBytes-maxCommandBytes; taken++ {
+		for ; taken < len(*queue) && len(b.calls) < calls && size < bytes; taken++ {
 			c := (*queue)[taken]
 			if m.tooLateAtLeader(c) || !c.take() {
 				late = append(late, c)
@@ -113,6 +113,12 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 		}
 		*queue = shift(*queue, taken)
 	}
+	const calls, bytes = maxBatchCommands, maxBatchBytes - maxCommandBytes
+	takeFrom(&p.first, calls, bytes)
+	// Any client can make claims without end. So they leave a quarter of the room to the others.
+	takeFrom(&p.claims, calls-(calls-len(b.calls))/4, bytes-(bytes-size)/4)
+	takeFrom(&p.queue, calls, bytes)
+	takeFrom(&p.claims, calls, bytes)
 	b.entry.Stamp = clock.now()
 	if len(p.first) > 0 {
 		b.entry.Stamp = min(b.entry.Stamp, clock.at(p.first[0].arrived))

@@ -92,26 +92,36 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	switch {
 	case first.OwnerID == "":
 		return fmt.Errorf("nobody holds the lock %s", name)
-	case len(holders) == 0:
+	case len(holders) == 0 && r.listsAll(first):
 		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, first.OwnerID, first.Version)
 	}
-	for info := first; len(holders) > 0; {
+	info := first
+	for len(holders) > 0 {
 		for _, h := range holders {
 			err := r.release(cmd, locks, name, h)
 			if err != nil && (len(holders) == 1 || !isGone(err)) { // one of several may leave by itself
 				return refusedRelease(name, h.ClientID, err)
 			}
 		}
-		if r.token != 0 || int(info.HolderCount) <= max(len(info.Holders), 1) {
-			break
+		if r.listsAll(info) {
+			return nil
 		}
-		// The holders did not fit into one answer.
 		if info, err = r.lookUp(cmd.Context(), locks, name); err != nil {
 			return refusedRelease(name, "", err)
 		}
 		holders = slices.DeleteFunc(r.meant(info), func(h *client.HolderInfo) bool { return h.AcquiredAt.After(first.LastModifiedAt) })
 	}
-	return nil
+	// The list is in the order of tokens. If it ends with a new holder, it has all old ones.
+	if r.listsAll(info) || info.Holders[len(info.Holders)-1].AcquiredAt.After(first.LastModifiedAt) {
+		return nil
+	}
+	return fmt.Errorf("the lock %s has %d holders, and only the first %d can be listed: if %s is among the others, give its --token",
+		name, info.HolderCount, len(info.Holders), r.clientID)
+}
+
+// listsAll reports whether an answer has all holders that may be meant. They may not fit into one.
+func (r *releasing) listsAll(info *client.LockInfo) bool {
+	return r.token != 0 || len(info.Holders) == 0 || int(info.HolderCount) <= len(info.Holders)
 }
 
 func (r *releasing) lookUp(ctx context.Context, locks client.RaftLockClient, name string) (*client.LockInfo, error) {

@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -109,5 +112,50 @@ func TestLongForcedReleaseOfManyHolders(t *testing.T) {
 	s := &session{t: t, endpoints: f.endpoints()}
 	if code, out := s.run("release", "a", "--force"); code != 0 || strings.Count(out, "released") != holders {
 		t.Errorf("exit code %d after %d releases", code, strings.Count(out, "released"))
+	}
+}
+
+// manyHolders lists only the first two holders, as a member does if its answer is full.
+type manyHolders struct {
+	client.RaftLockClient
+	holders []*client.HolderInfo
+}
+
+func (m *manyHolders) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	first := m.holders[0]
+	return &client.LockInfo{
+		OwnerID: first.ClientID, Version: first.Version,
+		HolderCount: int32(len(m.holders)), Holders: slices.Clone(m.holders[:min(2, len(m.holders))]),
+	}, nil
+}
+
+func (m *manyHolders) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	m.holders = slices.DeleteFunc(m.holders, func(h *client.HolderInfo) bool { return h.Version == req.Version })
+	return &client.ReleaseResult{Released: true}, nil
+}
+
+// The client that is to be forced may have grants among the holders that no answer lists.
+func TestForcedReleaseOfAClientThatIsNotListed(t *testing.T) {
+	for owners, says := range map[string]string{
+		"x a b x": "--token",
+		"a b x":   "--token",
+		"x a x":   "",
+		"x x x a": "",
+		"x a b":   "",
+		"a b":     "not as you say",
+	} {
+		locks := new(manyHolders)
+		for i, owner := range strings.Fields(owners) {
+			locks.holders = append(locks.holders, &client.HolderInfo{ClientID: owner, Version: int64(i + 1)})
+		}
+		cmd := releaseCommand()
+		cmd.SetOut(io.Discard)
+		err := (&releasing{clientID: "x", force: true}).takeAway(cmd, locks, "a")
+		if (err == nil) != (says == "") || !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("holders %s: %v, want %q", owners, err, says)
+		}
+		if err == nil && slices.ContainsFunc(locks.holders, func(h *client.HolderInfo) bool { return h.ClientID == "x" }) {
+			t.Errorf("holders %s: success, but x still holds the lock", owners)
+		}
 	}
 }

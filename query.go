@@ -160,10 +160,13 @@ func (t shareTree) all(l *lockRecord, fn func(g lockRecord) bool) {
 }
 
 // Describe implements fsm.View.
-func (v *tableView) Describe(lock command.Lock) fsm.Listed {
+func (v *tableView) Describe(lock command.Lock) fsm.Listed { return v.DescribePart(lock, nil) }
+
+// DescribePart implements fsm.View.
+func (v *tableView) DescribePart(lock command.Lock, shown func(client string) bool) fsm.Listed {
 	listed := fsm.Listed{Lock: lock}
 	if lock.Waiters > 0 {
-		listed.Queue = v.queue.firstViews(lock.ID, listedWaiters)
+		listed.Queue = v.queue.firstViews(lock.ID, listedWaiters, shown)
 	}
 	if !lock.Held() {
 		return listed
@@ -171,7 +174,7 @@ func (v *tableView) Describe(lock command.Lock) fsm.Listed {
 	l, _ := v.locks.get(lock.ID)
 	room := pageBytes - listedSize(&listed)
 	v.shares.all(&l, func(g lockRecord) bool {
-		if g.end <= v.at {
+		if g.end <= v.at || shown != nil && !shown(g.owner) {
 			return true
 		}
 		h := fsm.Holder{Client: g.owner, Version: g.version, End: g.end, Acquired: g.since, Metadata: g.terms.pairs(), Share: g.terms.wants()}
@@ -202,14 +205,18 @@ func hasKey(m command.Metadata, key string) bool {
 	return slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == key })
 }
 
-func (t waiterTree) views(lock string) []fsm.Waiter { return t.firstViews(lock, t.Len()) }
+func (t waiterTree) views(lock string) []fsm.Waiter { return t.firstViews(lock, t.Len(), nil) }
 
-func (t waiterTree) firstViews(lock string, limit int) (vs []fsm.Waiter) {
+func (t waiterTree) firstViews(lock string, limit int, shown func(client string) bool) (vs []fsm.Waiter) {
+	position := int32(-1)
 	t.of(lock, func(w waiter) bool {
+		if position++; shown != nil && !shown(w.client) {
+			return true
+		}
 		vs = append(vs, fsm.Waiter{
 			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
 			Version: w.version, Joined: w.joined, Timeout: w.timeout,
-			Priority: w.priority, Position: int32(len(vs)), Share: w.terms.wants(),
+			Priority: w.priority, Position: position, Share: w.terms.wants(),
 			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
 		})
 		return len(vs) < limit

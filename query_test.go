@@ -226,6 +226,11 @@ func TestLongQueueFitsIntoAMessage(t *testing.T) {
 	if !slices.Equal(l.Queue, tab.waiters("L")[:10_000]) {
 		t.Error("the list is not the start of the queue")
 	}
+	last := tab.waiters("L")[waiters-1:]
+	part := tab.clone().DescribePart(l.Lock, func(client string) bool { return client == last[0].Client })
+	if !slices.Equal(part.Queue, last) || len(part.Grants) != 0 {
+		t.Errorf("the part of the last waiter has %d waiters and %d holders", len(part.Queue), len(part.Grants))
+	}
 }
 
 func TestInfo(t *testing.T) {

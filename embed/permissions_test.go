@@ -356,6 +356,32 @@ func TestHoldersOfASharedLockAreFiltered(t *testing.T) {
 	}
 }
 
+// The holders that a caller may not see must not take the room of its own grants.
+func TestOwnShareIsListedBehindManyHiddenOnes(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"]}}`)
+	ada, bob := g.dial("ada", "n1"), g.dial("bob", "n1")
+	share := func(locks client.Client, name string, metadata map[string]string) {
+		req := &client.AcquireRequest{LockID: "a", ClientID: name, RequestID: "r", TTL: longTTL, Limit: client.Unlimited, Metadata: metadata}
+		if _, err := locks.Acquire(t.Context(), req); err != nil {
+			t.Error(err)
+		}
+	}
+	heavy := map[string]string{}
+	for i := range 32 {
+		heavy[fmt.Sprintf("%064d", i)] = strings.Repeat("x", 256)
+	}
+	var sharing sync.WaitGroup
+	for i := range 300 { // more than 3 MiB
+		sharing.Go(func() { share(bob, fmt.Sprint(i), heavy) })
+	}
+	sharing.Wait()
+	share(ada, "web", nil)
+	if holders := g.look(ada, "a").Holders; len(holders) != 1 || holders[0].ClientID != "web" {
+		t.Errorf("ada sees %d holders, want her own share", len(holders))
+	}
+}
+
 func TestPolicyChangesWhileCallsWait(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"]}, "probe": {}}`)

@@ -8,6 +8,8 @@ type View struct {
 	Lock func(id string) bool
 	// Owner is the caller's name for an owner. Filters compare with it. nil keeps the name.
 	Owner func(owner string) string
+	// Client reports whether GetLockInfo lists a holder or a waiter. nil means each of them.
+	Client func(name string) bool
 }
 
 // Shows reports whether the caller may see a lock.

@@ -79,6 +79,8 @@ type View interface {
 	OldestWaiter(except string) (joined int64, ok bool)
 	// Describe adds the queue and the holders to a lock that was read at the same entry.
 	Describe(lock command.Lock) Listed
+	// DescribePart is Describe with only the clients that shown accepts. nil accepts all.
+	DescribePart(lock command.Lock, shown func(client string) bool) Listed
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
 	WriteSnapshot(w io.Writer, h snapshot.Header) error
 }

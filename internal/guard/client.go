@@ -165,8 +165,12 @@ func filtered[R any](ctx context.Context, read func() (*R, error), filter func(*
 	return filter(c, rights, result), err
 }
 
-// GetLockInfo describes a lock.
+// GetLockInfo describes a lock. Its lists have a limit, so the member skips those whom the
+// caller may not see.
 func (g Client) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters {
+		ctx = callctx.WithView(ctx, callctx.View{Client: c.listedAt(req.LockID)})
+	}
 	return filtered(ctx, func() (*client.LockInfo, error) { return g.locks.GetLockInfo(ctx, req) }, (*caller).describe)
 }
 

@@ -111,6 +111,16 @@ func (c *caller) describe(rights *access.Rights, info *client.LockInfo) *client.
 	return info
 }
 
+// listedAt says which holders and waiters of a lock the caller may see. nil means all.
+func (c *caller) listedAt(lock string) func(owner string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.latest.Allow(access.Look, lock) {
+		return nil
+	}
+	return c.owns
+}
+
 // ownPart is what a caller learns by trying to take the lock, and its own grants and waits.
 // It names each field that it keeps, so that a new field is hidden until somebody decides.
 func (c *caller) ownPart(info *client.LockInfo) *client.LockInfo {

@@ -269,7 +269,7 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 	}
 	lock := fsm.Listed{Lock: rep.Result.Lock}
 	if req.IncludeWaiters {
-		lock = rep.Table.Describe(rep.Result.Lock)
+		lock = rep.Table.DescribePart(rep.Result.Lock, callctx.ViewOf(ctx).Client)
 	}
 	return infoOf(&lock, &rep), nil
 }

@@ -188,8 +188,8 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		if last.look() == nil {
 			return nil, h.heldError()
 		}
-		if !last.settled.Load() && ctx.Err() == nil { // with an ended ctx, release takes a time of its own
-			_ = last.release(ctx) // or the next grant would wait for what is left of it
+		if !last.settled.Load() {
+			_ = last.releaseWithin(ctx) // or the next grant would wait for what is left of it
 		}
 	}
 	for {

@@ -260,11 +260,17 @@ func (l *lease) endLocked(cause error) {
 // release ends the lease and gives the grant back; it can be repeated until it
 // is settled. When ctx is done already, it takes a time of its own.
 func (l *lease) release(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return afterWork(ctx, l.clock, l.releaseWithin)
+	}
+	return l.releaseWithin(ctx)
+}
+
+// releaseWithin is release for a caller who must return when ctx ends.
+func (l *lease) releaseWithin(ctx context.Context) error {
 	l.end(errReleased)
 	if ctx.Err() != nil {
-		own, cancel := l.clock.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
-		defer cancel()
-		ctx = own
+		return endedError("Release", ctx)
 	}
 	select {
 	case l.releasing <- struct{}{}:

@@ -144,9 +144,8 @@ func (o *holdOptions) releaseExpired(ctx context.Context, c RaftLockClient, set 
 	own := set[0].clock
 	ctx, cancel := own.WithTimeout(ctx, o.req.WaitTimeout-own.Now().Sub(begun))
 	defer cancel()
-	if pause(ctx, own, holdPause); ctx.Err() == nil { // with an ended ctx, release takes a time of its own
-		_ = set.each(func(l *lease) error { return o.persist(ctx, c, begun, l.release) })
-	}
+	pause(ctx, own, holdPause)
+	_ = set.each(func(l *lease) error { return o.persist(ctx, c, begun, l.releaseWithin) })
 }
 
 // startRelease releases in the background. The context that it returns ends with that.

@@ -70,7 +70,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	err := set[:len(set)-1].each(func(l *lease) error {
 		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
 	})
-	if err != nil {
+	if err = cmp.Or(err, set.loss()); err != nil { // after a sleep, no timer has told of an expiry yet
 		return set, o.giveUp(ctx, set, begun, err)
 	}
 	return set, nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -249,4 +250,45 @@ func TestSetThatStartsOverAtItsDeadlineReturnsInTime(t *testing.T) {
 			time.Sleep(5 * time.Second) // the release gives up
 		}
 	})
+}
+
+// The grant of the last lock comes late. The machine then sleeps while the set confirms the
+// first lock, and only that one outlasts the sleep.
+func TestSetWhoseLastLockExpiresInASleepIsNotHandedOver(t *testing.T) {
+	const ttl = 30 * time.Second
+	for _, within := range []time.Duration{0, time.Minute} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			var late, granted atomic.Bool
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				res, err := m.RaftLockClient.Acquire(ctx, req)
+				if req.LockID == "b" && !late.Swap(true) {
+					time.Sleep(ttl / 2)
+					granted.Store(true)
+				}
+				return res, err
+			})
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				if req.LockID == "b" {
+					return brokenRenewal(ctx, req)
+				}
+				res, err := m.RaftLockClient.Renew(ctx, req)
+				if granted.Swap(false) {
+					m.sleep(ttl * 6 / 10)
+				}
+				return res, err
+			})
+			opts, want := []client.HoldOption{client.And("b")}, client.ErrLockLost
+			if within != 0 {
+				opts, want = append(opts, client.WithWait(within)), nil
+			}
+			err := client.Do(t.Context(), m, "a", func(ctx context.Context, _ int64) error {
+				equal(t, "the cause at the start of the work", context.Cause(ctx), nil)
+				return nil
+			}, opts...)
+			if !errors.Is(err, want) {
+				t.Errorf("with a wait of %v: %v", within, err)
+			}
+		})
+	}
 }

@@ -69,7 +69,7 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 	case slices.Contains(o.and, name+doneSuffix):
 		return false, badArgument("Once", "and", name+doneSuffix, "must not be the lock that records the job's success: Once takes that itself")
 	}
-	j := &job{options: o, client: c, clock: clock.Of(c), done: name + doneSuffix, period: period}
+	j := &job{options: o, client: c, clock: clock.Of(c), done: name + doneSuffix, period: period, shortest: shortestPeriod}
 	return j.run(ctx, fn)
 }
 
@@ -80,6 +80,8 @@ type job struct {
 	clock   clock.Clock
 	done    string // the lock that records a success
 	period  time.Duration
+
+	shortest time.Duration // the shortest TTL of the record; the cluster may raise it
 }
 
 func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (ran bool, err error) {
@@ -200,16 +202,14 @@ func (j *job) erase(ctx context.Context, record *LockInfo) error {
 // record takes the lock that says that the job has succeeded. It repeats the call until the
 // hold ends. It makes one attempt in any case.
 func (j *job) record(h *Held, start clock.Mark) error {
-	shortest := shortestPeriod
 	for {
-		ttl := max(j.period-j.clock.Since(start), shortest)
-		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.recordOnce(ctx, h, start, ttl) })
+		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.recordOnce(ctx, h, start) })
 		least, _ := time.ParseDuration(detailsOf(err)["min"]) // 0 unless the cluster names a bound
 		switch {
 		case err == nil:
 			return nil
-		case errors.Is(err, ErrInvalidTTL) && least > ttl:
-			shortest = least
+		case errors.Is(err, ErrInvalidTTL) && least > j.shortest:
+			j.shortest = least
 			continue
 		case wouldRepeat(err), detailsOf(err)[detailOutcome] == outcomeNotAcquired:
 			return err
@@ -220,11 +220,16 @@ func (j *job) record(h *Held, start clock.Mark) error {
 	}
 }
 
+// rest is the TTL for a record that is sent now.
+func (j *job) rest(start clock.Mark) time.Duration {
+	return max(j.period-j.clock.Since(start), j.shortest)
+}
+
 // recordOnce makes one attempt. It may meet the late record of an earlier run, whose date would
 // end the period too early. It replaces that, unless another instance could run the job meanwhile.
-func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark, ttl time.Duration) error {
+func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark) error {
 	end := j.clock.Now().Add(j.period - j.clock.Since(start) - dateSlack)
-	late, err := j.acquireDone(ctx, ttl)
+	late, err := j.acquireDone(ctx, start)
 	if err != nil || isDoneAt(late, end) {
 		return err
 	}
@@ -235,7 +240,7 @@ func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark, ttl tim
 	if err != nil && !isRefusal(err) {
 		return err
 	}
-	record, err := j.acquireDone(ctx, ttl)
+	record, err := j.acquireDone(ctx, start)
 	if err != nil || isDoneAt(record, end) || record.Version == late.Version { // the record of another identity stays
 		return err
 	}
@@ -244,7 +249,8 @@ func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark, ttl tim
 
 // acquireDone sends no RequestID: a call with one would be withdrawn when it times out.
 // Without one, a repeated call gets the same grant.
-func (j *job) acquireDone(ctx context.Context, ttl time.Duration) (*LockInfo, error) {
+func (j *job) acquireDone(ctx context.Context, start clock.Mark) (*LockInfo, error) {
+	ttl := j.rest(start)
 	metadata := map[string]string{}
 	maps.Copy(metadata, j.options.req.Metadata)
 	metadata[untilKey] = j.clock.Now().Add(ttl).UTC().Format(untilLayout)
@@ -254,18 +260,18 @@ func (j *job) acquireDone(ctx context.Context, ttl time.Duration) (*LockInfo, er
 		return &LockInfo{OwnerID: j.options.req.ClientID, Version: lock.Version, Metadata: lock.Metadata}, nil
 	}
 	if err = refusalOr(err, res); errors.Is(err, ErrLockHeld) {
-		return j.renewDone(ctx, ttl)
+		return j.renewDone(ctx, start)
 	}
 	return nil, err
 }
 
 // renewDone renews the record of another instance. That instance may have given up before it
 // heard of the grant, and then the cluster would end the record after 2 s.
-func (j *job) renewDone(ctx context.Context, ttl time.Duration) (*LockInfo, error) {
+func (j *job) renewDone(ctx context.Context, start clock.Mark) (*LockInfo, error) {
 	seen, err := j.look(ctx)
 	record := seen
 	if err == nil && seen.OwnerID != "" {
-		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: seen.OwnerID, Version: seen.Version, NewTTL: ttl})
+		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: seen.OwnerID, Version: seen.Version, NewTTL: j.rest(start)})
 		if isRefusal(err) { // it has ended meanwhile, or it belongs to another identity
 			record, err = j.look(ctx)
 		}

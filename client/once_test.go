@@ -514,3 +514,27 @@ func TestOnceWithWaitOutlastsALossBeforeItsJob(t *testing.T) {
 		})
 	}
 }
+
+// The time that it takes to replace a late record must not be added to the period.
+func TestOnceThatReplacesARecordSlowlyKeepsItsPeriod(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		m := newMachine(cl)
+		m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+			res, err := cl.Release(ctx, req)
+			if req.LockID == "job:done" {
+				time.Sleep(4 * time.Second)
+			}
+			return res, err
+		})
+		in := startOnce(t, m)
+		run, begun := in.works(), time.Now()
+		must[*client.AcquireResult](t)(cl.Acquire(t.Context(), lateRecord()))
+		run.result <- nil
+		in.reports(true)
+		time.Sleep(time.Until(begun.Add(period + time.Second)))
+		ran, err := client.Once(t.Context(), cl, "job", period, workFor(0))
+		equal(t, "the error", err, nil)
+		equal(t, "whether the job runs after its period", ran, true)
+	})
+}

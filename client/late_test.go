@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -518,5 +519,59 @@ func TestAutoRenewerKeepsItsIntervalAlthoughAnswersAreLate(t *testing.T) {
 				t.Errorf("a renewal came after %v, and was due after %v", at.Sub(begun), due)
 			}
 		}
+	})
+}
+
+// outageAtNextRenewal lets an outage of a quarter of the TTL begin with the next renewal.
+// After it, writes are nearly as slow as WithTTL allows.
+func outageAtNextRenewal(m *machine, ttl time.Duration) {
+	over := sync.OnceValue(func() time.Time { return time.Now().Add(ttl / 4) })
+	m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+		if time.Now().Before(over()) {
+			return nil, client.ErrUnavailable
+		}
+		defer time.Sleep(ttl / 31)
+		res, err := m.RaftLockClient.Renew(ctx, req)
+		if err == nil {
+			m.here(res.Lock)
+		}
+		return res, err
+	})
+}
+
+// With WithWait, a swift call can return the grant of an earlier call whose answer was lost.
+func TestRenewalMakesUpForALostAnswerOfAcquire(t *testing.T) {
+	const ttl = 10 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			m.onAcquire(nil)
+			_, err := m.RaftLockClient.Acquire(ctx, req)
+			equal(t, "the first Acquire", err, nil)
+			time.Sleep(ttl / 10 * 6)
+			return nil, errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown)
+		})
+		outageAtNextRenewal(m, ttl)
+		equal(t, "the error of Do", client.Do(t.Context(), m, "a", workFor(ttl), client.WithTTL(ttl), client.WithWait(time.Minute)), nil)
+		time.Sleep(ttl) // an answer may be on its way
+	})
+}
+
+// The monotonic clock does not show how long such a renewal took.
+func TestRenewalMakesUpForASuspendDuringTheLastOne(t *testing.T) {
+	const ttl = 10 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			outageAtNextRenewal(m, ttl)
+			res, err := m.RaftLockClient.Renew(ctx, req)
+			m.here(res.Lock)
+			m.warp.Pause()
+			time.Sleep(ttl / 10 * 6)
+			m.warp.Wake()
+			return res, err
+		})
+		equal(t, "the error of Do", client.Do(t.Context(), m, "a", workFor(2*ttl), client.WithTTL(ttl)), nil)
+		time.Sleep(ttl) // an answer may be on its way
 	})
 }

@@ -109,7 +109,7 @@ func (l *lease) keep(ttl time.Duration) {
 	interval := renewalDue(l.leftLocked(), ttl/3, ttl)
 	l.mu.renewal = l.clock.Agenda().Job(func() {
 		l.expire() // if the machine has slept, the alarm is late by that much
-		begun := l.clock.Now()
+		begun := l.clock.Mark()
 		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval, ttl))
 		renew := func(ctx context.Context) error { return l.renew(ctx, ttl) }
 		err := renew(l.patient.during(ctx, l.life, renew))
@@ -119,11 +119,11 @@ func (l *lease) keep(ttl time.Duration) {
 		switch {
 		case l.mu.over != nil:
 		case err != nil: // an attempt that timed out has paused enough
-			l.mu.renewal.Set(retryPause(interval) - l.clock.Now().Sub(begun))
+			l.mu.renewal.Set(retryPause(interval) - l.clock.Since(begun))
 		default:
 			l.patient.end()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
-			l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.clock.Now().Sub(begun))))
+			l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.clock.Since(begun))))
 		}
 	})
 	l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.took)))

@@ -575,3 +575,21 @@ func TestRenewalMakesUpForASuspendDuringTheLastOne(t *testing.T) {
 		time.Sleep(ttl) // an answer may be on its way
 	})
 }
+
+// How long a handle has waited for an earlier grant says nothing about its next one.
+func TestAutoRenewerIgnoresTheCallOfAnEarlierGrant(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		acquired(t, c.Client(), "a", ttl)
+		h := newHandle(t, c.Client(), "a")
+		equal(t, "the wait", h.Acquire(t.Context(), ttl, true), nil)
+		equal(t, "Release", h.Release(t.Context()), nil)
+		r := newRenewer(t, h, ttl/3, ttl)
+		r.Start(t.Context())
+		synctest.Wait()
+		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
+		time.Sleep(2 * ttl)
+		equal(t, "IsHeld", h.IsHeld(), true)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}

@@ -149,7 +149,7 @@ func (r *autoRenewer) Err() error {
 
 func (r *autoRenewer) run(ctx context.Context) {
 	var took time.Duration
-	if own, ok := r.handle.(*lockHandle); ok && own.last() != nil {
+	if own, ok := r.handle.(*lockHandle); ok && own.IsHeld() {
 		took = own.last().took
 	}
 	interval, wait := r.due(took)

@@ -51,7 +51,7 @@ type lease struct {
 	version  int64
 
 	requestID string        // of the Acquire
-	took      time.Duration // by the calls that led to the first end
+	took      time.Duration // by the call that told the first end
 
 	// eager says that what a late renewal may have won is released at the known end
 	// of the grant: no work has to be waited for.

@@ -126,7 +126,7 @@ func (l *lease) keep(ttl time.Duration) {
 			l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.clock.Since(begun))))
 		}
 	})
-	l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, l.took)))
+	l.mu.renewal.Set(min(interval, l.restOfThirdLocked(ttl, ttl))) // make up for all that the grant lacks
 }
 
 // restOfThirdLocked is how long it is until a third of ttl is gone, after a call that took so long.

@@ -44,12 +44,10 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
-	first := own.Mark()
 	for {
 		req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
 		l, err := acquire(ctx, c, &req)
 		if err == nil {
-			l.took = own.Since(first) // a repeat may have got the grant of an earlier call
 			return l, nil
 		}
 		if errors.Is(err, ErrOutcomeUnknown) {

@@ -71,6 +71,22 @@ func TestFullPipeDoesNotPutOffTheEnd(t *testing.T) {
 	}
 }
 
+// A supervisor is paused between setting the limit of an order and writing it. The pipe has
+// room, so the watchdog must get the order. A failure would end the command.
+func TestPauseBeforeAnOrderIsNoFailure(t *testing.T) {
+	t.Parallel()
+	unread, orders, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unread.Close() }()
+	dog := &watchdog{orders: orders}
+	err = errors.Join(dog.tellWithin(order{End: 7}, -time.Second), orders.Close())
+	if got, _ := io.ReadAll(unread); err != nil || string(got) != `{"End":7}`+"\n" {
+		t.Errorf("the watchdog gets %q: %v", got, err)
+	}
+}
+
 // A watchdog is stopped right after its SIGTERM, and says nothing more. The command ends of
 // that signal, perhaps with 0. It has not ended by itself.
 //

@@ -56,6 +56,7 @@ func (w *watchdog) listen(said *os.File) {
 
 func (w *watchdog) tell(o order) error { return w.tellWithin(o, writeLimit) }
 
+// tellWithin writes an order. It waits up to limit for room in the pipe.
 func (w *watchdog) tellWithin(o order, limit time.Duration) error {
 	line, err := json.Marshal(o)
 	if err != nil {
@@ -64,10 +65,23 @@ func (w *watchdog) tellWithin(o order, limit time.Duration) error {
 	if err := w.orders.SetWriteDeadline(time.Now().Add(limit)); err != nil {
 		return fmt.Errorf("bound an order: %w", err)
 	}
-	if _, err := w.orders.Write(append(line, '\n')); err != nil {
+	line = append(line, '\n')
+	// A pause of this process can use up the limit before Write has tried. So try once more.
+	if n, err := w.orders.Write(line); err != nil && !writeAtOnce(w.orders, line[n:]) {
 		return fmt.Errorf("order the watchdog: %w", err)
 	}
 	return nil
+}
+
+// writeAtOnce reports whether a pipe has taken all of data. It does not wait, and ignores deadlines.
+func writeAtOnce(pipe *os.File, data []byte) bool {
+	conn, err := pipe.SyscallConn() // Fd would make it block
+	if err != nil {
+		return false
+	}
+	written := 0
+	err = conn.Control(func(fd uintptr) { written, _ = unix.Write(int(fd), data) }) // -1 after an error
+	return err == nil && written == len(data)
 }
 
 // dismiss ends the watchdog, and returns what it had said meanwhile. It must not

@@ -200,3 +200,32 @@ func TestWatchdogForgetsEmptyGroups(t *testing.T) {
 		}
 	}
 }
+
+// A thread other than the first calls exec. For a moment, Linux shows the old first thread under
+// the pid: dead, and without parent, group and threads. The process has not ended.
+func TestExecOfAnotherThreadIsNoEnd(t *testing.T) {
+	t.Parallel()
+	const (
+		removed = "7 (job) X 0 -1 -1 0 -1 0 0 0 0 0 0 0 0 0 20 0 0 0 99"
+		running = "7 (job) R 5 7 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 99"
+	)
+	for name, c := range map[string]struct {
+		lines []string
+		runs  bool
+	}{
+		"an exec": {[]string{removed, running}, true},
+		"an end":  {[]string{removed}, false},
+	} {
+		p, ok, err := readProcess(func(string) ([]byte, error) {
+			if len(c.lines) == 0 {
+				return nil, os.ErrNotExist
+			}
+			line := c.lines[0]
+			c.lines = c.lines[1:]
+			return []byte(line), nil
+		}, 7)
+		if err != nil || !ok || p.ended() == c.runs {
+			t.Errorf("%s: %+v, %v, %v", name, p, ok, err)
+		}
+	}
+}

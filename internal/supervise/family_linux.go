@@ -61,17 +61,32 @@ func addProcesses(table map[int]process) error {
 		if _, has := table[pid]; err != nil || has {
 			continue
 		}
-		stat, err := insist(os.ReadFile, filepath.Join("/proc", entry.Name(), "stat"))
-		if isShortage(err) {
+		if p, ok, err := readProcess(os.ReadFile, pid); err != nil {
 			return fmt.Errorf("list the processes: %w", err)
-		} else if err != nil {
-			continue // it has ended meanwhile, or is hidden
-		}
-		if p, ok := parseStat(pid, stat); ok {
+		} else if ok {
 			table[pid] = p
 		}
 	}
 	return nil
+}
+
+// readProcess reads one line of the table. ok is false if the process is gone or hidden.
+//
+// A line without threads is that of a first thread that was removed during the read. The process
+// may still run: at an exec, another thread takes its place. Only the next read shows that.
+func readProcess(read func(string) ([]byte, error), pid int) (p process, ok bool, err error) {
+	for range 10 {
+		stat, err := insist(read, filepath.Join("/proc", strconv.Itoa(pid), "stat"))
+		if isShortage(err) {
+			return process{}, false, err
+		} else if err != nil {
+			break // what an earlier read has shown stands: the process has ended
+		}
+		if p, ok = parseStat(pid, stat); !ok || p.threads > 0 {
+			break
+		}
+	}
+	return p, ok, nil
 }
 
 // insist repeats a read during a shortage, for a few milliseconds. A table needs many reads,

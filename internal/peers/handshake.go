@@ -153,20 +153,29 @@ func (p *Peers) Accept(stream Stream) {
 	} else if err != nil && !errors.Is(err, errNotStarted) && p.life.Ctx.Err() == nil {
 		why := err.Error()
 		why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
-		if p.logLimitFor(theirs.Name).isNew(why) {
+		if p.logLimitFor(theirs.Name, err).isNew(why) {
 			p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
 		}
 	}
 }
 
 // logLimitFor returns the limit for warnings about who has this name. Strangers have their
-// own, so that they cannot hide the warnings about members.
-func (p *Peers) logLimitFor(name string) *logLimiter {
-	if _, configured := p.cfg.Boot.InitialCluster[name]; configured || p.directory.Load().roster.Find(name) != nil {
-		return &p.logLimit
+// own, so that they cannot hide the warnings about members. Only a known address tells the two
+// apart. A stranger with many hosts can still hide that a member's certificate is refused.
+func (p *Peers) logLimitFor(name string, why error) *logLimiter {
+	if _, err := p.Address(name); err != nil {
+		return &p.strangerLogLimit
 	}
-	return &p.strangerLogLimit
+	if _, ok := errors.AsType[certificateError](why); ok {
+		return &p.certificateLogLimit
+	}
+	return &p.logLimit
 }
+
+// certificateError refuses a peer whose certificate does not fit its name.
+type certificateError struct{ error }
+
+func (e certificateError) Unwrap() error { return e.error }
 
 // maxLine is how much the log says of an error, in bytes: a peer chooses the names in it.
 const maxLine = 1000
@@ -254,7 +263,7 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 	if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
 		p.learn(theirs)
 	}
-	return bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)
+	return certificateError{bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)}
 }
 
 // refuseCertificate tells a peer why its certificate is refused, or that it was removed.

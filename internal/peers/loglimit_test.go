@@ -124,3 +124,48 @@ func TestStrangerAtAnAddressHidesNoWarningAboutAMember(t *testing.T) {
 		}
 	})
 }
+
+// impostor is a stream of a stranger who says a member's name. The error names its host, and
+// the address that was checked.
+type impostor struct {
+	recited
+	host string
+}
+
+func (i *impostor) SpeaksFor(_, addr string) error {
+	return fmt.Errorf("%s does not speak for the member at %s", i.host, addr)
+}
+
+// A stranger with many hosts gets another refusal at each.
+func TestStrangerWithAMembersNameHidesNoOtherWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		for i := range 2 * maxSaid {
+			b.node.peers.Accept(&impostor{recited{b.says(bootstrap.Asks)}, fmt.Sprintf("2001:db8::%x", i)})
+		}
+		b.n2.Target = "n3"
+		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
+		if got := b.node.log.count("check the peer addresses"); got != 1 {
+			t.Errorf("%d lines say why n2 is refused, want 1", got)
+		}
+	})
+}
+
+// If a member's address is not known, a stranger with its name chooses the address in the refusal.
+func TestStrangerWhoTellsAnAddressHidesNoWarningAboutAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startMember(t, storage.NewMemoryStorage(), nil)
+		n.peers.cfg.Boot.InitialCluster["n1"] = "" // the default
+		n.addN2(t)
+		b := besieged{n2: bootstrap.Hello{Identity: storage.Identity{Name: "n1"}}}
+		for i := range 2 * maxSaid {
+			b.n2.Addresses = map[string]string{"n1": fmt.Sprint("web-1:", i)}
+			n.peers.Accept(&impostor{recited{b.says(bootstrap.Asks)}, "web-1"})
+		}
+		b.n2.Name = "n2"
+		n.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(bootstrap.Asks)}})
+		if got := n.log.count("not somewhere"); got != 1 {
+			t.Errorf("%d lines say why n2 is refused, want 1", got)
+		}
+	})
+}

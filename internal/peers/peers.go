@@ -61,6 +61,7 @@ type Peers struct {
 
 	logLimit, strangerLogLimit logLimiter
 	askLogLimit                logLimiter // a stranger at a member's address chooses these texts
+	certificateLogLimit        logLimiter // a stranger with a member's name can cause these
 
 	mu      sync.Mutex
 	clients map[uint64]string // where peers serve clients, by incarnation: a name can pass to another member
@@ -71,7 +72,8 @@ func New(cfg Config) *Peers {
 	p := &Peers{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
 		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
-		askLogLimit: logLimiter{clock: cfg.Life.Clock}, clients: map[uint64]string{},
+		askLogLimit: logLimiter{clock: cfg.Life.Clock}, certificateLogLimit: logLimiter{clock: cfg.Life.Clock},
+		clients: map[uint64]string{},
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p

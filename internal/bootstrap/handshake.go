@@ -353,3 +353,7 @@ func (h *Hello) Newest() command.Format { return command.Format(min(h.Entries, 2
 
 // HandshakeTimeout bounds the exchange of hellos at the member that is dialed.
 const HandshakeTimeout = 5 * time.Second
+
+// GreetLimit bounds a dial and its hellos. If a name server is silent, a resolver asks the next
+// one after 5 s. A much longer limit would delay the return after a network cut: TCP backs off.
+const GreetLimit = 8 * time.Second

@@ -113,7 +113,7 @@ func (l *Locator) ask(ctx context.Context, name string, missing []string) (strin
 }
 
 func (l *Locator) exchange(ctx context.Context, addr string, question *bootstrap.Hello) (bootstrap.Hello, error) {
-	ctx, cancel := context.WithTimeout(ctx, bootstrap.HandshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
 	defer cancel()
 	b, err := question.Encode()
 	if err != nil {

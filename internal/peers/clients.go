@@ -14,8 +14,8 @@ import (
 // What a member tells instances that run as clients, and what it hears from them.
 
 // suspectFor is how long a client's report of a missing member counts. The client repeats
-// it more often than that.
-const suspectFor = 15 * time.Second
+// it more often than that: after two surveys and a pause of 5 s.
+const suspectFor = 2*bootstrap.GreetLimit + 10*time.Second
 
 // suspects are clients that may be members with a mistyped name. Such a client never
 // reaches the member that it should be.

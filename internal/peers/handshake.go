@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/codec"
@@ -20,15 +19,11 @@ import (
 
 // The meeting of members: greeting a peer, being greeted, receiving its frames.
 
-// greetLimit bounds a dial and its hellos. If a name server is silent, a resolver asks the next
-// one after 5 s. A much longer limit would delay the return after a network cut: TCP backs off.
-const greetLimit = 8 * time.Second
-
 // greet opens a stream to a member and shakes hands. It blocks at most
-// greetLimit. The error is around ErrDiskLost when the peer says so. With an error
+// GreetLimit. The error is around ErrDiskLost when the peer says so. With an error
 // comes the answer of a peer that refuses, if there is one.
 func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (Stream, bootstrap.Hello, error) {
-	ctx, cancel := p.life.Clock.WithTimeout(ctx, greetLimit)
+	ctx, cancel := p.life.Clock.WithTimeout(ctx, bootstrap.GreetLimit)
 	defer cancel()
 	addr, err := p.Address(name)
 	if err != nil {
@@ -104,7 +99,7 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 }
 
 // AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.
-// It blocks at most greetLimit.
+// It blocks at most GreetLimit.
 func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) bool {
 	ctx, cancel := context.WithCancel(p.life.Ctx)
 	defer cancel()

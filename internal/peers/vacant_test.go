@@ -68,7 +68,7 @@ func TestHellosDoNotPileUpDials(t *testing.T) {
 		if open := dials.Load(); open > 100 {
 			t.Errorf("%d dials go on after all hellos were answered", open)
 		}
-		time.Sleep(greetLimit)
+		time.Sleep(bootstrap.GreetLimit)
 		if left := n.peers.admitting.Load(); left != 0 {
 			t.Errorf("%d admissions still count", left)
 		}

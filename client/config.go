@@ -32,6 +32,7 @@ type Config struct {
 	Endpoints []string
 
 	// DialTimeout bounds one attempt to connect to one endpoint. Default 5 s.
+	// That includes the lookup of its name. A silent first name server alone takes 5 s.
 	// Too short, and a slow network looks dead; too long, and a dead member
 	// delays the first call.
 	DialTimeout time.Duration

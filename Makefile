@@ -57,7 +57,8 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 # processes. make race-long has them. testcluster runs beside the others, or a processor
 # would idle. What both need is compiled first, so only once.
 NORACE := pb|examples/.*|tests/.*|internal/(bootstrap|command|frame|input|membership|replica|simulation|testport)
-RACETEST := $(GO) test -race -short -vet=off -cpu 1 -timeout 20m
+# By default each process that the detector watches sleeps for a second at its exit.
+RACETEST := GORACE="atexit_sleep_ms=0 $${GORACE:-}" $(GO) test -race -short -vet=off -cpu 1 -timeout 20m
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for testcluster)
 	$(GO) build -race ./testcluster

@@ -6,9 +6,11 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/walstore"
 )
 
 func TestMain(m *testing.M) {
+	walstore.UseSegmentSize(testsize.Segment())
 	testsize.Parallel(testsize.Raced(2, 6))
 	goleak.VerifyTestMain(m)
 }

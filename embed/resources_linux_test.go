@@ -76,7 +76,7 @@ func onDisk(tb testing.TB, dir, suffix string) (bytes int64) {
 func TestResourcesComeBack(t *testing.T) { // not parallel: it counts what the process has
 	const segment, logged = 64 << 10, 16 << 10
 	walstore.UseSegmentSize(segment)
-	t.Cleanup(func() { walstore.UseSegmentSize(16 << 20) })
+	t.Cleanup(func() { walstore.UseSegmentSize(testsize.Segment()) })
 	s := newSite(t, "n1", "n2", "n3")
 	s.adjust = func(cfg *embed.Config) {
 		cfg.Snapshots = raftlock.Snapshots{MinLogBytes: logged, KeepLogBytes: logged}
@@ -89,7 +89,7 @@ func TestResourcesComeBack(t *testing.T) { // not parallel: it counts what the p
 		first = inUse(t, s.dir)
 		return last.goroutines == first.goroutines && last.files == first.files && last.disk == first.disk
 	})
-	rounds := testsize.Pick(3, 12)
+	rounds := testsize.Pick(testsize.Raced(1, 3), 12)
 	for round := range rounds {
 		burden(t, members, fmt.Sprint("more", round))
 	}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // What each operation guarantees: to the end that its answer promised, less 0.1 %
@@ -87,6 +89,7 @@ func TestGuarantees(t *testing.T) {
 // A guarantee lies within its operation's own words, in whatever history; no other
 // operation has one.
 func TestGuaranteesAreBounded(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for seed := range uint64(20) {
 		h := simulate(seed, sound)
 		ends := h.Guarantees()

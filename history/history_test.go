@@ -7,10 +7,13 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // What is written is read again as it was.
 func TestRoundTrip(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for seed := range uint64(max(seedCount(20), 4)) {
 		h := simulate(seed, sound)
 		var text bytes.Buffer

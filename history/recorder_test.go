@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -28,7 +29,7 @@ func bubble(t *testing.T, test func(t *testing.T, c *testcluster.Cluster)) {
 // What clients of a real cluster see while leaders crash and are cut off breaks no
 // rule, is not thin, and says the same after it was written and read.
 func TestRealCluster(t *testing.T) {
-	for range 3 {
+	for range testsize.Raced(1, 3) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) { record(t, c, seed) })

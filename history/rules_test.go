@@ -11,11 +11,12 @@ import (
 )
 
 // seedCount is how many of n random histories a test looks at.
-func seedCount(n int) int { return testsize.Pick(testsize.Raced(n/60, n/20), n) }
+func seedCount(n int) int { return testsize.Pick(n/20, n) }
 
 // Correct histories break no rule, whatever was lost, late and without a leader
 // in them; and they are long enough for every rule to have something to say.
 func TestCorrectHistories(t *testing.T) {
+	testsize.OneGoroutine(t)
 	seeds := seedCount(1000)
 	compared := map[Rule]int{}
 	for seed := range uint64(seeds) {
@@ -36,6 +37,7 @@ func TestCorrectHistories(t *testing.T) {
 
 // A table that does one thing wrong is caught by the rule about it.
 func TestBrokenTables(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for f, rule := range map[fault]Rule{
 		grantsTwice: MutualExclusion, repeatsTokens: UniqueTokens, shrinksTokens: GrowingTokens, expiresEarly: NotEarly,
 		expiresLate: Expiry, revives: NoStaleToken, readsOld: NoStaleRead, servesBackward: QueueOrder,

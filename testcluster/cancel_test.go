@@ -26,6 +26,9 @@ func yield(n int) {
 	}
 }
 
+// stride is the step from one try to the next. "make race" leaves every second one out.
+func stride() int { return testsize.Raced(2, 1) }
+
 // abandoned fails the test if a lock is held by a call that was given up, or if
 // that still waits.
 func abandoned(t *testing.T, cl client.RaftLockClient, lock, owner string) {
@@ -82,7 +85,7 @@ func TestCancelledCallLeavesNothingBehind(t *testing.T) {
 					bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 						cl := c.Node((c.Leader() + place) % 3).Client()
 						won := 0
-						for i := range testsize.Pick(60, 120) {
+						for i := 0; i < testsize.Pick(60, 120); i += stride() {
 							if cancelOnce(t, cl, i, fmt.Sprint("lock", i), kind.race) {
 								won++
 							}
@@ -180,7 +183,7 @@ func TestCancelledCallLeavesNothingBehindInRealTime(t *testing.T) {
 	c := testcluster.New(t, 3)
 	for _, member := range []int{0, 1, 2} {
 		cl := c.ClientOn(member)
-		for i := range 60 {
+		for i := 0; i < 60; i += stride() {
 			lock := fmt.Sprint("lock", member, i)
 			first := hold(t, cl, lock, "first")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*10*time.Microsecond)
@@ -450,7 +453,7 @@ func TestInvalidCallIsNotWithdrawn(t *testing.T) {
 // withdrawal leaves a wait that ends like that of any lost connection.
 func TestCancelOfAProcessThatDies(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		for i := range testsize.Pick(30, 60) {
+		for i := 0; i < testsize.Pick(30, 60); i += stride() {
 			lock := fmt.Sprint("lock", i)
 			there := follower(c)
 			cl := c.Client()

@@ -337,7 +337,7 @@ func TestReadsDuringFaults(t *testing.T) {
 					if err != nil && before > 0 && !errors.Is(err, client.ErrLeaderUnavailable) && !errors.Is(err, client.ErrUnavailable) {
 						t.Errorf("member %d: %v", i, err)
 					}
-					time.Sleep(3 * time.Millisecond)
+					time.Sleep(3 * pace())
 				}
 			})
 		}
@@ -350,7 +350,7 @@ func TestReadsDuringFaults(t *testing.T) {
 				}
 				newest.Store(res.Lock.Version)
 				_, _ = cl.Release(t.Context(), releaseOf(res.Lock)) // if it fails, the next grant is the same one
-				time.Sleep(time.Millisecond)
+				time.Sleep(pace())
 			}
 		})
 		faults(c, seed, testsize.Pick(testsize.Raced(3, 5), 12), 3)
@@ -359,6 +359,10 @@ func TestReadsDuringFaults(t *testing.T) {
 		serving(t, c.Client())
 	})
 }
+
+// pace is the unit of the callers' pauses during faults. "make race" has fewer calls
+// between two faults.
+func pace() time.Duration { return testsize.Raced(4*time.Millisecond, time.Millisecond) }
 
 // faults makes a number of faults, one after the other, and mends each.
 func faults(c *testcluster.Cluster, seed uint64, n, size int) {
@@ -436,7 +440,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 				})
 				cancel()
 				if err != nil {
-					time.Sleep(time.Duration(1+rng.IntN(10)) * time.Millisecond)
+					time.Sleep(time.Duration(1+rng.IntN(10)) * pace())
 					continue
 				}
 				l.mu.Lock()
@@ -449,7 +453,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 				l.holder, l.token = me, res.Lock.Version
 				l.grants++
 				l.mu.Unlock()
-				time.Sleep(time.Duration(rng.IntN(5)) * time.Millisecond)
+				time.Sleep(time.Duration(rng.IntN(5)) * pace())
 				l.mu.Lock()
 				l.holder = ""
 				l.mu.Unlock()

@@ -168,7 +168,9 @@ func TestLoseDisk(t *testing.T) {
 // which are none within a test, and with many.
 func snapshotSizes(t *testing.T, size int, test func(t *testing.T, c *testcluster.Cluster)) {
 	t.Helper()
-	t.Run("no snapshots", func(t *testing.T) { bubble(t, size, test, grpcOnly()...) })
+	if testsize.Raced(false, true) { // with snapshots the same goroutines run, and more
+		t.Run("no snapshots", func(t *testing.T) { bubble(t, size, test, grpcOnly()...) })
+	}
 	t.Run("many snapshots", func(t *testing.T) { bubble(t, size, test, append(grpcOnly(), smallSnapshots())...) })
 }
 

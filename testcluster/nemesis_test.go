@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -113,10 +114,13 @@ func faultKinds() (kinds []string) {
 	return append(kinds, "first start")
 }
 
+// rageSteps is how long the nemesis rages.
+func rageSteps() int { return testsize.Raced(24, 72) }
+
 // rage strikes for a while. After some strikes there is peace for a moment, or
 // nothing would be granted that could be broken.
 func (n *nemesis) rage() {
-	for step := range 72 {
+	for step := range rageSteps() {
 		time.Sleep(time.Duration(n.dice.Int64N(int64(300 * time.Millisecond))))
 		n.follow()
 		switch {

@@ -31,7 +31,7 @@ func TestThousandWaitersAreServedInOrder(t *testing.T) {
 }
 
 func serveThousand(t *testing.T, c *testcluster.Cluster, priority func(i int) int32) {
-	waiters := testsize.Pick(400, 1000)
+	waiters := testsize.Pick(testsize.Raced(100, 400), 1000)
 	first := hold(t, c.ClientOn(0), "a", "first")
 	served := make(chan int, waiters)
 	var want []int

@@ -110,8 +110,8 @@ func (y *tally) String() string {
 }
 
 // simAnswers is how many operations of a seed must be answered, on average, for the
-// run to count.
-const simAnswers = 1000
+// run to count: a thousand in 72 steps.
+func simAnswers() int { return 1000 * rageSteps() / 72 }
 
 // simComplete is how many seeds must have had one of everything: members are removed
 // in half of them only.
@@ -126,8 +126,8 @@ func (y *tally) check(t *testing.T, seeds int) {
 	if y.seeds < seeds {
 		t.Errorf("%d seeds, want %d", y.seeds, seeds)
 	}
-	if y.answered < simAnswers*y.seeds {
-		t.Errorf("%d operations were acknowledged by %d seeds, want %d by each on average", y.answered, y.seeds, simAnswers)
+	if y.answered < simAnswers()*y.seeds {
+		t.Errorf("%d operations were acknowledged by %d seeds, want %d by each on average", y.answered, y.seeds, simAnswers())
 	}
 	if y.seeds < simComplete {
 		return

@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/internal/buildinfo"
 	"github.com/raftlock/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/walstore"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what was said to testdata")
@@ -27,6 +28,7 @@ var rewrite = flag.Bool("rewrite", false, "write what was said to testdata")
 const asEnv = "RAFTLOCK_TEST_AS"
 
 func TestMain(m *testing.M) {
+	walstore.UseSegmentSize(testsize.Segment())
 	_, hidden := supervise.Hidden(os.Args)
 	switch as := os.Getenv(asEnv); {
 	case hidden, as == "raftlock":

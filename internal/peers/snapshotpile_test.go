@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // stuckLog is a disk whose log hangs when it installs a snapshot. Other files still work.
@@ -108,7 +109,7 @@ func testSnapshotPile(t *testing.T, early bool) {
 		}
 
 		close(c.disk.mended)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(testsize.Raced(20*time.Second, 2*time.Minute))
 		index, want, _ := c.leader.StateHash(t.Context())
 		if at, got, err := c.behind.StateHash(t.Context()); err != nil || at != index || got != want {
 			t.Errorf("it has the table %x at %d, the leader %x at %d: %v", got, at, want, index, err)

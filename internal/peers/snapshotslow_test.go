@@ -59,7 +59,7 @@ func (c *fiveMembers) needSnapshot(t *testing.T, slow func(*badFiles)) {
 // Each leader gives up before the member has synced its snapshot and read it back.
 func TestSnapshotOutlivesTheTermOfItsSender(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
+		c := newPatientMembers(t)
 		c.needSnapshot(t, func(d *badFiles) { d.commitTakes.Store(int64(90 * time.Second)) })
 		c.requireServes(t, c.names[0], time.Hour) // it may arrive during an election
 	})
@@ -68,7 +68,7 @@ func TestSnapshotOutlivesTheTermOfItsSender(t *testing.T) {
 // Each transfer stands still for half a minute, and the offer of a successor breaks it off.
 func TestSlowSnapshotIsNotBrokenOffForEver(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
+		c := newPatientMembers(t)
 		c.needSnapshot(t, func(d *badFiles) { d.createTakes.Store(int64(30 * time.Second)) })
 		c.requireServes(t, c.names[0], 15*time.Minute)
 	})
@@ -106,7 +106,7 @@ func (c *fiveMembers) requireReads(t *testing.T, at string, limit time.Duration)
 // a transfer may stand still.
 func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
+		c := newPatientMembers(t)
 		leader, behind := c.names[0], c.names[1]
 		c.network.Isolate(behind)
 		for i := range 1100 { // for two chunks
@@ -127,7 +127,7 @@ func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
 // Each read ends, but only after the transfer was broken off.
 func TestLeaderWhoseReadsComeTooLateHandsOver(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
+		c := newPatientMembers(t)
 		leader, behind := c.names[0], c.names[1]
 		c.leaveBehind(t, behind)
 		c.disks[leader].readTakes.Store(int64(70 * time.Second))
@@ -140,7 +140,7 @@ func TestLeaderWhoseReadsComeTooLateHandsOver(t *testing.T) {
 // show that the leader's disk works.
 func TestMemberThatHangsDoesNotHideALeadersBadDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
+		c := newPatientMembers(t)
 		leader, behind, hangs := c.names[0], c.names[1], c.names[2]
 		c.leaveBehind(t, behind, hangs)
 		c.disks[leader].chunksFail.Store(true)
@@ -189,7 +189,7 @@ func TestSnapshotThatIsSentSlowlyArrives(t *testing.T) {
 		metadata[fmt.Sprint(i)] = strings.Repeat("x", 250)
 	}
 	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
+		c := newPatientMembers(t)
 		leader, behind := c.nodes[c.names[0]], c.names[1]
 		c.network.Isolate(behind)
 		for i := range 170 { // for two full chunks

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // badFiles is a disk whose log works, and whose snapshots may not.
@@ -61,7 +62,15 @@ type fiveMembers struct {
 	sendTakes atomic.Int64 // nanoseconds, for each full chunk of a snapshot
 }
 
-func newFiveMembers(t *testing.T) *fiveMembers {
+func newFiveMembers(t *testing.T) *fiveMembers { return openFiveMembers(t, 0) }
+
+// newPatientMembers is the same for a test in which minutes pass. Their heartbeats are
+// most of its work, so "make race" has a longer tick.
+func newPatientMembers(t *testing.T) *fiveMembers {
+	return openFiveMembers(t, testsize.Raced(200*time.Millisecond, 0))
+}
+
+func openFiveMembers(t *testing.T, tick time.Duration) *fiveMembers {
 	c := &fiveMembers{
 		network: memnet.New(), names: []string{"n1", "n2", "n3", "n4", "n5"},
 		nodes: map[string]*raftlock.Node{}, disks: map[string]*badFiles{},
@@ -73,7 +82,7 @@ func newFiveMembers(t *testing.T) *fiveMembers {
 	for _, name := range c.names {
 		c.disks[name] = &badFiles{MemoryStorage: raftlock.NewMemoryStorage(), mended: mended}
 		n, err := raftlock.Open(raftlock.Config{
-			Name: name, InitialCluster: addresses, Logger: slog.New(slog.DiscardHandler), Storage: c.disks[name],
+			Name: name, InitialCluster: addresses, Logger: slog.New(slog.DiscardHandler), Storage: c.disks[name], TickInterval: tick,
 			Transport: slowTransport{c.network.Transport(name), &c.sendTakes, mended},
 			Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10},
 		})

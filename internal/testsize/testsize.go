@@ -48,6 +48,20 @@ func Raced[T any](few, n T) T {
 	return n
 }
 
+// OneGoroutine skips the test in "make race". Call it in a costly test that starts no
+// goroutine: the detector has nothing to find there.
+func OneGoroutine(tb testing.TB) {
+	tb.Helper()
+	if Raced(true, false) {
+		tb.Skip("runs on one goroutine: make test")
+	}
+}
+
+// Segment is the size for walstore.UseSegmentSize: that of production, except in
+// "make race". A member reads its segments whole when it starts, and the detector
+// makes that slow.
+func Segment() int64 { return Raced[int64](256<<10, 16<<20) }
+
 // Parallel lets n parallel tests run at once, unless -parallel says otherwise. Call it
 // in TestMain of a package whose tests mostly wait for timers, disks or processes.
 func Parallel(n int) {

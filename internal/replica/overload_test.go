@@ -482,3 +482,45 @@ func TestFloodOfClaimsLeavesRoomForOthers(t *testing.T) {
 		})
 	}
 }
+
+// A claim whose caller leaves needs a command that detaches its waiter. Such commands have no
+// limit and no timeout, and get less of a batch than the claims that cause them.
+func TestClaimsThatLeaveBuildNoBacklog(t *testing.T) {
+	const write, writes = 100 * time.Millisecond, 3
+	l := newHarness(t, 1)
+	n := l.leader()
+	l.acquire(n, "a", "holder", time.Hour)
+	wait := command.Command{Kind: command.Acquire, Lock: "a", Client: "busy", Request: "r", Attempt: 2, Wait: true}
+	claims := []*Call{l.submit(n, wait)}
+	l.settle()
+	leave := func() {
+		for _, c := range claims {
+			if c.Cancel() {
+				n.r.Leave(c, frame.Disconnected)
+			}
+		}
+		claims = nil
+	}
+	n.diskHung = true
+	for range writes {
+		leave()
+		for range maxInflight * maxBatchCommands * 3 / 4 {
+			claims = append(claims, l.submit(n, wait))
+		}
+		l.flush(n)
+		l.pass(write)
+	}
+	l.pass(testTick)
+	if got := len(n.r.proposals.queue); got > 1 {
+		t.Errorf("%d commands wait to detach one waiter", got)
+	}
+	leave()
+	n.diskHung = false
+	l.pass(write)
+	if !n.isDetached(&wait) {
+		t.Error("the last caller has left, and the waiter is not detached")
+	}
+	if got := len(n.r.proposals.departures); got != 0 {
+		t.Errorf("%d departures are kept", got)
+	}
+}

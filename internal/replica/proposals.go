@@ -29,6 +29,8 @@ type proposals struct {
 	queue  []*Call // the others
 	flight []*batch
 
+	departures map[waiterID]*Call // of each waiter, the latest call of departed in queue
+
 	last    command.Time // the last stamp of this term
 	refused bool         // raft took no proposal; the next tick tries again
 
@@ -58,6 +60,22 @@ func (p *proposals) add(c *Call) {
 	default:
 		p.queue = append(p.queue, c)
 	}
+	if c.lane == laneNone {
+		p.noteDeparture(c)
+	}
+}
+
+// noteDeparture gives up an earlier departure of the same waiter. That one names an older
+// claim, so the table would ignore it. Departures have no limit, and each claim can cause one:
+// they would pile up, because claims get more of a batch.
+func (p *proposals) noteDeparture(c *Call) {
+	if earlier := p.departures[c.waiterID()]; earlier != nil {
+		earlier.Cancel()
+	}
+	if p.departures == nil {
+		p.departures = map[waiterID]*Call{}
+	}
+	p.departures[c.waiterID()] = c
 }
 
 // placeOf keeps renewals and releases sorted by arrival. The loop submits forwarded calls
@@ -107,6 +125,9 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 			if m.tooLateAtLeader(c) || !c.take() {
 				late = append(late, c)
 				continue
+			}
+			if c.lane == laneNone {
+				delete(p.departures, c.waiterID())
 			}
 			c.chargeHold(m.now)
 			size += b.add(c, limits)
@@ -268,7 +289,7 @@ func (p *proposals) stepDown(m moment) (exits []exit) {
 			exits = append(exits, exit{call: c})
 		}
 	}
-	p.first, p.claims, p.queue, p.last = nil, nil, nil, 0
+	p.first, p.claims, p.queue, p.departures, p.last = nil, nil, nil, nil, 0
 	return exits
 }
 

@@ -31,6 +31,8 @@ type waiterID struct {
 	id   command.Caller
 }
 
+func (c *Call) waiterID() waiterID { return waiterID{c.Cmd.Lock, c.Cmd.Caller()} }
+
 // attachment is a waiter of the table, with the calls that wait for it. Calls of one
 // caller share it. It lives until the wait ends, or until its last call has left.
 type attachment struct {
@@ -49,7 +51,7 @@ func newWaiters() waiters {
 
 // refuses reports whether a call would be an extra one of its waiter, with no room for it.
 func (w *waiters) refuses(c *Call, limit int) bool {
-	return c.waits() && w.extra.full(limit) && w.crowded[waiterID{c.Cmd.Lock, c.Cmd.Caller()}] > 0
+	return c.waits() && w.extra.full(limit) && w.crowded[c.waiterID()] > 0
 }
 
 // isFull is refuses for a call that was applied, and so knows its waiter's number.

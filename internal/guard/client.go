@@ -166,12 +166,16 @@ func filtered[R any](ctx context.Context, read func() (*R, error), filter func(*
 }
 
 // GetLockInfo describes a lock. Its lists have a limit, so the member skips those whom the
-// caller may not see.
+// caller may not see. A permission to look that comes during such a read is too late for it.
 func (g Client) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters {
-		ctx = callctx.WithView(ctx, callctx.View{Client: c.listedAt(req.LockID)})
+	describe := (*caller).describe
+	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters && !c.mayLook(req.LockID) {
+		ctx = callctx.WithView(ctx, callctx.View{Client: c.owns})
+		describe = func(c *caller, _ *access.Rights, info *client.LockInfo) *client.LockInfo {
+			return c.describe(&access.Rights{}, info)
+		}
 	}
-	return filtered(ctx, func() (*client.LockInfo, error) { return g.locks.GetLockInfo(ctx, req) }, (*caller).describe)
+	return filtered(ctx, func() (*client.LockInfo, error) { return g.locks.GetLockInfo(ctx, req) }, describe)
 }
 
 // GetBackoffAdvice says how to pace attempts.

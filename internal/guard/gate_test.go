@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -149,4 +150,52 @@ func TestAcquiresLeaveRenewalsAndReleasesTheirAllowances(t *testing.T) {
 			}
 		}
 	})
+}
+
+// oneLock is a member with one lock, for which ada and bob wait. It calls during while it reads.
+type oneLock struct {
+	client.Client
+	during func()
+}
+
+func (m oneLock) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	m.during()
+	info := &client.LockInfo{LockID: req.LockID, WaiterCount: 2}
+	for _, name := range []string{"bob::web", "ada::web"} {
+		if shown := callctx.ViewOf(ctx).Client; shown == nil || shown(name) {
+			info.WaitersInfo = append(info.WaitersInfo, &client.WaiterInfo{ClientID: name})
+		}
+	}
+	return info, nil
+}
+
+// The member makes the lists by the rights from before the read. An answer must not mix
+// them with the rights after it.
+func TestLookChangesDuringARead(t *testing.T) {
+	for _, before := range []bool{false, true} {
+		looks, changed := before, make(chan struct{})
+		g := NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			rights := access.Rights{Identity: "ada", Lock: []string{"*"}, Changed: changed}
+			if looks {
+				rights.Look = rights.Lock
+			}
+			return rights, nil
+		}, nil)
+		ctx, err := g.Admit(t.Context(), Call{Call: access.Call{Method: pb.RaftLock_GetLockInfo_FullMethodName, Lock: "a"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		info, err := NewClient(oneLock{during: func() {
+			if looks == before {
+				close(changed)
+				looks, changed = !before, make(chan struct{})
+			}
+		}}).GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a", IncludeWaiters: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if listed := len(info.WaitersInfo); listed != int(info.WaiterCount) || before && listed != 1 {
+			t.Errorf("look was %t before: %d of %d waiters are listed", before, listed, info.WaiterCount)
+		}
+	}
 }

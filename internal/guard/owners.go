@@ -111,14 +111,11 @@ func (c *caller) describe(rights *access.Rights, info *client.LockInfo) *client.
 	return info
 }
 
-// listedAt says which holders and waiters of a lock the caller may see. nil means all.
-func (c *caller) listedAt(lock string) func(owner string) bool {
+// mayLook reports whether the rights that were last asked for show a lock.
+func (c *caller) mayLook(lock string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.latest.Allow(access.Look, lock) {
-		return nil
-	}
-	return c.owns
+	return c.latest.Allow(access.Look, lock)
 }
 
 // ownPart is what a caller learns by trying to take the lock, and its own grants and waits.

@@ -61,7 +61,7 @@ NORACE := pb|examples/.*|tests/.*|internal/(bootstrap|command|frame|input|member
 RACETEST := GORACE="atexit_sleep_ms=0 $${GORACE:-}" $(GO) test -race -short -vet=off -cpu 1 -timeout 20m
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for testcluster)
-	$(GO) build -race ./testcluster
+	GOGC=400 $(GO) build -race ./testcluster
 	$(RACETEST) -run '$(RACE)' ./testcluster & longest=$$!; failed=; \
 	$(RACETEST) $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)|testcluster))?$$') || failed=1; \
 	wait $$longest; [ -z "$$failed" ]

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -110,8 +111,8 @@ func (y *tally) String() string {
 }
 
 // simAnswers is how many operations of a seed must be answered, on average, for the
-// run to count: a thousand in 72 steps.
-func simAnswers() int { return 1000 * rageSteps() / 72 }
+// run to count: the short seeds of "make race" vary more.
+func simAnswers() int { return testsize.Raced(100, 1000) }
 
 // simComplete is how many seeds must have had one of everything: members are removed
 // in half of them only.

@@ -239,3 +239,40 @@ func TestClientLeavesAMemberThatIsClosing(t *testing.T) {
 		c.Crash(1) // or the cluster would report it as failed
 	})
 }
+
+// A call loses its leader shortly before its time is over. The repeat gets only the rest of
+// RequestTimeout, whether it is sent to the leader or waits for one.
+func TestRepeatEndsWithTheRequestTimeout(t *testing.T) {
+	const requestTimeout, wait = 30 * time.Second, time.Second
+	for name, heals := range map[string]bool{"is sent": true, "is held": false} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				leader, there := c.Leader(), follower(c)
+				cl := c.Node(there).Client()
+				held := hold(t, cl, "a", "me")
+				c.HangDisk(there)
+				c.HangDisk(3 - leader - there)
+				begun := time.Now()
+				renewal := make(chan outcome, 1)
+				go func() {
+					_, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: time.Hour})
+					renewal <- outcome{err: err, at: time.Now()}
+				}()
+				waiter := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "you", WaitTimeout: wait})
+				time.Sleep(requestTimeout - 2*time.Second)
+				c.Isolate(there)
+				time.Sleep(time.Second)
+				if heals {
+					c.Heal()
+				}
+				for limit, call := range map[time.Duration]<-chan outcome{requestTimeout: renewal, requestTimeout + wait: waiter} {
+					o := ended(t, call, time.Minute)
+					if took := o.at.Sub(begun); !errors.Is(o.err, client.ErrOutcomeUnknown) || took > limit+2*tick {
+						t.Errorf("a call that has %v ends after %v with %v", limit, took, o.err)
+					}
+				}
+				c.Heal()
+			})
+		})
+	}
+}

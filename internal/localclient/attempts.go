@@ -36,9 +36,7 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 	m := c.member
 	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, first: cmd.Attempt, patience: m.loop.Patience()}
 	for {
-		a = m.loop.NewCall(r.patience)
-		a.Cmd, a.Resumes = *cmd, r.queued
-		a.Refusal = m.cfg.Limits.Check(cmd)
+		a = r.newAttempt(cmd)
 		before := m.loop.Slept()
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil && r.cutShort(&a.Reply.Result, cmd) {
@@ -55,9 +53,10 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 			if f.Interrupted || r.cutOff {
 				continue
 			}
-			ctxErr = m.life.Pause(ctx, r.pause(f, cmd))
-			if ctxErr == nil {
-				continue
+			if pause := r.pause(f, cmd); r.spent(cmd) < m.cfg.RequestTimeout-pause {
+				if ctxErr = m.life.Pause(ctx, pause); ctxErr == nil {
+					continue
+				}
 			}
 		}
 		return nil, f.Outcome(), ErrorOf(op, f, ctxErr)
@@ -76,6 +75,30 @@ type repeats struct {
 	unsure   bool // an attempt may have been applied
 	queued   bool // an attempt has stood in the lock's queue
 	cutOff   bool // the last attempt came to claim that place, and its leader was lost
+}
+
+// newAttempt makes the next attempt. A repeat gets only the rest of the request timeout. A wait
+// that returns to its queue gets all of it: its time there may have been paused.
+func (r *repeats) newAttempt(cmd *command.Command) *replica.Call {
+	m := r.member
+	a := m.loop.NewCall(r.patience)
+	a.Cmd, a.Resumes = *cmd, r.queued
+	a.Refusal = m.cfg.Limits.Check(cmd)
+	if !r.begun.IsZero() && !r.queued {
+		a.Spent = max(0, r.spent(cmd))
+		a.Patience = min(a.Patience, m.cfg.RequestTimeout-a.Spent)
+	}
+	return a
+}
+
+// spent is how much of the request timeout the call has used. That does not count the wait,
+// so it is negative while some of the wait is left.
+func (r *repeats) spent(cmd *command.Command) time.Duration {
+	spent := r.member.life.Clock.Now().Sub(r.begun)
+	if cmd.Wait && r.timeout >= 0 {
+		spent -= time.Duration(r.wanted())
+	}
+	return spent
 }
 
 // note takes a failure in, and returns what it means after those before it.
@@ -104,11 +127,9 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 // interrupted always may: it keeps its place, and what is left of its wait.
 // Its claim often goes to the old leader first, so a lost claim costs no retry either.
 func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
-	waited, limit := r.member.life.Clock.Now().Sub(r.begun), r.member.cfg.RequestTimeout
+	spent, limit := r.spent(cmd), r.member.cfg.RequestTimeout
 	if cmd.Wait && r.timeout >= 0 { // a negative one stays, and the leader refuses it
-		wanted := r.wanted()
-		cmd.Timeout = max(wanted-command.Span(waited), replica.MinWait)
-		waited -= time.Duration(wanted) // RequestTimeout does not count the wait
+		cmd.Timeout = max(-command.Span(spent), replica.MinWait)
 	}
 	if r.queued = r.queued || f.Interrupted; r.queued {
 		r.patience = time.Duration(cmd.Timeout) + limit
@@ -119,7 +140,7 @@ func (r *repeats) again(f *failure.Failure, cmd *command.Command) bool {
 	case f.Interrupted:
 		r.tries = 0 // it had reached the queue, so its earlier failures are over
 		return true
-	case waited >= limit:
+	case spent >= limit:
 		return false
 	case r.cutOff, crowdedOut(f, cmd):
 		return true

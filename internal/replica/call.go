@@ -35,6 +35,8 @@ type Call struct {
 	Refusal *failure.Failure
 	// Patience is how long the call may wait to be proposed.
 	Patience time.Duration
+	// Spent is what earlier attempts have used of the request timeout.
+	Spent time.Duration
 	// Resumes marks a wait that returns to its queue. The time until it is proposed or
 	// sent counts against its wait, not against the request timeout.
 	Resumes bool
@@ -232,7 +234,7 @@ func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.state.Load() ==
 
 // overdue reports whether a call has waited too long for its answer.
 func (m moment) overdue(c *Call) bool {
-	return c.lane != laneNone && m.now.Sub(c.since) > m.requestTimeout
+	return c.lane != laneNone && m.now.Sub(c.since) > m.requestTimeout-c.Spent
 }
 
 // failOverdue adds those calls to exits that have waited too long for their batch or round.

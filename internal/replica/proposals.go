@@ -283,7 +283,7 @@ func (p *proposals) dropLate(m moment) (late []*Call) {
 func (p *proposals) stepDown(m moment) (exits []exit) {
 	for _, c := range slices.Concat(p.first, p.claims, p.queue) {
 		if c.Cmd.Kind == command.Renew { // it may have been kept beyond its patience
-			c.Patience = min(m.now.Sub(c.since)+HoldLimit, m.requestTimeout)
+			c.Patience = min(m.now.Sub(c.since)+HoldLimit, m.requestTimeout-c.Spent)
 		}
 		if c.lane != laneNone { // those only detach waiters, which the next term does anyway
 			exits = append(exits, exit{call: c})

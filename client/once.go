@@ -202,8 +202,8 @@ func (j *job) erase(ctx context.Context, record *LockInfo) error {
 // record takes the lock that says that the job has succeeded. It repeats the call until the
 // hold ends. It makes one attempt in any case.
 func (j *job) record(h *Held, start clock.Mark) error {
-	for {
-		err := afterWork(h.ctx, j.clock, func(ctx context.Context) error { return j.recordOnce(ctx, h, start) })
+	for begun := j.clock.Now(); ; {
+		err := j.recordWithin(h, start, j.clock.Now().Sub(begun))
 		least, _ := time.ParseDuration(detailsOf(err)["min"]) // 0 unless the cluster names a bound
 		switch {
 		case err == nil:
@@ -218,6 +218,22 @@ func (j *job) record(h *Held, start clock.Mark) error {
 			return withLoss(err, h.ctx.ended())
 		}
 	}
+}
+
+// recordWithin gives an attempt releaseLimit, and extra time while the hold lasts. An attempt
+// has several calls. With a fixed limit, late answers could make all attempts fail.
+func (j *job) recordWithin(h *Held, start clock.Mark, extra time.Duration) error {
+	ctx, cancel := j.clock.WithTimeout(context.WithoutCancel(h.ctx), releaseLimit+extra)
+	defer cancel()
+	overtime := j.clock.AfterFunc(releaseLimit, func() {
+		select {
+		case <-h.Done():
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	defer overtime.Stop()
+	return j.recordOnce(ctx, h, start)
 }
 
 // rest is the TTL for a record that is sent now.

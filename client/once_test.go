@@ -538,3 +538,58 @@ func TestOnceThatReplacesARecordSlowlyKeepsItsPeriod(t *testing.T) {
 		equal(t, "whether the job runs after its period", ran, true)
 	})
 }
+
+// Each answer about the record is late, but comes. The first attempts are too short for that.
+func TestOnceRecordsAlthoughAnswersAreLate(t *testing.T) {
+	for delay, replaces := range map[time.Duration]bool{6 * time.Second: false, 3 * time.Second: true} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			cl := c.Client()
+			m := newMachine(cl)
+			late := func(ctx context.Context, err error) error {
+				select {
+				case <-time.After(delay):
+					return err
+				case <-ctx.Done():
+					return unknown(ctx.Err())
+				}
+			}
+			onRecord(m, func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				res, err := cl.Acquire(ctx, req)
+				return res, late(ctx, err)
+			})
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				res, err := cl.Renew(ctx, req)
+				return res, late(ctx, err)
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_, err := client.Once(ctx, m, "job", time.Hour, func(context.Context, int64) error {
+				if replaces {
+					must[*client.AcquireResult](t)(cl.Acquire(ctx, lateRecord()))
+				}
+				return nil
+			}, client.WithTTL(5*time.Minute), client.WithClientID("me"))
+			equal(t, "the error", err, nil)
+			equal(t, "who has the record", info(t, cl, "job:done").OwnerID, "me")
+		})
+	}
+}
+
+// Later attempts to record get more time, but not after the end of the context.
+func TestOnceThatRecordsInVainEndsWithItsContext(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		onRecord(m, func(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+			<-ctx.Done()
+			return nil, unknown(ctx.Err())
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		begun := time.Now()
+		_, err := client.Once(ctx, m, "job", time.Hour, workFor(0))
+		is(t, "the error", err, context.DeadlineExceeded)
+		if took := time.Since(begun); took > time.Minute+5*time.Second {
+			t.Errorf("it took %v", took)
+		}
+	})
+}

@@ -39,6 +39,15 @@ func joinID(prefix, host string, pid int, random string) string {
 	return strings.Join(append(parts, strconv.Itoa(pid), random), "-")
 }
 
+// withoutIdentity is the ClientID of an owner that may be the caller. A member with a policy
+// hides the caller's identity, except before a ClientID that contains "::".
+func withoutIdentity(owner string) string {
+	if _, clientID, _ := strings.Cut(owner, "::"); strings.Contains(clientID, "::") {
+		return clientID
+	}
+	return owner
+}
+
 // printable drops what a ClientID may not contain and keeps at most limit
 // bytes of the rest, never a part of a character.
 func printable(s string, limit int) string {

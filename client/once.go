@@ -188,7 +188,7 @@ func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
 // meanwhile, or that it belongs to another identity. In the second case no success could be
 // recorded, and every instance would run the job.
 func (j *job) erase(ctx context.Context, record *LockInfo) error {
-	_, refusal := j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: record.OwnerID, Version: record.Version})
+	refusal := j.release(ctx, record)
 	if !isRefusal(refusal) {
 		return refusal
 	}
@@ -197,6 +197,23 @@ func (j *job) erase(ctx context.Context, record *LockInfo) error {
 		return err
 	}
 	return fmt.Errorf("cannot release %q, which %s holds; give all instances the same identity, or release it by force: %w", j.done, now.OwnerID, refusal)
+}
+
+func (j *job) release(ctx context.Context, record *LockInfo) error {
+	return asOwner(record, func(owner string) error {
+		_, err := j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: owner, Version: record.Version})
+		return err
+	})
+}
+
+// asOwner makes a call with the ClientID of a record. It may take two: this client does not
+// know whether the owner is shown with an identity.
+func asOwner(record *LockInfo, call func(clientID string) error) error {
+	err := call(record.OwnerID)
+	if own := withoutIdentity(record.OwnerID); own != record.OwnerID && errors.Is(err, ErrNotLockOwner) {
+		return call(own)
+	}
+	return err
 }
 
 // record takes the lock that says that the job has succeeded. It repeats the call until the
@@ -252,8 +269,7 @@ func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark) error {
 	if loss := h.set.loss(); loss != nil {
 		return loss
 	}
-	_, err = j.client.Release(ctx, &ReleaseRequest{LockID: j.done, ClientID: late.OwnerID, Version: late.Version})
-	if err != nil && !isRefusal(err) {
+	if err := j.release(ctx, late); err != nil && !isRefusal(err) {
 		return err
 	}
 	record, err := j.acquireDone(ctx, start)
@@ -287,7 +303,10 @@ func (j *job) renewDone(ctx context.Context, start clock.Mark) (*LockInfo, error
 	seen, err := j.look(ctx)
 	record := seen
 	if err == nil && seen.OwnerID != "" {
-		_, err = j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: seen.OwnerID, Version: seen.Version, NewTTL: j.rest(start)})
+		err = asOwner(seen, func(owner string) error {
+			_, err := j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: owner, Version: seen.Version, NewTTL: j.rest(start)})
+			return err
+		})
 		if isRefusal(err) { // it has ended meanwhile, or it belongs to another identity
 			record, err = j.look(ctx)
 		}

@@ -38,7 +38,7 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) 
 // otherHolder returns who holds the lock. It is "" unless that is certainly another client.
 func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) string {
 	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID})
-	if err != nil || info == nil || info.OwnerID == want.ClientID {
+	if err != nil || info == nil || info.OwnerID == want.ClientID || withoutIdentity(info.OwnerID) == want.ClientID {
 		return ""
 	}
 	return info.OwnerID

@@ -143,6 +143,25 @@ func TestOnceWithTheRecordOfAnotherIdentity(t *testing.T) {
 	}
 }
 
+// A ClientID with "::" is shown with its identity, also to that identity.
+func TestOnceWithARecordWhoseClientIDHasTheSeparator(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "look": ["*"]}}`)
+	ctx, ada := t.Context(), g.dial("ada", "n1")
+	record := func(context.Context, int64) error {
+		_, err := ada.Acquire(ctx, &client.AcquireRequest{
+			LockID: "job:done", ClientID: "fd00::1", TTL: longTTL, Metadata: map[string]string{"once_until": "2000-01-01T00:00:00.000Z"},
+		})
+		return err
+	}
+	g.must(record(ctx, 0))
+	for _, want := range []bool{true, false} { // the run meets a second outdated record
+		if ran, err := client.Once(ctx, ada, "job", time.Hour, record); ran != want || err != nil {
+			t.Errorf("Once returns %v, %v; want %v", ran, err, want)
+		}
+	}
+}
+
 // Two identities may take the same lock. One knows the other's ClientID, RequestID and token.
 func TestNobodyActsForAnotherIdentity(t *testing.T) {
 	t.Parallel()

@@ -593,3 +593,36 @@ func TestAutoRenewerIgnoresTheCallOfAnEarlierGrant(t *testing.T) {
 		equal(t, "Stop", r.Stop(t.Context()), nil)
 	})
 }
+
+// A renewal can wait for several writes. After an outage, each attempt has less time than
+// that. A client in process has no endpoints whose timeouts would start a patient renewal.
+func TestHolderInProcessWithSlowWritesOutlastsAnOutage(t *testing.T) {
+	const ttl, write = 2 * time.Second, 2 * time.Second / 31
+	for name, hold := range map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error{
+		"Do": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
+			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
+		},
+		"RunWithLock": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
+			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(ctx context.Context) error { return work(ctx, 0) })
+		},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			from := time.Now().Add(ttl/3 + 3*write) // just before the first answer
+			until := from.Add(ttl / 4)
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				took := 3*write + write/2
+				if time.Now().Before(until) { // the call is made again after the outage
+					took += time.Until(until) + client.DefaultRetryPolicy().InitialBackoff
+				}
+				select {
+				case <-time.After(took):
+					return m.RaftLockClient.Renew(ctx, req)
+				case <-ctx.Done():
+					return nil, errors.Join(client.ErrTimeout, client.ErrOutcomeUnknown, ctx.Err())
+				}
+			})
+			equal(t, "the error of "+name, hold(t.Context(), m, workFor(2*ttl)), nil)
+		})
+	}
+}

@@ -112,7 +112,7 @@ func (l *lease) keep(ttl time.Duration) {
 		begun := l.clock.Mark()
 		ctx, cancel := l.clock.WithTimeout(l.life, attemptLimit(l.left(), interval, ttl))
 		renew := func(ctx context.Context) error { return l.renew(ctx, ttl) }
-		err := renew(l.patient.during(ctx, l.life, renew))
+		err := l.patient.attempt(ctx, l.life, renew)
 		cancel()
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/raftlock/raftlock/pb"
@@ -11,6 +12,7 @@ import (
 // get shorter with each failure. After an outage or an election, they may all be shorter than
 // a write. So a member at which a part has run out also gets a patient renewal, which waits
 // for as long as the lease lasts. A second renewal does no harm: none shortens a grant.
+// A client in process has no endpoints. Its patient renewal begins when a whole attempt has run out.
 
 // timeoutKey finds a func(*endpoint) in the context of a renewal. It must not block.
 type timeoutKey struct{}
@@ -32,17 +34,21 @@ type patientRenewals struct {
 	running sync.WaitGroup
 }
 
-// during returns the context for an ordinary renewal. Each timeout in it starts a patient
-// one, which ends with life at the latest. renew must tell the lease its outcome.
-func (p *patientRenewals) during(ctx, life context.Context, renew func(context.Context) error) context.Context {
-	return context.WithValue(ctx, timeoutKey{}, func(e *endpoint) { p.start(life, e, renew) })
+// attempt makes an ordinary renewal. Each timeout in it starts a patient one, which ends
+// with life at the latest. renew must tell the lease its outcome.
+func (p *patientRenewals) attempt(ctx, life context.Context, renew func(context.Context) error) error {
+	err := renew(context.WithValue(ctx, timeoutKey{}, func(e *endpoint) { p.start(life, e, renew) }))
+	if errors.Is(err, ErrTimeout) && ctx.Err() != nil {
+		p.start(life, nil, renew)
+	}
+	return err
 }
 
-// start starts a patient renewal at e, unless one is under way there.
+// start starts a patient renewal at e, unless one is under way there. Nil means anywhere.
 func (p *patientRenewals) start(life context.Context, e *endpoint, renew func(context.Context) error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if life.Err() != nil || p.cancels[e] != nil {
+	if life.Err() != nil || p.cancels[e] != nil || e == nil && len(p.cancels) > 0 {
 		return
 	}
 	if p.cancels == nil {

@@ -197,13 +197,13 @@ func asLoss(err error) error {
 // renew makes one attempt, which leaves time for another one.
 func (r *autoRenewer) renew(ctx context.Context, interval time.Duration) error {
 	renew := func(ctx context.Context) error { return r.handle.Renew(ctx, r.ttl) }
-	ctx = r.patient.during(ctx, ctx, renew)
+	life := ctx
 	if left, ok := r.horizon.left(r.handle, r.clock.Now()); ok {
 		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval, r.ttl))
 		defer cancel()
 		ctx = limited
 	}
-	return renew(ctx)
+	return r.patient.attempt(ctx, life, renew)
 }
 
 // sleep waits for the next renewal, or until the lock's end if that is earlier,

@@ -112,7 +112,8 @@ type lockHandle struct {
 
 	mu struct {
 		sync.Mutex
-		lease *lease // the last one, nil if there was none
+		lease *lease        // the last one, nil if there was none
+		next  chan struct{} // closed when another is stored; nil unless somebody has asked
 	}
 }
 
@@ -158,7 +159,21 @@ func (h *lockHandle) store(l *lease) bool {
 		return false
 	}
 	h.mu.lease = l
+	if h.mu.next != nil {
+		close(h.mu.next)
+		h.mu.next = nil
+	}
 	return true
+}
+
+// nextGrant is closed when the handle has got another lease.
+func (h *lockHandle) nextGrant() <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mu.next == nil {
+		h.mu.next = make(chan struct{})
+	}
+	return h.mu.next
 }
 
 // takeTurn waits while another call acquires. One that shall not wait is

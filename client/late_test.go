@@ -626,3 +626,21 @@ func TestHolderInProcessWithSlowWritesOutlastsAnOutage(t *testing.T) {
 		})
 	}
 }
+
+// A grant that comes after Start may have less left than the interval, too.
+func TestAutoRenewerSeesAGrantThatComesAfterItsStart(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := newHandle(t, c.Client(), "a")
+		r := newRenewer(t, h, ttl/3, ttl)
+		r.Start(t.Context())
+		for _, which := range []string{"first", "second"} {
+			synctest.Wait()
+			equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
+			time.Sleep(2 * time.Second)
+			equal(t, "IsHeld for the "+which+" grant", h.IsHeld(), true)
+			equal(t, "Release", h.Release(t.Context()), nil)
+		}
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}

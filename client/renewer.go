@@ -91,6 +91,7 @@ type autoRenewer struct {
 	clock         clock.Clock     // in which the handle's lock ends
 	horizon       horizon         // for run alone
 	held          bool            // likewise: the lock was held at the last look
+	nextGrant     <-chan struct{} // likewise; nil if the handle does not tell
 	patient       patientRenewals
 
 	done chan struct{} // closed after run, or by a Stop that comes before Start
@@ -148,12 +149,14 @@ func (r *autoRenewer) Err() error {
 }
 
 func (r *autoRenewer) run(ctx context.Context) {
-	var took time.Duration
-	if own, ok := r.handle.(*lockHandle); ok && own.IsHeld() {
-		took = own.last().took
-	}
-	interval, wait := r.due(took)
+	interval, wait := r.firstDue()
 	for r.sleep(ctx, wait) {
+		select {
+		case <-r.nextGrant:
+			interval, wait = r.firstDue()
+			continue
+		default:
+		}
 		begun := r.clock.Now()
 		err := r.renew(ctx, interval)
 		switch {
@@ -171,6 +174,18 @@ func (r *autoRenewer) run(ctx context.Context) {
 			wait = retryPause(interval) - r.clock.Now().Sub(begun)
 		}
 	}
+}
+
+// firstDue is due for a grant that this renewer has not seen yet, or for none.
+func (r *autoRenewer) firstDue() (interval, wait time.Duration) {
+	var took time.Duration
+	if own, ok := r.handle.(*lockHandle); ok {
+		r.nextGrant, r.held = own.nextGrant(), false
+		if own.IsHeld() {
+			took = own.last().took
+		}
+	}
+	return r.due(took)
 }
 
 // due returns the interval for what is held now, and how long to wait after a call that took so long.
@@ -239,6 +254,7 @@ func (r *autoRenewer) sleep(ctx context.Context, wait time.Duration) bool {
 	case <-due:
 	case <-end:
 	case <-slept: // both timers are late
+	case <-r.nextGrant: // it may have less left
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil

@@ -43,6 +43,8 @@
 // new group and live for only milliseconds may be ended late. If a read of /proc
 // hangs, no signal is sent until it returns. If /proc cannot be read until half a second
 // after SIGKILL, only the command's own group is ended.
+// With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
+// process may outlive the lock.
 //
 // At a terminal, a command that reads can stall with its lock: inside unshare --pid, or in
 // $(...) while another command has the terminal. A pager in the same pipeline can stop the

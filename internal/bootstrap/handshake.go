@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/membership"
@@ -100,8 +101,12 @@ func (h *Hello) TakesCallsApart() bool { return h.Protocol >= 2 }
 // CarriesCalls reports whether calls come on a stream, with or without raft's messages.
 func (h *Hello) CarriesCalls() bool { return h.Calls || !h.TakesCallsApart() }
 
-// maxHello bounds a hello's bytes.
-const maxHello = 1 << 20
+// These bound the work that a stranger's hello can cause. Hundreds can come at once.
+const (
+	maxHello      = 1 << 20 // bytes
+	maxHelloParts = 2048    // each member takes fewer than 10
+	maxHelloNames = 2048    // bytes of the names and the address that a refusal repeats
+)
 
 func (h *Hello) Encode() ([]byte, error) { return json.Marshal(h) }
 
@@ -110,10 +115,37 @@ func DecodeHello(b []byte) (Hello, error) {
 	if len(b) > maxHello {
 		return h, fmt.Errorf("hello of %d bytes", len(b))
 	}
+	if !utf8.Valid(b) {
+		return h, errors.New("decode hello: it is not UTF-8")
+	}
+	if parts := countParts(b); parts > maxHelloParts {
+		return h, fmt.Errorf("hello of %d parts", parts)
+	}
 	if err := json.Unmarshal(b, &h); err != nil {
 		return Hello{}, fmt.Errorf("decode hello: %w", err)
 	}
+	if size := len(h.Name) + len(h.ClusterName) + len(h.Target) + len(h.Addresses[h.Name]); size > maxHelloNames {
+		return Hello{}, fmt.Errorf("hello with names of %d bytes", size)
+	}
 	return h, nil
+}
+
+// countParts returns about how many values a JSON text has.
+func countParts(text []byte) (parts int) {
+	inString := false
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '"':
+			inString = !inString
+		case ',', '[', '{':
+			if !inString {
+				parts++
+			}
+		}
+	}
+	return parts
 }
 
 // ErrRefused is in the error when a peer refuses this member, or this member a

@@ -184,7 +184,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if err != nil {
 		return bootstrap.Hello{}, fmt.Errorf("receive hello: %w", err)
 	}
-	theirs, err := bootstrap.DecodeHello(b)
+	theirs, err := p.hellos.decode(b)
 	if err != nil {
 		return bootstrap.Hello{}, err
 	}
@@ -220,6 +220,33 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		_, _ = stream.Recv() // likewise
 	}
 	return theirs, nil
+}
+
+// helloTurns decodes one large hello at a time. A stranger can send hundreds at once, and they
+// would take all processors from the loop.
+type helloTurns struct {
+	turn    sync.Mutex
+	waiting atomic.Int32
+}
+
+const (
+	// smallHello is how many bytes a hello may have that needs no turn. So most members never
+	// wait behind a stranger.
+	smallHello = 8 << 10
+	// maxLargeHellos may wait. A hello stays also when its connection is closed.
+	maxLargeHellos = 256
+)
+
+func (h *helloTurns) decode(b []byte) (bootstrap.Hello, error) {
+	if len(b) > smallHello {
+		defer h.waiting.Add(-1)
+		if h.waiting.Add(1) > maxLargeHellos {
+			return bootstrap.Hello{}, errors.New("too many large hellos come at once")
+		}
+		h.turn.Lock()
+		defer h.turn.Unlock()
+	}
+	return bootstrap.DecodeHello(b)
 }
 
 // errNotStarted refuses a peer for a moment: members start one after the other.

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,6 +40,6 @@ func (r *logLimiter) isNew(text string) bool {
 	if r.said == nil {
 		r.said = map[string]time.Time{}
 	}
-	r.said[text] = now
+	r.said[strings.Clone(text)] = now // text may be cut from a long one
 	return true
 }

@@ -57,6 +57,7 @@ type Peers struct {
 	incoming  incoming                  // the snapshot that is coming
 	missing   missing
 	suspects  suspects
+	hellos    helloTurns
 	admitting atomic.Int32 // admissions that go on
 
 	logLimit, strangerLogLimit logLimiter

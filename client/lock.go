@@ -39,8 +39,8 @@ type Lock struct {
 }
 
 // LockInfo describes a lock, held or free. A lock that was freed stays listed
-// for about a minute. Of several holders, OwnerID, Version, AcquiredAt, ExpiresAt
-// and Metadata describe the one with the smallest token.
+// for a minute, and then until the cluster's next write. Of several holders, OwnerID,
+// Version, AcquiredAt, ExpiresAt and Metadata describe the one with the smallest token.
 type LockInfo struct {
 	// LockID names the lock.
 	LockID string

@@ -45,6 +45,29 @@ func TestInvalidCallIsRefusedWithoutALeader(t *testing.T) {
 	}
 }
 
+// The time that a call waits for the first start counts against RequestTimeout, over all attempts.
+func TestCallBeforeTheFirstStartEndsWithTheRequestTimeout(t *testing.T) {
+	for _, limit := range []time.Duration{time.Second, 8 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			n, err := Open(Config{
+				Name: "n1", Storage: storage.NewMemoryStorage(), Transport: nowhere{}, RequestTimeout: limit,
+				InitialCluster: map[string]string{"n1": "a", "n2": "b", "n3": "c"},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			begun := time.Now()
+			_, err = n.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"})
+			if took := time.Since(begun); !errors.Is(err, client.ErrLeaderUnavailable) || took != limit {
+				t.Errorf("a call that has %v ends after %v with %v", limit, took, err)
+			}
+			if err := n.Close(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
 // nowhere is a transport that reaches nobody.
 type nowhere struct{}
 

@@ -107,6 +107,7 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 		if r.begun = a.FirstArrival(); r.begun.IsZero() { // it did not get as far as the loop
 			r.begun = r.member.life.Clock.Now()
 		}
+		r.begun = r.begun.Add(-a.Spent) // it may have waited for the first start
 	}
 	r.cutOff = r.queued && f.Code == pb.ErrorCode_UNAVAILABLE && f.Outcome() == failure.OutcomeUnknown
 	switch {

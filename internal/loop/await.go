@@ -53,7 +53,7 @@ func (l *Loop) Await(ctx context.Context, c *replica.Call) (*failure.Failure, er
 	if err := ctx.Err(); err != nil {
 		return failure.EndedBy(err, failure.OutcomeNotProposed), err
 	}
-	if f, err := l.AwaitRunning(ctx); f != nil {
+	if f, err := l.holdUntilRunning(ctx, c); f != nil {
 		return f, err
 	}
 	l.life.Clock.Await(ctx.Done()) // what comes to a paused process arrives when it goes on
@@ -102,10 +102,26 @@ func (l *Loop) giveUp(ctx context.Context, c *replica.Call) *failure.Failure {
 // AwaitRunning waits for the cluster's first start, as long as a call waits for a leader.
 // Its results are those of await.
 func (l *Loop) AwaitRunning(ctx context.Context) (*failure.Failure, error) {
+	return l.awaitRunning(ctx, l.Patience())
+}
+
+// holdUntilRunning is AwaitRunning for a call. The time counts against its request timeout.
+func (l *Loop) holdUntilRunning(ctx context.Context, c *replica.Call) (*failure.Failure, error) {
 	if l.IsRunning() {
 		return nil, nil
 	}
-	limit := l.life.Clock.NewTimer(l.Patience())
+	begun := l.life.Clock.Now()
+	f, err := l.awaitRunning(ctx, min(l.Patience(), c.Patience))
+	c.Spent += l.life.Clock.Now().Sub(begun)
+	c.Patience = min(c.Patience, l.cfg.RequestTimeout-c.Spent)
+	return f, err
+}
+
+func (l *Loop) awaitRunning(ctx context.Context, patience time.Duration) (*failure.Failure, error) {
+	if l.IsRunning() {
+		return nil, nil
+	}
+	limit := l.life.Clock.NewTimer(patience)
 	defer limit.Stop()
 	select {
 	case <-l.running:

@@ -36,3 +36,21 @@ func TestChangeStaysUnknownWhenCancelledInAPause(t *testing.T) {
 		}
 	})
 }
+
+// A call that has waited for the first start reaches the replica with the rest of its time.
+func TestWaitForTheFirstStartIsSpent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		life := lifetime.New(clock.Clock{}, slog.New(slog.DiscardHandler))
+		l := New(Config{Life: life, Tick: time.Second, RequestTimeout: 3 * time.Second})
+		time.AfterFunc(2*time.Second, func() {
+			close(l.running)
+			<-l.inbox.wake
+			in, _ := l.inbox.take(arrivals{})
+			in.calls[0].Abort(failure.NoLeader)
+		})
+		c := l.NewCall(l.Patience())
+		if _, err := l.Await(t.Context(), c); err != nil || c.Spent != 2*time.Second || c.Patience != time.Second {
+			t.Errorf("spent %v, patience %v, error %v", c.Spent, c.Patience, err)
+		}
+	})
+}

@@ -35,7 +35,7 @@ type Call struct {
 	Refusal *failure.Failure
 	// Patience is how long the call may wait to be proposed.
 	Patience time.Duration
-	// Spent is what earlier attempts have used of the request timeout.
+	// Spent is what was used of the request timeout before the call arrived.
 	Spent time.Duration
 	// Resumes marks a wait that returns to its queue. The time until it is proposed or
 	// sent counts against its wait, not against the request timeout.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -643,4 +644,50 @@ func TestAutoRenewerSeesAGrantThatComesAfterItsStart(t *testing.T) {
 		}
 		equal(t, "Stop", r.Stop(t.Context()), nil)
 	})
+}
+
+// A holder stops early by 1 % of its grant. A renewer that starts late must know that end.
+func TestAutoRenewerThatStartsNearTheEndOfALongGrant(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := newHandle(t, c.Client(), "a")
+		equal(t, "Acquire", h.Acquire(t.Context(), time.Hour, false), nil)
+		time.Sleep(time.Hour - 45*time.Second) // the holder has 9 s left
+		r := newRenewer(t, h, 10*time.Second, 30*time.Second)
+		r.Start(t.Context())
+		time.Sleep(time.Minute)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}
+
+// A renewal that leaves ExpiresAt as it is still moves the holder's end: its margin shrinks.
+func TestAutoRenewerKeepsItsIntervalUnderALongerGrant(t *testing.T) {
+	const first, ttl, interval = 1000 * time.Second, 6 * time.Second, 2 * time.Second
+	for name, wrap := range map[string]func(client.LockHandle) client.LockHandle{
+		"a handle":         func(h client.LockHandle) client.LockHandle { return h },
+		"a wrapped handle": func(h client.LockHandle) client.LockHandle { return struct{ client.LockHandle }{h} },
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			own := c.Client()
+			m := newMachine(own)
+			var renewals atomic.Int32
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				renewals.Add(1)
+				time.Sleep(time.Millisecond)
+				return m.RaftLockClient.Renew(ctx, req)
+			})
+			h := newHandle(t, m, "a")
+			equal(t, "Acquire", h.Acquire(t.Context(), first, false), nil)
+			r := newRenewer(t, wrap(h), interval, ttl)
+			r.Start(t.Context())
+			synctest.Wait()
+			own.Pause() // saves hundreds of renewals
+			time.Sleep(first - 4*ttl)
+			own.Resume()
+			time.Sleep(5 * ttl)
+			equal(t, "Stop", r.Stop(t.Context()), nil)
+			if got, most := renewals.Load(), int32(6*ttl/interval); got > most {
+				t.Errorf("%s was renewed %d times, want at most %d", name, got, most)
+			}
+		})
+	}
 }

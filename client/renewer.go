@@ -162,6 +162,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 		switch {
 		case err == nil:
 			r.patient.end()
+			r.horizon = horizon{} // the margin is a new one, even if ExpiresAt is the same
 			interval, wait = r.due(r.clock.Now().Sub(begun))
 		case errors.Is(err, errReleased), wasEndedBy(ctx, err) && !errors.Is(err, ErrLockLost):
 			return // its holder did not want it any more, and may have released it since
@@ -261,7 +262,7 @@ func (r *autoRenewer) sleep(ctx context.Context, wait time.Duration) bool {
 }
 
 // horizon is when the lock of a handle ends for its holder, less what a holder
-// leaves. It is reckoned once for each end that the handle tells.
+// leaves. Our own handle knows that. For others it is reckoned once for each end that they tell.
 type horizon struct{ expires, end time.Time }
 
 // left is how long the lock is held at most unless it is renewed; false if the
@@ -274,6 +275,9 @@ func (h *horizon) left(handle LockHandle, now time.Time) (left time.Duration, ok
 	if !lock.ExpiresAt.Equal(h.expires) {
 		h.expires = lock.ExpiresAt
 		h.end = lock.ExpiresAt.Add(-margin(lock.ExpiresAt.Sub(now)))
+	}
+	if own, ok := handle.(*lockHandle); ok {
+		return own.last().left(), true
 	}
 	return h.end.Sub(now), true
 }

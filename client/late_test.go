@@ -691,3 +691,45 @@ func TestAutoRenewerKeepsItsIntervalUnderALongerGrant(t *testing.T) {
 		})
 	}
 }
+
+// A long interval leaves less time for a repeat than a quarter of that interval.
+func TestAutoRenewerWithALongIntervalRepeatsAFailedRenewal(t *testing.T) {
+	const ttl, interval = 4 * time.Second, 3400 * time.Millisecond
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := &failsOnce{Client: c.Client()}
+		work := func(ctx context.Context) error { return workFor(2*ttl)(ctx, 0) }
+		equal(t, "RunWithLock", client.RunWithLock(t.Context(), m, "a", "me", ttl, interval, work), nil)
+	})
+}
+
+// So does a suspend.
+func TestHoldRepeatsAFailedRenewalAfterASuspend(t *testing.T) {
+	const ttl = 30 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		own := c.Client()
+		m := &failsOnce{Client: own}
+		held, err := client.Hold(t.Context(), m, "a", client.WithTTL(ttl))
+		if err != nil {
+			t.Fatal(err)
+		}
+		own.Pause()
+		time.Sleep(ttl - time.Second)
+		own.Wake()
+		equal(t, "Err after the suspend", held.Err(), nil)
+		time.Sleep(ttl)
+		equal(t, "Release", held.Release(t.Context()), nil)
+	})
+}
+
+// failsOnce is a client whose first renewal fails.
+type failsOnce struct {
+	*testcluster.Client
+	failed atomic.Bool
+}
+
+func (c *failsOnce) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	if !c.failed.Swap(true) {
+		return nil, client.ErrUnavailable
+	}
+	return c.Client.Renew(ctx, req)
+}

@@ -119,7 +119,7 @@ func (l *lease) keep(ttl time.Duration) {
 		switch {
 		case l.mu.over != nil:
 		case err != nil: // an attempt that timed out has paused enough
-			l.mu.renewal.Set(retryPause(interval) - l.clock.Since(begun))
+			l.mu.renewal.Set(pauseWithin(l.leftLocked(), interval) - l.clock.Since(begun))
 		default:
 			l.patient.end()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
@@ -164,4 +164,10 @@ func attemptLimit(left, interval, ttl time.Duration) time.Duration {
 // retryPause is how long to wait after a renewal that failed.
 func retryPause(interval time.Duration) time.Duration {
 	return max(time.Millisecond, min(interval/4, time.Second))
+}
+
+// pauseWithin is retryPause, but ends before the lease. After a long interval or a suspend,
+// less than that pause may be left.
+func pauseWithin(left, interval time.Duration) time.Duration {
+	return min(retryPause(interval), max(left, answerTime)/2)
 }

@@ -172,7 +172,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 			r.mu.Unlock()
 			return
 		default: // an attempt that timed out has paused enough
-			wait = retryPause(interval) - r.clock.Now().Sub(begun)
+			wait = r.pause(interval) - r.clock.Now().Sub(begun)
 		}
 	}
 }
@@ -201,6 +201,14 @@ func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
 	}
 	interval = renewalDue(left, r.interval, r.ttl)
 	return interval, min(interval, r.interval-lostToCall(r.horizon.expires.Sub(now), r.ttl, took))
+}
+
+// pause is how long to wait after a renewal that failed.
+func (r *autoRenewer) pause(interval time.Duration) time.Duration {
+	if left, tells := r.horizon.left(r.handle, r.clock.Now()); tells {
+		return pauseWithin(left, interval)
+	}
+	return retryPause(interval)
 }
 
 func asLoss(err error) error {

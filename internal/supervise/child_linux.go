@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
 	"sync"
 	"time"
 	"unsafe"
@@ -150,4 +151,20 @@ func (c *child) reap() (*os.ProcessState, error) {
 		return nil, fmt.Errorf("wait for the command: %w", err)
 	}
 	return c.cmd.ProcessState, nil
+}
+
+// reapThreads takes note of the end of children's threads that have called PTRACE_TRACEME.
+// Only the parent can do that, and until then their process does not end.
+func reapThreads(table map[int]process) {
+	for _, p := range table {
+		if p.parent != os.Getpid() || p.threads <= 1 {
+			continue
+		}
+		threads, _ := insist(os.ReadDir, fmt.Sprintf("/proc/%d/task", p.pid)) // it may have ended
+		for _, thread := range threads {
+			if id, err := strconv.Atoi(thread.Name()); err == nil && id != p.pid {
+				_, _ = unix.Wait4(id, nil, unix.WNOHANG|unix.WALL, nil) // ECHILD: it is not traced
+			}
+		}
+	}
 }

@@ -41,6 +41,10 @@ func init() { // which runs on the first thread
 		go func() { os.Exit(passGate(os.Args[2:], os.Stderr)) }()
 		select {}
 	}
+	if len(os.Args) == 2 && os.Args[1] == traced {
+		go exitTraced()
+		select {}
+	}
 	if len(os.Args) != 2 || os.Args[1] != headless {
 		return
 	}
@@ -57,6 +61,20 @@ func init() { // which runs on the first thread
 		os.Exit(0)
 	}()
 	_, _, _ = unix.Syscall(unix.SYS_EXIT, 0, 0, 0) // the thread, not the process
+}
+
+// traced is the argument that makes a program whose parent traces one of its other threads.
+const traced = "traced"
+
+// exitTraced has the parent trace this thread, and exits with 3.
+func exitTraced() {
+	runtime.LockOSThread()
+	var all unix.Sigset_t
+	all.Val[0] = ^all.Val[0]
+	_ = unix.PthreadSigmask(unix.SIG_BLOCK, &all, nil)                    // a signal would stop the thread
+	_, _, _ = unix.RawSyscall(unix.SYS_PTRACE, unix.PTRACE_TRACEME, 0, 0) // the system may forbid it
+	_ = os.WriteFile("ready", nil, 0o600)
+	unix.Exit(3)
 }
 
 // awaitWord returns when a gate may go on. The SIGCONT that follows its start has come by then.

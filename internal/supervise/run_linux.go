@@ -524,6 +524,7 @@ func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 	for _, pid := range s.family.others {
 		known[pid] = true
 	}
+	reapThreads(table)
 	for _, p := range table {
 		if p.parent != s.family.adopter || !p.ended() || known[p.pid] {
 			continue

@@ -815,6 +815,27 @@ func TestOrphansAreReaped(t *testing.T) {
 	}
 }
 
+// A thread that has called PTRACE_TRACEME stays until its parent takes note of its end.
+func TestTracedThreadIsReaped(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	run := "exec " + self + " " + traced
+	for name, script := range map[string]string{
+		"command": run,
+		"orphan":  "( (until test -e go; do sleep 0.02; done; " + run + ") & )\nsay go\nuntil test -e ready; do sleep 0.02; done\nexit 3",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if o := start(t, job{Script: script, TTL: long}).result(); o.Code != 3 || o.Reason != ByItself {
+				t.Errorf("%+v", o)
+			}
+		})
+	}
+}
+
 func TestParseStat(t *testing.T) {
 	for stat, want := range map[string]process{
 		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55},

@@ -207,11 +207,15 @@ func (j *job) release(ctx context.Context, record *LockInfo) error {
 }
 
 // asOwner makes a call with the ClientID of a record. It may take two: this client does not
-// know whether the owner is shown with an identity.
+// know whether the owner is shown with an identity. A name that is too long is not the caller's.
 func asOwner(record *LockInfo, call func(clientID string) error) error {
+	tooLong := func(err error) bool { return detailsOf(err)["field"] == "client_id" }
 	err := call(record.OwnerID)
-	if own := withoutIdentity(record.OwnerID); own != record.OwnerID && errors.Is(err, ErrNotLockOwner) {
-		return call(own)
+	if own := withoutIdentity(record.OwnerID); own != record.OwnerID && (errors.Is(err, ErrNotLockOwner) || tooLong(err)) {
+		err = call(own)
+	}
+	if tooLong(err) {
+		return NewClientError("Once", ErrNotLockOwner, pb.ErrorCode_NOT_LOCK_OWNER, nil)
 	}
 	return err
 }

@@ -162,6 +162,38 @@ func TestOnceWithARecordWhoseClientIDHasTheSeparator(t *testing.T) {
 	}
 }
 
+// An owner that is shown with its identity can be too long for a ClientID.
+func TestOnceWithARecordWhoseOwnerHasTheLongestName(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "look": ["*"]}}`)
+	ctx, ada, inProcess := t.Context(), g.dial("ada", "n1"), g.members["n1"].Client()
+	for job, owner := range map[string]struct {
+		locks    client.Client
+		clientID string
+		next     error // of a call that finds the record
+	}{
+		"own":   {ada, "::" + strings.Repeat("x", 249), nil},
+		"other": {inProcess, strings.Repeat("x", 256), client.ErrNotLockOwner},
+		"both":  {inProcess, "b::::" + strings.Repeat("x", 251), client.ErrNotLockOwner}, // also too long without "b::"
+	} {
+		record := func(job string) error {
+			_, err := owner.locks.Acquire(ctx, &client.AcquireRequest{
+				LockID: job + ":done", ClientID: owner.clientID, TTL: longTTL, Metadata: map[string]string{"once_until": "2000-01-01T00:00:00.000Z"},
+			})
+			return err
+		}
+		g.must(record(job))
+		ran, err := client.Once(ctx, ada, job, time.Hour, func(context.Context, int64) error { return nil })
+		if ran != (owner.next == nil) || !errors.Is(err, owner.next) {
+			t.Errorf("%s record before the run: Once returns %v, %v", job, ran, err)
+		}
+		ran, err = client.Once(ctx, ada, job+"-late", time.Hour, func(context.Context, int64) error { return record(job + "-late") })
+		if !ran || err != nil {
+			t.Errorf("%s record during the run: Once returns %v, %v", job, ran, err)
+		}
+	}
+}
+
 // Two identities may take the same lock. One knows the other's ClientID, RequestID and token.
 func TestNobodyActsForAnotherIdentity(t *testing.T) {
 	t.Parallel()

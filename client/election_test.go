@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -50,6 +51,26 @@ func TestTimeoutNamesTheHolderAfterAnElection(t *testing.T) {
 				equal(t, "the waiters that are left", info(t, cl, "a").WaiterCount, int32(0))
 			}
 		}
+	})
+}
+
+// The connection breaks in the last second. The repeat finds its place, which has the late end.
+func TestTimeoutOfARepeatNamesTheHolderAfterAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		holdForAnHour(t, c)
+		m := newMachine(c.Node(0).Client())
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			m.onAcquire(nil)
+			ctx, cancel := context.WithCancelCause(ctx)
+			defer cancel(nil)
+			time.AfterFunc(7200*time.Millisecond, func() { cancel(callctx.ErrConnectionLost) })
+			_, _ = m.RaftLockClient.Acquire(ctx, req)
+			return nil, unknown(client.ErrUnavailable)
+		})
+		withoutALeader(c, 2*time.Second)
+		_, err := client.Hold(t.Context(), m, "a", client.WithWait(8*time.Second))
+		is(t, "the error", err, client.ErrTimeout, client.ErrLockHeld)
 	})
 }
 

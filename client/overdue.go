@@ -20,13 +20,14 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) 
 	}
 	own := clock.Of(c)
 	left := deadline.Sub(own.Now())
-	if left < 4*early { // too short to outlast an election
+	short := left < 4*early && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
+	if short || ctx.Err() != nil {
 		return c.Acquire(ctx, want)
 	}
 	read, stop := context.WithCancel(ctx)
 	defer stop()
 	holder := make(chan string, 1)
-	overdue := own.AfterFunc(left-early/2, func() { holder <- otherHolder(read, c, want) })
+	overdue := own.AfterFunc((shortOf(left)+left)/2, func() { holder <- otherHolder(read, c, want) })
 	res, err := c.Acquire(ctx, want)
 	if overdue.Stop() {
 		return res, err

@@ -22,8 +22,8 @@ import (
 //
 // The other options apply to each lock. The time of WithWait is for all of them together.
 // After a timeout, Hold waits up to 500 ms more to release those that it got.
-// If one expires while Hold waits for the next, WithWait starts over. Without WithWait, or
-// after a forced release, the error is ErrLockLost.
+// If one expires while Hold waits for the next, Hold tries again for the rest of that time.
+// Without WithWait, or after a forced release, the error is ErrLockLost.
 //
 // If one lock is lost later, the work's context ends. The others are kept until Release.
 func And(lockIDs ...string) HoldOption {

@@ -47,14 +47,17 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 	}
 	allowed := accepted.allowance.Load()
 	accepted.allowance.Store(min(allowed, handshakeBytes))
-	socket := c.turns.Begin(accepted, accepted.gone)
+	if c.Info().SecurityProtocol == "tls" {
+		raw = countRecords(raw, accepted)
+	}
+	socket := c.turns.Begin(raw, accepted.gone)
 	conn, info, err := c.TransportCredentials.ServerHandshake(socket)
 	socket.End()
 	if err != nil {
 		return nil, nil, err
 	}
 	accepted.allowance.Store(allowed)
-	return conn, linkInfo{info, accepted}, nil
+	return countFrames(conn, accepted), linkInfo{info, accepted}, nil
 }
 
 func (c acceptorCreds) Clone() credentials.TransportCredentials {

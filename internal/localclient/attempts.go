@@ -50,13 +50,9 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 		}
 		f = r.note(f, a, cmd)
 		if ctxErr == nil && r.again(f, cmd) {
-			if f.Interrupted || r.cutOff {
+			var inTime bool
+			if inTime, ctxErr = r.rest(ctx, f, cmd); inTime && ctxErr == nil {
 				continue
-			}
-			if pause := r.pause(f, cmd); r.spent(cmd) < m.cfg.RequestTimeout-pause {
-				if ctxErr = m.life.Pause(ctx, pause); ctxErr == nil {
-					continue
-				}
 			}
 		}
 		return nil, f.Outcome(), ErrorOf(op, f, ctxErr)
@@ -169,6 +165,19 @@ func (r *repeats) cutShort(res *command.Result, cmd *command.Command) bool {
 // A remote client's wait may have had its place through another member.
 func crowdedOut(f *failure.Failure, cmd *command.Command) bool {
 	return cmd.Wait && cmd.Attempt > 1 && f.Code == pb.ErrorCode_RATE_LIMITED
+}
+
+// rest pauses before the repeat after a failure. It reports false, at once, if the request
+// timeout would end first. A wait that returns to its queue does not pause.
+func (r *repeats) rest(ctx context.Context, f *failure.Failure, cmd *command.Command) (inTime bool, _ error) {
+	if f.Interrupted || r.cutOff {
+		return true, nil
+	}
+	pause := r.pause(f, cmd)
+	if r.spent(cmd) >= r.member.cfg.RequestTimeout-pause {
+		return false, nil
+	}
+	return true, r.member.life.Pause(ctx, pause)
 }
 
 // pause is how long to wait before the repeat after a failure; it counts the

@@ -733,3 +733,27 @@ func (c *failsOnce) Renew(ctx context.Context, req *client.RenewRequest) (*clien
 	}
 	return c.Client.Renew(ctx, req)
 }
+
+// A grant may lack a little of the TTL for other reasons than a slow call. After a long
+// interval, that little is all the time for the renewal.
+func TestAutoRenewerMakesUpForWhatItsFirstGrantLacks(t *testing.T) {
+	const ttl, interval, lack, call = 30 * time.Second, 27 * time.Second, 2500 * time.Millisecond, 300 * time.Millisecond
+	for name, tc := range map[string]struct{ first, late time.Duration }{
+		"a shorter grant": {ttl - lack, 0},
+		"a late start":    {ttl, lack},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				time.Sleep(call)
+				return m.RaftLockClient.Renew(ctx, req)
+			})
+			h := acquired(t, m, "a", tc.first)
+			time.Sleep(tc.late)
+			r := newRenewer(t, h, interval, ttl)
+			r.Start(t.Context())
+			time.Sleep(2 * ttl)
+			equal(t, "Stop after "+name, r.Stop(t.Context()), nil)
+		})
+	}
+}

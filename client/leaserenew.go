@@ -146,8 +146,11 @@ func lostToCall(remaining, ttl, took time.Duration) time.Duration {
 // is left, if that is less than was asked for by more than a margin and a swift
 // answer explain. Its answer may have been a long time on its way, or it was
 // granted for less. The same goes for an interval that leaves no time for the answer.
+//
+// What the grant lacks is taken from the time after the interval. So a long interval allows less.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
-	if left+margin(ttl) < ttl-ttl/10 || left-interval < answerTime {
+	mayLack := min(ttl/10, (ttl-interval)/4)
+	if left+margin(ttl) < ttl-mayLack || left-interval < answerTime {
 		return max(0, min(interval, left/3))
 	}
 	return interval

@@ -38,6 +38,26 @@ func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
 	r.died()
 }
 
+// Only one SIGCHLD tells of a traced thread's end, and /proc may not show the thread then.
+// Here files are short. A list of threads also has gaps while other threads end.
+func TestTracedThreadIsReapedWithoutTheTable(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := start(t, job{
+		Script: "say waiting; until [ -e go ]; do sleep 0.01; done; exec " + self + " " + traced,
+		TTL:    long, Grace: time.Millisecond, NoTerminal: true,
+	})
+	r.hears("waiting")
+	r.limitFiles()
+	r.tell("go")
+	if o := r.result(); o.Code != 3 || o.Reason != ByItself {
+		t.Errorf("%+v", o)
+	}
+}
+
 // Files are short now and then. A process whose line cannot be read has not ended for that.
 func TestShortageOfFilesHidesNobody(t *testing.T) {
 	t.Parallel()

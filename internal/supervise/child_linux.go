@@ -3,10 +3,10 @@ package supervise
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"runtime"
-	"strconv"
 	"sync"
 	"time"
 	"unsafe"
@@ -73,7 +73,7 @@ func (c *child) keep(started chan<- error) {
 		// Take note of the stop, and of nothing else.
 		err = unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG, nil)
 		if err == nil && info.Code == cldStopped {
-			c.events <- stopSignal(&info)
+			c.events <- unix.Signal(changeOf(&info).status)
 		}
 	}
 }
@@ -134,13 +134,14 @@ func jobStops() *unix.Sigset_t {
 // cldStopped is CLD_STOPPED, which package unix does not have.
 const cldStopped = 5
 
-// stopSignal is si_status, which package unix does not show: after a pointer's
-// alignment come si_pid, si_uid, si_status.
-func stopSignal(info *unix.Siginfo) unix.Signal {
+// change is the part of a siginfo_t that tells of a child. Package unix does not show it.
+type change struct{ pid, uid, status int32 }
+
+// changeOf finds it after the header and a pointer's alignment.
+func changeOf(info *unix.Siginfo) change {
 	const header = 3 * unsafe.Sizeof(int32(0))
 	const align = unsafe.Sizeof(uintptr(0))
-	const status = (header+align-1)/align*align + 2*unsafe.Sizeof(int32(0))
-	return unix.Signal(*(*int32)(unsafe.Add(unsafe.Pointer(info), status)))
+	return *(*change)(unsafe.Add(unsafe.Pointer(info), (header+align-1)/align*align))
 }
 
 // reap lets go of a child that has ended, and says how.
@@ -153,18 +154,20 @@ func (c *child) reap() (*os.ProcessState, error) {
 	return c.cmd.ProcessState, nil
 }
 
-// reapThreads takes note of the end of children's threads that have called PTRACE_TRACEME.
-// Only the parent can do that, and until then their process does not end.
-func reapThreads(table map[int]process) {
-	for _, p := range table {
-		if p.parent != os.Getpid() || p.threads <= 1 {
-			continue
+// reapTraced takes note of the end of threads that have called PTRACE_TRACEME. Only the
+// parent can do that, and until then their process does not end. It asks the kernel: /proc
+// leaves out threads while others end. The command's first thread is left for reap.
+func (c *child) reapTraced() {
+	const onlyTraced = math.MinInt32 // __WCLONE as an int: it excludes ordinary children
+	for {
+		var info unix.Siginfo
+		err := unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|onlyTraced, nil)
+		id := int(changeOf(&info).pid)
+		if err != nil || id == 0 || id == c.pid {
+			return
 		}
-		threads, _ := insist(os.ReadDir, fmt.Sprintf("/proc/%d/task", p.pid)) // it may have ended
-		for _, thread := range threads {
-			if id, err := strconv.Atoi(thread.Name()); err == nil && id != p.pid {
-				_, _ = unix.Wait4(id, nil, unix.WNOHANG|unix.WALL, nil) // ECHILD: it is not traced
-			}
+		if _, err := unix.Wait4(id, nil, unix.WNOHANG|unix.WALL, nil); err != nil {
+			return
 		}
 	}
 }

@@ -292,6 +292,9 @@ func (s *supervisor) stop(reason Reason) {
 
 // look does what is due.
 func (s *supervisor) look() {
+	if s.Adopt {
+		s.child.reapTraced()
+	}
 	if !s.stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}
@@ -524,7 +527,6 @@ func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 	for _, pid := range s.family.others {
 		known[pid] = true
 	}
-	reapThreads(table)
 	for _, p := range table {
 		if p.parent != s.family.adopter || !p.ended() || known[p.pid] {
 			continue

@@ -16,7 +16,8 @@ import (
 
 // gate is the supervisor's hand on a process that waits to become the command.
 type gate struct {
-	end *os.File // of a pair of sockets
+	end    *os.File // of a pair of sockets
+	unread bool     // it has ended before it read its word; set by open
 }
 
 // refusal is what a gate says when it cannot become the command.
@@ -41,7 +42,7 @@ func newGate(path string, args []string) (cmd *exec.Cmd, g *gate, far *os.File, 
 		return nil, nil, nil, errors.Join(fmt.Errorf("pass on a socket: %w", err), near.Close(), far.Close())
 	}
 	cmd = exec.Command(self, append([]string{gateMode, strconv.Itoa(pair[1]), path}, args...)...)
-	return cmd, &gate{near}, far, nil
+	return cmd, &gate{end: near}, far, nil
 }
 
 // self is the running program, also when its file was replaced or removed.
@@ -52,13 +53,14 @@ const self = "/proc/self/exe"
 // process has ended, and why, is seen elsewhere.
 func (g *gate) open() error {
 	_, err := g.end.Write([]byte{'\n'})
-	if errors.Is(err, unix.EPIPE) {
+	if g.unread = errors.Is(err, unix.EPIPE); g.unread {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("open the gate: %w", err)
 	}
 	said, err := io.ReadAll(g.end)
-	if len(said) == 0 && (err == nil || errors.Is(err, unix.ECONNRESET)) {
+	g.unread = errors.Is(err, unix.ECONNRESET)
+	if len(said) == 0 && (err == nil || g.unread) {
 		return nil // its end was closed: by exec, or by a death before or after it has read
 	}
 	if err != nil {

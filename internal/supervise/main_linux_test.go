@@ -26,12 +26,18 @@ const jobEnv = "RAFTLOCK_SUPERVISE_JOB"
 // stopGateEnv makes a gate write its pid into the file gate, and stop.
 const stopGateEnv = "RAFTLOCK_SUPERVISE_STOP_GATE"
 
+// crashing is the path for which a gate exits as Go does if it cannot start a thread.
+const crashing = "/crashing"
+
 // headless is the argument that makes a program whose first thread has ended.
 const headless = "headless"
 
 func init() { // which runs on the first thread
 	if len(os.Args) > 1 && os.Args[1] == gateMode { // on another thread, as the scheduler sometimes does
 		runtime.LockOSThread()
+		if os.Args[3] == crashing {
+			os.Exit(2)
+		}
 		if os.Getenv(stopGateEnv) == "true" {
 			awaitWord()
 			_ = os.WriteFile("gate.tmp", fmt.Append(nil, os.Getpid()), 0o600)

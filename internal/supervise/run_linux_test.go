@@ -363,6 +363,14 @@ func TestNotRun(t *testing.T) {
 	}
 }
 
+// Near a limit on tasks, the gate may crash. Its exit code is not the command's.
+func TestCrashOfTheGateIsAnError(t *testing.T) {
+	t.Parallel()
+	if o := start(t, job{Path: crashing, TTL: long}).result(); !strings.Contains(o.Error, "start the command") {
+		t.Errorf("%+v", o)
+	}
+}
+
 // A ^Z may stop the gate before it has become the command. The supervisor must go on with its work.
 func TestStoppedGateIsContinued(t *testing.T) {
 	t.Parallel()

@@ -163,17 +163,12 @@ func isDoneAt(record *LockInfo, at time.Time) bool {
 	return record.OwnerID != "" && (err != nil || at.Before(until))
 }
 
-// isDue looks again, now that no other instance can run the job. It releases a record
-// whose period is over.
+// isDue looks again, now that no other instance can run the job.
 func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
 	var done bool
-	err := j.options.persist(h.Context(), j.client, begun, func(ctx context.Context) error {
-		record, err := j.look(ctx)
-		done = err == nil && (j.isDone(record) || record.Version > before.Version)
-		if err != nil || done || record.OwnerID == "" {
-			return err
-		}
-		return j.erase(ctx, record)
+	err := j.options.persist(h.Context(), j.client, begun, func(ctx context.Context) (err error) {
+		done, err = j.lookAgain(ctx, before)
+		return err
 	})
 	if done {
 		return false, nil
@@ -184,19 +179,25 @@ func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
 	return true, nil
 }
 
-// erase releases a record whose period is over. A refusal means that its TTL has ended
-// meanwhile, or that it belongs to another identity. In the second case no success could be
-// recorded, and every instance would run the job.
-func (j *job) erase(ctx context.Context, record *LockInfo) error {
-	refusal := j.release(ctx, record)
-	if !isRefusal(refusal) {
-		return refusal
+// lookAgain reports whether the job is done, and releases a record whose period is over. After
+// a refusal it looks once more: the record may have ended, and a late one may have arrived. A
+// record that stays belongs to another identity. Then no success could be recorded, and every
+// instance would run the job.
+func (j *job) lookAgain(ctx context.Context, before *LockInfo) (done bool, _ error) {
+	var refusal error
+	for {
+		record, err := j.look(ctx)
+		done = err == nil && (j.isDone(record) || record.Version > before.Version)
+		if err != nil || done || record.OwnerID == "" {
+			return done, err
+		}
+		if refusal != nil {
+			return false, fmt.Errorf("cannot release %q, which %s holds; give all instances the same identity, or release it by force: %w", j.done, record.OwnerID, refusal)
+		}
+		if refusal = j.release(ctx, record); !isRefusal(refusal) {
+			return false, refusal
+		}
 	}
-	now, err := j.look(ctx)
-	if err != nil || now.OwnerID == "" {
-		return err
-	}
-	return fmt.Errorf("cannot release %q, which %s holds; give all instances the same identity, or release it by force: %w", j.done, now.OwnerID, refusal)
 }
 
 func (j *job) release(ctx context.Context, record *LockInfo) error {

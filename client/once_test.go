@@ -593,3 +593,23 @@ func TestOnceThatRecordsInVainEndsWithItsContext(t *testing.T) {
 		}
 	})
 }
+
+// An outdated record ends just before its release, and a late one takes its place. The refusal
+// of that release says nothing about identities.
+func TestOnceMeetsAnotherRecordAfterARefusedRelease(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		old := &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: time.Second, Metadata: map[string]string{"once_until": "1999-01-01T00:00:00Z"}}
+		must[*client.AcquireResult](t)(cl.Acquire(t.Context(), old))
+		m := newMachine(cl)
+		m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+			if req.LockID == "job:done" {
+				time.Sleep(2 * time.Second) // the outdated record ends
+				must[*client.AcquireResult](t)(cl.Acquire(ctx, lateRecord()))
+			}
+			return cl.Release(ctx, req)
+		})
+		_, err := client.Once(t.Context(), m, "job", period, never(t))
+		equal(t, "the error", err, nil)
+	})
+}

@@ -142,12 +142,11 @@ func lostToCall(remaining, ttl, took time.Duration) time.Duration {
 	return max(0, min(3*took, ttl-remaining))
 }
 
-// renewalDue is when to renew a grant: after the interval, or after a third of what
-// is left, if that is less than was asked for by more than a margin and a swift
-// answer explain. Its answer may have been a long time on its way, or it was
-// granted for less. The same goes for an interval that leaves no time for the answer.
+// renewalDue is when to renew a grant: usually after the interval. A grant that has clearly
+// less left than ttl is renewed sooner, after a third of what is left. Its answer was late, or
+// it was granted for less. The same goes for an interval that leaves no time for the answer.
 //
-// What the grant lacks is taken from the time after the interval. So a long interval allows less.
+// What the grant lacks is missing after the interval. So with a long interval, it may lack less.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
 	mayLack := min(ttl/10, (ttl-interval)/4)
 	if left+margin(ttl) < ttl-mayLack || left-interval < answerTime {

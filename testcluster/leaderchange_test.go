@@ -276,3 +276,44 @@ func TestRepeatEndsWithTheRequestTimeout(t *testing.T) {
 		})
 	}
 }
+
+// The first attempt ends the wait, and its answer is lost. The repeat finds a newer wait.
+func TestCancelWaitThatWasAppliedIsNotRefused(t *testing.T) {
+	for _, way := range []string{"in process", "remote", "machine"} {
+		t.Run(way, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				near, there := c.ClientOn(c.Leader()), follower(c)
+				cl, lose, mend := c.Node(there).Client(), func() { c.Cut(c.Leader(), there) }, c.Heal
+				switch way {
+				case "remote":
+					cl = remote(t, c, nil, there)
+				case "machine":
+					machine := c.ClientOn(there)
+					cl, lose, mend = machine, machine.DropAnswers, machine.Mend
+				}
+				enqueue := func(version int64) {
+					if _, err := near.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "me", Version: version}); err != nil {
+						t.Fatal(err)
+					}
+				}
+				hold(t, near, "a", "first")
+				enqueue(1)
+				lose()
+				done := make(chan error, 1)
+				go func() {
+					_, err := cl.CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "a", ClientID: "me", Version: 1})
+					done <- err
+				}()
+				time.Sleep(250 * time.Millisecond)
+				if queue := queueOf(t, near, "a"); len(queue) > 0 {
+					t.Fatalf("the first attempt has left the queue %v", queue)
+				}
+				enqueue(2)
+				mend()
+				if err := <-done; !errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, client.ErrVersionMismatch) {
+					t.Errorf("CancelWait has ended the wait, and returns %v", err)
+				}
+			}, testcluster.WithGRPC())
+		})
+	}
+}

@@ -232,10 +232,14 @@ func (p *passage) pause(policy *client.RetryPolicy) time.Duration {
 }
 
 // unlessUnsure is the error of the last attempt: that this one was not proposed says
-// nothing of those before.
+// nothing of those before. Nor does it that a CancelWait has found another wait.
 func (p *passage) unlessUnsure(err error) error {
 	ce, ok := errors.AsType[*client.ClientError](err)
-	if !ok || !p.unsure || ce.Details["outcome"] != "not_proposed" {
+	if !ok || !p.unsure {
+		return err
+	}
+	otherWait := p.op == "CancelWait" && ce.Code == pb.ErrorCode_VERSION_MISMATCH
+	if outcome := ce.Details["outcome"]; outcome == "unknown" || outcome != "not_proposed" && !otherWait {
 		return err
 	}
 	details := maps.Clone(ce.Details)

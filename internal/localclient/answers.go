@@ -80,6 +80,12 @@ func detailOf(err error) *client.ErrorDetail {
 
 // refusalOf is the answer to a command that the table refused.
 func refusalOf(op string, rep *replica.Reply) (*client.ErrorDetail, error) {
+	err := ErrorOf(op, failureIn(rep), nil)
+	return detailOf(err), err
+}
+
+// failureIn is the table's refusal in a reply, with its details.
+func failureIn(rep *replica.Reply) *failure.Failure {
 	res := &rep.Result
 	f := &failure.Failure{Code: res.Code, Details: map[string]string{}}
 	version := strconv.FormatInt(res.Lock.Version, 10)
@@ -104,8 +110,7 @@ func refusalOf(op string, rep *replica.Reply) (*client.ErrorDetail, error) {
 		f.Details[failure.DetailOutcome] = failure.OutcomeNotAcquired
 		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
 	}
-	err := ErrorOf(op, f, nil)
-	return detailOf(err), err
+	return f
 }
 
 func refusedAcquire(op string, rep *replica.Reply) (*client.AcquireResult, error) {
@@ -120,11 +125,15 @@ func refusedAcquire(op string, rep *replica.Reply) (*client.AcquireResult, error
 // refusedCancel names the owner if the waiter's turn came first. A remote client that repeats
 // the call could not tell that from the work of its earlier attempt.
 func refusedCancel(op string, rep *replica.Reply, cmd *command.Command) (*client.CancelWaitResult, error) {
-	detail, err := refusalOf(op, rep)
-	if rep.Result.Code == pb.ErrorCode_NOT_WAITING && !rep.Result.ShowsCancelled(cmd) {
-		detail.Details["owner_id"] = cmd.Client // err has the same map
+	f := failureIn(rep)
+	switch {
+	case f.Code == pb.ErrorCode_NOT_WAITING && !rep.Result.ShowsCancelled(cmd):
+		f.Details["owner_id"] = cmd.Client
+	case f.Code == pb.ErrorCode_VERSION_MISMATCH && rep.Unsure:
+		f = f.StillUnknown() // an earlier attempt may have ended the wait that it names
 	}
-	return &client.CancelWaitResult{Error: detail}, err
+	err := ErrorOf(op, f, nil)
+	return &client.CancelWaitResult{Error: detailOf(err)}, err
 }
 
 // lockOf is the grant in a reply. Its end counts from an instant before the

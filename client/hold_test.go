@@ -594,3 +594,19 @@ func TestErrorNamesTheDeadlineThatCameFirst(t *testing.T) {
 		equal(t, "the release", h.Release(t.Context()), nil)
 	})
 }
+
+// The work's context ends with the call of Release. That must not keep the release from being sent.
+func TestReleaseWithTheContextOfItsOwnHold(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		for _, others := range [][]string{nil, {"b", "c"}} {
+			h := mustHold(t, cl, "a", client.And(others...))
+			ctx, cancel := context.WithTimeout(h.Context(), time.Minute)
+			equal(t, "Release", h.Release(ctx), nil)
+			cancel()
+			for _, lock := range append(others, "a") {
+				isFree(t, cl, lock)
+			}
+		}
+	})
+}

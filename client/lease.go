@@ -260,6 +260,7 @@ func (l *lease) endLocked(cause error) {
 // release ends the lease and gives the grant back; it can be repeated until it
 // is settled. When ctx is done already, it takes a time of its own.
 func (l *lease) release(ctx context.Context) error {
+	l.end(errReleased) // first: ctx may be that of the work, and end with the lease
 	if ctx.Err() != nil {
 		return afterWork(ctx, l.clock, l.releaseWithin)
 	}

@@ -146,9 +146,10 @@ func lostToCall(remaining, ttl, took time.Duration) time.Duration {
 // less left than ttl is renewed sooner, after a third of what is left. Its answer was late, or
 // it was granted for less. The same goes for an interval that leaves no time for the answer.
 //
-// What the grant lacks is missing after the interval. So with a long interval, it may lack less.
+// With a long interval, it may lack less: a sixth of the time from the interval to the local end.
+// It may lack only one write. A renewal can wait for three, and its attempt gets half of that time.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
-	mayLack := min(ttl/10, (ttl-interval)/4)
+	mayLack := min(ttl/10, (ttl-margin(ttl)-interval)/6)
 	if left+margin(ttl) < ttl-mayLack || left-interval < answerTime {
 		return max(0, min(interval, left/3))
 	}

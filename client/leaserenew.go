@@ -142,18 +142,15 @@ func lostToCall(remaining, ttl, took time.Duration) time.Duration {
 	return max(0, min(3*took, ttl-remaining))
 }
 
-// renewalDue is when to renew a grant: usually after the interval. A grant that has clearly
-// less left than ttl is renewed sooner, after a third of what is left. Its answer was late, or
-// it was granted for less. The same goes for an interval that leaves no time for the answer.
-//
-// With a long interval, it may lack less: a sixth of the time from the interval to the local end.
-// It may lack only one write. A renewal can wait for three, and its attempt gets half of that time.
+// renewalDue is when to renew a grant: after the interval, unless that leaves less than a third of
+// the grant for the renewal. A grant that has clearly less left than ttl is renewed after a third.
+// Its answer was late, or it was granted for less. So is one that leaves no time for an answer.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
-	mayLack := min(ttl/10, (ttl-margin(ttl)-interval)/6)
-	if left+margin(ttl) < ttl-mayLack || left-interval < answerTime {
-		return max(0, min(interval, left/3))
+	latest := left - left/3
+	if left+margin(ttl) < ttl-ttl/10 || left-interval < answerTime {
+		latest = left / 3
 	}
-	return interval
+	return max(0, min(interval, latest))
 }
 
 // attemptLimit bounds one renewal: half of what is left, so that another can

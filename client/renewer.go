@@ -55,11 +55,13 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 }
 
 // NewAutoRenewer returns a renewer of a handle's lock, which does nothing before
-// Start. Every interval it renews, to last for another ttl each time; interval
-// must be shorter than ttl, a third of it is a good choice. A grant that has less
-// left than ttl is renewed sooner: at the latest when a third of that has passed. So is
-// a grant that its holder would give up before the interval is over, or within 50 ms after.
-// A longer interval leaves less time for retries: one member that hangs can then cost the lock.
+// Start. Every interval it renews, to last for another ttl each time. The interval
+// must be shorter than ttl, and a third of it is a good choice. A longer one leaves
+// less time for retries: one member that hangs can then cost the lock.
+//
+// Whatever the interval, it renews at the latest when two thirds of a grant have passed.
+// It renews after one third if the grant has clearly less left than ttl, or if the
+// interval leaves less than 50 ms for the answer.
 //
 // Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
 func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {

@@ -118,7 +118,7 @@ func startAndContinue(cmd *exec.Cmd) error {
 func continueForks() {
 	table, _ := processes() // after an error it is empty, and the next look may succeed
 	for _, p := range table {
-		if p.parent == os.Getpid() && p.state == 'T' && runsThisProgram(p.pid) {
+		if p.parent == os.Getpid() && p.mayBeStopped() && runsThisProgram(p.pid) {
 			_ = unix.Kill(p.pid, unix.SIGCONT) // it is our child, so it is there
 		}
 	}

@@ -481,7 +481,7 @@ func (s *supervisor) continueInner() {
 	}
 	table, _ := processes() // after an error it is empty, and the next look may succeed
 	for _, p := range table {
-		if p.group == s.family.group && p.state == 'T' && runsThisProgram(p.pid) {
+		if p.group == s.family.group && p.mayBeStopped() && runsThisProgram(p.pid) {
 			s.resume()
 			return
 		}

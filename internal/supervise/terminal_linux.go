@@ -156,7 +156,7 @@ func descends(p process, groups []int, table map[int]process) (ok bool) {
 func waitingForTerminal(group int) unix.Signal {
 	table, _ := processes() // after an error it is empty, and the next look may succeed
 	for _, p := range table {
-		if p.group != group || p.state != 'T' {
+		if p.group != group || !p.mayBeStopped() {
 			continue
 		}
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.pid)) // it may have ended

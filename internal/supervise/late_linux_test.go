@@ -57,6 +57,37 @@ func TestGateStaysShutAfterTheEnd(t *testing.T) {
 	}
 }
 
+// A stopped gate does not notice that its socket is closed. A supervisor that waited for it
+// would hear no signal, and its lock would be renewed for ever.
+func TestFailedStartEndsAStoppedGate(t *testing.T) {
+	c, err := startChild(Spec{Path: "/bin/true", Args: []string{"true"}, Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.cmd.Process.Kill() }()
+	s := &supervisor{child: c}
+	if s.dog, err = startWatchdog(os.Stderr); err != nil {
+		t.Fatal(err)
+	}
+	if s.alarm, err = newAlarm(); err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.Kill(c.pid, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	<-c.events
+	returned := make(chan struct{})
+	go func() {
+		defer close(returned)
+		s.abandon()
+	}()
+	select {
+	case <-returned:
+	case <-time.After(patience):
+		t.Error("it waits for the gate")
+	}
+}
+
 // A watchdog was stopped until its pipe was full. Only the supervisor can end the command
 // then, so it must not wait for room beyond the end.
 func TestFullPipeDoesNotPutOffTheEnd(t *testing.T) {

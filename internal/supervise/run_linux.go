@@ -179,10 +179,10 @@ func (s *supervisor) openGate() error {
 	return err
 }
 
-// abandon takes back a start: without a word the gate goes away.
+// abandon takes back a start. It kills the gate, which may be stopped.
 func (s *supervisor) abandon() {
-	s.child.gate.close()
-	for range s.child.events { // until it has ended
+	_ = unix.Kill(s.child.pid, unix.SIGKILL) // it is not reaped, so it is there
+	for range s.child.events {               // until it has ended
 	}
 	s.dog.dismiss()
 	_, _ = s.child.reap() // there is an error already

@@ -3,13 +3,16 @@ package connlimit
 import (
 	"net"
 	"os"
+	"runtime/metrics"
 	"sync"
 	"time"
 )
 
 const (
-	// maxComputing is how many handshakes may compute at a time, each of another host.
-	maxComputing = 32
+	// One handshake for each processor may compute at a time, within these bounds. More would
+	// be no faster, and the member would wait behind all of them. With only one, a single host
+	// could delay all others.
+	minComputing, maxComputing = 2, 32
 	// maxQueueing is how long a handshake waits for a turn. By then its time is over anyway.
 	maxQueueing = 10 * time.Second
 	// maxAdmission is how long a new handshake waits behind other new ones of its host. It is
@@ -38,9 +41,18 @@ type hostTurn struct {
 	handshakes int // the mutex of Turns guards it
 }
 
+// processors returns how many goroutines can run at a time. Unlike runtime.GOMAXPROCS, it
+// cannot change that.
+func processors() int {
+	sample := []metrics.Sample{{Name: "/sched/gomaxprocs:threads"}}
+	metrics.Read(sample)
+	return int(sample[0].Value.Uint64())
+}
+
 // NewTurns returns the turns of one port.
 func NewTurns() *Turns {
-	return &Turns{all: make(chan struct{}, maxComputing), hosts: map[string]*hostTurn{}}
+	computing := min(max(processors(), minComputing), maxComputing)
+	return &Turns{all: make(chan struct{}, computing), hosts: map[string]*hostTurn{}}
 }
 
 // Handshake is a connection during its TLS handshake. TLS gets what has arrived only when it

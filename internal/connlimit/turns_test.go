@@ -3,6 +3,7 @@ package connlimit
 import (
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -93,6 +94,45 @@ func TestCrowdOfOneHostGetsThrough(t *testing.T) {
 			if all.Wait(); connected.Load() < clients {
 				t.Errorf("read %d is costly: %d of %d clients have connected", costly+1, connected.Load(), clients)
 			}
+		})
+	}
+}
+
+// ofHost is a connection from one of many hosts.
+type ofHost struct {
+	net.Conn
+	number byte
+}
+
+func (c ofHost) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.number)} }
+
+// The member's goroutines wait for a processor behind all handshakes that compute. With 32 of
+// them on two processors, strangers without a certificate left a cluster without a leader.
+func TestHandshakesOfManyHostsDoNotOutnumberTheProcessors(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for processors, want := range map[int]int32{1: 2, 2: 2, 4: 4} { // with one turn, one host could delay all
+		runtime.GOMAXPROCS(processors)
+		synctest.Test(t, func(t *testing.T) {
+			turns, computed := NewTurns(), make(chan struct{})
+			var computing atomic.Int32
+			for host := range byte(40) {
+				near, far := net.Pipe()
+				go func() { _, _ = near.Write([]byte{0}) }() // the handshake reads it
+				go func() {
+					h := turns.Begin(ofHost{far, host}, nil)
+					defer h.End()
+					if _, err := h.Read(make([]byte, 1)); err != nil {
+						t.Error(err)
+					}
+					computing.Add(1)
+					<-computed
+				}()
+			}
+			if synctest.Wait(); computing.Load() != want {
+				t.Errorf("%d handshakes compute on %d processors, want %d", computing.Load(), processors, want)
+			}
+			close(computed)
+			synctest.Wait()
 		})
 	}
 }

@@ -56,5 +56,5 @@
 // 8 KiB, a second call on a connection, other methods, compression. Proxies
 // from the environment are not used. Who may connect is decided by the TLS
 // config alone; what a peer may say, by the node. TLS computes for one
-// handshake of each host at a time, and for 32 in all.
+// handshake of each host at a time, and for one per processor in all (2 to 32).
 package peerwire

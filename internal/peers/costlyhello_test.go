@@ -90,3 +90,25 @@ func TestLargeHellosTakeTurns(t *testing.T) {
 	turns.turn.Unlock()
 	waiting.Wait()
 }
+
+// A small hello can take over half a millisecond. With 240 at once, followers gave up their leader.
+func TestSmallHellosTakeTurns(t *testing.T) {
+	var turns helloTurns
+	results := make(chan error, maxSmallHellos+1)
+	turns.smallTurn.Lock()
+	for range cap(results) {
+		go func() {
+			_, err := turns.decode([]byte("{}"))
+			results <- err
+		}()
+	}
+	if <-results == nil { // only the one that is too many may return
+		t.Error("a small hello needs no turn")
+	}
+	turns.smallTurn.Unlock()
+	for range maxSmallHellos {
+		if err := <-results; err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -222,19 +222,24 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	return theirs, nil
 }
 
-// helloTurns decodes one large hello at a time. A stranger can send hundreds at once, and they
-// would take all processors from the loop.
+// helloTurns decodes one large hello at a time, and one small one. A stranger can send
+// hundreds at once, and the loop would wait for a processor behind all of them.
 type helloTurns struct {
 	turn    sync.Mutex
 	waiting atomic.Int32
+
+	smallTurn    sync.Mutex
+	smallWaiting atomic.Int32
 }
 
 const (
-	// smallHello is how many bytes a hello may have that needs no turn. So most members never
-	// wait behind a stranger.
+	// smallHello is how many bytes a hello may have that never waits behind large ones. So a
+	// stranger delays most members only for a moment.
 	smallHello = 8 << 10
 	// maxLargeHellos may wait. A hello stays also when its connection is closed.
 	maxLargeHellos = 256
+	// maxSmallHellos is far more than can be open. So no single burst keeps a member out.
+	maxSmallHellos = 1024
 )
 
 func (h *helloTurns) decode(b []byte) (bootstrap.Hello, error) {
@@ -245,6 +250,13 @@ func (h *helloTurns) decode(b []byte) (bootstrap.Hello, error) {
 		}
 		h.turn.Lock()
 		defer h.turn.Unlock()
+	} else {
+		defer h.smallWaiting.Add(-1)
+		if h.smallWaiting.Add(1) > maxSmallHellos {
+			return bootstrap.Hello{}, errors.New("too many hellos come at once")
+		}
+		h.smallTurn.Lock()
+		defer h.smallTurn.Unlock()
 	}
 	return bootstrap.DecodeHello(b)
 }

@@ -69,7 +69,7 @@ func TestLargeHellosTakeTurns(t *testing.T) {
 		return len(stream.heard)
 	}
 	turns := &b.node.peers.hellos
-	turns.turn.Lock()
+	turns.large.turn.Lock()
 	var waiting sync.WaitGroup
 	for range maxLargeHellos {
 		waiting.Go(func() {
@@ -78,7 +78,7 @@ func TestLargeHellosTakeTurns(t *testing.T) {
 			}
 		})
 	}
-	for turns.waiting.Load() < maxLargeHellos {
+	for turns.large.waiting.Load() < maxLargeHellos {
 		runtime.Gosched()
 	}
 	if answers(large) != 0 {
@@ -87,7 +87,7 @@ func TestLargeHellosTakeTurns(t *testing.T) {
 	if answers(b.says(bootstrap.Asks)[0]) != 1 {
 		t.Error("a small hello gets no answer")
 	}
-	turns.turn.Unlock()
+	turns.large.turn.Unlock()
 	waiting.Wait()
 }
 
@@ -95,7 +95,7 @@ func TestLargeHellosTakeTurns(t *testing.T) {
 func TestSmallHellosTakeTurns(t *testing.T) {
 	var turns helloTurns
 	results := make(chan error, maxSmallHellos+1)
-	turns.smallTurn.Lock()
+	turns.small.turn.Lock()
 	for range cap(results) {
 		go func() {
 			_, err := turns.decode([]byte("{}"))
@@ -105,7 +105,7 @@ func TestSmallHellosTakeTurns(t *testing.T) {
 	if <-results == nil { // only the one that is too many may return
 		t.Error("a small hello needs no turn")
 	}
-	turns.smallTurn.Unlock()
+	turns.small.turn.Unlock()
 	for range maxSmallHellos {
 		if err := <-results; err != nil {
 			t.Fatal(err)

@@ -224,12 +224,11 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 
 // helloTurns decodes one large hello at a time, and one small one. A stranger can send
 // hundreds at once, and the loop would wait for a processor behind all of them.
-type helloTurns struct {
+type helloTurns struct{ small, large helloQueue }
+
+type helloQueue struct {
 	turn    sync.Mutex
 	waiting atomic.Int32
-
-	smallTurn    sync.Mutex
-	smallWaiting atomic.Int32
 }
 
 const (
@@ -243,21 +242,16 @@ const (
 )
 
 func (h *helloTurns) decode(b []byte) (bootstrap.Hello, error) {
+	queue, most := &h.small, int32(maxSmallHellos)
 	if len(b) > smallHello {
-		defer h.waiting.Add(-1)
-		if h.waiting.Add(1) > maxLargeHellos {
-			return bootstrap.Hello{}, errors.New("too many large hellos come at once")
-		}
-		h.turn.Lock()
-		defer h.turn.Unlock()
-	} else {
-		defer h.smallWaiting.Add(-1)
-		if h.smallWaiting.Add(1) > maxSmallHellos {
-			return bootstrap.Hello{}, errors.New("too many hellos come at once")
-		}
-		h.smallTurn.Lock()
-		defer h.smallTurn.Unlock()
+		queue, most = &h.large, maxLargeHellos
 	}
+	defer queue.waiting.Add(-1)
+	if queue.waiting.Add(1) > most {
+		return bootstrap.Hello{}, errors.New("too many hellos come at once")
+	}
+	queue.turn.Lock()
+	defer queue.turn.Unlock()
 	return bootstrap.DecodeHello(b)
 }
 

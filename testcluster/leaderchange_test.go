@@ -282,15 +282,8 @@ func TestCancelWaitThatWasAppliedIsNotRefused(t *testing.T) {
 	for _, way := range []string{"in process", "remote", "machine"} {
 		t.Run(way, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-				near, there := c.ClientOn(c.Leader()), follower(c)
-				cl, lose, mend := c.Node(there).Client(), func() { c.Cut(c.Leader(), there) }, c.Heal
-				switch way {
-				case "remote":
-					cl = remote(t, c, nil, there)
-				case "machine":
-					machine := c.ClientOn(there)
-					cl, lose, mend = machine, machine.DropAnswers, machine.Mend
-				}
+				near := c.ClientOn(c.Leader())
+				cl, lose, mend := losingAnswers(t, c, way)
 				enqueue := func(version int64) {
 					if _, err := near.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "me", Version: version}); err != nil {
 						t.Fatal(err)
@@ -316,4 +309,50 @@ func TestCancelWaitThatWasAppliedIsNotRefused(t *testing.T) {
 			}, testcluster.WithGRPC())
 		})
 	}
+}
+
+// The first attempt shortens a wait, and its answer is lost. The wait ends, and another takes its place.
+func TestEnqueueThatWasAppliedIsNotRefused(t *testing.T) {
+	for _, way := range []string{"in process", "remote", "machine"} {
+		t.Run(way, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				near := c.ClientOn(c.Leader())
+				cl, lose, mend := losingAnswers(t, c, way)
+				enqueue := func(cl client.Client, id string, timeout time.Duration) error {
+					_, err := cl.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: id, Timeout: timeout})
+					return err
+				}
+				hold(t, near, "a", "first")
+				if err := enqueue(near, "me", time.Hour); err != nil {
+					t.Fatal(err)
+				}
+				lose()
+				done := make(chan error, 1)
+				go func() { done <- enqueue(cl, "me", tick) }()
+				time.Sleep(250 * time.Millisecond)
+				if err := enqueue(near, "you", time.Hour); err != nil {
+					t.Fatal(err)
+				}
+				mend()
+				if err := <-done; !errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, client.ErrWaitQueueFull) {
+					t.Errorf("EnqueueWaiter has cost the waiter its place, and returns %v", err)
+				}
+			}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{LockWaiters: 1}))
+		})
+	}
+}
+
+// losingAnswers is a client at a follower. Between lose and mend its calls are applied, and not answered.
+func losingAnswers(t *testing.T, c *testcluster.Cluster, way string) (cl client.Client, lose, mend func()) {
+	t.Helper()
+	there := follower(c)
+	cut := func() { c.Cut(c.Leader(), there) }
+	switch way {
+	case "remote":
+		return remote(t, c, nil, there), cut, c.Heal
+	case "machine":
+		machine := c.ClientOn(there)
+		return machine, machine.DropAnswers, machine.Mend
+	}
+	return c.Node(there).Client(), cut, c.Heal
 }

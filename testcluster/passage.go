@@ -232,17 +232,18 @@ func (p *passage) pause(policy *client.RetryPolicy) time.Duration {
 }
 
 // unlessUnsure is the error of the last attempt: that this one was not proposed says
-// nothing of those before. Nor does it that a CancelWait has found another wait.
+// nothing of those before. Nor does a refusal, if one of those may have ended a wait.
 func (p *passage) unlessUnsure(err error) error {
 	ce, ok := errors.AsType[*client.ClientError](err)
 	if !ok || !p.unsure {
 		return err
 	}
-	otherWait := p.op == "CancelWait" && ce.Code == pb.ErrorCode_VERSION_MISMATCH
-	if outcome := ce.Details["outcome"]; outcome == "unknown" || outcome != "not_proposed" && !otherWait {
+	mayHaveEnded := p.op == "EnqueueWaiter" || p.op == "CancelWait" && ce.Code == pb.ErrorCode_VERSION_MISMATCH
+	if outcome := ce.Details["outcome"]; outcome == "unknown" || outcome != "not_proposed" && !mayHaveEnded {
 		return err
 	}
-	details := maps.Clone(ce.Details)
+	details := map[string]string{}
+	maps.Copy(details, ce.Details)
 	details["outcome"] = "unknown"
 	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", ce.Err, client.ErrOutcomeUnknown), ce.Code, details)
 }

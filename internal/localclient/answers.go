@@ -122,6 +122,17 @@ func refusedAcquire(op string, rep *replica.Reply) (*client.AcquireResult, error
 	return result, err
 }
 
+// refusedEnqueue says if an earlier attempt may have been applied. That one may have changed
+// a wait, and so ended it.
+func refusedEnqueue(op string, rep *replica.Reply) (*client.EnqueueResult, error) {
+	f := failureIn(rep)
+	if rep.Unsure {
+		f = f.StillUnknown()
+	}
+	err := ErrorOf(op, f, nil)
+	return &client.EnqueueResult{Error: detailOf(err)}, err
+}
+
 // refusedCancel names the owner if the waiter's turn came first. A remote client that repeats
 // the call could not tell that from the work of its earlier attempt.
 func refusedCancel(op string, rep *replica.Reply, cmd *command.Command) (*client.CancelWaitResult, error) {

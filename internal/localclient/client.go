@@ -213,8 +213,7 @@ func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWait
 	defer c.member.loop.Recycle(a)
 	rep := &a.Reply
 	if rep.Result.Code != pb.ErrorCode_OK && !(rep.Unsure && rep.Result.ShowsGrantTo(&cmd)) {
-		detail, err := refusalOf(op, rep)
-		return &client.EnqueueResult{Error: detail}, err
+		return refusedEnqueue(op, rep)
 	}
 	result := &client.EnqueueResult{Enqueued: true}
 	if rep.Result.Queued {

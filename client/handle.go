@@ -248,13 +248,15 @@ func (h *lockHandle) Renew(ctx context.Context, newTTL time.Duration) error {
 		return notHeldError(op)
 	}
 	err := l.renew(ctx, newTTL)
-	if errors.Is(err, errReleased) {
+	switch {
+	case errors.Is(err, errReleased):
 		return NewClientError(op, err, pb.ErrorCode_LOCK_NOT_HELD, nil)
+	case err == nil, errors.Is(err, ErrNotLockOwner), l.look() == nil:
+		return err
+	case isRefusal(err): // it keeps the cluster's code and details
+		return fmt.Errorf("%w: %w", ErrNotLockOwner, err)
 	}
-	if err != nil && !isRefusal(err) && l.look() != nil {
-		return NewClientError(op, fmt.Errorf("%w: %w", ErrNotLockOwner, err), pb.ErrorCode_LOCK_NOT_HELD, nil)
-	}
-	return err
+	return NewClientError(op, fmt.Errorf("%w: %w", ErrNotLockOwner, err), pb.ErrorCode_LOCK_NOT_HELD, nil)
 }
 
 func (h *lockHandle) IsHeld() bool {

@@ -426,3 +426,22 @@ func TestRenewAfterReleaseIsAClientError(t *testing.T) {
 		}
 	})
 }
+
+// A caller may test for ErrNotLockOwner alone, whichever refusal has told of the loss.
+func TestHandleThatWasRefusedDoesNotOwnTheLock(t *testing.T) {
+	for _, code := range []pb.ErrorCode{pb.ErrorCode_VERSION_MISMATCH, pb.ErrorCode_LOCK_NOT_FOUND} {
+		withHandle(t, func(t *testing.T, m *machine, h client.LockHandle) {
+			refusal := client.ErrorFromCode(code)
+			m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+				return nil, client.NewClientError("Renew", refusal, code, nil)
+			})
+			for _, call := range []string{"the refused renewal", "the next one"} {
+				err := h.Renew(t.Context(), time.Minute)
+				is(t, call, err, client.ErrNotLockOwner, client.ErrLockLost, refusal)
+				if e, ok := errors.AsType[*client.ClientError](err); !ok || e.Code != code {
+					t.Errorf("%s has lost the code %v: %v", call, code, err)
+				}
+			}
+		})
+	}
+}

@@ -53,7 +53,7 @@ func (l *lock) floorOf(x *index, s *sighting) int64 {
 		return o.floor()
 	case !l.shared:
 		return s.grant.token
-	case s.seen == nil, o.Call == Look && o.Token == s.grant.token:
+	case s.seen == nil, (o.Call == Look || o.Call == Release) && o.Token == s.grant.token:
 		return 0 // it shows one of the holders, perhaps not the first
 	}
 	return s.grant.token

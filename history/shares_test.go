@@ -70,6 +70,10 @@ func TestRulesForShares(t *testing.T) {
 		"permits that have expired":   {"", []Op{takes(70, 7, 7, 0, 0)}},
 		"writes of both holders":      {"", []Op{writes(3, 6, 5), writes(4, 5, 5)}},
 		"a look at the second holder": {"", []Op{at(3, Op{Call: Look, Token: 6, Seen: []Sight{{Lock: "l", Held: true, Token: 6}}}), renews(4, 5, 5)}},
+		"a stranger's release of the second": {"", []Op{with(releases(3, 6), func(o *Op) {
+			o.ClientID, o.Outcome, o.Code, o.Promoted = "z", Refused, "NOT_LOCK_OWNER", false
+			o.Seen = []Sight{{Lock: "l", Held: true, Token: 6}}
+		}), renews(4, 5, 5)}},
 		"a repeat with another weight": {"", []Op{
 			takes(3, 7, 5, 1, 3), takes(4, 7, 5, 2, 3), releases(5, 6), takes(6, 8, 5, 1, 3),
 		}},

@@ -381,6 +381,30 @@ func TestChildOfTheCommandGetsTheTerminal(t *testing.T) {
 	term.sees("code=0")
 }
 
+// su and runuser block SIGTTIN and SIGTTOU. When their child stops for the terminal, they stop
+// with SIGSTOP. That is no pause: they must get the terminal.
+func TestCommandThatBlocksTheSignalGetsTheTerminal(t *testing.T) {
+	t.Parallel()
+	if exec.Command("env", "--block-signal=TTIN", "true").Run() != nil {
+		t.Skip("env cannot block signals here")
+	}
+	for name, c := range map[string]struct{ before, signal string }{
+		"read":          {"", "TTIN"},
+		"settings":      {"", "TTOU"},
+		"under timeout": {"timeout --foreground 600", "TTIN"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			term, _ := atPrompt(t, fmt.Sprintf(
+				`$RAFTLOCK lock a -- %s env --block-signal=%s sh -c 'kill -%[2]s $$; kill -STOP $$; read x; echo got=$x'; echo code=$?`,
+				c.before, c.signal))
+			term.types("sh script\nword\n")
+			term.sees("got=word")
+			term.sees("code=0")
+		})
+	}
+}
+
 // The second command wants the terminal while the first has it. That must not stop the script.
 func TestLocksOfOneScriptTakeTurnsAtTheTerminal(t *testing.T) {
 	t.Parallel()

@@ -396,6 +396,9 @@ func (s *supervisor) stopped(by unix.Signal) {
 		return
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
+	if by == unix.SIGSTOP && foreground != s.child.pid {
+		by = cmp.Or(blockedAsking(s.child.pid), by)
+	}
 	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
 	if mine && forTerminal {
 		s.handed = true // it wants the terminal, and we do not

@@ -165,6 +165,25 @@ func waitingForTerminal(group int) unix.Signal {
 				return sig
 			}
 		}
+		if sig := blockedAsking(p.pid); sig != 0 {
+			return sig
+		}
+	}
+	return 0
+}
+
+// blockedAsking returns SIGTTIN or SIGTTOU if that is pending for a process, and otherwise 0.
+// su blocks them, and answers the stop of its child with SIGSTOP. Its wait for the child
+// also clears the signal in the child's stat. SIGCONT drops these pending signals.
+func blockedAsking(pid int) unix.Signal {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // it may have ended
+	_, rest, _ := bytes.Cut(status, []byte("\nShdPnd:\t"))
+	line, _, _ := bytes.Cut(rest, []byte("\n"))
+	pending, _ := strconv.ParseUint(string(line[max(0, len(line)-16):]), 16, 64) // MIPS has 128 signals
+	for _, sig := range []unix.Signal{unix.SIGTTIN, unix.SIGTTOU} {
+		if pending&(1<<(sig-1)) != 0 {
+			return sig
+		}
 	}
 	return 0
 }

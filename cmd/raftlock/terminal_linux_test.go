@@ -405,6 +405,23 @@ func TestCommandThatBlocksTheSignalGetsTheTerminal(t *testing.T) {
 	}
 }
 
+// nsenter and su answer the stop of their child with SIGSTOP. That may come after the SIGCONT
+// with which the command has got the terminal, and nobody would send another.
+func TestLateStopForTheTerminalIsContinued(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{
+		"command": `read x; kill -STOP $$; exit 5`,
+		"child":   `sh -c "read x; kill -STOP \$\$"; exit 5`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c '`+script+`'; echo code=$?`)
+			term.types("sh script\nword\n")
+			term.sees("code=5")
+		})
+	}
+}
+
 // The second command wants the terminal while the first has it. That must not stop the script.
 func TestLocksOfOneScriptTakeTurnsAtTheTerminal(t *testing.T) {
 	t.Parallel()

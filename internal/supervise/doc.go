@@ -49,7 +49,8 @@
 // At a terminal, a command that reads can stall with its lock: inside unshare --pid, or in
 // $(...) while another command has the terminal. A pager in the same pipeline can stop the
 // supervisor, and so can SIGTSTP and SIGCONT within a millisecond. A watchdog that was paused
-// for a TTL ends the command, although the lock was renewed.
+// for a TTL ends the command, although the lock was renewed. A SIGSTOP may be undone in the
+// two seconds after the command has asked for the terminal.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

@@ -47,6 +47,7 @@ type supervisor struct {
 	queued bool // the command is stopped because it wants the terminal, and we cannot stop with it
 	asked  bool // we have got a SIGTSTP, and no SIGCONT since
 	undone bool // we have continued the command because we could not stop with it
+	looks  int  // for how many more ticks a SIGSTOP may be the late answer to a stop that we have ended
 
 	// These are set only if the gate's answer is late, or the child has stopped before it came.
 	opened    <-chan error
@@ -242,7 +243,7 @@ func (s *supervisor) attend() {
 			s.heard(word, ok)
 		case <-ticks:
 			s.offerTerminal()
-			s.continueInner()
+			s.continueLate()
 		case <-s.alarm.c:
 		}
 		s.look()
@@ -396,13 +397,9 @@ func (s *supervisor) stopped(by unix.Signal) {
 		return
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
-	if by == unix.SIGSTOP && foreground != s.child.pid {
-		by = cmp.Or(blockedAsking(s.child.pid), by)
-	}
+	by = s.cause(by, foreground)
 	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
-	if mine && forTerminal {
-		s.handed = true // it wants the terminal, and we do not
-		s.resume()
+	if mine && s.goesOn(by, forTerminal) {
 		return
 	}
 	if !mine && s.pausedAlone(by) && !s.tty.startedByShell() {
@@ -419,7 +416,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 	if err != nil || orphaned(table) || unnoticed {
 		// Nobody could continue us. A command that wants the terminal would stop again at once.
 		if s.queued = forTerminal; !s.queued {
-			s.undone = true
+			s.undone, s.looks = true, lateLooks
 			s.resume()
 		}
 		return
@@ -434,6 +431,26 @@ func (s *supervisor) stopped(by unix.Signal) {
 		// whole, and an outer supervisor hands over the terminal only for these signals.
 		_ = unix.Kill(0, by)
 	}
+}
+
+// cause is the signal that a stop of the command stands for.
+func (s *supervisor) cause(by unix.Signal, foreground int) unix.Signal {
+	if by != unix.SIGSTOP || foreground == s.child.pid {
+		return by
+	}
+	return cmp.Or(blockedAsking(s.child.pid), by)
+}
+
+// goesOn continues a command of the foreground job if it has stopped only for the terminal.
+// It reports whether it did.
+func (s *supervisor) goesOn(by unix.Signal, forTerminal bool) bool {
+	if forTerminal {
+		s.handed, s.looks = true, lateLooks // it wants the terminal, and we do not
+	} else if !s.answersLate(by) {
+		return false
+	}
+	s.resume()
+	return true
 }
 
 // pausedAlone reports whether a stop was meant for the command, and not for its supervisor.
@@ -476,15 +493,28 @@ func (s *supervisor) offerTerminal() {
 	}
 }
 
-// continueInner continues an inner supervisor that has stopped later than its script. It
-// has missed our SIGCONT, and no event tells of its stop.
-func (s *supervisor) continueInner() {
-	if !s.undone {
+// lateLooks is for how many ticks a late answer is expected. su and nsenter answer the stop of
+// their child with SIGSTOP, which may come after our SIGCONT. It looks like a pause, so the time is short.
+const lateLooks = 2
+
+// answersLate reports whether a stop of the command may be such an answer. An inner
+// supervisor answers a stop for the terminal with the same signal, so its SIGSTOP is meant.
+func (s *supervisor) answersLate(by unix.Signal) bool {
+	return s.looks > 0 && by == unix.SIGSTOP && !s.asked && !runsThisProgram(s.child.pid)
+}
+
+// continueLate continues a process that has stopped later than its script. It has missed our
+// SIGCONT, and no event tells of its stop. An inner supervisor may be late by any time.
+func (s *supervisor) continueLate() {
+	if !s.undone && s.looks == 0 {
 		return
 	}
 	table, _ := processes() // after an error it is empty, and the next look may succeed
+	// If the command is stopped too, an event tells of that.
+	expected := s.looks > 0 && !table[s.child.pid].mayBeStopped()
+	s.looks = max(0, s.looks-1)
 	for _, p := range table {
-		if p.group == s.family.group && p.mayBeStopped() && runsThisProgram(p.pid) {
+		if p.group == s.family.group && p.mayBeStopped() && (expected || s.undone && runsThisProgram(p.pid)) {
 			s.resume()
 			return
 		}

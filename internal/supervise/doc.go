@@ -52,6 +52,11 @@
 // for a TTL ends the command, although the lock was renewed. A SIGSTOP may be undone in the
 // two seconds after the command has asked for the terminal.
 //
+// In a script or a pipeline, the command starts in the background, and asks for the terminal
+// by stopping. A program that catches SIGTTOU, as top does, may stop the job or fail. A program
+// that is setuid or not dumpable can stall under timeout or strace: /proc hides why it has stopped.
+// An interactive shell under su cannot signal su, so it needs su --pty.
+//
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns
 // ErrUnsupported. With Spec.Adopt it changes one attribute of the process.

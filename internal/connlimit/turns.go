@@ -13,9 +13,11 @@ const (
 	// be no faster, and the member would wait behind all of them. With only one, a single host
 	// could delay all others.
 	minComputing, maxComputing = 2, 32
+	// newcomersPerTurn is how many new handshakes may queue for each turn.
+	newcomersPerTurn = 4
 	// maxQueueing is how long a handshake waits for a turn. By then its time is over anyway.
 	maxQueueing = 10 * time.Second
-	// maxAdmission is how long a new handshake waits behind other new ones of its host. It is
+	// maxAdmission is how long a new handshake waits behind other new ones. It is
 	// well below a client's DialTimeout. Otherwise a long queue has only clients that have given up.
 	maxAdmission = 2 * time.Second
 	// maxWriting is how long a write may keep the turn. Few writes wait at all.
@@ -28,6 +30,9 @@ const (
 // Closing the connection does not stop that. Without turns, such handshakes pile up and starve the member.
 type Turns struct {
 	all chan struct{} // has a token for each turn that is taken
+	// Only the new handshakes that have a token of newcomers wait for all. So those that have
+	// begun do not wait behind a crowd of hosts.
+	newcomers chan struct{}
 
 	mu    sync.Mutex
 	hosts map[string]*hostTurn
@@ -52,7 +57,10 @@ func processors() int {
 // NewTurns returns the turns of one port.
 func NewTurns() *Turns {
 	computing := min(max(processors(), minComputing), maxComputing)
-	return &Turns{all: make(chan struct{}, computing), hosts: map[string]*hostTurn{}}
+	return &Turns{
+		all: make(chan struct{}, computing), newcomers: make(chan struct{}, newcomersPerTurn*computing),
+		hosts: map[string]*hostTurn{},
+	}
 }
 
 // Handshake is a connection during its TLS handshake. TLS gets what has arrived only when it
@@ -122,10 +130,14 @@ func (h *Handshake) take() error {
 	limit := time.NewTimer(maxQueueing)
 	defer limit.Stop()
 	if !h.begun {
-		if err := h.wait(h.turn.newcomer, time.After(maxAdmission)); err != nil {
+		admission := time.After(maxAdmission)
+		if err := h.wait(h.turn.newcomer, admission); err != nil {
 			return err
 		}
 		defer func() { <-h.turn.newcomer }()
+		if err := h.enter(admission, limit.C); err != nil {
+			return err
+		}
 	}
 	if err := h.wait(h.turn.token, limit.C); err != nil {
 		return err
@@ -135,6 +147,20 @@ func (h *Handshake) take() error {
 		return err
 	}
 	h.begun, h.held = true, true
+	return nil
+}
+
+// enter lets new handshakes in only as fast as turns become free. It waits without the host's
+// token, because those that have begun need that. So it may not use the turn, and gives it back.
+func (h *Handshake) enter(admission, limit <-chan time.Time) error {
+	if err := h.wait(h.turns.newcomers, admission); err != nil {
+		return err
+	}
+	defer func() { <-h.turns.newcomers }()
+	if err := h.wait(h.turns.all, limit); err != nil {
+		return err
+	}
+	<-h.turns.all
 	return nil
 }
 

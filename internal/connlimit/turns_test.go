@@ -50,53 +50,76 @@ func TestHandshakeThatCannotWriteGivesUpItsTurn(t *testing.T) {
 
 // After a restart, all clients behind a proxy connect at once. If each turn went to a handshake
 // whose client has given up, none would ever get through.
-func TestCrowdOfOneHostGetsThrough(t *testing.T) {
-	const clients, cost, dialTimeout, backoff = 200, 100 * time.Millisecond, 5 * time.Second, 3 * time.Second
-	const reads = 3 // TLS takes the hello in two parts, and then the client's answer
-	for costly := range reads {
+func TestCrowdOfOneHostGetsThrough(t *testing.T) { crowdGetsThrough(t, 1) }
+
+// The same holds if each client has a host of its own, or shares it with a few.
+func TestCrowdOfManyHostsGetsThrough(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	crowdGetsThrough(t, 50)
+	crowdGetsThrough(t, 200)
+}
+
+func crowdGetsThrough(t *testing.T, hosts int) {
+	const clients, cost, backoff = 200, 100 * time.Millisecond, 3 * time.Second
+	for costly := range handshakeReads {
 		synctest.Test(t, func(t *testing.T) {
-			turns, end := NewTurns(), time.Now().Add(3*clients*cost)
-			var all sync.WaitGroup
-			connect := func() bool {
-				h, near := greeted(turns, reads)
-				defer near.Close()
-				done := make(chan struct{})
-				all.Go(func() {
-					defer h.End()
-					for i := range reads {
-						if _, err := h.Read(make([]byte, 1)); err != nil {
-							return
-						}
-						if i == costly {
-							time.Sleep(cost)
-						}
-					}
-					close(done)
-				})
-				select {
-				case <-done:
-					return true
-				case <-time.After(dialTimeout):
-					return false
-				}
-			}
+			c, end := crowd{turns: NewTurns(), costly: costly, cost: cost}, time.Now().Add(3*clients*cost)
 			var connected atomic.Int32
-			for range clients {
-				all.Go(func() {
+			for client := range clients {
+				c.all.Go(func() {
 					for ; time.Now().Before(end); time.Sleep(rand.N(backoff)) {
-						if connect() {
+						if c.connect(byte(client % hosts)) {
 							connected.Add(1)
 							return
 						}
 					}
 				})
 			}
-			if all.Wait(); connected.Load() < clients {
-				t.Errorf("read %d is costly: %d of %d clients have connected", costly+1, connected.Load(), clients)
+			if c.all.Wait(); connected.Load() < clients {
+				t.Errorf("%d hosts, read %d is costly: %d of %d clients have connected", hosts, costly+1, connected.Load(), clients)
 			}
 		})
 	}
 }
+
+const handshakeReads = 3 // TLS takes the hello in two parts, and then the client's answer
+
+// crowd makes handshakes in which one of the reads is followed by work.
+type crowd struct {
+	turns  *Turns
+	costly int
+	cost   time.Duration
+	all    sync.WaitGroup
+}
+
+// connect reports whether a handshake ends before its client gives up.
+func (c *crowd) connect(host byte) bool {
+	const dialTimeout = 5 * time.Second
+	h, done := c.turns.Begin(ofHost{arrived{}, host}, nil), make(chan struct{})
+	c.all.Go(func() {
+		defer h.End()
+		for i := range handshakeReads {
+			if _, err := h.Read(make([]byte, 1)); err != nil {
+				return
+			}
+			if i == c.costly {
+				time.Sleep(c.cost)
+			}
+		}
+		close(done)
+	})
+	select {
+	case <-done:
+		return true
+	case <-time.After(dialTimeout):
+		return false
+	}
+}
+
+// arrived is a connection whose bytes are in the socket. They stay when the client has gone.
+type arrived struct{ net.Conn }
+
+func (arrived) Read(p []byte) (int, error) { return len(p), nil }
 
 // ofHost is a connection from one of many hosts.
 type ofHost struct {

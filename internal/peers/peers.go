@@ -74,7 +74,7 @@ func New(cfg Config) *Peers {
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
 		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
 		askLogLimit: logLimiter{clock: cfg.Life.Clock}, certificateLogLimit: logLimiter{clock: cfg.Life.Clock},
-		clients: map[uint64]string{},
+		clients: map[uint64]string{}, hellos: newHelloTurns(),
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/certtest"
 )
 
@@ -153,4 +154,21 @@ func TestStrangerCannotMakeADialErrorLong(t *testing.T) {
 			t.Fatalf("the error has %d bytes: %.200v", n, err)
 		}
 	}
+}
+
+// While a hello waits for its turn, nobody receives. The node must still see that its sender has gone.
+func TestAcceptorSeesTheEndWithoutReceiving(t *testing.T) {
+	server, addr := open(t, "", Config{UntrustedBytes: 1 << 10}, defaultLimits)
+	seen := make(chan struct{})
+	serve(t, server, func(s raftlock.PeerStream) {
+		<-s.(*stream).Gone()
+		close(seen)
+	})
+	stranger, _ := open(t, "", Config{}, defaultLimits)
+	s, err := dial(t, stranger, addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = s.Close() // it never fails
+	take(t, "the end of the connection", seen)
 }

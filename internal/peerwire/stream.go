@@ -85,6 +85,9 @@ func (s *stream) Recv() ([]byte, error) {
 // other connections do not displace it.
 func (s *stream) Trust() { s.trust() }
 
+// Gone is closed with the stream's connection, whichever side has ended it.
+func (s *stream) Gone() <-chan struct{} { return s.link.gone }
+
 // SpeaksFor returns an error when the peer's certificate is not that of the member with
 // this name and address.
 func (s *stream) SpeaksFor(name, addr string) error {

@@ -198,8 +198,9 @@ func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
 	}
 	now := r.clock.Now()
 	left, tells := r.horizon.left(r.handle, now)
-	if !tells {
-		return r.interval, r.interval - took
+	if !tells { // the grant, which may be still to come, is taken to last for ttl
+		interval = renewalDue(r.ttl-margin(r.ttl), r.interval, r.ttl)
+		return interval, interval - took
 	}
 	interval = renewalDue(left, r.interval, r.ttl)
 	return interval, min(interval, r.interval-lostToCall(r.horizon.expires.Sub(now), r.ttl, took))

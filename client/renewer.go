@@ -59,7 +59,7 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // must be shorter than ttl, and a third of it is a good choice. A longer one leaves
 // less time for retries: one member that hangs can then cost the lock.
 //
-// Whatever the interval, it renews at the latest when two thirds of a grant have passed.
+// Whatever the interval, it waits for at most two thirds of the time that a grant has left.
 // It renews after one third if the grant has clearly less left than ttl, or if the
 // interval leaves less than 50 ms for the answer.
 //

@@ -206,6 +206,26 @@ func TestHangingDiskOfAFollower(t *testing.T) {
 	})
 }
 
+// A wait gets its grant at a follower that cannot read the grant's end. The call must not spend
+// the TTL on repeats of that read.
+func TestWaitAtAFollowerWhoseDiskHangs(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const ttl = 10 * time.Second
+		near, there := c.ClientOn(c.Leader()), follower(c)
+		cl, patient := c.Node(there).Client(), client.DefaultRetryPolicy()
+		patient.MaxRetries = 10
+		cl.SetRetryPolicy(patient)
+		first := hold(t, near, "a", "first")
+		wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: ttl})
+		c.HangDisk(there)
+		hold(t, near, "b", "first")
+		time.Sleep(time.Second)
+		give(t, near, first)
+		within(t, "the grant", time.Until(granted(t, wait, time.Second).ExpiresAt), ttl-2*tick, ttl)
+		c.MendDisk(there)
+	})
+}
+
 // A disk that fails ends its member, which says why; the cluster goes on, and
 // the member comes back on a disk that works.
 func TestFailingDisk(t *testing.T) {

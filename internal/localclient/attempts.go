@@ -234,7 +234,7 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 		if m.life.Ctx.Err() != nil {
 			f = f.AtClosing()
 		}
-		if ctxErr != nil || f.Closed || tries >= policy.MaxRetries || !slices.Contains(policy.RetryableErrors, f.Code) {
+		if ctxErr != nil || !mayRepeatRead(kind, f) || tries >= policy.MaxRetries || !slices.Contains(policy.RetryableErrors, f.Code) {
 			return replica.Reply{}, ErrorOf(op, f, ctxErr)
 		}
 		if err := m.life.Pause(ctx, backoff(policy, tries)); err != nil {
@@ -242,6 +242,13 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 		}
 		tries++
 	}
+}
+
+// mayRepeatRead reports whether a read may be repeated after a failure. The end of a grant is not
+// asked again of a member that is behind: the TTL is running, and the leader can tell the end.
+func mayRepeatRead(kind replica.ReadKind, f *failure.Failure) bool {
+	behind := f == failure.DiskHangs || f == failure.ReadTimedOut
+	return !f.Closed && (kind != replica.ReadEnd || !behind)
 }
 
 // runningOn is the client for a further step of a call that is under way. Close does not

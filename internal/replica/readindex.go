@@ -48,6 +48,9 @@ func (r *Replica) expireReads() {
 		r.askIndex(id)
 	}
 	r.dispatch(exits)
+	if !r.leads() { // it may need a snapshot; a write takes at most two election timeouts
+		r.dispatch(r.reads.expireEnds(r.moment, r.applied, 2*r.cfg.ElectionTicks))
+	}
 }
 
 // serveReads answers the rounds whose index is applied.

@@ -171,6 +171,23 @@ func (rd *reads) expire(m moment, electionTicks int, mayRepeat bool) (repeat []u
 	return repeat, exits
 }
 
+// expireEnds ends the reads of new grants whose round began more than limit ticks ago, and waits
+// for entries. Their TTLs are running, and their callers can ask the leader instead.
+func (rd *reads) expireEnds(m moment, applied uint64, limit int) (exits []exit) {
+	for _, round := range rd.rounds {
+		if round.index <= applied || m.ticks-round.begun <= limit {
+			continue
+		}
+		round.calls = slices.DeleteFunc(round.calls, func(c *Call) bool {
+			if c.Read == ReadEnd {
+				exits = append(exits, exit{c, failure.ReadTimedOut})
+			}
+			return c.Read == ReadEnd
+		})
+	}
+	return exits
+}
+
 // takeAll returns all reads, to be routed again. A read may always be repeated.
 func (rd *reads) takeAll() (exits []exit) {
 	for _, round := range rd.rounds {

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
 )
 
 // submitRead hands a read of one lock to a node, which does not act on it yet.
@@ -256,5 +257,35 @@ func TestReadsDoNotPileUpBeforeTheFirstCommit(t *testing.T) {
 	l.pass(testElection)
 	if rep, ok := repliedTo(probe); !ok || rep.Failure != nil {
 		t.Errorf("the read: %+v, %t", rep.Failure, ok)
+	}
+}
+
+// A follower may take minutes to catch up, and the TTL of a new grant is running. So the read of
+// its end is given up early. Other reads wait.
+func TestReadOfAnEndDoesNotWaitForACatchUp(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.leader()
+	behind := l.node(leader.id%3 + 1)
+	behind.refuses = raftpb.MsgApp
+	l.acquire(leader, "a", "me", time.Minute)
+	read := func(kind ReadKind) *Call {
+		c := &Call{Read: kind, Cmd: command.Command{Lock: "a"}, Patience: HoldLimit, Done: make(chan struct{}, 1)}
+		c.Arrive(l.now)
+		behind.r.Submit(c)
+		return c
+	}
+	end, other := read(ReadEnd), read(ReadLock)
+	l.pass(2 * testElection)
+	if rep, ok := repliedTo(end); ok {
+		t.Fatalf("a write may take so long: %+v", rep)
+	}
+	l.pass(testElection)
+	if rep, ok := repliedTo(end); !ok || rep.Failure != failure.ReadTimedOut {
+		t.Errorf("the read of the end: answered %t, %+v", ok, rep.Failure)
+	}
+	behind.refuses = 0
+	l.pass(testElection)
+	if rep, ok := repliedTo(other); !ok || rep.Result.Lock.Owner != "me" {
+		t.Errorf("the other read: answered %t, %+v", ok, rep)
 	}
 }

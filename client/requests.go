@@ -25,6 +25,9 @@ type AcquireRequest struct {
 	// does not know the default. Without a RequestID, the wait may then also end
 	// with a shorter one of the same ClientID.
 	// Like a TTL, it can be paused while the cluster commits nothing.
+	// Calls of one ClientID without a RequestID share one wait. It can last for
+	// the longest of their timeouts, even that of a call that was cancelled
+	// shortly before. For a bound of its own, give a call a RequestID.
 	WaitTimeout time.Duration
 
 	// Priority orders the queue: higher first, equal ones in order of arrival.

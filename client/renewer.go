@@ -63,6 +63,9 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // It renews after one third if the grant has clearly less left than ttl, or if the
 // interval leaves less than 50 ms for the answer.
 //
+// It cannot see when a wrapped handle, or one of your own, gets a new grant. So start it
+// after the Acquire of such a handle, or acquire for at least ttl.
+//
 // Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
 func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {
 	const op = "NewAutoRenewer"

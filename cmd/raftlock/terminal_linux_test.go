@@ -194,6 +194,22 @@ func TestLockWithoutShellContinuesALateInnerLock(t *testing.T) {
 	}
 }
 
+// After ^Z, only a child of the command may stop: the command catches the signal, or waits in
+// vfork, as dash does. No event tells of that, and without a shell the lock would be kept for ever.
+func TestLockWithoutShellContinuesAStoppedChild(t *testing.T) {
+	t.Parallel()
+	for name, inner := range map[string]string{"alone": "", "nested": "$RAFTLOCK lock b --"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "exec "+inner+` sh -c 'trap : TSTP; sh -c "kill -TSTP 0"; exit 5'`)
+			p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
+			if code := newTerminal(t).run(p).end(); code != 5 {
+				t.Errorf("exit code %d", code)
+			}
+		})
+	}
+}
+
 // Somebody at a terminal is told what is waited for.
 func TestLockTellsHolder(t *testing.T) {
 	t.Parallel()

@@ -243,7 +243,9 @@ func (s *supervisor) attend() {
 			s.heard(word, ok)
 		case <-ticks:
 			s.offerTerminal()
-			s.continueLate()
+			table, _ := processes() // after an error it is empty, and the next look may succeed
+			s.continueLate(table)
+			s.continueSuspended(table)
 		case <-s.alarm.c:
 		}
 		s.look()
@@ -413,7 +415,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 		return
 	}
 	unnoticed := !forTerminal && Ignores(os.Getpid(), unix.SIGTSTP) // as in bash's $(...)
-	if err != nil || orphaned(table) || unnoticed {
+	if err != nil || orphaned(s.tty.own, table) || unnoticed {
 		// Nobody could continue us. A command that wants the terminal would stop again at once.
 		if s.queued = forTerminal; !s.queued {
 			s.undone, s.looks = true, lateLooks
@@ -505,16 +507,27 @@ func (s *supervisor) answersLate(by unix.Signal) bool {
 
 // continueLate continues a process that has stopped later than its script. It has missed our
 // SIGCONT, and no event tells of its stop. An inner supervisor may be late by any time.
-func (s *supervisor) continueLate() {
-	if !s.undone && s.looks == 0 {
-		return
-	}
-	table, _ := processes() // after an error it is empty, and the next look may succeed
+func (s *supervisor) continueLate(table map[int]process) {
 	// If the command is stopped too, an event tells of that.
 	expected := s.looks > 0 && !table[s.child.pid].mayBeStopped()
 	s.looks = max(0, s.looks-1)
 	for _, p := range table {
 		if p.group == s.family.group && p.mayBeStopped() && (expected || s.undone && runsThisProgram(p.pid)) {
+			s.resume()
+			return
+		}
+	}
+}
+
+// continueSuspended undoes a ^Z that no shell sees. The kernel would have dropped the signal without
+// us. There is no event if the command's first process catches it, or waits in vfork.
+func (s *supervisor) continueSuspended(table map[int]process) {
+	if !s.tty.withoutShell(s.child.pid, table) {
+		return
+	}
+	for _, p := range table {
+		if p.group == s.family.group && p.mayBeStopped() && stopSignal(p.pid) == unix.SIGTSTP {
+			s.looks = lateLooks
 			s.resume()
 			return
 		}

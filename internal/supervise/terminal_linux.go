@@ -118,6 +118,12 @@ func (t *terminal) lent(foreground int, table map[int]process) bool {
 	return empty
 }
 
+// withoutShell reports whether this process's job is in the foreground, and no shell could continue it.
+func (t *terminal) withoutShell(command int, table map[int]process) bool {
+	job, foreground := t.job(table), t.foreground()
+	return (foreground == command || slices.Contains(job, foreground)) && orphaned(job[len(job)-1], table)
+}
+
 // job lists this process's group, and those of the supervisors that it runs under.
 func (t *terminal) job(table map[int]process) []int {
 	groups := []int{t.own}
@@ -152,24 +158,29 @@ func descends(p process, groups []int, table map[int]process) (ok bool) {
 }
 
 // waitingForTerminal returns SIGTTIN or SIGTTOU if that has stopped a process of a group,
-// and otherwise 0. Linux shows the signal in the last field of stat since version 5.17.
+// and otherwise 0.
 func waitingForTerminal(group int) unix.Signal {
 	table, _ := processes() // after an error it is empty, and the next look may succeed
 	for _, p := range table {
 		if p.group != group || !p.mayBeStopped() {
 			continue
 		}
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.pid)) // it may have ended
-		for _, sig := range []unix.Signal{unix.SIGTTIN, unix.SIGTTOU} {
-			if bytes.HasSuffix(stat, fmt.Appendf(nil, " %d\n", sig)) {
-				return sig
-			}
+		if sig := stopSignal(p.pid); sig == unix.SIGTTIN || sig == unix.SIGTTOU {
+			return sig
 		}
 		if sig := blockedAsking(p.pid); sig != 0 {
 			return sig
 		}
 	}
 	return 0
+}
+
+// stopSignal is the signal that has stopped a process, or 0 if nobody can tell.
+// Linux shows it in the last field of stat since version 5.17.
+func stopSignal(pid int) unix.Signal {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // it may have ended
+	sig, _ := strconv.Atoi(string(bytes.TrimSpace(stat[bytes.LastIndexByte(stat, ' ')+1:])))
+	return unix.Signal(sig)
 }
 
 // blockedAsking returns SIGTTIN or SIGTTOU if that is pending for a process, and otherwise 0.
@@ -224,13 +235,13 @@ func (t *terminal) close() {
 	}
 }
 
-// orphaned reports whether nobody could continue this process's group if it
+// orphaned reports whether nobody could continue a group of this session if it
 // stopped: no parent of one of its members is in another group of the session.
-func orphaned(table map[int]process) bool {
+func orphaned(group int, table map[int]process) bool {
 	self := table[os.Getpid()]
 	for _, p := range table {
 		parent := table[p.parent]
-		if p.group == self.group && parent.session == self.session && parent.group != self.group {
+		if p.group == group && parent.session == self.session && parent.group != group {
 			return false
 		}
 	}

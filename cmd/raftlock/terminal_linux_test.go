@@ -495,6 +495,18 @@ $RAFTLOCK lock a -- sh -c 'trap "exit 5" CONT; read x </dev/tty'; echo code=$?`)
 	}
 }
 
+// A child of the command waits for the terminal, and then the user logs out. It must be
+// continued, so that its read ends. Otherwise the lock would be kept for ever.
+func TestWaitForTheTerminalEndsWithTheTerminal(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `: <orphaned
+$RAFTLOCK lock a -- timeout 600 sh -c 'echo $$ >pid; read x </dev/tty'; : >ended`)
+	term.types("mkfifo orphaned; (sh script &); : >orphaned\n")
+	stoppedIn(t, filepath.Join(dir, "pid"))
+	_ = term.keys.Close()
+	eventually(t, "the command has ended", func() bool { return exists(filepath.Join(dir, "ended")) })
+}
+
 // In $(...), bash ignores SIGTSTP, and does not notice a stop. Nobody would continue raftlock.
 func TestIgnoredStopStaysIgnored(t *testing.T) {
 	t.Parallel()

@@ -395,12 +395,13 @@ func (s *supervisor) pass(sig unix.Signal) {
 // started us sees only us, so we stop too; when it continues us, SIGCONT comes.
 func (s *supervisor) stopped(by unix.Signal) {
 	foreground := s.tty.foreground()
+	by = s.cause(by, foreground)
+	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
 	if foreground == 0 || s.stopping {
+		s.queued = forTerminal && !s.stopping // the terminal is gone, and it learns that when it asks again
 		return
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
-	by = s.cause(by, foreground)
-	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
 	if mine && s.goesOn(by, forTerminal) {
 		return
 	}

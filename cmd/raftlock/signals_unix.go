@@ -30,16 +30,7 @@ func passedOn() []os.Signal {
 // $(...). The command starts in the background. It asks for the terminal by stopping at
 // that signal. If it ignores the signal, its reads fail.
 func letCommandAskForTerminal() {
-	if !supervise.Ignores(os.Getpid(), unix.SIGTTIN) {
-		return
-	}
-	tty, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return // there is no terminal
-	}
-	defer func() { _ = unix.Close(tty) }() // nothing was written
-	own, _ := unix.Getpgid(0)              // it cannot fail for this process
-	if foreground, err := unix.IoctlGetInt(tty, unix.TIOCGPGRP); err == nil && foreground == own {
+	if supervise.Ignores(os.Getpid(), unix.SIGTTIN) && supervise.InForeground() {
 		signal.Notify(make(chan os.Signal, 1), unix.SIGTTIN) // a child does not inherit a caught signal
 	}
 }

@@ -529,6 +529,28 @@ func TestCommandReadsThoughSIGTTINIsIgnored(t *testing.T) {
 	term.sees("code=0")
 }
 
+// A chroot may lack /dev/tty, and a terminal in exclusive mode cannot be opened again.
+// The command must get it all the same.
+func TestCommandReadsThoughTheTerminalCannotBeOpened(t *testing.T) {
+	t.Parallel()
+	drop := "setpriv --bounding-set=-sys_admin --inh-caps=-sys_admin" // root could open it
+	if exec.Command("sh", "-c", drop+" true").Run() != nil {
+		drop = ""
+	}
+	for name, before := range map[string]string{"script": "", "ignored signals": "trap '' TTIN TTOU; "} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			term, _ := atPrompt(t, before+drop+` $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
+			if err := unix.IoctlSetInt(int(term.line.Fd()), unix.TIOCEXCL, 0); err != nil {
+				t.Fatal(err)
+			}
+			term.types("sh script\nword\n")
+			term.sees("got=word")
+			term.sees("code=0")
+		})
+	}
+}
+
 // In $(...), bash would not notice that raftlock stops with its command.
 func TestLockDoesNotStopIfSIGTSTPIsIgnored(t *testing.T) {
 	t.Parallel()

@@ -21,6 +21,9 @@ func Run(Spec) (Result, error) { return Result{}, ErrUnsupported }
 // Ignores is always false: nobody can tell here.
 func Ignores(int, syscall.Signal) bool { return false }
 
+// InForeground is always false: nobody can tell here.
+func InForeground() bool { return false }
+
 func deaf() []os.Signal { return nil }
 
 func watch(_ io.Reader, _, log io.Writer) int {

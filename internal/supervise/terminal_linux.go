@@ -25,12 +25,26 @@ type terminal struct {
 
 func openTerminal() *terminal {
 	fd, err := unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	// A chroot may lack that file, and a terminal in exclusive mode cannot be opened again.
+	session, _ := unix.Getsid(0) // it cannot fail for this process
+	for standard := 0; err != nil && standard <= 2; standard++ {
+		if of, e := unix.IoctlGetUint32(standard, unix.TIOCGSID); e == nil && int(of) == session {
+			fd, err = unix.FcntlInt(uintptr(standard), unix.F_DUPFD_CLOEXEC, 0)
+		}
+	}
 	if err != nil {
 		return nil // the session has none
 	}
 	t := &terminal{fd: fd, own: unix.Getpgrp()}
 	t.remember()
 	return t
+}
+
+// InForeground reports whether this process's group has the terminal.
+func InForeground() bool {
+	t := openTerminal()
+	defer t.close()
+	return t != nil && t.foreground() == t.own
 }
 
 // remember notes the settings for restore. While this process is in the background,

@@ -328,6 +328,21 @@ echo code=$?; read x; echo got=$x`)
 	term.sees("got=word")
 }
 
+// gdb gives the terminal to its program without asking. If that is ended, the script needs it back.
+func TestLockTakesTheTerminalBackFromAJobThatHasNotAsked(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("perl"); err != nil {
+		t.Skip(err)
+	}
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE";
+$job = fork or sleep 600, exit; setpgid($job, $job) and tcsetpgrp(0, $job) or die'
+echo code=$?; read x; echo got=$x`)
+	term.types("sh script\n")
+	term.sees("code=0")
+	term.types("word\n")
+	term.sees("got=word")
+}
+
 // Somebody stops the command of a background script, and continues it, as cpulimit does.
 func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
 	t.Parallel()

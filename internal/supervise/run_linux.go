@@ -242,14 +242,24 @@ func (s *supervisor) attend() {
 		case word, ok := <-s.said:
 			s.heard(word, ok)
 		case <-ticks:
-			s.offerTerminal()
-			table, _ := processes() // after an error it is empty, and the next look may succeed
-			s.continueLate(table)
-			s.continueSuspended(table)
+			s.tick()
 		case <-s.alarm.c:
 		}
 		s.look()
 	}
+}
+
+// tick looks for what happens at the terminal without an event.
+func (s *supervisor) tick() {
+	s.offerTerminal()
+	table, err := processes()
+	if err != nil {
+		return // the next look may succeed
+	}
+	s.continueLate(table)
+	s.continueSuspended(table)
+	s.family.living(table)
+	s.noteTerminal()
 }
 
 // next is when there will be something to do.
@@ -278,6 +288,7 @@ func (s *supervisor) begin(reason Reason) {
 	s.stop(reason)
 	if !sent {
 		s.family.terminate(reason != ByItself)
+		s.noteTerminal()
 	}
 }
 
@@ -345,6 +356,13 @@ func (s *supervisor) finish() (Result, error) {
 	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
 	return Result{State: state, Reason: s.reason, HadTerminal: had}, cmp.Or(refused, err)
+}
+
+// noteTerminal notes that a known member has taken the terminal without asking, as gdb does for
+// its program. When that group is dead, nobody can tell whose it was.
+func (s *supervisor) noteTerminal() {
+	_, taken := s.family.known[s.tty.foreground()]
+	s.handed = s.handed || taken
 }
 
 // leaveTerminal takes the terminal back from the command, and its settings too

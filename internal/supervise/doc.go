@@ -56,6 +56,8 @@
 // by stopping. A program that catches SIGTTOU, as top does, may stop the job or fail. A program
 // that is setuid or not dumpable can stall under timeout or strace: /proc hides why it has stopped.
 // An interactive shell under su cannot signal su, so it needs su --pty.
+// A command keeps the terminal until it ends. So two locked commands of one pipeline can wait
+// for each other, if both use it.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

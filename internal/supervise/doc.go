@@ -78,5 +78,6 @@
 // gate_linux.go the gate; watchdog_linux.go the watchdog;
 // orders_linux.go how the supervisor talks with it;
 // family_linux.go who belongs to a command and how it is ended;
-// terminal_linux.go who has the terminal; instant_linux.go the clock.
+// terminal_linux.go who has the terminal; jobcontrol_linux.go what a stop of the
+// command means; instant_linux.go the clock.
 package supervise

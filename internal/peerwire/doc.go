@@ -50,7 +50,7 @@
 //
 // Frames above raftlock.MaxFrame, both ways, before any memory is spent on
 // them. More than Config.UntrustedBytes from a peer that the node has not accepted,
-// or more than 128 TLS records or HTTP/2 frames.
+// or more than 128 TLS records or HTTP/2 frames. A TLS handshake above 32 KiB.
 // Connections above 256 accepted ones at a time. Connections that have
 // not opened their stream within 10 s, or stay 1 s after its end. Headers above
 // 8 KiB, a second call on a connection, other methods, compression. Proxies

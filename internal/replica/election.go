@@ -31,6 +31,9 @@ func (r *Replica) refresh() {
 	if r.lead != 0 && !r.leads() {
 		r.changes.handedTo = 0
 	}
+	if r.lead != old.lead {
+		r.leadSince = r.ticks
+	}
 	if old.lead != 0 && old.lead != r.cfg.Self && old.lead != r.lead {
 		r.failForwards(old.lead)
 	}
@@ -66,6 +69,21 @@ func (r *Replica) stepDown() {
 	r.dispatch(r.proposals.stepDown(r.moment))
 	r.dispatch(r.reads.takeAll())
 	r.dispatch(r.changes.stepDown())
+}
+
+// watchOldProposals ends what this member has proposed, if it does not see the outcome soon after
+// it has met its successor. It may need a snapshot first, and TTLs are running. A write takes at
+// most two election timeouts.
+func (r *Replica) watchOldProposals() {
+	if r.lead != 0 && !r.leads() && r.ticks-r.leadSince > 2*r.cfg.ElectionTicks {
+		r.failProposals()
+	}
+}
+
+// failProposals ends the calls that a deposed leader has proposed. They may still be applied.
+func (r *Replica) failProposals() {
+	r.dispatch(r.proposals.failFlight(failure.LeaderLost))
+	r.dispatch(r.changes.failUnderWay(failure.LeaderLost))
 }
 
 // forgetLostLeader ends a follower's belief in a leader after the longest election timeout. A
@@ -317,8 +335,7 @@ func (r *Replica) offerLeadership() {
 // failOver is what a follower does while its disk hangs. It cannot see proposals
 // applied, and cannot serve reads. So it fails those calls, and they try elsewhere.
 func (r *Replica) failOver() {
-	r.dispatch(r.proposals.failFlight(failure.LeaderLost))
-	r.dispatch(r.changes.failUnderWay(failure.LeaderLost))
+	r.failProposals()
 	r.dispatch(r.reads.takeAll())
 	// raft gets no ticks now. So it would believe in a dead leader for ever, and
 	// refuse its vote to others.

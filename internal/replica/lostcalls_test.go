@@ -4,9 +4,12 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -248,5 +251,41 @@ func TestWaitThatALeaderKeptEndsInTime(t *testing.T) {
 				t.Errorf("after its time: answered %t, %v", ok, rep.Result.Code)
 			}
 		})
+	}
+}
+
+// A deposed leader may need a snapshot before it sees what became of its entries. That can take
+// minutes, and TTLs run at its successor. So its calls end early, to be repeated there.
+func TestProposedCallsDoNotWaitForACatchUp(t *testing.T) {
+	l := newHarness(t, 3)
+	old := l.leader()
+	l.pass(2 * testElection)
+	old.cut = true
+	change := &Call{Change: &membership.Request{Change: membership.Change{Kind: membership.Add, Name: "n4"}}, Patience: HoldLimit, Done: make(chan struct{}, 1)}
+	change.Arrive(l.now)
+	old.r.Submit(change)
+	calls := []*Call{change, l.submit(old, acquireOf("a", "me"))}
+	l.settle()
+	l.leader()
+	l.pass(5 * testElection)
+
+	old.cut, old.refuses = false, raftpb.MsgApp
+	l.pass(2 * testElection)
+	for _, c := range calls {
+		if c.stage != stageProposed {
+			t.Fatalf("a write may take so long, and a call ends with %+v", c.Reply.Failure)
+		}
+	}
+	l.pass(testElection)
+	for _, c := range calls {
+		if rep, ok := repliedTo(c); !ok || rep.Failure != failure.LeaderLost {
+			t.Errorf("answered %t, %+v", ok, rep.Failure)
+		}
+	}
+
+	repeat := acquireOf("a", "me")
+	repeat.Attempt++
+	if rep := l.do(old, repeat); rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK || !rep.Timed {
+		t.Errorf("the repeat: %+v", rep)
 	}
 }

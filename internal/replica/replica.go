@@ -71,6 +71,7 @@ type Replica struct {
 	moment        // of this turn
 	raftState     // as raft told it last
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
+	leadSince int // the tick at which lead has changed last
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
 	retiredAt  int    // the tick at which it last retired, or missed time while retired; 0 if never
@@ -222,6 +223,7 @@ func (r *Replica) Tick(given, done uint64) {
 	}
 	r.refresh()
 	r.forgetLostLeader()
+	r.watchOldProposals()
 	if r.leads() && r.ticks-r.beat >= heartbeatTicks(r.cfg.ElectionTicks) {
 		r.beat = r.ticks // raft counts alike
 	}

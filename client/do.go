@@ -107,8 +107,9 @@ func RunWithLock(
 	defer func() { _ = afterWork(ctx, own, renewer.Stop) }()
 	go watch(work, cancel, handle, renewer)
 	err = fn(heldContext(ctx, work, cancel, handle))
-	loss := context.Cause(work) // what the work was told, so that it is told once
-	if !errors.Is(loss, ErrLockLost) {
+	// Return what the work was told, so that it is told once. A cause of ctx is about another lock.
+	loss := context.Cause(work)
+	if !errors.Is(loss, ErrLockLost) || errors.Is(context.Cause(ctx), loss) {
 		loss = lossOf(handle, renewer.Err())
 	}
 	return withLoss(err, loss)

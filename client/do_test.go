@@ -174,6 +174,28 @@ func TestLossIsJoined(t *testing.T) {
 	})
 }
 
+// The loss of an outer lock ends the work. It is no loss of the inner lock, unless that is lost, too.
+func TestLossOfAnOuterLockIsNotJoined(t *testing.T) {
+	eachWay(t, func(t *testing.T, m *machine, with func(context.Context, func(context.Context) error) error) {
+		for _, both := range []bool{false, true} {
+			outer := must[*client.Held](t)(client.Hold(t.Context(), m, "outer", client.WithTTL(time.Second)))
+			m.onRenew(brokenRenewal)
+			err := with(outer.Context(), func(ctx context.Context) error {
+				<-ctx.Done()
+				is(t, "the cause", context.Cause(ctx), client.ErrLockLost)
+				if both {
+					time.Sleep(time.Minute)
+				}
+				return nil
+			})
+			m.onRenew(nil)
+			if errors.Is(err, client.ErrLockLost) != both {
+				t.Errorf("the inner lock was lost: %t, but the error is %v", both, err)
+			}
+		}
+	})
+}
+
 // They release only after the work has returned, also when the lock was lost.
 func TestNothingIsReleasedUnderTheWork(t *testing.T) {
 	eachWay(t, func(t *testing.T, m *machine, with func(context.Context, func(context.Context) error) error) {

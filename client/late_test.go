@@ -788,3 +788,28 @@ func (h endless) Lock() *client.Lock {
 	}
 	return lock
 }
+
+// After hours in the queue, a handle needs the end of a default TTL once more. A member whose
+// disk hangs cannot read it, but passes a renewal on.
+func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
+	for _, wait := range []time.Duration{90 * time.Minute, 5 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			near, there := c.ClientOn(c.Leader()), (c.Leader()+1)%3
+			far, patient := c.Node(there).Client(), client.DefaultRetryPolicy()
+			patient.MaxRetries = 10
+			far.SetRetryPolicy(patient)
+			acquired(t, near, "a", wait)
+			time.AfterFunc(wait-time.Second, func() {
+				c.HangDisk(there)
+				_ = newHandle(t, near, "b").Acquire(t.Context(), time.Minute, false) // the write that hangs
+			})
+			h := newHandle(t, far, "a")
+			equal(t, "Acquire", h.Acquire(t.Context(), 0, true), nil)
+			time.Sleep(20 * time.Second)
+			equal(t, "held after a wait of "+wait.String(), h.IsHeld(), true)
+			take(t, near, "a")
+			equal(t, "held when another has the lock", h.IsHeld(), false)
+		})
+	}
+}

@@ -144,8 +144,11 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 		remaining, took := lock.ExpiresAt.Sub(l.clock.Now()), l.clock.Since(from)
 		drift := took / driftShare // begin would widen the margin to that
 		if ttl <= 0 && (drift > margin(remaining) || remaining < leastLeft(took+remaining)) {
-			if limit := max(drift, readTime); limit < remaining/2 {
-				return l.narrowMargin(ctx, lock, from, limit)
+			if read, at, err := l.narrowMargin(ctx, lock, drift); read != nil || err != nil {
+				return read, at, err
+			}
+			if max(drift, readTime) < remaining/2 {
+				break // the grant is of use with the wide margin
 			}
 		} else if remaining > margin(ttl)+leastLeft(ttl) {
 			break
@@ -184,17 +187,37 @@ const maxRefreshes = 3
 // readTime is the least time that the read of narrowMargin gets.
 const readTime = 250 * time.Millisecond
 
-// narrowMargin reads the end of a grant for the default TTL again, after a long call. Most
-// likely the call has waited, which takes nothing from the grant. The grant is of use without
-// the read. So the read may fail, and gets only a short time.
-func (l *lease) narrowMargin(ctx context.Context, lock *Lock, from clock.Mark, limit time.Duration) (*Lock, clock.Mark, error) {
+// narrowMargin asks again for the end of a grant for the default TTL, after a long call. Most
+// likely the call has waited, which takes nothing from the grant. The TTL is running, so the
+// read gets only a short time. A member that is behind cannot read, but passes a renewal on.
+// One for what is left tells the end, too. If both fail, or too little is left for them, it
+// returns no lock and no error.
+func (l *lease) narrowMargin(ctx context.Context, lock *Lock, drift time.Duration) (*Lock, clock.Mark, error) {
+	remaining := lock.ExpiresAt.Sub(l.clock.Now())
+	limit := max(min(drift, remaining/8), readTime)
+	if limit >= remaining/2 {
+		return nil, clock.Mark{}, nil
+	}
+	read, at, err := l.confirmWithin(ctx, lock, 0, limit)
+	if left := lock.ExpiresAt.Sub(l.clock.Now()); read == nil && err == nil && left > 0 {
+		read, at, err = l.confirmWithin(ctx, lock, left, min(limit, left/4))
+		if read != nil && !read.ExpiresAt.After(l.clock.Now()) { // the answer tells no end
+			read = nil
+		}
+	}
+	return read, at, err
+}
+
+// confirmWithin is confirm with a time limit. Only a loss or the end of ctx is an error.
+// After any other failure, it returns no lock.
+func (l *lease) confirmWithin(ctx context.Context, lock *Lock, ttl, limit time.Duration) (*Lock, clock.Mark, error) {
 	limited, cancel := l.clock.WithTimeout(ctx, limit)
 	defer cancel()
-	read, at, err := l.confirm(limited, lock, 0)
+	read, at, err := l.confirm(limited, lock, ttl)
 	if err == nil || errors.Is(err, ErrLockLost) || wasEndedBy(ctx, err) {
 		return read, at, err
 	}
-	return lock, from, nil
+	return nil, at, nil
 }
 
 // passesKey marks the context of a GetLockInfo that must not stand behind waits.

@@ -813,3 +813,18 @@ func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
 		})
 	}
 }
+
+// A wrapped handle does not tell of its next grant. That may be for ttl, however long the last one was.
+func TestAutoRenewerOfAWrappedHandleExpectsAShorterGrant(t *testing.T) {
+	const ttl, interval = 30 * time.Second, 29900 * time.Millisecond
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := struct{ client.LockHandle }{acquired(t, c.Client(), "a", time.Hour)}
+		r := newRenewer(t, h, interval, ttl)
+		r.Start(t.Context())
+		synctest.Wait()
+		equal(t, "Release", h.Release(t.Context()), nil)
+		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
+		time.Sleep(2 * ttl)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}

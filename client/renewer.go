@@ -201,11 +201,14 @@ func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
 	}
 	now := r.clock.Now()
 	left, tells := r.horizon.left(r.handle, now)
-	if !tells { // the grant, which may be still to come, is taken to last for ttl
-		interval = renewalDue(r.ttl-margin(r.ttl), r.interval, r.ttl)
-		return interval, interval - took
+	unseen := renewalDue(r.ttl-margin(r.ttl), r.interval, r.ttl) // an unseen grant is taken to last for ttl
+	if !tells {
+		return unseen, unseen - took
 	}
 	interval = renewalDue(left, r.interval, r.ttl)
+	if r.nextGrant == nil { // another grant may replace this one unseen
+		interval = min(interval, unseen)
+	}
 	return interval, min(interval, r.interval-lostToCall(r.horizon.expires.Sub(now), r.ttl, took))
 }
 

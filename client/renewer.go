@@ -83,6 +83,7 @@ func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...Auto
 			opt(&o)
 		}
 	}
+	interval = renewalDue(ttl-margin(ttl), interval, ttl) // a grant for ttl may come unseen
 	return &autoRenewer{
 		handle: handle, interval: interval, ttl: ttl,
 		pace: o.Clock, clock: clock.Of(handle), done: make(chan struct{}),
@@ -201,14 +202,10 @@ func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
 	}
 	now := r.clock.Now()
 	left, tells := r.horizon.left(r.handle, now)
-	unseen := renewalDue(r.ttl-margin(r.ttl), r.interval, r.ttl) // an unseen grant is taken to last for ttl
 	if !tells {
-		return unseen, unseen - took
+		return r.interval, r.interval - took
 	}
 	interval = renewalDue(left, r.interval, r.ttl)
-	if r.nextGrant == nil { // another grant may replace this one unseen
-		interval = min(interval, unseen)
-	}
 	return interval, min(interval, r.interval-lostToCall(r.horizon.expires.Sub(now), r.ttl, took))
 }
 

@@ -28,10 +28,10 @@ type AutoRenewer interface {
 	// Done is closed, by the renewer, when it has ended for whatever reason.
 	Done() <-chan struct{}
 
-	// Err returns nil while the renewer runs, after Stop, and after the context
-	// given to Start has ended; otherwise an error that is ErrLockLost. A
-	// renewal that fails is not an end: it is tried again for as long as the
-	// grant lasts.
+	// Err returns nil while the renewer runs, after Stop or the handle's Release,
+	// and after the context given to Start has ended. Otherwise it returns an
+	// error that is ErrLockLost. A renewal that fails is not an end: it is tried
+	// again for as long as the grant lasts.
 	Err() error
 }
 

@@ -210,6 +210,33 @@ func TestLockWithoutShellContinuesAStoppedChild(t *testing.T) {
 	}
 }
 
+// The same goes for a child that is an inner raftlock. It stops with SIGSTOP.
+func TestLockWithoutShellContinuesAStoppedInnerLock(t *testing.T) {
+	t.Parallel()
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c",
+		`trap : TSTP; $RAFTLOCK lock b -- sh -c 'kill -TSTP 0'; exit 5`)
+	p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
+	if code := newTerminal(t).run(p).end(); code != 5 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
+// If the command has the terminal, ^Z does not reach the script around raftlock. If only a child
+// stops, the shell sees nothing. The terminal would hang, and the lock be kept for ever.
+func TestLockInAScriptContinuesAStoppedChild(t *testing.T) {
+	t.Parallel()
+	for name, inner := range map[string]string{"alone": "", "nested": "$RAFTLOCK lock b --"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// A stop soon after the command has asked for the terminal is undone anyway.
+			term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'read x; trap : TSTP
+for i in 1 2 3; do `+inner+` sh -c "kill -TSTP 0"; done; exit 5'; echo code=$?`)
+			term.types("sh script\nword\n")
+			term.sees("code=5")
+		})
+	}
+}
+
 // Somebody at a terminal is told what is waited for.
 func TestLockTellsHolder(t *testing.T) {
 	t.Parallel()

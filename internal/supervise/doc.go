@@ -57,7 +57,7 @@
 // that is setuid or not dumpable can stall under timeout or strace: /proc hides why it has stopped.
 // An interactive shell under su cannot signal su, so it needs su --pty.
 // A command keeps the terminal until it ends. So two locked commands of one pipeline can wait
-// for each other, if both use it.
+// for each other, if both use it. Meanwhile, a SIGTSTP that stops only a child of the command is undone.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

@@ -139,14 +139,20 @@ func (s *supervisor) continueLate(table map[int]process) {
 	}
 }
 
-// continueSuspended undoes a ^Z that no shell sees. The kernel would have dropped the signal without
-// us. There is no event if the command's first process catches it, or waits in vfork.
+// continueSuspended undoes a ^Z that no shell sees: there is none, or the signal has missed the script
+// around us. There is no event if the command's first process catches it, or waits in vfork.
 func (s *supervisor) continueSuspended(table map[int]process) {
-	if !s.tty.withoutShell(s.child.pid, table) {
+	// A script would have stopped without us. If the first process is stopped, an event tells of that.
+	missed := s.tty.foreground() == s.child.pid && !s.tty.startedByShell() && !table[s.child.pid].mayBeStopped()
+	if !missed && !s.tty.withoutShell(s.child.pid, table) {
 		return
 	}
 	for _, p := range table {
-		if p.group == s.family.group && p.mayBeStopped() && stopSignal(p.pid) == unix.SIGTSTP {
+		if p.group != s.family.group || !p.mayBeStopped() {
+			continue
+		}
+		inner := missed && p.state == 'T' && runsThisProgram(p.pid) // a supervisor stops with SIGSTOP
+		if inner || stopSignal(p.pid) == unix.SIGTSTP {
 			s.looks = lateLooks
 			s.resume()
 			return

@@ -16,11 +16,15 @@ func (s *supervisor) stopped(by unix.Signal) {
 	foreground := s.tty.foreground()
 	by = s.cause(by, foreground)
 	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
-	if foreground == 0 || s.stopping {
+	if foreground == 0 {
 		s.queued = forTerminal && !s.stopping // the terminal is gone, and it learns that when it asks again
 		return
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
+	if s.stopping {
+		s.serveCleanup(mine && forTerminal)
+		return
+	}
 	if mine && s.goesOn(by, forTerminal) {
 		return
 	}
@@ -52,6 +56,15 @@ func (s *supervisor) stopped(by unix.Signal) {
 		// As the kernel would do without us: a shell continues only a job that has stopped as a
 		// whole, and an outer supervisor hands over the terminal only for these signals.
 		_ = unix.Kill(0, by)
+	}
+}
+
+// serveCleanup gives the terminal to a command that asks for it while it is being ended. That
+// needs a watchdog: without the terminal, the rest of our job may stop us.
+func (s *supervisor) serveCleanup(asks bool) {
+	if asks && s.said != nil {
+		s.handed, s.looks = true, lateLooks
+		s.resume()
 	}
 }
 

@@ -250,6 +250,21 @@ echo code=$?; read x; echo got=$x`)
 	term.sees("got=word")
 }
 
+// A command that has taken the terminal without asking gets it back after ^Z and fg.
+func TestCommandThatHasNotAskedGetsTheTerminalBack(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("perl"); err != nil {
+		t.Skip(err)
+	}
+	term, dir := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = $SIG{TTIN} = "IGNORE";
+system "echo " . getppid . " >parent"; tcsetpgrp(0, $$) or die; kill TSTP => $$; print "got=", scalar <STDIN>'; :`)
+	term.types("sh script\n")
+	term.sees("prompt> ")
+	stoppedIn(t, filepath.Join(dir, "parent"))
+	term.types("fg\nword\n")
+	term.sees("got=word")
+}
+
 // Somebody at a terminal is told what is waited for.
 func TestLockTellsHolder(t *testing.T) {
 	t.Parallel()

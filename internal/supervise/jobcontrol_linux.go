@@ -35,6 +35,7 @@ func (s *supervisor) stopped(by unix.Signal) {
 	if s.continued(table) {
 		return // the SIGCONT has come already, and nobody would send another
 	}
+	s.handed = s.handed || foreground == s.child.pid // it may have taken the terminal without asking
 	if foreground == s.child.pid && s.tty.give(s.tty.own) != nil {
 		return
 	}

@@ -621,6 +621,19 @@ func TestCommandReadsThoughTheTerminalCannotBeOpened(t *testing.T) {
 	}
 }
 
+// A sandbox may hide /dev/tty behind /dev/null, which can be opened.
+func TestCommandReadsThoughDevTTYIsNoTerminal(t *testing.T) {
+	t.Parallel()
+	const hide = `unshare -m sh -c 'mount --bind /dev/null /dev/tty && exec "$@"' sh `
+	if err := exec.Command("sh", "-c", hide+"true").Run(); err != nil {
+		t.Skip("this user cannot mount: ", err)
+	}
+	term, _ := atPrompt(t, hide+`$RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
+	term.types("sh script\nword\n")
+	term.sees("got=word")
+	term.sees("code=0")
+}
+
 // In $(...), bash would not notice that raftlock stops with its command.
 func TestLockDoesNotStopIfSIGTSTPIsIgnored(t *testing.T) {
 	t.Parallel()

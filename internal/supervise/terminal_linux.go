@@ -25,6 +25,11 @@ type terminal struct {
 
 func openTerminal() *terminal {
 	fd, err := unix.Open("/dev/tty", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err == nil {
+		if _, err = unix.IoctlGetUint32(fd, unix.TIOCGPGRP); err != nil {
+			_ = unix.Close(fd) // a sandbox has put another file there
+		}
+	}
 	// A chroot may lack that file, and a terminal in exclusive mode cannot be opened again.
 	session, _ := unix.Getsid(0) // it cannot fail for this process
 	for standard := 0; err != nil && standard <= 2; standard++ {

@@ -55,9 +55,12 @@
 // In a script or a pipeline, the command starts in the background, and asks for the terminal
 // by stopping. A program that catches SIGTTOU, as top does, may stop the job or fail. A program
 // that is setuid or not dumpable can stall under timeout or strace: /proc hides why it has stopped.
+// A command with set -m under bash cannot give the terminal to its jobs.
 // An interactive shell under su cannot signal su, so it needs su --pty.
 // A command keeps the terminal until it ends. So two locked commands of one pipeline can wait
 // for each other, if both use it. Meanwhile, a SIGTSTP that stops only a child of the command is undone.
+// The script misses ^\, and a ^C that the command catches. A script of another user needs a second ^Z.
+// If the supervisor is killed, the script does not get the terminal back.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

@@ -46,21 +46,28 @@
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
 // process may outlive the lock.
 //
-// At a terminal, a command that reads can stall with its lock: inside unshare --pid, or in
-// $(...) while another command has the terminal. A pager in the same pipeline can stop the
-// supervisor, and so can SIGTSTP and SIGCONT within a millisecond. A watchdog that was paused
-// for a TTL ends the command, although the lock was renewed. A SIGSTOP may be undone in the
-// two seconds after the command has asked for the terminal.
+// A watchdog that was paused for a TTL ends the command, although the lock was renewed.
 //
-// In a script or a pipeline, the command starts in the background, and asks for the terminal
-// by stopping. A program that catches SIGTTOU, as top does, may stop the job or fail. A program
-// that is setuid or not dumpable can stall under timeout or strace: /proc hides why it has stopped.
-// A command with set -m under bash cannot give the terminal to its jobs.
-// An interactive shell under su cannot signal su, so it needs su --pty.
-// A command keeps the terminal until it ends. So two locked commands of one pipeline can wait
-// for each other, if both use it. Meanwhile, a SIGTSTP that stops only a child of the command is undone.
-// The script misses ^\, and a ^C that the command catches. A script of another user needs a second ^Z.
-// If the supervisor is killed, the script does not get the terminal back.
+// A terminal has these limits:
+//
+//   - A command that reads can stall with its lock inside unshare --pid, or in $(...) while
+//     another command has the terminal.
+//   - A pager in the same pipeline can stop the supervisor. So can SIGTSTP and SIGCONT within
+//     a millisecond.
+//   - A SIGSTOP may be undone in the two seconds after the command has asked for the terminal.
+//
+// In a script or a pipeline, the command starts in the background. It asks for the terminal by
+// stopping, and keeps it until it ends. That has more limits:
+//
+//   - A program that catches SIGTTOU, as top does, may stop the job or fail.
+//   - A program that is setuid or not dumpable can stall under timeout or strace. /proc hides
+//     why it has stopped.
+//   - A bash with set -m cannot give the terminal to its jobs. A shell under su needs su --pty.
+//   - Two locked commands of one pipeline can wait for each other, if both use the terminal.
+//   - While the command has the terminal, the script misses ^\, and a ^C that the command catches.
+//     A SIGTSTP that stops only a child of the command is undone.
+//   - A script of another user needs a second ^Z.
+//   - If the supervisor is killed, the script does not get the terminal back.
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

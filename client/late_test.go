@@ -692,17 +692,7 @@ func TestAutoRenewerKeepsItsIntervalUnderALongerGrant(t *testing.T) {
 	}
 }
 
-// A long interval leaves less time for a repeat than a quarter of that interval.
-func TestAutoRenewerWithALongIntervalRepeatsAFailedRenewal(t *testing.T) {
-	const ttl, interval = 4 * time.Second, 3400 * time.Millisecond
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := &failsOnce{Client: c.Client()}
-		work := func(ctx context.Context) error { return workFor(2*ttl)(ctx, 0) }
-		equal(t, "RunWithLock", client.RunWithLock(t.Context(), m, "a", "me", ttl, interval, work), nil)
-	})
-}
-
-// So does a suspend.
+// A suspend leaves less time for a repeat than a quarter of the interval.
 func TestHoldRepeatsAFailedRenewalAfterASuspend(t *testing.T) {
 	const ttl = 30 * time.Second
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {

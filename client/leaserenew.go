@@ -166,8 +166,8 @@ func retryPause(interval time.Duration) time.Duration {
 	return max(time.Millisecond, min(interval/4, time.Second))
 }
 
-// pauseWithin is retryPause, but ends before the lease. After a long interval or a suspend,
-// less than that pause may be left.
+// pauseWithin is retryPause, but ends before the lease. After a suspend, less than that pause
+// may be left.
 func pauseWithin(left, interval time.Duration) time.Duration {
 	return min(retryPause(interval), max(left, answerTime)/2)
 }

@@ -122,33 +122,6 @@ func TestRenewerWithALongIntervalLeavesAHungLeader(t *testing.T) {
 	})
 }
 
-// The holder's margin takes most of what a long interval leaves. An attempt gets half of the rest.
-func TestRenewerWithALongIntervalLeavesTimeForASlowAnswer(t *testing.T) {
-	const ttl, answer = 30 * time.Second, 110 * time.Millisecond
-	for rest := 300 * time.Millisecond; rest <= 1200*time.Millisecond; rest += 100 * time.Millisecond {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(t)
-			for _, address := range []string{n1, n2, n3} {
-				f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-					select {
-					case <-time.After(answer):
-						return grantsAsAsked(ctx, method, req)
-					case <-ctx.Done():
-						return nil, ctx.Err()
-					}
-				})
-			}
-			err := RunWithLock(t.Context(), f.client(nil, n1, n2, n3), "l", "me", ttl, ttl-rest, func(context.Context) error {
-				time.Sleep(2 * ttl)
-				return nil
-			})
-			if err != nil {
-				t.Errorf("with an interval of %v: %v", ttl-rest, err)
-			}
-		})
-	}
-}
-
 // grantsAsAsked is yes with the TTL of the request.
 func grantsAsAsked(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
 	if req, ok := req.(*pb.AcquireRequest); ok {

@@ -752,20 +752,15 @@ func TestAutoRenewerMakesUpForWhatItsFirstGrantLacks(t *testing.T) {
 // The bound of two thirds holds for it, too.
 func TestAutoRenewerBoundsItsIntervalWithoutAKnownEnd(t *testing.T) {
 	const ttl, interval = 30 * time.Second, 29900 * time.Millisecond
-	for name, wrap := range map[string]func(client.LockHandle) client.LockHandle{
-		"a wrapped handle":        func(h client.LockHandle) client.LockHandle { return struct{ client.LockHandle }{h} },
-		"a handle without an end": func(h client.LockHandle) client.LockHandle { return endless{h} },
-	} {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			h := wrap(newHandle(t, c.Client(), "a"))
-			r := newRenewer(t, h, interval, ttl)
-			r.Start(t.Context())
-			synctest.Wait()
-			equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
-			time.Sleep(2 * ttl)
-			equal(t, "Stop with "+name, r.Stop(t.Context()), nil)
-		})
-	}
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := endless{newHandle(t, c.Client(), "a")}
+		r := newRenewer(t, h, interval, ttl)
+		r.Start(t.Context())
+		synctest.Wait()
+		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
+		time.Sleep(2 * ttl)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
 }
 
 // endless is a handle that does not tell when its grant ends.

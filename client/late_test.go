@@ -458,18 +458,23 @@ func TestHoldIsRenewedEveryThirdAlthoughAnswersAreLate(t *testing.T) {
 	})
 }
 
-// A follower and a client over the network both count from when they sent the call. So a grant
-// lacks the time of its call up to three times. Two thirds must still be left at each renewal.
-func TestRenewalsMakeUpForWhatASlowGrantLacks(t *testing.T) {
-	const ttl, took = 9 * time.Second, 900 * time.Millisecond
-	for name, hold := range map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error{
+// renewingWays are the functions that renew a lock while they call work.
+func renewingWays(ttl time.Duration) map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error {
+	return map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error{
 		"Do": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
 			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
 		},
 		"RunWithLock": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
 			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(ctx context.Context) error { return work(ctx, 0) })
 		},
-	} {
+	}
+}
+
+// A follower and a client over the network both count from when they sent the call. So a grant
+// lacks the time of its call up to three times. Two thirds must still be left at each renewal.
+func TestRenewalsMakeUpForWhatASlowGrantLacks(t *testing.T) {
+	const ttl, took = 9 * time.Second, 900 * time.Millisecond
+	for name, hold := range renewingWays(ttl) {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			m := newMachine(c.Client())
 			var end time.Time
@@ -599,14 +604,7 @@ func TestAutoRenewerIgnoresTheCallOfAnEarlierGrant(t *testing.T) {
 // that. A client in process has no endpoints whose timeouts would start a patient renewal.
 func TestHolderInProcessWithSlowWritesOutlastsAnOutage(t *testing.T) {
 	const ttl, write = 2 * time.Second, 2 * time.Second / 31
-	for name, hold := range map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error{
-		"Do": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
-			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
-		},
-		"RunWithLock": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
-			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(ctx context.Context) error { return work(ctx, 0) })
-		},
-	} {
+	for name, hold := range renewingWays(ttl) {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			m := newMachine(c.Client())
 			from := time.Now().Add(ttl/3 + 3*write) // just before the first answer
@@ -698,10 +696,7 @@ func TestHoldRepeatsAFailedRenewalAfterASuspend(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		own := c.Client()
 		m := &failsOnce{Client: own}
-		held, err := client.Hold(t.Context(), m, "a", client.WithTTL(ttl))
-		if err != nil {
-			t.Fatal(err)
-		}
+		held := mustHold(t, m, "a", client.WithTTL(ttl))
 		own.Pause()
 		time.Sleep(ttl - time.Second)
 		own.Wake()

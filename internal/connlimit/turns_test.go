@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// greeted returns a handshake to which its client has sent n bytes, and the client's end.
+// greeted returns a handshake to which its client has sent a byte, and the client's end.
 // All pipes are of one host.
-func greeted(turns *Turns, n int) (*Handshake, net.Conn) {
+func greeted(turns *Turns) (*Handshake, net.Conn) {
 	near, far := net.Pipe()
-	go func() { _, _ = near.Write(make([]byte, n)) }() // it fails if the handshake does
+	go func() { _, _ = near.Write(make([]byte, 1)) }() // it fails if the handshake does
 	return turns.Begin(far, nil), near
 }
 
@@ -23,7 +23,7 @@ func greeted(turns *Turns, n int) (*Handshake, net.Conn) {
 func TestHandshakeThatCannotWriteGivesUpItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := NewTurns()
-		stuck, deaf := greeted(turns, 1)
+		stuck, deaf := greeted(turns)
 		defer deaf.Close()
 		_, _ = stuck.Read(make([]byte, 1))
 		written := make(chan error, 1)
@@ -32,7 +32,7 @@ func TestHandshakeThatCannotWriteGivesUpItsTurn(t *testing.T) {
 			_, err := stuck.Write([]byte("ticket"))
 			written <- err
 		}()
-		other, _ := greeted(turns, 1)
+		other, _ := greeted(turns)
 		begun := time.Now()
 		if _, err := other.Read(make([]byte, 1)); err != nil || time.Since(begun) >= time.Second {
 			t.Errorf("another handshake has waited for %v: %v", time.Since(begun), err)
@@ -139,10 +139,8 @@ func TestHandshakesOfManyHostsDoNotOutnumberTheProcessors(t *testing.T) {
 			turns, computed := NewTurns(), make(chan struct{})
 			var computing atomic.Int32
 			for host := range byte(40) {
-				near, far := net.Pipe()
-				go func() { _, _ = near.Write([]byte{0}) }() // the handshake reads it
 				go func() {
-					h := turns.Begin(ofHost{far, host}, nil)
+					h := turns.Begin(ofHost{arrived{}, host}, nil)
 					defer h.End()
 					if _, err := h.Read(make([]byte, 1)); err != nil {
 						t.Error(err)

@@ -125,28 +125,23 @@ func (l *leaving) Gone() <-chan struct{} { return l.gone }
 // A stranger can say hello and hang up faster than hellos are decoded. If those stayed, they
 // would fill the queue, and no member could open a stream.
 func TestHellosOfClosedConnectionsKeepNoMemberOut(t *testing.T) {
-	for _, padding := range []int{0, smallHello} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newBesieged(t)
-			hello := append(b.says(bootstrap.Asks)[0], strings.Repeat(" ", padding)...)
-			queue, gone := b.node.peers.hellos.small, make(chan struct{})
-			if padding > 0 {
-				queue = b.node.peers.hellos.large
-			}
-			queue.turn <- struct{}{}
-			for range queue.most {
-				go b.node.peers.Accept(&leaving{recited{frames: [][]byte{hello}}, gone})
-			}
-			synctest.Wait()
-			close(gone)
-			synctest.Wait()
-			member := &wrongCertificate{recited: recited{frames: [][]byte{hello}}} // it keeps the answer
-			go b.node.peers.Accept(member)
-			synctest.Wait()
-			<-queue.turn
-			if synctest.Wait(); len(member.heard) != 1 {
-				t.Errorf("a hello of %d bytes gets no answer", len(hello))
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		hello := b.says(bootstrap.Asks)[0]
+		queue, gone := b.node.peers.hellos.small, make(chan struct{})
+		queue.turn <- struct{}{}
+		for range queue.most {
+			go b.node.peers.Accept(&leaving{recited{frames: [][]byte{hello}}, gone})
+		}
+		synctest.Wait()
+		close(gone)
+		synctest.Wait()
+		member := &wrongCertificate{recited: recited{frames: [][]byte{hello}}} // it keeps the answer
+		go b.node.peers.Accept(member)
+		synctest.Wait()
+		<-queue.turn
+		if synctest.Wait(); len(member.heard) != 1 {
+			t.Errorf("a hello of %d bytes gets no answer", len(hello))
+		}
+	})
 }

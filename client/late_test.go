@@ -808,3 +808,22 @@ func TestAutoRenewerOfAWrappedHandleExpectsAShorterGrant(t *testing.T) {
 		equal(t, "Stop", r.Stop(t.Context()), nil)
 	})
 }
+
+// The usual pause of a second would last beyond the holder's end.
+func TestAutoRenewerPausesLessNearTheEnd(t *testing.T) {
+	const ttl, outage = 30 * time.Second, 29300 * time.Millisecond
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		h, begun := acquired(t, m, "a", ttl), time.Now()
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			if time.Since(begun) < outage {
+				return nil, client.ErrUnavailable
+			}
+			return m.RaftLockClient.Renew(ctx, req)
+		})
+		r := newRenewer(t, h, ttl/3, ttl)
+		r.Start(t.Context())
+		time.Sleep(2 * ttl)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}

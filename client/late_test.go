@@ -827,3 +827,38 @@ func TestAutoRenewerPausesLessNearTheEnd(t *testing.T) {
 		equal(t, "Stop", r.Stop(t.Context()), nil)
 	})
 }
+
+// After a long wait, the end of a grant for the default TTL must be asked for again. A follower
+// whose disk hangs cannot read it. A cluster may refuse a renewal for less than its default.
+func TestLongWaitForTheDefaultTTLNeedsNoRead(t *testing.T) {
+	const ttl = 2 * time.Second
+	for _, hangs := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			limits := raftlock.Limits{DefaultTTL: ttl}
+			if !hangs {
+				limits.MinTTL = ttl
+			}
+			c := testcluster.New(t, 3, testcluster.WithLimits(limits))
+			leader := c.Leader()
+			follower := (leader + 1) % 3
+			near := c.ClientOn(leader)
+			first := acquired(t, near, "a", time.Hour)
+			next, _ := client.NewLockHandle(c.Node(follower).Client(), "a", "next")
+			done := make(chan error, 1)
+			go func() { done <- next.Acquire(t.Context(), 0, true) }()
+			time.Sleep(20 * time.Minute)
+			c.Delay(leader, follower, time.Millisecond, 0)
+			if hangs {
+				c.HangDisk(follower)
+			}
+			acquired(t, near, "b", time.Hour)
+			time.Sleep(time.Second)
+			succeeds(t, first.Release(t.Context()))
+			equal(t, "Acquire", <-done, nil)
+			time.Sleep(ttl * 3 / 4)
+			equal(t, "held", next.IsHeld(), true)
+			take(t, near, "a")
+			equal(t, "held when another has the lock", next.IsHeld(), false)
+		})
+	}
+}

@@ -253,6 +253,8 @@ func (h *lockHandle) Renew(ctx context.Context, newTTL time.Duration) error {
 		return NewClientError(op, err, pb.ErrorCode_LOCK_NOT_HELD, nil)
 	case err == nil, errors.Is(err, ErrNotLockOwner), l.look() == nil:
 		return err
+	case !errors.Is(err, ErrLockLost): // the lease ended after the renewal, perhaps by a release
+		return err
 	case isRefusal(err): // it keeps the cluster's code and details
 		return fmt.Errorf("%w: %w", ErrNotLockOwner, err)
 	}

@@ -164,6 +164,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 		default:
 		}
 		begun := r.clock.Now()
+		held := r.handle.IsHeld() // if that ends meanwhile, the next renewal tells a release from a loss
 		err := r.renew(ctx, interval)
 		switch {
 		case err == nil:
@@ -172,7 +173,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 			interval, wait = r.due(r.clock.Now().Sub(begun))
 		case errors.Is(err, errReleased), wasEndedBy(ctx, err) && !errors.Is(err, ErrLockLost):
 			return // its holder did not want it any more, and may have released it since
-		case errors.Is(err, ErrLockLost), isRefusal(err), !r.handle.IsHeld():
+		case errors.Is(err, ErrLockLost), isRefusal(err), !held && !r.handle.IsHeld():
 			r.mu.Lock()
 			r.mu.err = asLoss(err)
 			r.mu.Unlock()

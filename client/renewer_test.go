@@ -379,3 +379,15 @@ func TestAutoRenewerEndsJustBeforeARelease(t *testing.T) {
 		equal(t, "Err", r.Err(), nil)
 	})
 }
+
+// A renewal fails, and the holder releases the lock before the renewer looks at it.
+func TestReleaseJustAfterAFailedRenewalIsNoLoss(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRenew(lostRenewal)
+		r := newRenewer(t, releasing{acquired(t, m, "a", 10*time.Second)}, 3*time.Second, 10*time.Second)
+		r.Start(t.Context())
+		<-r.Done()
+		equal(t, "Err", r.Err(), nil)
+	})
+}

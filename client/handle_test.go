@@ -445,3 +445,18 @@ func TestHandleThatWasRefusedDoesNotOwnTheLock(t *testing.T) {
 		})
 	}
 }
+
+// A release that was never sent cannot explain why the grant is over.
+func TestReleaseOfALostLockSaysSoAfterOneThatWasNotSent(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		h := acquired(t, cl, "a", time.Second)
+		cl.Cut()
+		time.Sleep(10 * time.Second) // the connection breaks
+		take(t, c.Client(), "a")
+		is(t, "the first release", h.Release(t.Context()), client.ErrUnavailable)
+		cl.Mend()
+		is(t, "the second release", h.Release(t.Context()), client.ErrNotLockOwner)
+		equal(t, "Close", h.Close(t.Context()), nil)
+	})
+}

@@ -286,7 +286,7 @@ func (l *lease) releaseWithin(ctx context.Context) error {
 	switch {
 	case err == nil:
 	case !isRefusal(err):
-		l.unsure = true
+		l.unsure = l.unsure || detailsOf(err)[detailOutcome] != outcomeNotProposed
 		return err
 	case l.unsure:
 		err = nil // the release before this one came through, or the grant ended by itself

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -861,4 +863,59 @@ func TestLongWaitForTheDefaultTTLNeedsNoRead(t *testing.T) {
 			equal(t, "held when another has the lock", next.IsHeld(), false)
 		})
 	}
+}
+
+// hangsAtTheGrant holds the lock "a" for wait. It returns a follower whose disk hangs shortly before that ends.
+func hangsAtTheGrant(t *testing.T, c *testcluster.Cluster, wait time.Duration) (follower int) {
+	near, follower := c.ClientOn(c.Leader()), (c.Leader()+1)%3
+	acquired(t, near, "a", wait)
+	time.AfterFunc(wait-time.Second, func() {
+		c.HangDisk(follower)
+		_ = newHandle(t, near, "b").Acquire(t.Context(), time.Minute, false) // the write that hangs
+	})
+	return follower
+}
+
+// A wait for the default TTL gets its grant at a member that cannot read. The renewal that
+// tells the end instead cannot always ask for what seems to be left.
+func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
+	holds := func(t *testing.T, c *testcluster.Cluster, through client.RaftLockClient) {
+		h := newHandle(t, through, "a")
+		equal(t, "Acquire", h.Acquire(t.Context(), 0, true), nil)
+		lock := h.Lock()
+		left := lock != nil && lock.ExpiresAt.Sub(clock.Of(h).Now()) > 10*time.Second
+		equal(t, "held for over 10 s", left, true)
+		take(t, c.ClientOn(c.Leader()), "a")
+		equal(t, "held when another has the lock", h.IsHeld(), false)
+	}
+	t.Run("less than MinTTL", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3, testcluster.WithLimits(raftlock.Limits{MinTTL: 30 * time.Second}))
+			holds(t, c, c.Node(hangsAtTheGrant(t, c, 5*time.Hour)).Client())
+		})
+	})
+	t.Run("nothing", func(t *testing.T) { // over the network, the end counts from before the wait
+		serve(t, func(t *testing.T, s *served) {
+			only := addressOf(hangsAtTheGrant(t, s.Cluster, time.Minute))
+			dial := func(ctx context.Context, address string) (net.Conn, error) {
+				if address != only {
+					return nil, errors.New("no route")
+				}
+				return s.dialler(ctx, address)
+			}
+			remote := must[client.Client](t)(client.Dial(client.Config{
+				Endpoints: []string{only}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)},
+			}))
+			defer remote.Close()
+			holds(t, s.Cluster, remote)
+		})
+	})
+	t.Run("too much", func(t *testing.T) { // the machine has slept
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			m := newMachine(c.Node(hangsAtTheGrant(t, c, time.Minute)).Client())
+			time.AfterFunc(time.Second, func() { m.sleep(time.Second) })
+			holds(t, c, m)
+		})
+	})
 }

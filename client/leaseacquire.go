@@ -116,11 +116,14 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 // the call, perhaps in the queue and perhaps under the grant, and nobody here can
 // tell what is left of it.
 func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lock, clock.Mark, error) {
-	from := l.clock.Mark()
 	if ttl <= 0 { // only the cluster knows its default, and a renewal must name a TTL
-		read, err := l.readEnd(ctx, *lock)
-		return read, from, err
+		read, from, err := l.readEnd(ctx, lock)
+		if err == nil || errors.Is(err, ErrLockLost) || ctx.Err() != nil {
+			return read, from, err
+		}
+		return l.renewForEnd(ctx, lock)
 	}
+	from := l.clock.Mark()
 	renewed, err := l.askToRenew(ctx, ttl)
 	if isRefusal(err) {
 		err = fmt.Errorf("%w: %w", errExpired, err)
@@ -131,6 +134,19 @@ func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lo
 		renewed = &own
 	}
 	return renewed, from, err
+}
+
+// renewForEnd learns the end of a grant for the default TTL from a renewal. A member that is
+// behind or overloaded cannot read, but passes a renewal on. It asks for what seems to be left,
+// or for the cluster's shortest TTL. Neither is longer than the default.
+func (l *lease) renewForEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark, error) {
+	ttl := max(lock.ExpiresAt.Sub(l.clock.Now()), time.Millisecond)
+	renewed, from, err := l.confirm(ctx, lock, ttl)
+	if least, _ := time.ParseDuration(detailsOf(err)["min"]); errors.Is(err, ErrInvalidTTL) && least > ttl {
+		ttl = least
+		renewed, from, err = l.confirm(ctx, lock, ttl)
+	}
+	return completed(renewed, from, ttl), from, err
 }
 
 // refresh renews a grant that seems to be over, or nearly. Its end may count from long before
@@ -189,18 +205,17 @@ const readTime = 250 * time.Millisecond
 
 // narrowMargin asks again for the end of a grant for the default TTL, after a long call. Most
 // likely the call has waited, which takes nothing from the grant. The TTL is running, so the
-// read gets only a short time. A member that is behind cannot read, but passes a renewal on.
-// One for what is left tells the end, too. If both fail, or too little is left for them, it
-// returns no lock and no error.
+// read gets only a short time, and so does the renewal after it. If both fail, or too little is
+// left for them, it returns no lock and no error.
 func (l *lease) narrowMargin(ctx context.Context, lock *Lock, drift time.Duration) (*Lock, clock.Mark, error) {
 	remaining := lock.ExpiresAt.Sub(l.clock.Now())
 	limit := max(min(drift, remaining/8), readTime)
 	if limit >= remaining/2 {
 		return nil, clock.Mark{}, nil
 	}
-	read, at, err := l.confirmWithin(ctx, lock, 0, limit)
+	read, at, err := l.askWithin(ctx, lock, limit, l.readEnd)
 	if left := lock.ExpiresAt.Sub(l.clock.Now()); read == nil && err == nil && left > 0 {
-		read, at, err = l.confirmWithin(ctx, lock, left, min(limit, left/4))
+		read, at, err = l.askWithin(ctx, lock, min(limit, left/4), l.renewForEnd)
 		if read != nil && !read.ExpiresAt.After(l.clock.Now()) { // the answer tells no end
 			read = nil
 		}
@@ -208,12 +223,15 @@ func (l *lease) narrowMargin(ctx context.Context, lock *Lock, drift time.Duratio
 	return read, at, err
 }
 
-// confirmWithin is confirm with a time limit. Only a loss or the end of ctx is an error.
+// endQuestion returns a grant with the end that the cluster tells, and when it was asked.
+type endQuestion func(context.Context, *Lock) (*Lock, clock.Mark, error)
+
+// askWithin asks with a time limit. Only a loss or the end of ctx is an error.
 // After any other failure, it returns no lock.
-func (l *lease) confirmWithin(ctx context.Context, lock *Lock, ttl, limit time.Duration) (*Lock, clock.Mark, error) {
+func (l *lease) askWithin(ctx context.Context, lock *Lock, limit time.Duration, ask endQuestion) (*Lock, clock.Mark, error) {
 	limited, cancel := l.clock.WithTimeout(ctx, limit)
 	defer cancel()
-	read, at, err := l.confirm(limited, lock, ttl)
+	read, at, err := ask(limited, lock)
 	if err == nil || errors.Is(err, ErrLockLost) || wasEndedBy(ctx, err) {
 		return read, at, err
 	}
@@ -224,17 +242,19 @@ func (l *lease) confirmWithin(ctx context.Context, lock *Lock, ttl, limit time.D
 type passesKey struct{}
 
 // readEnd returns the grant with the end that the cluster tells now.
-func (l *lease) readEnd(ctx context.Context, lock Lock) (*Lock, error) {
+func (l *lease) readEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark, error) {
+	from := l.clock.Mark()
 	ctx = context.WithValue(ctx, passesKey{}, true)
 	info, err := l.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: l.lockID, Version: l.version})
 	if err != nil && !isRefusal(err) {
-		return nil, err
+		return nil, from, err
 	}
 	if info == nil || info.OwnerID == "" || info.Version != l.version {
-		return nil, errExpired
+		return nil, from, errExpired
 	}
-	lock.ExpiresAt = info.ExpiresAt
-	return &lock, nil
+	read := *lock
+	read.ExpiresAt = info.ExpiresAt
+	return &read, from, nil
 }
 
 // refusalOr is the error of an Acquire that was not granted. A client that has

@@ -135,7 +135,7 @@ func (r *Replica) applyBatch(b *batch) {
 		if b.starts != 0 {
 			r.changes.dirty = true // it may be paused again before the next tick
 		}
-		if b.handsOver && r.leader.handingOver { // it may have been given up meanwhile
+		if b.handsOver && r.leader.mayAskSuccessor() {
 			r.transfer()
 		}
 	}

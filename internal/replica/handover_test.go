@@ -228,3 +228,31 @@ func TestRule10RenewalSurvivesAPauseOfTheMemberThatIsElectedInstead(t *testing.T
 	l.elect(paused)
 	requireHeldAtNextLeader(l)
 }
+
+// A second entry is proposed during a hand-over, and another member writes it first. If that one
+// was asked too, the two would split the votes.
+func TestHandOverAsksOneMemberAtATime(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	turns := func(ids ...uint64) {
+		for _, id := range ids {
+			l.turn(l.node(id), 0)
+		}
+	}
+	old.r.HandOver()
+	turns(old.id, 4, 5)
+	old.r.leader.wantStamp() // as after a change of the members
+	turns(old.id, 2, 4, old.id)
+
+	var asked []uint64
+	for _, n := range l.nodes {
+		for _, m := range n.inbox {
+			if m.GetType() == raftpb.MsgTimeoutNow {
+				asked = append(asked, n.id)
+			}
+		}
+	}
+	if len(asked) != 1 {
+		t.Errorf("members %v are asked to take over", asked)
+	}
+}

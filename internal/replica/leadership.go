@@ -122,6 +122,10 @@ func (l *leadership) lateSuccessor(tick, electionTicks int) uint64 {
 	return l.tried
 }
 
+// mayAskSuccessor reports whether a hand-over goes on, and waits for no member. A member that was
+// asked may campaign already: a second one would split the votes.
+func (l *leadership) mayAskSuccessor() bool { return l.handingOver && l.transferee == 0 }
+
 func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferee, l.asked = false, 0, 0, nil }
 
 func (l *leadership) stepDown() { *l = leadership{start: startEntry{number: l.start.number}} }

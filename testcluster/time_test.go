@@ -595,3 +595,32 @@ func TestCloseDuringATransferAsksTheOtherMembers(t *testing.T) {
 		c.Crash(0)
 	})
 }
+
+// The successor deposes the leader that closes, and is lost. The third member lacks the last entry,
+// so the old leader is elected again. It must not end as the leader: the third can take over now.
+func TestLeaderThatIsElectedAgainWhileItClosesHandsOver(t *testing.T) {
+	const hop = time.Millisecond
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		time.Sleep(2 * election)
+		leader := c.Node(0)
+		c.Isolate(2)
+		c.Delay(0, 1, hop, 0)
+		c.Delay(1, 0, hop, 0)
+		closed := make(chan error, 1)
+		go func() { closed <- leader.Close() }()
+		time.Sleep(4*hop + hop/2) // the entry, its answer, the order to take over, the request for a vote
+		if leader.IsLeader() {
+			t.Error("the leader is not deposed")
+		}
+		c.Heal()
+		c.Isolate(1)
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
+		if next, _ := c.Node(2).Leader(); next != name(2) {
+			t.Errorf("the leader is %q, want %s", next, name(2))
+		}
+		c.Crash(0)
+	})
+}

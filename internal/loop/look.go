@@ -58,16 +58,25 @@ func (l *Loop) FinishTurn(ctx context.Context) error {
 }
 
 // HandOver gives the leadership away before the member ends, if it has it and another can take
-// it. It waits up to limit for the new leader, which may need this member's vote.
+// it. It waits up to limit for the new leader, which may need this member's vote. If this
+// member is elected again meanwhile, it begins anew.
 func (l *Loop) HandOver(limit time.Duration) {
-	if !l.Leader().Leads || !l.Do((*replica.Replica).HandOverToAny) {
+	if !l.Leader().Leads {
 		return
+	}
+	var begun uint64 // the term of the last hand-over; belongs to the loop
+	handOver := func(r *replica.Replica) replica.Status {
+		if st := r.Status(); st.Leads() && st.Term != begun {
+			begun = st.Term
+			r.HandOverToAny()
+		}
+		return r.Status()
 	}
 	timer := l.life.Clock.NewTimer(limit)
 	defer timer.Stop()
 	for {
 		view := l.Leader()
-		st, err := Look(l.life.Ctx, l, (*replica.Replica).Status)
+		st, err := Look(l.life.Ctx, l, handOver)
 		if err != nil || !st.HandingOver && st.Lead != 0 {
 			return // it is done, or nobody can take it
 		}

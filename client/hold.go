@@ -101,8 +101,8 @@ type Held struct {
 // the lock until it ends or closes its client. Use Do where you can.
 //
 // Do the work with Held.Context. It ends before another holder can get the lock, also when
-// the network is down. A paused process learns of the loss at its next call of Err, or of
-// Done or Err of the context. That cannot stop a write that is already on its way. So send
+// the network is down. A paused process learns of the loss when it calls Held.Err, or the
+// context's Done or Err. That cannot stop a write that is already on its way. So send
 // the Token with every write, and let the receiver refuse smaller ones than it has seen.
 //
 // Call Release before you close the client. A closed client cannot renew or release: the

@@ -143,8 +143,8 @@ func lostToCall(remaining, ttl, took time.Duration) time.Duration {
 }
 
 // renewalDue is when to renew a grant: after the interval, unless that leaves less than a third of
-// the grant for the renewal. A grant that has clearly less left than ttl is renewed after a third.
-// Its answer was late, or it was granted for less. So is one that leaves no time for an answer.
+// the grant for the renewal. It is due after a third if the interval leaves no time for an answer,
+// or if the grant has clearly less left than ttl. Such a grant came late, or was given for less.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
 	latest := left - left/3
 	if left+margin(ttl) < ttl-ttl/10 || left-interval < answerTime {
@@ -166,8 +166,8 @@ func retryPause(interval time.Duration) time.Duration {
 	return max(time.Millisecond, min(interval/4, time.Second))
 }
 
-// pauseWithin is retryPause, but ends before the lease. After a suspend, less than that pause
-// may be left.
+// pauseWithin is retryPause, but ends before the lease. After a suspend or many failures, less
+// than that pause may be left.
 func pauseWithin(left, interval time.Duration) time.Duration {
 	return min(retryPause(interval), max(left, answerTime)/2)
 }

@@ -412,7 +412,11 @@ func TestDefaultTTLAfterASleep(t *testing.T) {
 		h := acquired(t, reader{m}, "a", 0)
 		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 4*time.Second)
 		sleep = 6 * time.Second
-		is(t, "a grant that was slept through", newHandle(t, reader{m}, "b").Acquire(t.Context(), 0, false), client.ErrLockLost)
+		err := newHandle(t, reader{m}, "b").Acquire(t.Context(), 0, false)
+		is(t, "a grant that was slept through", err, client.ErrLockLost)
+		if e, ok := errors.AsType[*client.ClientError](err); !ok || e.Op != "Acquire" {
+			t.Errorf("Acquire: %v, want a ClientError", err)
+		}
 	})
 }
 

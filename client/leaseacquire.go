@@ -56,7 +56,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
-		err = NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil)
+		err = expiredError()
 	}
 	if delivered && err != nil {
 		call.outcome = withdrawal.Cancelled
@@ -69,6 +69,9 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	}
 	return l, nil
 }
+
+// expiredError is the error of an Acquire whose grant is over before its lease begins.
+func expiredError() error { return NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil) }
 
 // abandon releases a grant that is of no use. A wait with a deadline may ask again, and would
 // stand behind this grant. So the release is repeated for as long as such a wait lasts.
@@ -250,7 +253,7 @@ func (l *lease) readEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark, err
 		return nil, from, err
 	}
 	if info == nil || info.OwnerID == "" || info.Version != l.version {
-		return nil, from, errExpired
+		return nil, from, expiredError()
 	}
 	read := *lock
 	read.ExpiresAt = info.ExpiresAt

@@ -43,7 +43,8 @@
 //
 // # Errors
 //
-// An error is a [*ClientError] around one of the Err… values. Test it with errors.Is, never
+// A call to the cluster fails with a [*ClientError] around one of the Err… values. The loss
+// of a lock is [ErrLockLost], and need not be a ClientError. Test an error with errors.Is, never
 // with == or by its text. A refused call also returns a result, which says why and when to
 // try again. The client does not retry what the cluster has refused.
 //

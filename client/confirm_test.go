@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/pb"
 )
@@ -323,6 +324,31 @@ func TestSecondReadOfAGrantThatHangsCostsNoLock(t *testing.T) {
 			t.Errorf("Acquire ends %v after the grant: %v", time.Since(begun)-wait, err)
 		}
 	})
+}
+
+// A member that is behind answers no read, but passes a renewal on. After a wait for the default
+// TTL, that renewal must come while the grant lasts.
+func TestReadsThatHangDoNotUseUpADefaultTTL(t *testing.T) {
+	for _, wait := range []time.Duration{grantedTTL / 2, 2 * grantedTTL} {
+		synctest.Test(t, func(t *testing.T) {
+			f, end := newFleet(t), time.Now().Add(wait+grantedTTL)
+			member := grantsAndReads(wait, unanswered)
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				answer, err := member(ctx, method, req)
+				if renewed, ok := answer.(*pb.RenewResponse); ok {
+					renewed.Lock.Remaining = durationpb.New(time.Until(end))
+				}
+				return answer, err
+			})
+			handle, _ := NewLockHandle(f.client(nil, n1), "l", "me")
+			if err := handle.Acquire(t.Context(), 0, true); err != nil {
+				t.Fatalf("after a wait of %v: %v", wait, err)
+			}
+			if left := time.Until(handle.Lock().ExpiresAt); left < grantedTTL/3 {
+				t.Errorf("after a wait of %v, %v are left of the grant", wait, left)
+			}
+		})
+	}
 }
 
 // The client is closed while Hold renews a new grant. The caller gets no lock that it could release.

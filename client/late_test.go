@@ -918,4 +918,15 @@ func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
 			holds(t, c, m)
 		})
 	})
+	t.Run("many retries", func(t *testing.T) { // repeats of the read must not use up the grant
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			through, patient := c.Node(hangsAtTheGrant(t, c, time.Minute)).Client(), client.DefaultRetryPolicy()
+			patient.MaxRetries = 20
+			through.SetRetryPolicy(patient)
+			m := newMachine(through)
+			time.AfterFunc(time.Second, func() { m.sleep(time.Second) })
+			holds(t, c, m)
+		})
+	})
 }

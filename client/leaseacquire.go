@@ -120,8 +120,8 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 // tell what is left of it.
 func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lock, clock.Mark, error) {
 	if ttl <= 0 { // only the cluster knows its default, and a renewal must name a TTL
-		read, from, err := l.readEnd(ctx, lock)
-		if err == nil || errors.Is(err, ErrLockLost) || ctx.Err() != nil {
+		read, from, err := l.askWithin(ctx, lock, readTime, l.readEnd)
+		if read != nil || err != nil {
 			return read, from, err
 		}
 		return l.renewForEnd(ctx, lock)
@@ -203,7 +203,8 @@ func (l *lease) unlessUsable(ctx context.Context, err error, lock *Lock, ttl tim
 // that still seems to be over. So does every one if writes are too slow for the TTL.
 const maxRefreshes = 3
 
-// readTime is the least time that the read of narrowMargin gets.
+// readTime is how long the read of a grant's end may take before a renewal is tried instead.
+// The TTL is running. narrowMargin may allow more.
 const readTime = 250 * time.Millisecond
 
 // narrowMargin asks again for the end of a grant for the default TTL, after a long call. Most

@@ -710,3 +710,24 @@ func TestLockStopsThoughItsLogIsFull(t *testing.T) {
 	term.sees("prompt> ")
 	send(t, parent, unix.SIGKILL) // the watchdog ends the command
 }
+
+// bash -ic leaves the terminal to a group that has ended. Nobody gives it back, and no key
+// reaches anybody. The command would wait for ever, and keep the lock.
+func TestCommandGetsATerminalThatNobodyHas(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("perl"); err != nil {
+		t.Skip(err)
+	}
+	for name, end := range map[string]string{"reaped": "wait", "not reaped": "<$ended>"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			term, _ := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE"; pipe $ended, $runs;
+fork or setpgid(0, 0), tcsetpgrp(0, $$), exit; close $runs; `+end+`; print "got=", scalar <STDIN>'
+echo code=$?; read x; echo got=$x`)
+			term.types("sh script\nfirst\nsecond\n")
+			term.sees("got=first")
+			term.sees("code=0")
+			term.sees("got=second")
+		})
+	}
+}

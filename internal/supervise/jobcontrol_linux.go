@@ -121,6 +121,7 @@ func (s *supervisor) continued(table map[int]process) (over bool) {
 func (s *supervisor) offerTerminal() {
 	if s.queued {
 		s.queued = false
+		s.tty.reclaim()
 		s.resume() // it asks again
 	} else if s.tty.foreground() != s.child.pid {
 		if by := waitingForTerminal(s.child.pid); by != 0 {

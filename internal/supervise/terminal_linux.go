@@ -2,6 +2,7 @@ package supervise
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -21,6 +22,8 @@ type terminal struct {
 	fd  int
 	own int           // this process's group
 	was *unix.Termios // its settings when this group first had it; nil before that
+
+	dead int // the foreground group, if it had ended at the last call of reclaim
 }
 
 func openTerminal() *terminal {
@@ -135,6 +138,36 @@ func (t *terminal) lent(foreground int, table map[int]process) bool {
 		}
 	}
 	return empty
+}
+
+// reclaim takes the terminal from a group that has ended, as that of bash -ic. It waits for the
+// next call first: a shell or another supervisor may be about to take the terminal back.
+func (t *terminal) reclaim() {
+	switch foreground := t.foreground(); {
+	case foreground == 0 || !groupHasEnded(foreground):
+		t.dead = 0
+	case foreground != t.dead:
+		t.dead = foreground
+	default:
+		_ = t.give(t.own) // the next call tries again
+	}
+}
+
+// groupHasEnded is false if nobody can tell, or if a supervisor has not reaped the group yet.
+func groupHasEnded(group int) (ended bool) {
+	if err := unix.Kill(-group, 0); err != nil {
+		return errors.Is(err, unix.ESRCH)
+	}
+	table, _ := processes() // after an error it is empty, and the next look may succeed
+	for _, p := range table {
+		if p.group != group {
+			continue
+		}
+		if ended = p.ended() && !runsThisProgram(p.parent); !ended {
+			break
+		}
+	}
+	return ended
 }
 
 // withoutShell reports whether this process's job is in the foreground, and no shell could continue it.

@@ -731,3 +731,16 @@ echo code=$?; read x; echo got=$x`)
 		})
 	}
 }
+
+// su blocks SIGTSTP, and answers the stop of its child with SIGSTOP.
+func TestLockContinuesAStoppedChildThatBlocksTheSignal(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("perl"); err != nil {
+		t.Skip(err)
+	}
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", `trap : TSTP
+perl -MPOSIX -e 'sigprocmask(SIG_BLOCK, POSIX::SigSet->new(SIGTSTP)); kill TSTP => 0; kill STOP => $$'; exit 5`)
+	if code := newTerminal(t).run(p).end(); code != 5 {
+		t.Errorf("exit code %d", code)
+	}
+}

@@ -167,7 +167,7 @@ func (s *supervisor) continueSuspended(table map[int]process) {
 			continue
 		}
 		inner := missed && p.state == 'T' && runsThisProgram(p.pid) // a supervisor stops with SIGSTOP
-		if inner || stopSignal(p.pid) == unix.SIGTSTP {
+		if inner || stopSignal(p.pid) == unix.SIGTSTP || suspensionPending(p.pid) {
 			s.looks = lateLooks
 			s.resume()
 			return

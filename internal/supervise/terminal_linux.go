@@ -238,12 +238,18 @@ func stopSignal(pid int) unix.Signal {
 // blockedAsking returns SIGTTIN or SIGTTOU if that is pending for a process, and otherwise 0.
 // su blocks them, and answers the stop of its child with SIGSTOP. Its wait for the child
 // also clears the signal in the child's stat. SIGCONT drops these pending signals.
-func blockedAsking(pid int) unix.Signal {
+func blockedAsking(pid int) unix.Signal { return firstPending(pid, unix.SIGTTIN, unix.SIGTTOU) }
+
+// suspensionPending reports whether a process has got a SIGTSTP that it blocks, or that came while it was stopped.
+func suspensionPending(pid int) bool { return firstPending(pid, unix.SIGTSTP) != 0 }
+
+// firstPending returns the first of some signals that is pending for a process, and otherwise 0.
+func firstPending(pid int, signals ...unix.Signal) unix.Signal {
 	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // it may have ended
 	_, rest, _ := bytes.Cut(status, []byte("\nShdPnd:\t"))
 	line, _, _ := bytes.Cut(rest, []byte("\n"))
 	pending, _ := strconv.ParseUint(string(line[max(0, len(line)-16):]), 16, 64) // MIPS has 128 signals
-	for _, sig := range []unix.Signal{unix.SIGTTIN, unix.SIGTTOU} {
+	for _, sig := range signals {
 		if pending&(1<<(sig-1)) != 0 {
 			return sig
 		}

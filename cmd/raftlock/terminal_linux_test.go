@@ -744,3 +744,19 @@ perl -MPOSIX -e 'sigprocmask(SIG_BLOCK, POSIX::SigSet->new(SIGTSTP)); kill TSTP 
 		t.Errorf("exit code %d", code)
 	}
 }
+
+// A command that waits for its turn at the terminal is stopped already, so no event tells of a ^Z.
+// Its raftlock must stop all the same, or the shell does not see the job stop.
+func TestLockThatWaitsForTheTerminalStopsWithItsJob(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, `mkfifo asked
+$RAFTLOCK lock a -- sh -c 'read x; : >asked; read x; echo a=$x >&2' |
+$RAFTLOCK lock b -- sh -c ': <asked; echo $$ >pid; read x </dev/tty; echo b=$x'`)
+	term.types(". ./script\nfirst\n")
+	stoppedIn(t, filepath.Join(dir, "pid"))
+	term.types(ctrlZ)
+	term.sees("prompt> ")
+	term.types("fg\nword\nword\n")
+	term.sees("=word")
+	term.sees("=word")
+}

@@ -71,11 +71,18 @@ func (s *supervisor) serveCleanup(asks bool) {
 
 // cause is the signal that a stop of the command stands for.
 func (s *supervisor) cause(by unix.Signal, foreground int) unix.Signal {
+	if s.suspendedMeanwhile() {
+		return unix.SIGTSTP
+	}
 	if by != unix.SIGSTOP || foreground == s.child.pid {
 		return by
 	}
 	return cmp.Or(blockedAsking(s.child.pid), by)
 }
+
+// suspendedMeanwhile reports whether our SIGTSTP has found the command stopped already.
+// No event tells of that, and SIGCONT would drop the signal.
+func (s *supervisor) suspendedMeanwhile() bool { return s.asked && suspensionPending(s.child.pid) }
 
 // goesOn continues a command of the foreground job if it has stopped only for the terminal.
 // It reports whether it did.
@@ -119,7 +126,10 @@ func (s *supervisor) continued(table map[int]process) (over bool) {
 // offerTerminal serves a command that waits for the terminal without an event: one that is
 // queued, or one whose first process ignores SIGTTIN, as timeout does.
 func (s *supervisor) offerTerminal() {
-	if s.queued {
+	if s.queued && s.suspendedMeanwhile() {
+		s.queued = false
+		s.stopped(unix.SIGTSTP)
+	} else if s.queued {
 		s.queued = false
 		s.tty.reclaim()
 		s.resume() // it asks again

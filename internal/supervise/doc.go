@@ -48,26 +48,34 @@
 //
 // A watchdog that was paused for a TTL ends the command, although the lock was renewed.
 //
-// A terminal has these limits:
+// # At a terminal
 //
-//   - A command that reads can stall with its lock inside unshare --pid, or in $(...) while
-//     another command has the terminal.
+// A command can read from the terminal, and ^C, ^Z, fg and bg work. In a script or a pipeline,
+// the command starts in the background. It asks for the terminal by stopping, and keeps it until it ends.
+//
+// The supervisor has to guess why a process has stopped. It knows the common cases, but not all
+// of these:
+//
+//   - Programs that do job control themselves, or catch or block its signals. Examples are su,
+//     top, timeout, debuggers and interactive shells.
+//   - Several locked commands in one job, side by side or nested.
+//   - Processes that /proc hides: setuid programs, and those inside unshare --pid.
+//   - A job whose shell has gone.
+//
+// Then a key may get lost, the job may stop, or the command may stall and keep its lock.
+// It still does not outlive its lock. To end it, send SIGTERM and SIGCONT to the supervisor.
+//
+// Other limits:
+//
 //   - A pager in the same pipeline can stop the supervisor. So can SIGTSTP and SIGCONT within
 //     a millisecond.
 //   - A SIGSTOP may be undone in the two seconds after the command has asked for the terminal.
-//
-// In a script or a pipeline, the command starts in the background. It asks for the terminal by
-// stopping, and keeps it until it ends. That has more limits:
-//
-//   - A program that catches SIGTTOU, as top does, may stop the job or fail.
-//   - A program that is setuid or not dumpable can stall under timeout or strace. /proc hides
-//     why it has stopped.
-//   - A bash with set -m cannot give the terminal to its jobs. A shell under su needs su --pty.
-//   - Two locked commands of one pipeline can wait for each other, if both use the terminal.
-//   - While the command has the terminal, the script misses ^\, and a ^C that the command catches.
+//   - While the command has the terminal, a script misses ^\, and a ^C that the command catches.
 //     A SIGTSTP that stops only a child of the command is undone.
 //   - A script of another user needs a second ^Z.
-//   - If the supervisor is killed, the script does not get the terminal back.
+//   - If the supervisor is killed, a script does not get the terminal back.
+//
+// # Use
 //
 // The package has no goroutine that outlives Run, catches no signal (it is given
 // them over Spec.Signals) and works on Linux only: elsewhere Run returns

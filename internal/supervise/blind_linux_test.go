@@ -1,7 +1,10 @@
 package supervise
 
 import (
+	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -81,6 +84,49 @@ until [ -e go ]; do sleep 0.01; done`,
 	r.tell("done")
 	if o := r.result(); o.Code != 0 || r.lives() {
 		t.Errorf("it has returned, perhaps before its family has ended: %+v", o)
+	}
+}
+
+// With thousands of processes, a read of the table takes longer than Guard. SIGKILL for the
+// group must not wait for it. Here the read lasts until the command has died.
+func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
+	t.Parallel()
+	if err := exec.Command("unshare", "-m", "mount", "--bind", "/dev/null", "/proc/1/stat").Run(); err != nil {
+		t.Skip("this user cannot mount: ", err)
+	}
+	const short = 100 * time.Millisecond
+	t.Run("watchdog", func(t *testing.T) {
+		t.Parallel()
+		script, undo := slowTable(t)
+		defer undo()
+		r := startReady(t, job{Script: script, TTL: 7 * short, Grace: short, Guard: short, NoTerminal: true, OwnMounts: true}, nil)
+		r.kill(unix.SIGSTOP)
+		r.died()
+	})
+	t.Run("supervisor", func(t *testing.T) {
+		t.Parallel()
+		script, undo := slowTable(t)
+		defer undo()
+		r := start(t, job{Script: script, TTL: long, Grace: short, LostLater: true, NoTerminal: true, OwnMounts: true})
+		r.hears("ready")
+		r.died()
+	})
+}
+
+// slowTable is a stubborn script that makes reads of the table last until undo is called.
+// It puts a named pipe in the place of a stranger's line.
+func slowTable(t *testing.T) (script string, undo func()) {
+	t.Helper()
+	pipe, stranger := filepath.Join(t.TempDir(), "line"), exec.Command("sleep", "600")
+	if err := errors.Join(unix.Mkfifo(pipe, 0o600), stranger.Start()); err != nil {
+		t.Fatal(err)
+	}
+	script = fmt.Sprintf("trap '' TERM; mount --bind '%s' /proc/%d/stat || exit\n", pipe, stranger.Process.Pid)
+	return script + forever, func() {
+		_, _ = stranger.Process.Kill(), stranger.Wait()
+		if writer, err := os.OpenFile(pipe, os.O_RDWR, 0); err == nil {
+			_ = writer.Close() // who waits reads an empty line
+		}
 	}
 }
 

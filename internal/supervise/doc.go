@@ -41,8 +41,10 @@
 // new end and has lost its parent is found only by its group. That fails if the group is
 // a daemon's, or was made after the last new end. A chain of processes that each make a
 // new group and live for only milliseconds may be ended late. If a read of /proc
-// hangs, no signal is sent until it returns. If /proc cannot be read until half a second
-// after SIGKILL, only the command's own group is ended.
+// hangs, signals may wait until it returns. With thousands of processes, each read is slow.
+// Then the group may get no SIGTERM, and descendants outside it may be ended late. SIGKILL for
+// the group waits only for a read that began before SIGTERM was due.
+// If /proc cannot be read until half a second after SIGKILL, only the command's own group is ended.
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
 // process may outlive the lock.
 //

@@ -227,6 +227,13 @@ func (f family) kill(daemons bool) {
 	f.signal(daemons, unix.SIGKILL)
 }
 
+// signalAt sends a signal to the group at an instant, also if the caller reads the table then.
+// With thousands of processes, a read takes longer than Spec.Guard. A caller that is late
+// already gets a moment to send SIGTERM first.
+func (f family) signalAt(at Instant, sig unix.Signal) *time.Timer {
+	return time.AfterFunc(max(at.Sub(Now()), pace), func() { _ = unix.Kill(-f.group, sig) }) // ESRCH: it is empty
+}
+
 // freeze stops the group and notes the members. Without an adopter, call it before
 // kill: members outside the group are found through their parents in it.
 func (f family) freeze() {

@@ -139,6 +139,7 @@ type job struct {
 	LostBefore   bool // the lock is lost before the script starts
 	LostLater    bool // the lock is lost when the script has said "ready"
 	NoTerminal   bool // also if the tests have one
+	OwnMounts    bool // it has a mount namespace of its own
 	StopGate     bool // the gate stops before it becomes the script
 	Grace, Guard time.Duration
 }

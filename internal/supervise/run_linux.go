@@ -58,6 +58,7 @@ type supervisor struct {
 	stopping bool
 	reason   Reason
 	killAt   Instant
+	killer   *time.Timer // kills the group at killAt; nil if none is set
 	over     bool
 }
 
@@ -287,8 +288,17 @@ func (s *supervisor) stop(reason Reason) {
 	at := min(Now().Add(s.Grace), s.killBy(s.end))
 	if !s.stopping || at < s.killAt {
 		s.killAt = at
+		s.stopKiller()
+		s.killer = s.family.signalAt(at, unix.SIGKILL)
 	}
 	s.stopping = true
+}
+
+// stopKiller must be called before the command is reaped, which frees the number of its group.
+func (s *supervisor) stopKiller() {
+	if s.killer != nil {
+		s.killer.Stop()
+	}
 }
 
 // look does what is due.
@@ -338,6 +348,7 @@ func (s *supervisor) finish() (Result, error) {
 	if s.opened != nil {
 		refused = <-s.opened
 	}
+	s.stopKiller()
 	state, err := s.child.reap()
 	killed := err == nil && !state.Exited()
 	had := s.tty.foreground() == s.child.pid

@@ -119,6 +119,9 @@ func startLogging(t *testing.T, j job, log *os.File) *rig {
 	r.cmd.Env = append(os.Environ(), jobEnv+"="+string(text))
 	r.cmd.Dir, r.cmd.Stderr = r.dir, &r.log
 	r.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: j.NoTerminal}
+	if j.OwnMounts {
+		r.cmd.SysProcAttr.Unshareflags = unix.CLONE_NEWNS
+	}
 	if log != nil {
 		r.cmd.Stderr = log
 	}

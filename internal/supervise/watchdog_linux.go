@@ -197,6 +197,7 @@ func (w *watcher) begin(why string) {
 	}
 	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
 	w.say(saidDue) // this process may be stopped right after the signal
+	defer w.haltOnTime().Stop()
 	w.family().terminate(true)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
@@ -205,6 +206,15 @@ func (w *watcher) begin(why string) {
 		defer close(w.told)
 		complain(w.log, why)
 	}()
+}
+
+// haltOnTime keeps the group from running beyond killAt while the table is read. Without a
+// supervisor it only stops the group: see freeze.
+func (w *watcher) haltOnTime() *time.Timer {
+	if w.orders == nil {
+		return w.family().signalAt(w.killAt, unix.SIGSTOP)
+	}
+	return w.family().signalAt(w.killAt, unix.SIGKILL)
 }
 
 // look does what is due.
@@ -224,6 +234,8 @@ func (w *watcher) look() {
 			w.family().freeze()
 		}
 		w.family().kill(true)
+	} else {
+		defer w.haltOnTime().Stop()
 	}
 	w.over = w.gone() || staysBlind(w.killAt)
 }

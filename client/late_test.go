@@ -930,3 +930,72 @@ func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
 		})
 	})
 }
+
+// sleepsAtItsQuestion is a client whose machine is suspended at its first read or renewal.
+// The answer comes from after the suspend, as that of a repeated call does.
+type sleepsAtItsQuestion struct {
+	*testcluster.Client
+	suspend time.Duration
+	once    sync.Once
+}
+
+func (c *sleepsAtItsQuestion) sleep() {
+	c.once.Do(func() {
+		c.Pause() // the call stands until the machine wakes
+		time.AfterFunc(c.suspend, c.Wake)
+	})
+}
+
+func (c *sleepsAtItsQuestion) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	c.sleep()
+	return c.Client.GetLockInfo(ctx, req)
+}
+
+// After a wait, the end of a grant for the default TTL is read. A suspend during that read
+// must not count twice.
+func TestSuspendDuringTheReadOfAnEndCostsNoLock(t *testing.T) {
+	const ttl, suspend = 30 * time.Second, 16 * time.Second
+	for name, earlier := range map[string]time.Duration{"first suspend": 0, "second suspend": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+				acquired(t, c.Client(), "a", 2*ttl)
+				own := &sleepsAtItsQuestion{Client: c.Client(), suspend: suspend}
+				time.AfterFunc(time.Second, own.Pause)
+				time.AfterFunc(2*time.Second, func() {
+					if earlier > 0 {
+						own.Wake()
+					}
+					own.Resume()
+				})
+				h := newHandle(t, own, "a")
+				succeeds(t, h.Acquire(t.Context(), 0, true))
+				time.Sleep(ttl - suspend - time.Second)
+				equal(t, "held", h.IsHeld(), true)
+				take(t, c.Client(), "a")
+				equal(t, "held when another has the lock", h.IsHeld(), false)
+			})
+		})
+	}
+}
+
+func (c *sleepsAtItsQuestion) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	c.sleep()
+	return c.Client.Renew(ctx, req)
+}
+
+// A new grant is renewed after a suspend. The cluster is down during a second, long suspend.
+// So the TTL is paused, and the renewal succeeds.
+func TestSuspendDuringTheFirstRenewalCostsNoLock(t *testing.T) {
+	const ttl = 30 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		acquired(t, c.Client(), "a", ttl)
+		own := &sleepsAtItsQuestion{Client: c.Client(), suspend: 2 * ttl}
+		time.AfterFunc(time.Second, own.Pause)
+		time.AfterFunc(2*time.Second, own.Wake)
+		time.AfterFunc(ttl+time.Second, func() { c.Pause(0) })
+		time.AfterFunc(3*ttl-time.Second, func() { c.Resume(0) })
+		held := mustHold(t, own, "a", client.WithTTL(ttl))
+		time.Sleep(2 * ttl)
+		equal(t, "Release", held.Release(t.Context()), nil)
+	})
+}

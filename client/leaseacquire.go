@@ -158,13 +158,21 @@ func (l *lease) renewForEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark,
 // while the TTL is paused. So only ctx and the client's RequestTimeout bound it.
 //
 // The default TTL is not known here. The time of the call plus what is left stands for it.
+//
+// begin takes a suspend since from off the grant, although a later answer may count it already.
+// So such a grant can seem to be over, too.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	for i := 0; i < maxRefreshes && !lock.ExpiresAt.IsZero(); i++ {
-		remaining, took := lock.ExpiresAt.Sub(l.clock.Now()), l.clock.Since(from)
+		remaining, took := lock.ExpiresAt.Sub(l.clock.Now())-l.clock.SleptSince(from), l.clock.Since(from)
 		drift := took / driftShare // begin would widen the margin to that
 		if ttl <= 0 && (drift > margin(remaining) || remaining < leastLeft(took+remaining)) {
-			if read, at, err := l.narrowMargin(ctx, lock, drift); read != nil || err != nil {
+			read, at, err := l.narrowMargin(ctx, lock, drift)
+			if err != nil {
 				return read, at, err
+			}
+			if read != nil {
+				lock, from = read, at
+				continue // the machine may have slept meanwhile
 			}
 			if max(drift, readTime) < remaining/2 {
 				break // the grant is of use with the wide margin

@@ -171,8 +171,8 @@ func (m *machine) resume(clock func(*clock.Warp)) {
 	if m.mu.resumed == nil {
 		return
 	}
-	m.mu.silence.Stop()
-	if m.mu.mended == nil && m.mu.line.isBroken() {
+	if !m.mu.silence.Stop() && m.mu.mended == nil {
+		m.mu.line.end() // the timer has fired, but its function may not have run yet
 		m.mu.line = newLine()
 	}
 	clock(m.warp)

@@ -471,3 +471,20 @@ func TestTryWhoseAnswersAreLost(t *testing.T) {
 		}, testcluster.WithGRPC())
 	}
 }
+
+// The pause ends at the instant at which the member takes the connection for broken. Either
+// may come first, so the test tries often.
+func TestPauseThatEndsAsItsLineBreaks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own := testcluster.New(t, 1).Client()
+		for range 20 {
+			own.Pause()
+			time.Sleep(15 * time.Second)
+			own.Resume()
+			synctest.Wait()
+			if _, err := own.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}

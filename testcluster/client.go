@@ -86,6 +86,9 @@ func (c *Client) hereInfo(info *client.LockInfo) {
 	for _, w := range info.WaitersInfo {
 		w.TimeoutAt = c.machine.warp.Here(w.TimeoutAt)
 	}
+	for _, h := range info.Holders {
+		h.ExpiresAt = c.machine.warp.Here(h.ExpiresAt)
+	}
 }
 
 // errAllDown is what calls return when every member is crashed.

@@ -488,3 +488,26 @@ func TestPauseThatEndsAsItsLineBreaks(t *testing.T) {
 		}
 	})
 }
+
+// All ends in an answer go by the client's clock, also if no other clock agrees with it.
+func TestEndsOfHoldersGoByTheClientsClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1)
+		own := c.Client()
+		c.SkewRate(0, 200)
+		own.Pause()
+		time.Sleep(time.Minute)
+		own.Wake()
+		req := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "1", Weight: 1, Limit: 2}
+		if _, err := own.Acquire(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		info, err := own.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a", IncludeWaiters: true})
+		if err != nil || len(info.Holders) != 1 {
+			t.Fatalf("got %+v, %v, want one holder", info, err)
+		}
+		if late := info.Holders[0].ExpiresAt.Sub(info.ExpiresAt); late != 0 {
+			t.Errorf("the holder's end is %v after that of its lock", late)
+		}
+	})
+}

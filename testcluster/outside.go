@@ -37,6 +37,9 @@ func (o outside) info(info *client.LockInfo) {
 	for _, w := range info.WaitersInfo {
 		o.instant(&w.TimeoutAt)
 	}
+	for _, h := range info.Holders {
+		o.instant(&h.ExpiresAt)
+	}
 }
 
 func (o outside) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {

@@ -54,6 +54,24 @@ func TestTimeoutNamesTheHolderAfterAnElection(t *testing.T) {
 	})
 }
 
+// A read shows only the oldest share. That may have the ClientID of the caller.
+func TestTimeoutBehindAnOwnShareIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+		cl := c.Client()
+		for _, id := range []string{"me", "web-2"} {
+			req := &client.AcquireRequest{LockID: "a", ClientID: id, RequestID: "r", TTL: time.Hour, Weight: 1, Limit: 2}
+			must[*client.AcquireResult](t)(cl.Acquire(t.Context(), req))
+		}
+		for _, share := range []client.HoldOption{client.Permits(1, 2), client.Permits(1, 1)} {
+			withoutALeader(c, time.Second)
+			_, err := client.Hold(t.Context(), cl, "a", share, client.WithClientID("me"), client.WithWait(8*time.Second))
+			is(t, "the error", err, client.ErrTimeout, client.ErrLockHeld)
+		}
+	})
+}
+
 // The connection breaks in the last second. The repeat finds its place, which has the late end.
 func TestTimeoutOfARepeatNamesTheHolderAfterAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

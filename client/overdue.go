@@ -36,10 +36,15 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) 
 	return res, naming(<-holder, err)
 }
 
-// otherHolder returns who holds the lock. It is "" unless that is certainly another client.
+// otherHolder returns who holds the lock. It is "" unless the lock certainly has a grant that
+// is not of this call. Of several holders it names the oldest, as the cluster's answer does.
 func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) string {
 	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID})
-	if err != nil || info == nil || info.OwnerID == want.ClientID || withoutIdentity(info.OwnerID) == want.ClientID {
+	if err != nil || info == nil {
+		return ""
+	}
+	own := info.OwnerID == want.ClientID || withoutIdentity(info.OwnerID) == want.ClientID
+	if own && info.HolderCount <= 1 {
 		return ""
 	}
 	return info.OwnerID

@@ -113,6 +113,25 @@ func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
 	})
 }
 
+// The watchdog stops the group if a read of the table lasts too long. The SIGTERM that follows
+// the read must not come with SIGCONT: another may have the lock by then.
+func TestLateSIGTERMContinuesNobody(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{Script: stubborn, TTL: long, NoTerminal: true})
+	group := r.command().pid
+	if err := unix.Kill(group, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the command is stopped", func() bool { return r.child(group).state == 'T' })
+	dog := &watcher{out: &lockedBuffer{}, log: &lockedBuffer{}}
+	dog.take(order{Group: group, Grace: long, End: Now()})
+	dog.begin("it is late")
+	<-dog.told
+	if r.child(group).state != 'T' {
+		t.Error("the command runs again after its end")
+	}
+}
+
 // slowTable is a stubborn script that makes reads of the table last until undo is called.
 // It puts a named pipe in the place of a stranger's line.
 func slowTable(t *testing.T) (script string, undo func()) {

@@ -43,7 +43,9 @@
 // new group and live for only milliseconds may be ended late. If a read of /proc
 // hangs, signals may wait until it returns. With thousands of processes, each read is slow.
 // Then the group may get no SIGTERM, and descendants outside it may be ended late. SIGKILL for
-// the group waits only for a read that began before SIGTERM was due.
+// the group waits only for a read that began before SIGTERM was due. If the supervisor is dead,
+// the group gets SIGSTOP in its place, and SIGKILL after the read. Once SIGKILL is due, SIGTERM
+// comes without SIGCONT.
 // If /proc cannot be read until half a second after SIGKILL, only the command's own group is ended.
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
 // process may outlive the lock.

@@ -218,13 +218,23 @@ func (f family) knows(p process) bool {
 
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. daemons says whether those with sessions of their own are meant.
-func (f family) terminate(daemons bool) { f.signal(daemons, unix.SIGTERM, unix.SIGCONT) }
+// After killAt it continues nobody: another may have the lock by then.
+func (f family) terminate(daemons bool, killAt Instant) {
+	for _, target := range f.find(daemons) {
+		_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user
+		if Now() < killAt {
+			_ = unix.Kill(target, unix.SIGCONT)
+		}
+	}
+}
 
 // kill ends the family, which may take several calls: between the reading of the
 // table and a signal, one outside the group can have got a child.
 func (f family) kill(daemons bool) {
 	_ = unix.Kill(-f.group, unix.SIGKILL) // at once: the table takes time to read
-	f.signal(daemons, unix.SIGKILL)
+	for _, target := range f.find(daemons) {
+		_ = unix.Kill(target, unix.SIGKILL) // see terminate
+	}
 }
 
 // signalAt sends a signal to the group at an instant, also if the caller reads the table then.
@@ -241,18 +251,14 @@ func (f family) freeze() {
 	f.left(true)
 }
 
-// signal looks first and sends then: a signal may end the parent through which a
-// member is found.
-func (f family) signal(daemons bool, signals ...unix.Signal) {
-	targets := []int{-f.group}
-	if table, err := processes(); err == nil {
-		targets = f.targets(table, daemons)
+// find reads the table and returns the targets. It comes before the first signal, which may
+// end the parent through which a member is found.
+func (f family) find(daemons bool) []int {
+	table, err := processes()
+	if err != nil {
+		return []int{-f.group}
 	}
-	for _, target := range targets {
-		for _, sig := range signals {
-			_ = unix.Kill(target, sig) // ESRCH: it has ended; EPERM: it has changed its user
-		}
-	}
+	return f.targets(table, daemons)
 }
 
 // targets lists whom to signal, groups as negative numbers. It takes a whole group if a

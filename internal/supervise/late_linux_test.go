@@ -137,7 +137,7 @@ func TestWatchdogThatStopsAfterItsSignal(t *testing.T) {
 		}
 		s.dog.dismiss() // the test plays its part
 		out := &untilSignal{pid: s.child.pid, said: make(chan string, 4)}
-		w := &watcher{out: out, log: io.Discard, order: order{Group: s.child.pid}, known: map[int]int{}}
+		w := &watcher{out: out, log: io.Discard, order: order{Group: s.child.pid, Grace: long, End: s.end}, known: map[int]int{}}
 		w.begin("the time is over")
 		<-w.told
 		for len(out.said) > 0 && heard == "before the command ends" {

@@ -275,7 +275,7 @@ func (s *supervisor) begin(reason Reason) {
 	sent := s.awaitWatchdog(s.end)
 	s.stop(reason)
 	if !sent {
-		s.family.terminate(reason != ByItself)
+		s.family.terminate(reason != ByItself, s.killAt)
 		s.noteTerminal()
 	}
 }

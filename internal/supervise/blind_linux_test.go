@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -130,6 +131,35 @@ func TestLateSIGTERMContinuesNobody(t *testing.T) {
 	if r.child(group).state != 'T' {
 		t.Error("the command runs again after its end")
 	}
+}
+
+// A read of the table begins before SIGKILL is due, and fails long after that. The watchdog has
+// only stopped the group by then, and must not go yet.
+func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
+	t.Parallel()
+	if err := exec.Command("unshare", "-m", "mount", "--bind", "/dev/null", "/proc/1/stat").Run(); err != nil {
+		t.Skip("this user cannot mount: ", err)
+	}
+	script, undo := slowTable(t)
+	defer undo()
+	// The kernel's SIGTERM comes before the watchdog's first read. Only its message comes after it.
+	script = "trap '' TERM; echo $$ >pid; say waiting; until [ -e go ]; do sleep 0.01; done\n" + script
+	r := start(t, job{Script: script, TTL: long, Grace: 250 * time.Millisecond, NoTerminal: true, OwnMounts: true})
+	r.hears("waiting")
+	group, dog := r.pidIn("pid"), r.watchdog()
+	r.kill(unix.SIGKILL)
+	eventually(t, "the watchdog has begun", func() bool { return strings.Contains(r.log.String(), "nobody renews") })
+	r.tell("go")
+	eventually(t, "the command is halted", func() bool { return !r.lives() || r.child(group).state == 'T' })
+	<-time.After(blindPatience)
+	_ = unix.Prlimit(dog, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 3, Max: 3}, nil) // it may have ended
+	undo()
+	defer func() {
+		if t.Failed() {
+			_ = unix.Kill(-group, unix.SIGKILL)
+		}
+	}()
+	r.died()
 }
 
 // slowTable is a stubborn script that makes reads of the table last until undo is called.

@@ -229,7 +229,8 @@ func (w *watcher) look() {
 	if !w.ending {
 		return
 	}
-	if Now() >= w.killAt {
+	due := Now() >= w.killAt
+	if due {
 		if w.orders == nil {
 			w.family().freeze()
 		}
@@ -237,7 +238,7 @@ func (w *watcher) look() {
 	} else {
 		defer w.haltOnTime().Stop()
 	}
-	w.over = w.gone() || staysBlind(w.killAt)
+	w.over = w.gone() || due && staysBlind(w.killAt) // it never gives up before its SIGKILL
 }
 
 // forget drops the groups that are empty: the system may give their numbers to strangers.

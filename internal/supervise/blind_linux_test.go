@@ -162,6 +162,19 @@ func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
 	r.died()
 }
 
+// No timer watches over the read that follows a new end. So there is none once SIGTERM is due.
+func TestLateEndBringsNoReadOfTheTable(t *testing.T) {
+	t.Parallel()
+	for ending, end := range map[bool]Instant{true: Now().Add(long), false: Now()} {
+		dog := &watcher{out: &lockedBuffer{}, ending: ending}
+		dog.take(order{Group: os.Getppid(), End: Now()})
+		dog.take(order{End: end})
+		if len(dog.known) > 0 {
+			t.Errorf("it has read the table; SIGTERM was sent: %v", ending)
+		}
+	}
+}
+
 // slowTable is a stubborn script that makes reads of the table last until undo is called.
 // It puts a named pipe in the place of a stranger's line.
 func slowTable(t *testing.T) (script string, undo func()) {

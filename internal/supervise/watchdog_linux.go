@@ -178,7 +178,9 @@ func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, 
 func (w *watcher) take(o order) {
 	if w.armed {
 		w.End = o.End
-		if len(w.orders) == 0 { // once for all that have waited, or it would fall behind
+		// Once for all that have waited, or it would fall behind. When SIGTERM is due, only look
+		// may read the table: it keeps a slow read from putting off SIGKILL.
+		if len(w.orders) == 0 && !w.ending && Now() < w.termAt() {
 			w.family().left(true) // notes the members while the supervisor still adopts orphans
 		}
 		return

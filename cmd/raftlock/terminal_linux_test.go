@@ -81,6 +81,17 @@ func (term *terminal) run(p *program) *program {
 	return p.start()
 }
 
+// runShell starts an interactive shell in dir, and waits for its prompt.
+func (term *terminal) runShell(f *fleet, dir string) *program {
+	term.t.Helper()
+	shell := f.raftlock()
+	shell.Env = append(shell.Env, "PS1=prompt> ", "RAFTLOCK="+shell.Path, "ENV=", "RAFTLOCK_TTL=1h")
+	shell.Path, shell.Args, shell.Dir = "/bin/sh", []string{"sh", "-i"}, dir
+	term.run(shell)
+	term.sees("prompt> ")
+	return shell
+}
+
 func (term *terminal) types(keys string) {
 	term.t.Helper()
 	if _, err := term.keys.WriteString(keys); err != nil {
@@ -115,11 +126,7 @@ func TestLockIsAJob(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	term := newTerminal(t)
-	shell := f.raftlock()
-	shell.Env = append(shell.Env, "PS1=prompt> ", "RAFTLOCK="+shell.Path, "ENV=", "RAFTLOCK_TTL=1h")
-	shell.Path, shell.Args = "/bin/sh", []string{"sh", "-i"}
-	term.run(shell)
-	term.sees("prompt> ")
+	shell := term.runShell(f, "")
 
 	term.types("$RAFTLOCK lock a -- cat\n")
 	eventually(t, "it holds the lock", func() bool { return f.owner("a") != "" })
@@ -186,12 +193,7 @@ func TestLockWithoutShell(t *testing.T) {
 // outer one continues the script at once. So the inner one may stop after that SIGCONT.
 func TestLockWithoutShellContinuesALateInnerLock(t *testing.T) {
 	t.Parallel()
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c",
-		`kill -TSTP $$; $RAFTLOCK lock b -- sh -c 'kill -STOP $PPID'; exit 5`)
-	p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
-	if code := newTerminal(t).run(p).end(); code != 5 {
-		t.Errorf("exit code %d", code)
-	}
+	endsWithoutShell(t, `kill -TSTP $$; $RAFTLOCK lock b -- sh -c 'kill -STOP $PPID'; exit 5`)
 }
 
 // After ^Z, only a child of the command may stop: the command catches the signal, or waits in
@@ -201,11 +203,7 @@ func TestLockWithoutShellContinuesAStoppedChild(t *testing.T) {
 	for name, inner := range map[string]string{"alone": "", "nested": "$RAFTLOCK lock b --"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "exec "+inner+` sh -c 'trap : TSTP; sh -c "kill -TSTP 0"; exit 5'`)
-			p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
-			if code := newTerminal(t).run(p).end(); code != 5 {
-				t.Errorf("exit code %d", code)
-			}
+			endsWithoutShell(t, "exec "+inner+` sh -c 'trap : TSTP; sh -c "kill -TSTP 0"; exit 5'`)
 		})
 	}
 }
@@ -213,12 +211,7 @@ func TestLockWithoutShellContinuesAStoppedChild(t *testing.T) {
 // The same goes for a child that is an inner raftlock. It stops with SIGSTOP.
 func TestLockWithoutShellContinuesAStoppedInnerLock(t *testing.T) {
 	t.Parallel()
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c",
-		`trap : TSTP; $RAFTLOCK lock b -- sh -c 'kill -TSTP 0'; exit 5`)
-	p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
-	if code := newTerminal(t).run(p).end(); code != 5 {
-		t.Errorf("exit code %d", code)
-	}
+	endsWithoutShell(t, `trap : TSTP; $RAFTLOCK lock b -- sh -c 'kill -TSTP 0'; exit 5`)
 }
 
 // If the command has the terminal, ^Z does not reach the script around raftlock. If only a child
@@ -253,9 +246,7 @@ echo code=$?; read x; echo got=$x`)
 // A command that has taken the terminal without asking gets it back after ^Z and fg.
 func TestCommandThatHasNotAskedGetsTheTerminalBack(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip(err)
-	}
+	needsPerl(t)
 	term, dir := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = $SIG{TTIN} = "IGNORE";
 system "echo " . getppid . " >parent"; tcsetpgrp(0, $$) or die; kill TSTP => $$; print "got=", scalar <STDIN>'; :`)
 	term.types("sh script\n")
@@ -293,12 +284,44 @@ func atPrompt(t *testing.T, script string) (term *terminal, dir string) {
 	if err := os.WriteFile(filepath.Join(dir, "script"), []byte(script), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	shell := newFleet(t, 1, nil).raftlock()
-	shell.Env = append(shell.Env, "PS1=prompt> ", "RAFTLOCK="+shell.Path, "ENV=", "RAFTLOCK_TTL=1h")
-	shell.Path, shell.Args, shell.Dir = "/bin/sh", []string{"sh", "-i"}, dir
-	term.run(shell)
-	term.sees("prompt> ")
+	term.runShell(newFleet(t, 1, nil), dir)
 	return term, dir
+}
+
+// commandReads runs a script at a prompt. Its command must read a word, and exit with 0.
+func commandReads(t *testing.T, script string) {
+	t.Helper()
+	term, _ := atPrompt(t, script)
+	term.types("sh script\nword\n")
+	term.sees("got=word")
+	term.sees("code=0")
+}
+
+// scriptReadsAfter runs a command in a script. It must exit with 0, and the script must have the terminal then.
+func scriptReadsAfter(t *testing.T, command string) {
+	t.Helper()
+	term, _ := atPrompt(t, command+"\necho code=$?; read x; echo got=$x")
+	term.types("sh script\n")
+	term.sees("code=0")
+	term.types("word\n")
+	term.sees("got=word")
+}
+
+// endsWithoutShell runs a script under a lock, at a terminal with no shell. It must reach its "exit 5".
+func endsWithoutShell(t *testing.T, script string) {
+	t.Helper()
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", script)
+	p.Env = append(p.Env, "RAFTLOCK="+p.Path, "RAFTLOCK_TTL=1h")
+	if code := newTerminal(t).run(p).end(); code != 5 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
+func needsPerl(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("perl"); err != nil {
+		t.Skip(err)
+	}
 }
 
 // pidIn is the number in a file, 0 until it is written.
@@ -332,10 +355,7 @@ func TestLockReadsInABackgroundScript(t *testing.T) {
 
 func TestNestedLocksInAScriptGetTheTerminal(t *testing.T) {
 	t.Parallel()
-	term, _ := atPrompt(t, `$RAFTLOCK lock a -- $RAFTLOCK lock b -- sh -c 'read x; echo got=$x'; echo code=$?`)
-	term.types("sh script\nword\n")
-	term.sees("got=word")
-	term.sees("code=0")
+	commandReads(t, `$RAFTLOCK lock a -- $RAFTLOCK lock b -- sh -c 'read x; echo got=$x'; echo code=$?`)
 }
 
 // The first process of a pipeline leads the job's group. It may end long before the others.
@@ -372,30 +392,16 @@ echo settings: $(stty -a | grep -ow -e '-\?isig' -e '-\?echo') end`)
 // A command that ignores SIGTTOU can take the terminal without asking. The script needs it back.
 func TestLockTakesTheTerminalBackThatItHasNotGiven(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip(err)
-	}
-	term, _ := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE"; tcsetpgrp(0, getpgrp) or die'
-echo code=$?; read x; echo got=$x`)
-	term.types("sh script\n")
-	term.sees("code=0")
-	term.types("word\n")
-	term.sees("got=word")
+	needsPerl(t)
+	scriptReadsAfter(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE"; tcsetpgrp(0, getpgrp) or die'`)
 }
 
 // gdb gives the terminal to its program without asking. If that is ended, the script needs it back.
 func TestLockTakesTheTerminalBackFromAJobThatHasNotAsked(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip(err)
-	}
-	term, _ := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE";
-$job = fork or sleep 600, exit; setpgid($job, $job) and tcsetpgrp(0, $job) or die'
-echo code=$?; read x; echo got=$x`)
-	term.types("sh script\n")
-	term.sees("code=0")
-	term.types("word\n")
-	term.sees("got=word")
+	needsPerl(t)
+	scriptReadsAfter(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE";
+$job = fork or sleep 600, exit; setpgid($job, $job) and tcsetpgrp(0, $job) or die'`)
 }
 
 // Somebody stops the command of a background script, and continues it, as cpulimit does.
@@ -461,10 +467,7 @@ func pauseCommand(t *testing.T, by, locks string) {
 // timeout ignores SIGTTIN. Only its child stops, and the kernel does not tell raftlock.
 func TestChildOfTheCommandGetsTheTerminal(t *testing.T) {
 	t.Parallel()
-	term, _ := atPrompt(t, `$RAFTLOCK lock a -- timeout --foreground 600 sh -c 'read x; echo got=$x'; echo code=$?`)
-	term.types("sh script\nword\n")
-	term.sees("got=word")
-	term.sees("code=0")
+	commandReads(t, `$RAFTLOCK lock a -- timeout --foreground 600 sh -c 'read x; echo got=$x'; echo code=$?`)
 }
 
 // su and runuser block SIGTTIN and SIGTTOU. When their child stops for the terminal, they stop
@@ -481,12 +484,9 @@ func TestCommandThatBlocksTheSignalGetsTheTerminal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			term, _ := atPrompt(t, fmt.Sprintf(
+			commandReads(t, fmt.Sprintf(
 				`$RAFTLOCK lock a -- %s env --block-signal=%s sh -c 'kill -%[2]s $$; kill -STOP $$; read x; echo got=$x'; echo code=$?`,
 				c.before, c.signal))
-			term.types("sh script\nword\n")
-			term.sees("got=word")
-			term.sees("code=0")
 		})
 	}
 }
@@ -593,10 +593,7 @@ func TestIgnoredStopStaysIgnored(t *testing.T) {
 // In $(...), bash ignores SIGTTIN. The command's read would fail instead of asking for the terminal.
 func TestCommandReadsThoughSIGTTINIsIgnored(t *testing.T) {
 	t.Parallel()
-	term, _ := atPrompt(t, `trap '' TTIN TTOU; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
-	term.types("sh script\nword\n")
-	term.sees("got=word")
-	term.sees("code=0")
+	commandReads(t, `trap '' TTIN TTOU; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
 }
 
 // A chroot may lack /dev/tty, and a terminal in exclusive mode cannot be opened again.
@@ -628,10 +625,7 @@ func TestCommandReadsThoughDevTTYIsNoTerminal(t *testing.T) {
 	if err := exec.Command("sh", "-c", hide+"true").Run(); err != nil {
 		t.Skip("this user cannot mount: ", err)
 	}
-	term, _ := atPrompt(t, hide+`$RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
-	term.types("sh script\nword\n")
-	term.sees("got=word")
-	term.sees("code=0")
+	commandReads(t, hide+`$RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
 }
 
 // In $(...), bash would not notice that raftlock stops with its command.
@@ -715,9 +709,7 @@ func TestLockStopsThoughItsLogIsFull(t *testing.T) {
 // reaches anybody. The command would wait for ever, and keep the lock.
 func TestCommandGetsATerminalThatNobodyHas(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip(err)
-	}
+	needsPerl(t)
 	for name, end := range map[string]string{"reaped": "wait", "not reaped": "<$ended>"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -735,14 +727,9 @@ echo code=$?; read x; echo got=$x`)
 // su blocks SIGTSTP, and answers the stop of its child with SIGSTOP.
 func TestLockContinuesAStoppedChildThatBlocksTheSignal(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("perl"); err != nil {
-		t.Skip(err)
-	}
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", `trap : TSTP
+	needsPerl(t)
+	endsWithoutShell(t, `trap : TSTP
 perl -MPOSIX -e 'sigprocmask(SIG_BLOCK, POSIX::SigSet->new(SIGTSTP)); kill TSTP => 0; kill STOP => $$'; exit 5`)
-	if code := newTerminal(t).run(p).end(); code != 5 {
-		t.Errorf("exit code %d", code)
-	}
 }
 
 // A command that waits for its turn at the terminal is stopped already, so no event tells of a ^Z.

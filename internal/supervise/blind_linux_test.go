@@ -25,20 +25,28 @@ func (r *rig) limitFiles() (undo func()) {
 	return func() { _ = unix.Prlimit(pid, unix.RLIMIT_NOFILE, &before, nil) }
 }
 
-// The table cannot be read any more when the command ends. The supervisor must not keep the
-// lock for ever.
-func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
-	t.Parallel()
+// endsWithoutFiles runs a script of two parts. During the second, the supervisor can open no
+// files. It must still report that the script has exited with 3.
+func endsWithoutFiles(t *testing.T, first, second string) *rig {
+	t.Helper()
 	r := start(t, job{
-		Script: "trap '' TERM; sleep 600 & say ready; until [ -e go ]; do sleep 0.01; done; exit 3",
+		Script: first + "\nsay waiting; until [ -e go ]; do sleep 0.01; done; " + second,
 		TTL:    long, Grace: time.Millisecond, NoTerminal: true,
 	})
-	r.hears("ready")
+	r.hears("waiting")
 	r.limitFiles()
 	r.tell("go")
 	if o := r.result(); o.Code != 3 || o.Reason != ByItself {
 		t.Errorf("%+v", o)
 	}
+	return r
+}
+
+// The table cannot be read any more when the command ends. The supervisor must not keep the
+// lock for ever.
+func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
+	t.Parallel()
+	r := endsWithoutFiles(t, "trap '' TERM; sleep 600 &", "exit 3")
 	r.died()
 }
 
@@ -50,16 +58,7 @@ func TestTracedThreadIsReapedWithoutTheTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := start(t, job{
-		Script: "say waiting; until [ -e go ]; do sleep 0.01; done; exec " + self + " " + traced,
-		TTL:    long, Grace: time.Millisecond, NoTerminal: true,
-	})
-	r.hears("waiting")
-	r.limitFiles()
-	r.tell("go")
-	if o := r.result(); o.Code != 3 || o.Reason != ByItself {
-		t.Errorf("%+v", o)
-	}
+	endsWithoutFiles(t, "", "exec "+self+" "+traced)
 }
 
 // Files are short now and then. A process whose line cannot be read has not ended for that.
@@ -92,9 +91,6 @@ until [ -e go ]; do sleep 0.01; done`,
 // group must not wait for it. Here the read lasts until the command has died.
 func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
 	t.Parallel()
-	if err := exec.Command("unshare", "-m", "mount", "--bind", "/dev/null", "/proc/1/stat").Run(); err != nil {
-		t.Skip("this user cannot mount: ", err)
-	}
 	const short = 100 * time.Millisecond
 	t.Run("watchdog", func(t *testing.T) {
 		t.Parallel()
@@ -137,9 +133,6 @@ func TestLateSIGTERMContinuesNobody(t *testing.T) {
 // only stopped the group by then, and must not go yet.
 func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
 	t.Parallel()
-	if err := exec.Command("unshare", "-m", "mount", "--bind", "/dev/null", "/proc/1/stat").Run(); err != nil {
-		t.Skip("this user cannot mount: ", err)
-	}
 	script, undo := slowTable(t)
 	defer undo()
 	// The kernel's SIGTERM comes before the watchdog's first read. Only its message comes after it.
@@ -176,9 +169,12 @@ func TestLateEndBringsNoReadOfTheTable(t *testing.T) {
 }
 
 // slowTable is a stubborn script that makes reads of the table last until undo is called.
-// It puts a named pipe in the place of a stranger's line.
+// It puts a named pipe in the place of a stranger's line. It skips the test if it cannot mount.
 func slowTable(t *testing.T) (script string, undo func()) {
 	t.Helper()
+	if err := exec.Command("unshare", "-m", "mount", "--bind", "/dev/null", "/proc/1/stat").Run(); err != nil {
+		t.Skip("this user cannot mount: ", err)
+	}
 	pipe, stranger := filepath.Join(t.TempDir(), "line"), exec.Command("sleep", "600")
 	if err := errors.Join(unix.Mkfifo(pipe, 0o600), stranger.Start()); err != nil {
 		t.Fatal(err)

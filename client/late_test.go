@@ -999,3 +999,39 @@ func TestSuspendDuringTheFirstRenewalCostsNoLock(t *testing.T) {
 		equal(t, "Release", held.Release(t.Context()), nil)
 	})
 }
+
+// sleepsAtItsRenewal cannot read. Its first renewal is lost in a suspend of its machine.
+type sleepsAtItsRenewal struct{ *machine }
+
+func (sleepsAtItsRenewal) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return nil, client.ErrRateLimit
+}
+
+// After a wait of 20 s, a grant for the default TTL seems to have 10 s left. They pass in a
+// suspend, while the short questions for its end fail. Another renewal finds the grant.
+func TestSuspendDuringAFailedQuestionCostsNoLock(t *testing.T) {
+	const wait, suspend = 20 * time.Second, 12 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		acquired(t, c.Client(), "a", wait)
+		m := newMachine(c.Client())
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			res, err := m.RaftLockClient.Acquire(ctx, req)
+			if err == nil {
+				res.Lock.ExpiresAt = res.Lock.ExpiresAt.Add(-wait) // it counts from the call
+				m.here(res.Lock)
+			}
+			return res, err
+		})
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			m.onRenew(nil)
+			m.sleep(suspend)
+			return brokenRenewal(ctx, req)
+		})
+		h := newHandle(t, sleepsAtItsRenewal{m}, "a")
+		succeeds(t, h.Acquire(t.Context(), 0, true))
+		time.Sleep(10 * time.Second)
+		equal(t, "held", h.IsHeld(), true)
+		take(t, c.Client(), "a")
+		equal(t, "held when another has the lock", h.IsHeld(), false)
+	})
+}

@@ -166,6 +166,7 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 		remaining, took := lock.ExpiresAt.Sub(l.clock.Now())-l.clock.SleptSince(from), l.clock.Since(from)
 		drift := took / driftShare // begin would widen the margin to that
 		if ttl <= 0 && (drift > margin(remaining) || remaining < leastLeft(took+remaining)) {
+			asked := l.clock.Mark()
 			read, at, err := l.narrowMargin(ctx, lock, drift)
 			if err != nil {
 				return read, at, err
@@ -174,7 +175,7 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 				lock, from = read, at
 				continue // the machine may have slept meanwhile
 			}
-			if max(drift, readTime) < remaining/2 {
+			if max(drift, readTime) < (remaining-l.clock.SleptSince(asked))/2 {
 				break // the grant is of use with the wide margin
 			}
 		} else if remaining > margin(ttl)+leastLeft(ttl) {

@@ -222,3 +222,31 @@ func TestLateEndBringsNoSecondSIGTERM(t *testing.T) {
 		t.Errorf("the command has ended of %v (%v)", status.Signal(), err)
 	}
 }
+
+// SIGKILL becomes due while a look reads the table. The next look must follow at once: a
+// pause would use up much of a short Guard. Only after the signal is there one.
+func TestSIGKILLThatBecomesDueDuringALookIsNotPutOff(t *testing.T) {
+	t.Parallel()
+	s := byHand(t, nil, nil)
+	s.events, s.stopping = make(chan unix.Signal), true
+	dog := &watcher{ending: true, out: io.Discard}
+	dog.take(order{Group: s.family.group, End: Now()})
+	for name, c := range map[string]struct {
+		killAt *Instant
+		next   func() Instant
+		look   func()
+	}{
+		"supervisor": {&s.killAt, s.next, s.look},
+		"watchdog":   {&dog.killAt, dog.next, dog.look},
+	} {
+		*c.killAt = Now()
+		if late := c.next().Sub(*c.killAt); late > 0 {
+			t.Errorf("the %s sends SIGKILL %v late", name, late)
+		}
+		c.look()
+		dog.over = false // as if a process took its time to die
+		if c.next() <= *c.killAt {
+			t.Errorf("the %s makes no pause after SIGKILL", name)
+		}
+	}
+}

@@ -59,6 +59,7 @@ type supervisor struct {
 	reason   Reason
 	killAt   Instant
 	killer   *time.Timer // kills the group at killAt; nil if none is set
+	killed   bool        // look has sent SIGKILL
 	over     bool
 }
 
@@ -255,7 +256,7 @@ func (s *supervisor) next() Instant {
 	switch {
 	case !s.stopping:
 		return s.termAt(s.end)
-	case Now() < s.killAt:
+	case !s.killed:
 		return min(s.killAt, Now().Add(5*pace))
 	}
 	return Now().Add(pace)
@@ -312,6 +313,7 @@ func (s *supervisor) look() {
 	daemons := s.reason != ByItself
 	if s.stopping && Now() >= s.killAt {
 		s.family.kill(daemons)
+		s.killed = true
 	}
 	if s.events != nil {
 		return

@@ -124,6 +124,7 @@ type watcher struct {
 	armed  bool
 	ending bool
 	killAt Instant
+	killed bool          // look has sent SIGKILL
 	over   bool          // all that was to end has ended
 	told   chan struct{} // closed when the user has been told why; nil before that is begun
 }
@@ -163,7 +164,7 @@ func (w *watcher) next() Instant {
 		return min(w.termAt(), Now().Add(forgetAfter))
 	case !w.ending:
 		return w.termAt()
-	case Now() < w.killAt:
+	case !w.killed:
 		return min(w.killAt, Now().Add(5*pace))
 	}
 	return Now().Add(pace)
@@ -237,6 +238,7 @@ func (w *watcher) look() {
 			w.family().freeze()
 		}
 		w.family().kill(true)
+		w.killed = true
 	} else {
 		defer w.haltOnTime().Stop()
 	}

@@ -389,3 +389,30 @@ func TestCloseBetweenTheCallsOfWithWaitWithdraws(t *testing.T) {
 		}
 	})
 }
+
+// The client is closed while a handle asks for the end of a default TTL. The client reads that end
+// first, then the handle reads it, and then the handle renews.
+func TestCloseDuringTheQuestionForAnEndLeavesNoGrant(t *testing.T) {
+	const wait, refusal = grantedTTL * 2 / 3, 100 * time.Millisecond
+	for name, after := range map[string]time.Duration{"read": refusal * 3 / 2, "renewal": 2*refusal + 10*time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t)
+				m := f.member(n1, grantsAndReads(wait, func(ctx context.Context) error {
+					time.Sleep(refusal)
+					return overLimit(ctx)
+				}))
+				c := f.client(nil, n1)
+				time.AfterFunc(wait+after, func() { _ = c.Close() })
+				handle, _ := NewLockHandle(c, "l", "me")
+				if err := handle.Acquire(t.Context(), 0, true); !is(err, ErrClientClosed) {
+					t.Errorf("Acquire: %v", err)
+				}
+				time.Sleep(time.Second) // the member ends the call
+				if !givenBack(m) {
+					t.Error("the grant was neither released nor withdrawn")
+				}
+			})
+		})
+	}
+}

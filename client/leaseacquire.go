@@ -55,6 +55,9 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil {
 		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
 	}
+	if err == nil && call.isClosed() { // refresh goes on without an answer if the grant is of use
+		err = closedBefore().as(outcomeUnknown).err("Acquire")
+	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
 		err = expiredError()
 	}

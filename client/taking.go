@@ -81,7 +81,7 @@ func pauseBeforeRepeat(ctx context.Context, c RaftLockClient, req *AcquireReques
 	call := keepTracking(ctx, c, req)
 	defer call.end()
 	pause(ctx, clock.Of(c), holdPause)
-	if req.Attempt > 1 && call.client != nil && call.client.life.Err() != nil {
+	if req.Attempt > 1 && call.isClosed() {
 		call.outcome = withdrawal.Cancelled
 	}
 }

@@ -71,13 +71,16 @@ func (t *trackedCall) note(ctx context.Context, f *failure) {
 	}
 }
 
+// isClosed reports whether the client was closed since the call began.
+func (t *trackedCall) isClosed() bool { return t.client != nil && t.client.life.Err() != nil }
+
 // deliver returns a grant, unless the call or its client has ended meanwhile. Then the grant is
 // withdrawn. Close waits for that, but not for a release that the caller has yet to begin.
 func (t *trackedCall) deliver(ctx context.Context, granted *AcquireResult) (*AcquireResult, error) {
 	var f *failure
 	switch {
 	case t.client == nil:
-	case t.client.life.Err() != nil:
+	case t.isClosed():
 		f = closedBefore().as(outcomeUnknown)
 	case ctx.Err() != nil:
 		f = endedBy(ctx.Err()).as(outcomeUnknown)

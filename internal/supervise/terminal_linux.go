@@ -113,11 +113,11 @@ func (t *terminal) foreground() int {
 	if t == nil {
 		return 0
 	}
-	group, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
+	group, err := unix.IoctlGetUint32(t.fd, unix.TIOCGPGRP)
 	if err != nil {
 		return 0
 	}
-	return group
+	return int(group)
 }
 
 // lent reports whether the foreground group descends from this process's job, as the

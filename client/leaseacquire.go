@@ -162,8 +162,8 @@ func (l *lease) renewForEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark,
 //
 // The default TTL is not known here. The time of the call plus what is left stands for it.
 //
-// begin takes a suspend since from off the grant, although a later answer may count it already.
-// So such a grant can seem to be over, too.
+// If the machine was suspended during the call, begin subtracts that time from the grant. The
+// answer may have done so already. So such a grant can seem to be over, too.
 func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
 	for i := 0; i < maxRefreshes && !lock.ExpiresAt.IsZero(); i++ {
 		remaining, took := lock.ExpiresAt.Sub(l.clock.Now())-l.clock.SleptSince(from), l.clock.Since(from)

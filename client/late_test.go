@@ -777,15 +777,10 @@ func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
 	for _, wait := range []time.Duration{90 * time.Minute, 5 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 3)
-			near, there := c.ClientOn(c.Leader()), (c.Leader()+1)%3
-			far, patient := c.Node(there).Client(), client.DefaultRetryPolicy()
+			near := c.ClientOn(c.Leader())
+			far, patient := c.Node(hangsAtTheGrant(t, c, wait)).Client(), client.DefaultRetryPolicy()
 			patient.MaxRetries = 10
 			far.SetRetryPolicy(patient)
-			acquired(t, near, "a", wait)
-			time.AfterFunc(wait-time.Second, func() {
-				c.HangDisk(there)
-				_ = newHandle(t, near, "b").Acquire(t.Context(), time.Minute, false) // the write that hangs
-			})
 			h := newHandle(t, far, "a")
 			equal(t, "Acquire", h.Acquire(t.Context(), 0, true), nil)
 			time.Sleep(20 * time.Second)
@@ -951,6 +946,11 @@ func (c *sleepsAtItsQuestion) GetLockInfo(ctx context.Context, req *client.GetLo
 	return c.Client.GetLockInfo(ctx, req)
 }
 
+func (c *sleepsAtItsQuestion) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	c.sleep()
+	return c.Client.Renew(ctx, req)
+}
+
 // After a wait, the end of a grant for the default TTL is read. A suspend during that read
 // must not count twice.
 func TestSuspendDuringTheReadOfAnEndCostsNoLock(t *testing.T) {
@@ -976,11 +976,6 @@ func TestSuspendDuringTheReadOfAnEndCostsNoLock(t *testing.T) {
 			})
 		})
 	}
-}
-
-func (c *sleepsAtItsQuestion) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-	c.sleep()
-	return c.Client.Renew(ctx, req)
 }
 
 // A new grant is renewed after a suspend. The cluster is down during a second, long suspend.

@@ -40,12 +40,15 @@
 // for it. When the supervisor was killed, a descendant that was started after the last
 // new end and has lost its parent is found only by its group. That fails if the group is
 // a daemon's, or was made after the last new end. A chain of processes that each make a
-// new group and live for only milliseconds may be ended late. If a read of /proc
-// hangs, signals may wait until it returns. With thousands of processes, each read is slow.
-// Then the group may get no SIGTERM, and descendants outside it may be ended late. SIGKILL for
-// the group waits only for a read that began before SIGTERM was due. If the supervisor is dead,
-// the group gets SIGSTOP in its place, and SIGKILL after the read. Once SIGKILL is due, SIGTERM
-// comes without SIGCONT.
+// new group and live for only milliseconds may be ended late.
+//
+// A read of /proc is slow if there are thousands of processes, and it can hang. Then:
+//
+//   - Descendants outside the group may be ended late.
+//   - The group may get no SIGTERM, or get it without SIGCONT.
+//   - The group gets SIGKILL on time, unless the read began before SIGTERM was due.
+//     If the supervisor is dead, it gets SIGSTOP on time, and SIGKILL after the read.
+//
 // If /proc cannot be read until half a second after SIGKILL, only the command's own group is ended.
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
 // process may outlive the lock.
@@ -67,7 +70,7 @@
 //   - A job whose shell has gone.
 //
 // Then a key may get lost, the job may stop, or the command may stall and keep its lock.
-// It still does not outlive its lock. To end it, send SIGTERM and SIGCONT to the supervisor.
+// The watchdog does not depend on the terminal. It works as above, with the same limits.
 //
 // Other limits:
 //

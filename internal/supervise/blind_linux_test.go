@@ -96,8 +96,11 @@ func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
 		t.Parallel()
 		script, undo := slowTable(t)
 		defer undo()
+		// startReady may wait for a supervisor's end, so the table must be fast until it returns.
+		script = "trap '' TERM; say ready; until [ -e go ]; do sleep 0.01; done\n" + script
 		r := startReady(t, job{Script: script, TTL: 7 * short, Grace: short, Guard: short, NoTerminal: true, OwnMounts: true}, nil)
 		r.kill(unix.SIGSTOP)
+		r.tell("go")
 		r.died()
 	})
 	t.Run("supervisor", func(t *testing.T) {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -275,9 +274,9 @@ func TestReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 	})
 }
 
-// After a long wait for the default TTL, a handle reads the end once more. That read must not
+// After a long wait for the default TTL, a handle asks for the end with a renewal. That must not
 // stand behind waits until the grant is over.
-func TestSecondReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
+func TestQuestionForAnEndPassesWaitsThatFillTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const places, wait = 2, 3 * time.Minute
 		f := newFleet(t)
@@ -302,16 +301,15 @@ func TestSecondReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 	})
 }
 
-// The second read only narrows the margin. If it hangs, the handle goes on with the wide one.
-func TestSecondReadOfAGrantThatHangsCostsNoLock(t *testing.T) {
+// That renewal only narrows the margin. If it hangs, the handle goes on with the wide one.
+func TestQuestionForAnEndThatHangsCostsNoLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const wait = 3 * time.Minute
 		f := newFleet(t)
-		var reads atomic.Int32
 		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
 			if method == "Acquire" {
 				time.Sleep(wait)
-			} else if reads.Add(1) == 2 {
+			} else if method == "Renew" {
 				return nil, unanswered(ctx)
 			}
 			return yes(ctx, method, req)
@@ -390,29 +388,21 @@ func TestCloseBetweenTheCallsOfWithWaitWithdraws(t *testing.T) {
 	})
 }
 
-// The client is closed while a handle asks for the end of a default TTL. The client reads that end
-// first, then the handle reads it, and then the handle renews.
+// The client is closed while a handle renews a grant to learn the end of a default TTL.
 func TestCloseDuringTheQuestionForAnEndLeavesNoGrant(t *testing.T) {
-	const wait, refusal = grantedTTL * 2 / 3, 100 * time.Millisecond
-	for name, after := range map[string]time.Duration{"read": refusal * 3 / 2, "renewal": 2*refusal + 10*time.Millisecond} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(t)
-				m := f.member(n1, grantsAndReads(wait, func(ctx context.Context) error {
-					time.Sleep(refusal)
-					return overLimit(ctx)
-				}))
-				c := f.client(nil, n1)
-				time.AfterFunc(wait+after, func() { _ = c.Close() })
-				handle, _ := NewLockHandle(c, "l", "me")
-				if err := handle.Acquire(t.Context(), 0, true); !is(err, ErrClientClosed) {
-					t.Errorf("Acquire: %v", err)
-				}
-				time.Sleep(time.Second) // the member ends the call
-				if !givenBack(m) {
-					t.Error("the grant was neither released nor withdrawn")
-				}
-			})
-		})
-	}
+	const wait = grantedTTL * 2 / 3
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		m := f.member(n1, grantsAndReads(wait, overLimit))
+		c := f.client(nil, n1)
+		time.AfterFunc(wait+10*time.Millisecond, func() { _ = c.Close() })
+		handle, _ := NewLockHandle(c, "l", "me")
+		if err := handle.Acquire(t.Context(), 0, true); !is(err, ErrClientClosed) {
+			t.Errorf("Acquire: %v", err)
+		}
+		time.Sleep(time.Second) // the member ends the call
+		if !givenBack(m) {
+			t.Error("the grant was neither released nor withdrawn")
+		}
+	})
 }

@@ -385,17 +385,6 @@ func TestHandleIsUsedByMany(t *testing.T) {
 	})
 }
 
-// reader is a machine that also reads ends by its own clock.
-type reader struct{ *machine }
-
-func (r reader) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	info, err := r.machine.GetLockInfo(ctx, req)
-	if err == nil {
-		info.ExpiresAt = r.Clock().Now().Add(time.Until(info.ExpiresAt))
-	}
-	return info, err
-}
-
 // A TTL of zero is the cluster's default, also if the machine sleeps during the call.
 func TestDefaultTTLAfterASleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -409,10 +398,10 @@ func TestDefaultTTLAfterASleep(t *testing.T) {
 			m.warp.Wake()
 			return res, err
 		})
-		h := acquired(t, reader{m}, "a", 0)
+		h := acquired(t, m, "a", 0)
 		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 4*time.Second)
 		sleep = 6 * time.Second
-		err := newHandle(t, reader{m}, "b").Acquire(t.Context(), 0, false)
+		err := newHandle(t, m, "b").Acquire(t.Context(), 0, false)
 		is(t, "a grant that was slept through", err, client.ErrLockLost)
 		if e, ok := errors.AsType[*client.ClientError](err); !ok || e.Op != "Acquire" {
 			t.Errorf("Acquire: %v, want a ClientError", err)

@@ -191,7 +191,7 @@ func TestWaitOfAClosedClientLearnsItsEnd(t *testing.T) {
 	})
 }
 
-// A handle reads the end of a default TTL again after a long wait. A closed client refuses that.
+// A handle asks for the end of a default TTL again after a long wait. A closed client refuses that.
 func TestLongWaitOfAHandleRunsOnAfterItsClientIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.New(t, 1)
@@ -926,7 +926,7 @@ func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
 	})
 }
 
-// sleepsAtItsQuestion is a client whose machine is suspended at its first read or renewal.
+// sleepsAtItsQuestion is a client whose machine is suspended at its first renewal.
 // The answer comes from after the suspend, as that of a repeated call does.
 type sleepsAtItsQuestion struct {
 	*testcluster.Client
@@ -934,29 +934,23 @@ type sleepsAtItsQuestion struct {
 	once    sync.Once
 }
 
-func (c *sleepsAtItsQuestion) sleep() {
+func (c *sleepsAtItsQuestion) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	c.once.Do(func() {
 		c.Pause() // the call stands until the machine wakes
 		time.AfterFunc(c.suspend, c.Wake)
 	})
-}
-
-func (c *sleepsAtItsQuestion) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	c.sleep()
-	return c.Client.GetLockInfo(ctx, req)
-}
-
-func (c *sleepsAtItsQuestion) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-	c.sleep()
 	return c.Client.Renew(ctx, req)
 }
 
-// After a wait, the end of a grant for the default TTL is read. A suspend during that read
-// must not count twice.
-func TestSuspendDuringTheReadOfAnEndCostsNoLock(t *testing.T) {
-	const ttl, suspend = 30 * time.Second, 16 * time.Second
-	for name, earlier := range map[string]time.Duration{"first suspend": 0, "second suspend": time.Second} {
+// After a wait, the end of a grant for the default TTL is asked for. A suspend during that
+// question must not count twice.
+func TestSuspendDuringTheQuestionForAnEndCostsNoLock(t *testing.T) {
+	const ttl = 30 * time.Second
+	for name, d := range map[string]struct{ earlier, suspend time.Duration }{
+		"first suspend": {0, 16 * time.Second}, "second suspend": {time.Second, 16 * time.Second}, "short": {0, 9 * time.Second},
+	} {
 		t.Run(name, func(t *testing.T) {
+			earlier, suspend := d.earlier, d.suspend
 			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 				acquired(t, c.Client(), "a", 2*ttl)
 				own := &sleepsAtItsQuestion{Client: c.Client(), suspend: suspend}
@@ -995,15 +989,8 @@ func TestSuspendDuringTheFirstRenewalCostsNoLock(t *testing.T) {
 	})
 }
 
-// sleepsAtItsRenewal cannot read. Its first renewal is lost in a suspend of its machine.
-type sleepsAtItsRenewal struct{ *machine }
-
-func (sleepsAtItsRenewal) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	return nil, client.ErrRateLimit
-}
-
 // After a wait of 20 s, a grant for the default TTL seems to have 10 s left. They pass in a
-// suspend, while the short questions for its end fail. Another renewal finds the grant.
+// suspend, while the short question for its end fails. Another renewal finds the grant.
 func TestSuspendDuringAFailedQuestionCostsNoLock(t *testing.T) {
 	const wait, suspend = 20 * time.Second, 12 * time.Second
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
@@ -1022,7 +1009,7 @@ func TestSuspendDuringAFailedQuestionCostsNoLock(t *testing.T) {
 			m.sleep(suspend)
 			return brokenRenewal(ctx, req)
 		})
-		h := newHandle(t, sleepsAtItsRenewal{m}, "a")
+		h := newHandle(t, m, "a")
 		succeeds(t, h.Acquire(t.Context(), 0, true))
 		time.Sleep(10 * time.Second)
 		equal(t, "held", h.IsHeld(), true)

@@ -94,12 +94,8 @@ func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
 	l.life, l.mu.cancels, l.mu.over = life, []context.CancelCauseFunc{cancel}, nil
 	lock = completed(lock, from, ttl)
 	left := lock.ExpiresAt.Sub(from.Time())
-	early := margin(min(left, ttl))
 	l.took = l.clock.Since(from)
-	if ttl <= 0 { // the time since from may have been a wait, or a stop under the grant
-		early = max(margin(left-l.took), l.took/driftShare)
-	}
-	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-early
+	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-firstMargin(left, l.took, ttl)
 	l.mu.alarm = l.clock.Agenda().Alarm(l.expire)
 	l.mu.alarm.Set(l.leftLocked())
 	return l.lookLocked() == nil
@@ -108,6 +104,14 @@ func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
 // margin is by how much a holder stops before the end of its grant.
 func margin(remaining time.Duration) time.Duration {
 	return max(0, min(max(remaining/100, 50*time.Millisecond), remaining/2))
+}
+
+// firstMargin is the margin of a new grant. Its end is left after the start of a call that took so long.
+func firstMargin(left, took, ttl time.Duration) time.Duration {
+	if ttl <= 0 { // the call may have waited, or may have been stopped under the grant
+		return max(margin(left-took), took/driftShare)
+	}
+	return margin(min(left, ttl))
 }
 
 // completed is a copy of a grant, with an end if its client did not tell one.

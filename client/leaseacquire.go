@@ -49,17 +49,14 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
-	if err == nil && l.clock.SleptSince(from) > 0 {
-		lock, from, err = l.confirm(ctx, lock, want.TTL)
-	}
 	if err == nil {
-		lock, from, err = l.refresh(ctx, lock, from, want.TTL)
+		lock, from, err = l.refresh(ctx, completed(lock, from, want.TTL), from, want.TTL)
 	}
 	if err == nil && call.isClosed() { // refresh goes on without an answer if the grant is of use
 		err = closedBefore().as(outcomeUnknown).err("Acquire")
 	}
 	if err == nil && !l.begin(lock, from, want.TTL) {
-		err = expiredError()
+		err = expiredError(nil)
 	}
 	if delivered && err != nil {
 		call.outcome = withdrawal.Cancelled
@@ -74,7 +71,14 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 }
 
 // expiredError is the error of an Acquire whose grant is over before its lease begins.
-func expiredError() error { return NewClientError("Acquire", errExpired, pb.ErrorCode_TIMEOUT, nil) }
+// failure is the error of its last renewal, or nil.
+func expiredError(failure error) error {
+	err := errExpired
+	if failure != nil {
+		err = fmt.Errorf("%w: %w", err, failure)
+	}
+	return NewClientError("Acquire", err, pb.ErrorCode_TIMEOUT, nil)
+}
 
 // abandon releases a grant that is of no use. A wait with a deadline may ask again, and would
 // stand behind this grant. So the release is repeated for as long as such a wait lasts.
@@ -118,81 +122,83 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 	_, _ = acquire(ended, c, want)
 }
 
-// confirm renews a grant before its lease begins: the machine has slept during
-// the call, perhaps in the queue and perhaps under the grant, and nobody here can
-// tell what is left of it.
-func (l *lease) confirm(ctx context.Context, lock *Lock, ttl time.Duration) (*Lock, clock.Mark, error) {
-	if ttl <= 0 { // only the cluster knows its default, and a renewal must name a TTL
-		read, from, err := l.askWithin(ctx, lock, readTime, l.readEnd)
-		if read != nil || err != nil {
-			return read, from, err
+// refresh renews a new grant if its end is in doubt. It returns the end that is known then, and
+// the instant from which that counts.
+//
+// A renewal may wait for a leader, while the TTL is paused. So as a rule only ctx and the
+// client's RequestTimeout bound it. But after a long wait, a default TTL is in doubt even if all of it
+// is left. That renewal is optional: it must not use up the grant.
+func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
+	for i := 0; i < maxRefreshes && l.isInDoubt(lock, from, ttl); i++ {
+		usable := l.usable(lock, from, ttl)
+		optional := ttl <= 0 && usable > time.Second
+		limited, cancel := ctx, func() {}
+		if optional {
+			limited, cancel = l.clock.WithTimeout(ctx, min(usable/4, time.Second))
 		}
-		return l.renewForEnd(ctx, lock)
+		renewed, at, err := l.confirm(limited, lock, from, ttl)
+		cancel()
+		switch {
+		case err == nil && l.hasEnded(renewed): // a deposed leader cannot tell the new end; the known one stays
+		case err == nil:
+			lock, from = renewed, at
+		case errors.Is(err, ErrLockLost), wasEndedBy(ctx, err), errors.Is(err, ErrClientClosed) && !optional:
+			return lock, from, err
+		case l.usable(lock, from, ttl) > 0:
+			return lock, from, nil
+		case !optional:
+			return lock, from, expiredError(err)
+		}
 	}
-	from := l.clock.Mark()
-	renewed, err := l.askToRenew(ctx, ttl)
+	return lock, from, nil
+}
+
+// isInDoubt reports whether a grant may have much more left than it seems to have. That is so in two cases:
+//
+//   - The machine has slept since from. That counts against the grant, although it may have been in the queue.
+//   - Little seems to be left. The end may count from long before the grant: a try has waited for a
+//     leader, or the end could not be read after a wait.
+func (l *lease) isInDoubt(lock *Lock, from clock.Mark, ttl time.Duration) bool {
+	if ttl <= 0 { // only the cluster knows its default; it can be this long
+		ttl = max(0, lock.ExpiresAt.Sub(from.Time()))
+	}
+	return l.clock.SleptSince(from) > 0 || l.remaining(lock, from) <= margin(ttl)+leastLeft(ttl)
+}
+
+// remaining is what a grant surely has left.
+func (l *lease) remaining(lock *Lock, from clock.Mark) time.Duration {
+	return lock.ExpiresAt.Sub(l.clock.Now()) - l.clock.SleptSince(from)
+}
+
+// usable is how long a lease would last if it began now.
+func (l *lease) usable(lock *Lock, from clock.Mark, ttl time.Duration) time.Duration {
+	return l.remaining(lock, from) - firstMargin(lock.ExpiresAt.Sub(from.Time()), l.clock.Since(from), ttl)
+}
+
+// confirm makes one renewal of refresh. It returns the new end, and when it asked.
+//
+// For the default TTL it asks for what seems to be left, or for the cluster's shortest TTL. A renewal
+// never shortens a grant, so the answer tells the true end. A read could tell it too, but a member
+// that is behind or overloaded cannot read.
+func (l *lease) confirm(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
+	asked := ttl
+	if ttl <= 0 {
+		asked = max(l.remaining(lock, from), time.Millisecond)
+	}
+	from = l.clock.Mark()
+	renewed, err := l.askToRenew(ctx, asked)
+	if least, _ := time.ParseDuration(detailsOf(err)["min"]); ttl <= 0 && errors.Is(err, ErrInvalidTTL) && least > asked {
+		return l.confirm(ctx, lock, from, least)
+	}
 	if isRefusal(err) {
-		err = fmt.Errorf("%w: %w", errExpired, err)
+		err = expiredError(err)
 	}
-	if renewed == nil { // its end, as it was heard of, does not count the sleep
+	if renewed == nil { // the old end does not count a sleep
 		own := *lock
 		own.ExpiresAt = time.Time{}
 		renewed = &own
 	}
-	return renewed, from, err
-}
-
-// renewForEnd learns the end of a grant for the default TTL from a renewal. A member that is
-// behind or overloaded cannot read, but passes a renewal on. It asks for what seems to be left,
-// or for the cluster's shortest TTL. Neither is longer than the default.
-func (l *lease) renewForEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark, error) {
-	ttl := max(lock.ExpiresAt.Sub(l.clock.Now()), time.Millisecond)
-	renewed, from, err := l.confirm(ctx, lock, ttl)
-	if least, _ := time.ParseDuration(detailsOf(err)["min"]); errors.Is(err, ErrInvalidTTL) && least > ttl {
-		ttl = least
-		renewed, from, err = l.confirm(ctx, lock, ttl)
-	}
-	return completed(renewed, from, ttl), from, err
-}
-
-// refresh renews a grant that seems to be over, or nearly. Its end may count from long before
-// the grant: a try has waited for a leader, or the end could not be read after a wait. An
-// overloaded member refuses that read, but takes renewals. A renewal may wait for a leader,
-// while the TTL is paused. So only ctx and the client's RequestTimeout bound it.
-//
-// The default TTL is not known here. The time of the call plus what is left stands for it.
-//
-// If the machine was suspended during the call, begin subtracts that time from the grant. The
-// answer may have done so already. So such a grant can seem to be over, too.
-func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
-	for i := 0; i < maxRefreshes && !lock.ExpiresAt.IsZero(); i++ {
-		remaining, took := lock.ExpiresAt.Sub(l.clock.Now())-l.clock.SleptSince(from), l.clock.Since(from)
-		drift := took / driftShare // begin would widen the margin to that
-		if ttl <= 0 && (drift > margin(remaining) || remaining < leastLeft(took+remaining)) {
-			asked := l.clock.Mark()
-			read, at, err := l.narrowMargin(ctx, lock, drift)
-			if err != nil {
-				return read, at, err
-			}
-			if read != nil {
-				lock, from = read, at
-				continue // the machine may have slept meanwhile
-			}
-			if max(drift, readTime) < (remaining-l.clock.SleptSince(asked))/2 {
-				break // the grant is of use with the wide margin
-			}
-		} else if remaining > margin(ttl)+leastLeft(ttl) {
-			break
-		}
-		renewed, at, err := l.confirm(ctx, lock, ttl)
-		if err != nil {
-			return lock, from, l.unlessUsable(ctx, err, lock, ttl)
-		}
-		if !l.hasEnded(renewed) { // a deposed leader cannot tell the new end; the known one stays
-			lock, from = renewed, at
-		}
-	}
-	return lock, from, nil
+	return completed(renewed, from, asked), from, err
 }
 
 // leastLeft is how much a new grant must have left to go without a refresh. Its first renewal
@@ -200,78 +206,9 @@ func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl ti
 // The thirtieth in WithTTL is for one disk write: a renewal can wait for several.
 func leastLeft(ttl time.Duration) time.Duration { return ttl / 8 * 3 }
 
-// unlessUsable is the error of a refresh that failed with err. It is nil if the grant is still of use.
-func (l *lease) unlessUsable(ctx context.Context, err error, lock *Lock, ttl time.Duration) error {
-	switch {
-	case errors.Is(err, ErrLockLost), errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
-		return err
-	case lock.ExpiresAt.Sub(l.clock.Now()) <= margin(ttl):
-		return fmt.Errorf("%w: %w", errExpired, err)
-	}
-	return nil
-}
-
 // maxRefreshes bounds the renewals of refresh. One that has waited for a leader leaves a grant
 // that still seems to be over. So does every one if writes are too slow for the TTL.
 const maxRefreshes = 3
-
-// readTime is how long the read of a grant's end may take before a renewal is tried instead.
-// The TTL is running. narrowMargin may allow more.
-const readTime = 250 * time.Millisecond
-
-// narrowMargin asks again for the end of a grant for the default TTL, after a long call. Most
-// likely the call has waited, which takes nothing from the grant. The TTL is running, so the
-// read gets only a short time, and so does the renewal after it. If both fail, or too little is
-// left for them, it returns no lock and no error.
-func (l *lease) narrowMargin(ctx context.Context, lock *Lock, drift time.Duration) (*Lock, clock.Mark, error) {
-	remaining := lock.ExpiresAt.Sub(l.clock.Now())
-	limit := max(min(drift, remaining/8), readTime)
-	if limit >= remaining/2 {
-		return nil, clock.Mark{}, nil
-	}
-	read, at, err := l.askWithin(ctx, lock, limit, l.readEnd)
-	if left := lock.ExpiresAt.Sub(l.clock.Now()); read == nil && err == nil && left > 0 {
-		read, at, err = l.askWithin(ctx, lock, min(limit, left/4), l.renewForEnd)
-		if read != nil && !read.ExpiresAt.After(l.clock.Now()) { // the answer tells no end
-			read = nil
-		}
-	}
-	return read, at, err
-}
-
-// endQuestion returns a grant with the end that the cluster tells, and when it was asked.
-type endQuestion func(context.Context, *Lock) (*Lock, clock.Mark, error)
-
-// askWithin asks with a time limit. Only a loss or the end of ctx is an error.
-// After any other failure, it returns no lock.
-func (l *lease) askWithin(ctx context.Context, lock *Lock, limit time.Duration, ask endQuestion) (*Lock, clock.Mark, error) {
-	limited, cancel := l.clock.WithTimeout(ctx, limit)
-	defer cancel()
-	read, at, err := ask(limited, lock)
-	if err == nil || errors.Is(err, ErrLockLost) || wasEndedBy(ctx, err) {
-		return read, at, err
-	}
-	return nil, at, nil
-}
-
-// passesKey marks the context of a GetLockInfo that must not stand behind waits.
-type passesKey struct{}
-
-// readEnd returns the grant with the end that the cluster tells now.
-func (l *lease) readEnd(ctx context.Context, lock *Lock) (*Lock, clock.Mark, error) {
-	from := l.clock.Mark()
-	ctx = context.WithValue(ctx, passesKey{}, true)
-	info, err := l.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: l.lockID, Version: l.version})
-	if err != nil && !isRefusal(err) {
-		return nil, from, err
-	}
-	if info == nil || info.OwnerID == "" || info.Version != l.version {
-		return nil, from, expiredError()
-	}
-	read := *lock
-	read.ExpiresAt = info.ExpiresAt
-	return &read, from, nil
-}
 
 // refusalOr is the error of an Acquire that was not granted. A client that has
 // none to tell breaks its contract, and gets one.

@@ -30,7 +30,6 @@ func (c *remote) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*Loc
 	}
 	answer := new(pb.GetLockInfoResponse)
 	x := askLockInfo(req, answer)
-	x.passes = ctx.Value(passesKey{}) != nil
 	if f := c.run(ctx, x); f != nil {
 		return nil, f.err(op)
 	}

@@ -260,7 +260,7 @@ func (c inside) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest)
 func (c inside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	p := &passage{client: c.Client, op: "GetLocks", reads: true}
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.GetLocksResult, error) {
-		return cl.GetLocks(ctx, req)
+		return cl.GetLocks(ctx, withInstants(req, c.machine.warp.There))
 	})
 	if result == nil {
 		result = &client.GetLocksResult{}

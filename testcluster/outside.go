@@ -65,11 +65,27 @@ func (o outside) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest
 }
 
 func (o outside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	result, err := o.Client.GetLocks(ctx, req)
+	result, err := o.Client.GetLocks(ctx, withInstants(req, o.warp.Here))
 	if result != nil {
 		for _, info := range result.Locks {
 			o.info(info)
 		}
 	}
 	return result, err
+}
+
+// withInstants is a copy of req whose filter has its instants by another clock.
+func withInstants(req *client.GetLocksRequest, convert func(time.Time) time.Time) *client.GetLocksRequest {
+	if req == nil || req.Filter == nil {
+		return req
+	}
+	own, filter := *req, *req.Filter
+	own.Filter = &filter
+	if filter.ExpiresBefore != nil {
+		filter.ExpiresBefore = new(convert(*filter.ExpiresBefore))
+	}
+	if filter.ExpiresAfter != nil {
+		filter.ExpiresAfter = new(convert(*filter.ExpiresAfter))
+	}
+	return &own
 }

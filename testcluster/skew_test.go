@@ -48,3 +48,22 @@ func TestSkewedClientsCountByTheirClocks(t *testing.T) {
 		})
 	}
 }
+
+// A filter's instants are by the same clock as the ends that the client is told.
+func TestFilterOfASkewedClientGoesByItsClock(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		cl.SkewRate(500)
+		c.SkewRate(0, -500)
+		time.Sleep(10 * time.Minute) // now each clock is off by 300 ms
+		grant, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Minute})
+		if err != nil {
+			t.Fatal(err)
+		}
+		const near = 100 * time.Millisecond
+		filter := &client.LockFilter{ExpiresAfter: new(grant.Lock.ExpiresAt.Add(-near)), ExpiresBefore: new(grant.Lock.ExpiresAt.Add(near))}
+		if listed, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{Filter: filter}); err != nil || len(listed.Locks) != 1 {
+			t.Errorf("%d locks end near the end of the grant: %v", len(listed.Locks), err)
+		}
+	})
+}

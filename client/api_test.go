@@ -62,6 +62,7 @@ var added = []string{
 // addedFields stand behind the published ones of their structs.
 var addedFields = map[string][]string{
 	"AcquireRequest":    {"Attempt int32", "Weight int32", "Limit int32"},
+	"AcquireResult":     {"Remaining time.Duration"},
 	"ReleaseRequest":    {"Force bool", "Reason string"},
 	"CancelWaitRequest": {"RequestID string"},
 	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},

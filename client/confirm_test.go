@@ -274,9 +274,8 @@ func TestReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 	})
 }
 
-// After a long wait for the default TTL, a handle asks for the end with a renewal. That must not
-// stand behind waits until the grant is over.
-func TestQuestionForAnEndPassesWaitsThatFillTheConnection(t *testing.T) {
+// A long wait takes nothing from a default TTL, also if other waits fill the connection.
+func TestDefaultTTLAfterAWaitOnAFullConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const places, wait = 2, 3 * time.Minute
 		f := newFleet(t)
@@ -301,8 +300,8 @@ func TestQuestionForAnEndPassesWaitsThatFillTheConnection(t *testing.T) {
 	})
 }
 
-// That renewal only narrows the margin. If it hangs, the handle goes on with the wide one.
-func TestQuestionForAnEndThatHangsCostsNoLock(t *testing.T) {
+// After a long wait, the client reads the end of a grant. Then a handle needs no renewal to learn it.
+func TestDefaultTTLAfterAWaitNeedsNoRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const wait = 3 * time.Minute
 		f := newFleet(t)

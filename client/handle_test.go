@@ -399,7 +399,7 @@ func TestDefaultTTLAfterASleep(t *testing.T) {
 			return res, err
 		})
 		h := acquired(t, m, "a", 0)
-		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 4*time.Second)
+		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 5*time.Second) // it was renewed
 		sleep = 6 * time.Second
 		err := newHandle(t, m, "b").Acquire(t.Context(), 0, false)
 		is(t, "a grant that was slept through", err, client.ErrLockLost)

@@ -191,16 +191,18 @@ func TestWaitOfAClosedClientLearnsItsEnd(t *testing.T) {
 	})
 }
 
-// A handle asks for the end of a default TTL again after a long wait. A closed client refuses that.
+// A closed client refuses renewals. A long wait for the default TTL needs none.
 func TestLongWaitOfAHandleRunsOnAfterItsClientIsClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := testcluster.New(t, 1)
-		acquired(t, cluster.Client(), "l", 10*time.Minute)
-		c := cluster.Node(0).Client()
-		time.AfterFunc(time.Second, func() { _ = c.Close() })
-		handle, _ := client.NewLockHandle(c, "l", "me")
-		equal(t, "Acquire", handle.Acquire(t.Context(), 0, true), nil)
-	})
+	for ttl, wait := range map[time.Duration]time.Duration{30 * time.Second: 10 * time.Minute, time.Second: 10 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
+			acquired(t, cluster.Client(), "l", wait)
+			c := cluster.Node(0).Client()
+			time.AfterFunc(time.Second, func() { _ = c.Close() })
+			handle, _ := client.NewLockHandle(c, "l", "me")
+			equal(t, "Acquire for "+ttl.String(), handle.Acquire(t.Context(), 0, true), nil)
+		})
+	}
 }
 
 // leaderlessAtTheGrant returns a client whose wait for the lock "l" is granted in ten seconds.
@@ -771,8 +773,7 @@ func (h endless) Lock() *client.Lock {
 	return lock
 }
 
-// After hours in the queue, a handle needs the end of a default TTL once more. A member whose
-// disk hangs cannot read it, but passes a renewal on.
+// A member whose disk hangs cannot read the end of a grant after a wait. It passes a renewal on.
 func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
 	for _, wait := range []time.Duration{90 * time.Minute, 5 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -989,29 +990,99 @@ func TestSuspendDuringTheFirstRenewalCostsNoLock(t *testing.T) {
 	})
 }
 
-// After a wait of 20 s, a grant for the default TTL seems to have 10 s left. They pass in a
-// suspend, while the short question for its end fails. Another renewal finds the grant.
+// After a wait of 20 s, a grant for the default TTL seems to have 10 s left. All or most of them
+// pass in a suspend, while the first renewal fails. Another renewal finds the grant.
 func TestSuspendDuringAFailedQuestionCostsNoLock(t *testing.T) {
-	const wait, suspend = 20 * time.Second, 12 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		acquired(t, c.Client(), "a", wait)
-		m := newMachine(c.Client())
-		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-			res, err := m.RaftLockClient.Acquire(ctx, req)
-			if err == nil {
-				res.Lock.ExpiresAt = res.Lock.ExpiresAt.Add(-wait) // it counts from the call
-				m.here(res.Lock)
-			}
-			return res, err
+	const wait = 20 * time.Second
+	for _, suspend := range []time.Duration{9 * time.Second, 12 * time.Second} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			acquired(t, c.Client(), "a", wait)
+			m := newMachine(c.Client())
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				res, err := m.RaftLockClient.Acquire(ctx, req)
+				if err == nil {
+					res.Lock.ExpiresAt = res.Lock.ExpiresAt.Add(-wait) // it counts from the call
+					m.here(res.Lock)
+				}
+				return res, err
+			})
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				m.onRenew(nil)
+				m.sleep(suspend)
+				return brokenRenewal(ctx, req)
+			})
+			h := newHandle(t, m, "a")
+			succeeds(t, h.Acquire(t.Context(), 0, true))
+			time.Sleep(10 * time.Second)
+			equal(t, "held", h.IsHeld(), true)
+			take(t, c.Client(), "a")
+			equal(t, "held when another has the lock", h.IsHeld(), false)
 		})
+	}
+}
+
+// A suspend in the queue takes nothing from a grant, but hides most of it here. A slow renewal
+// must not leave the handle with the rest.
+func TestSuspendInTheQueueDoesNotShortenADefaultTTL(t *testing.T) {
+	const write = 1500 * time.Millisecond
+	for _, suspend := range []time.Duration{20 * time.Second, 28 * time.Second} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			acquired(t, c.Client(), "a", time.Minute)
+			own := c.Client()
+			m := newMachine(own)
+			time.AfterFunc(time.Second, func() { m.sleep(suspend) })
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				select {
+				case <-ctx.Done():
+				case <-time.After(write):
+				}
+				res, err := own.Renew(ctx, req)
+				m.here(res.Lock)
+				return res, err
+			})
+			h := newHandle(t, m, "a")
+			succeeds(t, h.Acquire(t.Context(), 0, true))
+			time.Sleep(25 * time.Second)
+			equal(t, "held after a suspend of "+suspend.String(), h.IsHeld(), true)
+			take(t, c.Client(), "a")
+			equal(t, "held when another has the lock", h.IsHeld(), false)
+		})
+	}
+}
+
+// A cluster's default TTL can be short. A renewal that hangs must not use up such a grant.
+func TestRenewalThatHangsCostsNoShortDefaultTTL(t *testing.T) {
+	const ttl = time.Second
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
+		acquired(t, c.Client(), "a", 3*ttl)
+		m := newMachine(c.Client())
 		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			m.onRenew(nil)
-			m.sleep(suspend)
-			return brokenRenewal(ctx, req)
+			select {
+			case <-ctx.Done():
+			case <-time.After(2 * ttl):
+			}
+			return m.RaftLockClient.Renew(ctx, req)
 		})
 		h := newHandle(t, m, "a")
 		succeeds(t, h.Acquire(t.Context(), 0, true))
-		time.Sleep(10 * time.Second)
+		time.Sleep(ttl / 2)
+		equal(t, "held", h.IsHeld(), true)
+	})
+}
+
+// Hours in the queue must not widen the margin of a default TTL, also if the disk is slow.
+func TestLongWaitForTheDefaultTTLWithASlowDisk(t *testing.T) {
+	const wait = 232 * time.Minute
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		first := acquired(t, c.Client(), "a", 2*wait)
+		time.AfterFunc(wait, func() {
+			c.DelayDisk(0, 500*time.Millisecond, 0)
+			_ = first.Release(t.Context())
+		})
+		h := newHandle(t, c.Client(), "a")
+		succeeds(t, h.Acquire(t.Context(), 0, true))
+		time.Sleep(20 * time.Second)
 		equal(t, "held", h.IsHeld(), true)
 		take(t, c.Client(), "a")
 		equal(t, "held when another has the lock", h.IsHeld(), false)

@@ -25,8 +25,6 @@ const (
 	releaseLimit = 5 * time.Second
 	// answerTime is the least time between a renewal at its interval and the local end.
 	answerTime = 50 * time.Millisecond
-	// One clock loses less than a driftShare-th of the time on another.
-	driftShare = 500
 )
 
 var (
@@ -87,15 +85,14 @@ type lease struct {
 
 // begin starts the life of a lease that was granted, and reports whether it has
 // any.
-func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
+func (l *lease) begin(o *offer) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	life, cancel := context.WithCancelCause(l.caller)
 	l.life, l.mu.cancels, l.mu.over = life, []context.CancelCauseFunc{cancel}, nil
-	lock = completed(lock, from, ttl)
-	left := lock.ExpiresAt.Sub(from.Time())
-	l.took = l.clock.Since(from)
-	l.mu.lock, l.mu.from, l.mu.left = lock, from, left-firstMargin(left, l.took, ttl)
+	left := o.lock.ExpiresAt.Sub(o.from.Time())
+	l.took = l.clock.Since(o.from)
+	l.mu.lock, l.mu.from, l.mu.left = o.lock, o.from, left-margin(min(left, o.span))
 	l.mu.alarm = l.clock.Agenda().Alarm(l.expire)
 	l.mu.alarm.Set(l.leftLocked())
 	return l.lookLocked() == nil
@@ -104,14 +101,6 @@ func (l *lease) begin(lock *Lock, from clock.Mark, ttl time.Duration) bool {
 // margin is by how much a holder stops before the end of its grant.
 func margin(remaining time.Duration) time.Duration {
 	return max(0, min(max(remaining/100, 50*time.Millisecond), remaining/2))
-}
-
-// firstMargin is the margin of a new grant. Its end is left after the start of a call that took so long.
-func firstMargin(left, took, ttl time.Duration) time.Duration {
-	if ttl <= 0 { // the call may have waited, or may have been stopped under the grant
-		return max(margin(left-took), took/driftShare)
-	}
-	return margin(min(left, ttl))
 }
 
 // completed is a copy of a grant, with an end if its client did not tell one.

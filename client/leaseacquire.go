@@ -45,17 +45,17 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	call := keepTracking(ctx, c, want)
 	defer call.end()
 	l.version, l.requestID = res.Lock.Version, want.RequestID
-	lock, delivered := res.Lock, wanted && err == nil
+	offer, delivered := offerOf(res, from, want.TTL), wanted && err == nil
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
 	if err == nil {
-		lock, from, err = l.refresh(ctx, completed(lock, from, want.TTL), from, want.TTL)
+		err = l.refresh(ctx, &offer)
 	}
 	if err == nil && call.isClosed() { // refresh goes on without an answer if the grant is of use
 		err = closedBefore().as(outcomeUnknown).err("Acquire")
 	}
-	if err == nil && !l.begin(lock, from, want.TTL) {
+	if err == nil && !l.begin(&offer) {
 		err = expiredError(nil)
 	}
 	if delivered && err != nil {
@@ -122,83 +122,76 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 	_, _ = acquire(ended, c, want)
 }
 
-// refresh renews a new grant if its end is in doubt. It returns the end that is known then, and
-// the instant from which that counts.
-//
-// A renewal may wait for a leader, while the TTL is paused. So as a rule only ctx and the
-// client's RequestTimeout bound it. But after a long wait, a default TTL is in doubt even if all of it
-// is left. That renewal is optional: it must not use up the grant.
-func (l *lease) refresh(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
-	for i := 0; i < maxRefreshes && l.isInDoubt(lock, from, ttl); i++ {
-		usable := l.usable(lock, from, ttl)
-		optional := ttl <= 0 && usable > time.Second
-		limited, cancel := ctx, func() {}
-		if optional {
-			limited, cancel = l.clock.WithTimeout(ctx, min(usable/4, time.Second))
-		}
-		renewed, at, err := l.confirm(limited, lock, from, ttl)
-		cancel()
-		switch {
-		case err == nil && l.hasEnded(renewed): // a deposed leader cannot tell the new end; the known one stays
-		case err == nil:
-			lock, from = renewed, at
-		case errors.Is(err, ErrLockLost), wasEndedBy(ctx, err), errors.Is(err, ErrClientClosed) && !optional:
-			return lock, from, err
-		case l.usable(lock, from, ttl) > 0:
-			return lock, from, nil
-		case !optional:
-			return lock, from, expiredError(err)
-		}
-	}
-	return lock, from, nil
+// offer is a grant before its lease begins.
+type offer struct {
+	lock *Lock
+	from clock.Mark    // before the call that told the end
+	ttl  time.Duration // what a renewal asks for
+	span time.Duration // the most that was left when the cluster told the end
 }
 
-// isInDoubt reports whether a grant may have much more left than it seems to have. That is so in two cases:
+// offerOf is the grant in an answer. Only the cluster knows its default TTL. What it says is left
+// stands for that. If a client does not pass that on, the time of the call counts too.
+func offerOf(res *AcquireResult, from clock.Mark, ttl time.Duration) offer {
+	lock := completed(res.Lock, from, ttl)
+	ttl = cmp.Or(ttl, res.Remaining)
+	return offer{lock: lock, from: from, ttl: ttl, span: cmp.Or(ttl, lock.ExpiresAt.Sub(from.Time()))}
+}
+
+// remaining is what an offer surely has left.
+func (l *lease) remaining(o *offer) time.Duration {
+	return o.lock.ExpiresAt.Sub(l.clock.Now()) - l.clock.SleptSince(o.from)
+}
+
+// isInDoubt reports whether an offer may have much more left than it seems to have:
 //
-//   - The machine has slept since from. That counts against the grant, although it may have been in the queue.
+//   - The machine has slept. That counts against the grant, although it may have been in the queue.
 //   - Little seems to be left. The end may count from long before the grant: a try has waited for a
 //     leader, or the end could not be read after a wait.
-func (l *lease) isInDoubt(lock *Lock, from clock.Mark, ttl time.Duration) bool {
-	if ttl <= 0 { // only the cluster knows its default; it can be this long
-		ttl = max(0, lock.ExpiresAt.Sub(from.Time()))
-	}
-	return l.clock.SleptSince(from) > 0 || l.remaining(lock, from) <= margin(ttl)+leastLeft(ttl)
+func (l *lease) isInDoubt(o *offer) bool {
+	return l.clock.SleptSince(o.from) > 0 || l.remaining(o) <= margin(o.span)+max(0, leastLeft(o.span))
 }
 
-// remaining is what a grant surely has left.
-func (l *lease) remaining(lock *Lock, from clock.Mark) time.Duration {
-	return lock.ExpiresAt.Sub(l.clock.Now()) - l.clock.SleptSince(from)
+// refresh renews an offer that is in doubt. A renewal may wait for a leader, while the TTL is
+// paused. So only ctx and the client's RequestTimeout bound it.
+func (l *lease) refresh(ctx context.Context, o *offer) error {
+	for i := 0; i < maxRefreshes && l.isInDoubt(o); i++ {
+		asked := l.clock.Mark()
+		switch err := l.confirm(ctx, o); {
+		case err == nil:
+		case isRefusal(err):
+			return expiredError(err)
+		case errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
+			return err
+		case l.clock.SleptSince(asked) > 0: // the sleep may have broken the call
+		case l.remaining(o) > margin(o.span):
+			return nil // it is still of use
+		default:
+			return expiredError(err)
+		}
+	}
+	return nil
 }
 
-// usable is how long a lease would last if it began now.
-func (l *lease) usable(lock *Lock, from clock.Mark, ttl time.Duration) time.Duration {
-	return l.remaining(lock, from) - firstMargin(lock.ExpiresAt.Sub(from.Time()), l.clock.Since(from), ttl)
-}
-
-// confirm makes one renewal of refresh. It returns the new end, and when it asked.
-//
-// For the default TTL it asks for what seems to be left, or for the cluster's shortest TTL. A renewal
-// never shortens a grant, so the answer tells the true end. A read could tell it too, but a member
-// that is behind or overloaded cannot read.
-func (l *lease) confirm(ctx context.Context, lock *Lock, from clock.Mark, ttl time.Duration) (*Lock, clock.Mark, error) {
-	asked := ttl
-	if ttl <= 0 {
-		asked = max(l.remaining(lock, from), time.Millisecond)
+// confirm renews an offer once. A renewal never shortens a grant. So its answer tells the true end,
+// also if it asks for less than the default TTL.
+func (l *lease) confirm(ctx context.Context, o *offer) error {
+	from, ttl := l.clock.Mark(), cmp.Or(o.ttl, max(l.remaining(o), time.Millisecond))
+	renewed, err := l.askToRenew(ctx, ttl)
+	if least, _ := time.ParseDuration(detailsOf(err)["min"]); errors.Is(err, ErrInvalidTTL) && least > ttl {
+		from, ttl = l.clock.Mark(), least
+		renewed, err = l.askToRenew(ctx, ttl)
 	}
-	from = l.clock.Mark()
-	renewed, err := l.askToRenew(ctx, asked)
-	if least, _ := time.ParseDuration(detailsOf(err)["min"]); ttl <= 0 && errors.Is(err, ErrInvalidTTL) && least > asked {
-		return l.confirm(ctx, lock, from, least)
+	if err != nil || l.hasEnded(renewed) { // a deposed leader cannot tell the new end; the known one stays
+		return err
 	}
-	if isRefusal(err) {
-		err = expiredError(err)
+	if renewed == nil {
+		renewed = o.lock
+		renewed.ExpiresAt = time.Time{}
 	}
-	if renewed == nil { // the old end does not count a sleep
-		own := *lock
-		own.ExpiresAt = time.Time{}
-		renewed = &own
-	}
-	return completed(renewed, from, asked), from, err
+	o.lock, o.from = completed(renewed, from, ttl), from
+	o.span = max(o.ttl, o.lock.ExpiresAt.Sub(from.Time()))
+	return nil
 }
 
 // leastLeft is how much a new grant must have left to go without a refresh. Its first renewal

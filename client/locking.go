@@ -39,8 +39,8 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	if t.is(callstream.Granted) {
 		lock := t.lock(req.LockID, req.ClientID)
 		took := c.succeeded(op, &t)
-		c.confirm(ctx, lock, req.Wait, t.sent, took)
-		return call.deliver(ctx, &AcquireResult{Acquired: true, Lock: lock})
+		remaining := c.confirm(ctx, lock, req.Wait, t.sent, took)
+		return call.deliver(ctx, &AcquireResult{Acquired: true, Lock: lock, Remaining: remaining})
 	}
 	answer := new(pb.AcquireResponse)
 	x := &exchange{
@@ -64,7 +64,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		return result, err
 	}
 	result.Lock = lockOf(answer.GetLock(), x.sent)
-	c.confirm(ctx, result.Lock, req.Wait, x.sent, x.took)
+	result.Remaining = c.confirm(ctx, result.Lock, req.Wait, x.sent, x.took)
 	return call.deliver(ctx, result)
 }
 
@@ -85,12 +85,12 @@ const waitedShare = 500
 // the wait. An end that cannot be confirmed stays as it is, too early.
 //
 // It also asks if the member answered zero, because it could not tell. Only
-// RequestTimeout bounds that question.
-func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) {
+// RequestTimeout bounds that question. confirm returns what the last answer said was left.
+func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) time.Duration {
 	remaining := lock.ExpiresAt.Sub(sent)
 	if remaining != 0 {
 		if !waited || took <= remaining/waitedShare {
-			return
+			return remaining
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = c.clock.WithTimeout(ctx, remaining/2) // the other half is for a renewal
@@ -104,10 +104,12 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 	info := answer.GetLockInfo()
 	switch {
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
-		lock.ExpiresAt = read.sent.Add(durationOf(info.GetRemaining()))
+		remaining = durationOf(info.GetRemaining())
+		lock.ExpiresAt = read.sent.Add(remaining)
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
 		lock.ExpiresAt = sent // it is over already
 	}
+	return remaining
 }
 
 func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {

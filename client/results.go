@@ -23,6 +23,11 @@ type AcquireResult struct {
 
 	// Error says why the lock was refused, nil if it was not.
 	Error *ErrorDetail
+
+	// Remaining is what the cluster said was left of the grant, or 0 if it could not tell.
+	// It is about the TTL, also after a wait, and if the request left the TTL to the cluster.
+	// Use it to choose a margin. For the end itself, use Lock.ExpiresAt.
+	Remaining time.Duration
 }
 
 // ReleaseResult answers a ReleaseRequest.

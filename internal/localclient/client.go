@@ -144,7 +144,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
 	ended = withdrawal.Granted
-	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep)}, nil
+	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep), Remaining: time.Duration(rep.Remaining)}, nil
 }
 
 func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {

@@ -250,3 +250,28 @@ func TestSIGKILLThatBecomesDueDuringALookIsNotPutOff(t *testing.T) {
 		}
 	}
 }
+
+// An event may cost a slow read of the table. A new end that has come meanwhile must be taken
+// first, or the command is ended although its lock was renewed.
+func TestNewEndDoesNotWaitForOtherEvents(t *testing.T) {
+	t.Parallel()
+	s, ends, later := byHand(t, nil, nil), make(chan Instant, 1), Now().Add(long)
+	s.events, s.Ends, s.end = make(chan unix.Signal), ends, Now()
+	ends <- later
+	s.look()
+	s.stopKiller()
+	if s.reason != ByItself || s.end != later {
+		t.Errorf("it has not taken the new end, and gives the reason %d", s.reason)
+	}
+}
+
+// The watchdog reads the table after a new end. The next end may come during that read.
+func TestWatchdogTakesWaitingEndsBeforeItEndsTheCommand(t *testing.T) {
+	t.Parallel()
+	dog := &watcher{out: io.Discard, log: io.Discard, orders: make(chan order, 1)}
+	dog.take(order{Group: byHand(t, nil, nil).family.group, End: Now()})
+	dog.orders <- order{End: Now().Add(long)}
+	if dog.look(); dog.ending {
+		t.Error("it ends the command, although a new end waits")
+	}
+}

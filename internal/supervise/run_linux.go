@@ -307,6 +307,11 @@ func (s *supervisor) look() {
 	if s.Adopt {
 		s.child.reapTraced()
 	}
+	select {
+	case end := <-s.Ends: // attend picks events at random, and each may cost a slow read of the table
+		s.extend(end)
+	default:
+	}
 	if !s.stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}

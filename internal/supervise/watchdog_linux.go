@@ -226,7 +226,7 @@ func (w *watcher) look() {
 		return
 	}
 	w.forget()
-	if Now() >= w.termAt() {
+	if Now() >= w.termAt() && len(w.orders) == 0 { // a new end may have come during a slow read of the table
 		w.begin("the lock " + w.Name + " was not renewed in time; its command is ended")
 	}
 	if !w.ending {

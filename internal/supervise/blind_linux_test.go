@@ -198,3 +198,19 @@ func (r *rig) tell(word string) {
 		r.t.Fatal(err)
 	}
 }
+
+// A command may leave orphans all the time. A read of the table for each would keep the
+// supervisor busy, and hold up new ends and signals.
+func TestOrphanIsReapedWithoutTheTable(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{
+		Script: "say waiting; until [ -e go ]; do sleep 0.01; done; (true & echo $! >orphan)\n" + forever,
+		TTL:    long, NoTerminal: true,
+	})
+	r.hears("waiting")
+	defer r.limitFiles()()
+	r.tell("go")
+	r.hears("ready")
+	orphan := r.pidIn("orphan")
+	eventually(t, "the orphan is reaped", func() bool { return unix.Kill(orphan, 0) != nil })
+}

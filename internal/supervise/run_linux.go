@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -234,7 +235,7 @@ func (s *supervisor) attend() {
 		case <-s.Resizes:
 			s.pass(unix.SIGWINCH)
 		case <-s.Children:
-			s.reapOrphans()
+			s.reapNewOrphans()
 		case sig, ok := <-s.events:
 			if ok {
 				s.stopped(sig)
@@ -388,6 +389,27 @@ func (s *supervisor) pass(sig unix.Signal) {
 	if group, err := unix.Getpgid(s.child.pid); err == nil && group != s.family.group {
 		_ = unix.Kill(s.child.pid, sig)
 	}
+}
+
+// reapNewOrphans asks the kernel who has ended: a read of the table for each orphan is too slow.
+// The kernel names only one child at a time. If that one must stay, the table shows the rest.
+func (s *supervisor) reapNewOrphans() {
+	if s.family.adopter == 0 {
+		return
+	}
+	for range 1000 { // a family that keeps forking must not put off its signals
+		var info unix.Siginfo
+		err := unix.Waitid(unix.P_ALL, 0, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
+		pid := int(changeOf(&info).pid)
+		if err != nil || pid == 0 {
+			return
+		}
+		if pid == s.child.pid || slices.Contains(s.family.others, pid) {
+			break
+		}
+		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // the next round checks it
+	}
+	s.reapOrphans()
 }
 
 // reapOrphans takes note of the end of those who have fallen to us, and returns

@@ -275,3 +275,34 @@ func TestWatchdogTakesWaitingEndsBeforeItEndsTheCommand(t *testing.T) {
 		t.Error("it ends the command, although a new end waits")
 	}
 }
+
+// The lock is lost, and the supervisor sends SIGTERM. The watchdog may become due while the
+// command cleans up. Here it has a group of its own, so that its first signal shows.
+func TestWatchdogDoesNotRepeatTheSIGTERMForALoss(t *testing.T) {
+	t.Parallel()
+	in, orders, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = in.Close() }()
+	s := byHand(t, orders, make(chan string))
+	s.end = Now().Add(long)
+	s.begin(LockLost)
+	s.stopKiller()
+	_ = orders.Close()
+
+	group := byHand(t, nil, nil).family.group
+	dog := &watcher{out: io.Discard, log: io.Discard, orders: make(chan order, backlog)}
+	dog.take(order{Group: group, Grace: long, End: s.end})
+	readOrders(in, dog.orders)
+	for o := range dog.orders {
+		dog.take(o)
+	}
+	dog.begin("the time is over")
+	<-dog.told
+	_ = unix.Kill(group, unix.SIGKILL) // the first signal decides the status
+	var status unix.WaitStatus
+	if _, err := unix.Wait4(group, &status, 0, nil); err != nil || status.Signal() != unix.SIGKILL {
+		t.Errorf("the command has ended of %v (%v)", status.Signal(), err)
+	}
+}

@@ -280,6 +280,9 @@ func (s *supervisor) begin(reason Reason) {
 		s.family.terminate(reason != ByItself, s.killAt)
 		s.noteTerminal()
 	}
+	if !sent && reason != ByItself && s.said != nil {
+		_ = s.dog.tellWithin(order{Terminated: true}, 0) // at worst, it sends a second SIGTERM
+	}
 }
 
 // stop notes that the command has been told to end, and until when it may.

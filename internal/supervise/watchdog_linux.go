@@ -15,7 +15,7 @@ import (
 )
 
 // order is what a supervisor tells its watchdog, one to a line: everything at
-// first, later a new End, or Quit.
+// first, later a new End, Terminated, or Quit.
 type order struct {
 	Name         string        `json:",omitempty"`
 	Grace, Guard time.Duration `json:",omitempty"`
@@ -23,6 +23,7 @@ type order struct {
 	Adopter      int           `json:",omitempty"`
 	Others       []int         `json:",omitempty"`
 	End          Instant       `json:",omitempty"`
+	Terminated   bool          `json:",omitempty"` // the supervisor has sent SIGTERM to the whole family
 	Quit         bool          `json:",omitempty"`
 }
 
@@ -177,6 +178,10 @@ func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, 
 // take follows an order. An end that comes when the command is being ended
 // changes nothing.
 func (w *watcher) take(o order) {
+	if o.Terminated {
+		w.Terminated = true
+		return
+	}
 	if w.armed {
 		w.End = o.End
 		// Once for all that have waited, or it would fall behind. When SIGTERM is due, only look
@@ -201,7 +206,9 @@ func (w *watcher) begin(why string) {
 	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
-	w.family().terminate(true, w.killAt)
+	if !w.Terminated { // many commands give up their cleanup at a second SIGTERM
+		w.family().terminate(true, w.killAt)
+	}
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
 	w.told = make(chan struct{})

@@ -138,7 +138,7 @@ func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
 	t.Parallel()
 	script, undo := slowTable(t)
 	defer undo()
-	// The kernel's SIGTERM comes before the watchdog's first read. Only its message comes after it.
+	// The watchdog's message comes after its first read.
 	script = "trap '' TERM; echo $$ >pid; say waiting; until [ -e go ]; do sleep 0.01; done\n" + script
 	r := start(t, job{Script: script, TTL: long, Grace: 250 * time.Millisecond, NoTerminal: true, OwnMounts: true})
 	r.hears("waiting")

@@ -31,9 +31,7 @@ func startChild(spec Spec) (*child, error) {
 		return nil, err
 	}
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = spec.Env, spec.Stdin, spec.Stdout, spec.Stderr
-	// Should both supervisor and watchdog be killed, the command hears that
-	// much from the kernel.
-	cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true, Pdeathsig: unix.SIGTERM}
+	cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
 	c := &child{cmd: cmd, gate: g, events: make(chan unix.Signal)}
 	started := make(chan error)
 	go c.keep(started)
@@ -50,8 +48,7 @@ func startChild(spec Spec) (*child, error) {
 }
 
 // keep starts the child and tells what becomes of it. It has its thread for
-// itself: when the thread that forked a child ends, that counts as the parent's
-// death.
+// itself: fork blocks signals on it, and the child may make it its tracer.
 func (c *child) keep(started chan<- error) {
 	runtime.LockOSThread()
 	defer close(c.events)

@@ -88,11 +88,7 @@ func passGate(args []string, log io.Writer) int {
 		complain(log, "this mode is for its own use")
 		return 1
 	}
-	// Only the first thread has the signal for a parent's death, and exec keeps that of its caller.
-	runtime.LockOSThread()
-	if err := unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGTERM), 0, 0, 0); err != nil {
-		complain(log, "ask for a signal when raftlock dies: "+err.Error())
-	}
+	runtime.LockOSThread() // exec keeps the signal mask of its caller
 	dropHandlers()
 	unix.CloseOnExec(fd)
 	end := os.NewFile(uintptr(fd), "gate")

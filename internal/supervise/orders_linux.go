@@ -20,7 +20,8 @@ type watchdog struct {
 	said   chan string // closed when the process has ended
 }
 
-func startWatchdog(log *os.File) (w *watchdog, err error) {
+// startWatchdog starts a watchdog, which keeps the files in hold open until it ends.
+func startWatchdog(log *os.File, hold ...*os.File) (w *watchdog, err error) {
 	theirIn, orders, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("make a pipe: %w", err)
@@ -34,8 +35,10 @@ func startWatchdog(log *os.File) (w *watchdog, err error) {
 	// For GOMAXPROCS, see reserveThreads. With GODEBUG, the runtime may write to an unread log, and hang.
 	// With GOGC=off, the watchdog would grow without bound.
 	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=", "GOGC=", "GOMEMLIMIT=")
-	w.cmd.Dir = "/"                                     // keeps no file system busy
-	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // the terminal's signals pass by
+	w.cmd.Dir = "/" // keeps no file system busy
+	w.cmd.ExtraFiles = hold
+	// The terminal's signals pass by. A stopped watchdog must wake up when the supervisor dies.
+	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGCONT}
 	err = startAndContinue(w.cmd)
 	_, _ = theirIn.Close(), theirOut.Close() // the child has its own
 	if err != nil {

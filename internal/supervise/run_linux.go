@@ -25,6 +25,7 @@ func Run(spec Spec) (Result, error) {
 		return Result{}, ErrLate
 	}
 	s := &supervisor{Spec: spec, end: spec.End, family: family{known: map[int]int{}}}
+	defer s.last.close()
 	if err := s.start(); err != nil {
 		return Result{}, err
 	}
@@ -40,6 +41,7 @@ type supervisor struct {
 	end    Instant
 	family family
 	alarm  *alarm
+	last   lastSignal
 	dog    *watchdog
 	said   <-chan string // dog's, nil when that is gone
 	child  *child
@@ -73,10 +75,13 @@ func (s *supervisor) start() (err error) {
 	if err := s.adopt(); err != nil {
 		return err
 	}
+	if err := s.last.open(); err != nil {
+		return err
+	}
 	if s.alarm, err = newAlarm(); err != nil {
 		return err
 	}
-	if s.dog, err = startWatchdog(s.Stderr); err != nil {
+	if s.dog, err = startWatchdog(s.Stderr, s.last.held); err != nil {
 		s.alarm.close()
 		return err
 	}
@@ -87,6 +92,9 @@ func (s *supervisor) start() (err error) {
 		return err
 	}
 	s.family.group = s.child.pid
+	if err := s.last.aim(s.child.pid); err != nil {
+		complain(s.Stderr, "ask for a signal when raftlock and its watchdog die: "+err.Error())
+	}
 	s.tty = openTerminal()
 	if err := s.release(); err != nil {
 		s.abandon()

@@ -866,3 +866,32 @@ func TestParseStat(t *testing.T) {
 		}
 	}
 }
+
+// countsSIGTERM is a script that runs until SIGKILL, and adds a byte to the file terms at each SIGTERM.
+const countsSIGTERM = "trap 'echo >>terms' TERM; say ready; while :; do sleep 600 & wait; done"
+
+// terms is how many of them that script has got.
+func (r *rig) terms() int {
+	terms, _ := os.ReadFile(filepath.Join(r.dir, "terms")) // it is not there before the first
+	return len(terms)
+}
+
+// Many commands give up their cleanup at a second SIGTERM. While there is a watchdog,
+// the kernel must not send one for the supervisor's death.
+func TestKilledSupervisorBringsOneSIGTERM(t *testing.T) {
+	t.Parallel()
+	for _, stopped := range []bool{false, true} {
+		r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: time.Second, NoTerminal: true})
+		r.hears("ready")
+		if dog := r.watchdog(); stopped {
+			_ = unix.Kill(dog, unix.SIGSTOP) // the next line checks it
+			eventually(t, "the watchdog is stopped", func() bool { return r.child(dog).state == 'T' })
+			defer func() { _ = unix.Kill(dog, unix.SIGCONT) }() // it may have ended
+		}
+		r.kill(unix.SIGKILL)
+		r.died()
+		if n := r.terms(); n > 1 {
+			t.Errorf("the command has got SIGTERM %d times", n)
+		}
+	}
+}

@@ -387,7 +387,7 @@ func (l *locking) notAcquired(ctx context.Context, locks client.Client, err erro
 // may be just a little late, so it asks the cluster once more.
 func (l *locking) timedOut(ctx context.Context, locks client.Client, err error) error {
 	if l.wait > 0 && (errors.Is(err, client.ErrLockHeld) || l.answers(ctx, locks)) {
-		return &exit{exitNotAcquired, fmt.Errorf("the lock %s was not free within %v", l.what(), l.wait)}
+		return &exit{exitNotAcquired, fmt.Errorf("did not get the lock %s within %v", l.what(), l.wait)}
 	}
 	return &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the cluster does not answer; `raftlock status` shows which members do", l.what())}
 }

@@ -113,7 +113,7 @@ func TestLockExitCodes(t *testing.T) {
 		{"lock a --endpoints 192.0.2.1:7001 -- true", exitUsage, "--insecure"},
 		{"lock a --endpoints 127.0.0.1:1 -- true", exitNoCluster, "no member can be reached: 127.0.0.1:1: connection refused; see --endpoints"},
 		{"lock taken --try -- true", exitNotAcquired, "held by other"},
-		{"lock taken --wait 200ms -- true", exitNotAcquired, "was not free within 200ms"},
+		{"lock taken --wait 200ms -- true", exitNotAcquired, "within 200ms"},
 		{"lock a -- no-such-command", exitNotFound, `no command "no-such-command"`},
 		{"lock a -- /no/such/command", exitNotFound, `no command "/no/such/command"`},
 		{"lock a -- " + text, exitNotExecutable, "permission denied"},

@@ -83,7 +83,7 @@ func TestOnceCommand(t *testing.T) {
 	f.ends("once job --every 1h", exitUsage, "raftlock once job -- COMMAND")
 	f.ends("once job --every 1h --endpoints 127.0.0.1:1 -- true", exitNoCluster, "no member can be reached")
 	f.ends("once taken --every 1h --try -- true", exitNotAcquired, "held by other")
-	f.ends("once taken --every 1h --wait 200ms -- true", exitNotAcquired, "was not free within 200ms")
+	f.ends("once taken --every 1h --wait 200ms -- true", exitNotAcquired, "within 200ms")
 	f.ends("once job --every 1h -- no-such-command", exitNotFound, "no command")
 	f.ends("once job --every 1h -- false", 1, "")
 	for i, want := range []string{"ran\n", ""} {

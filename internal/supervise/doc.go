@@ -45,6 +45,7 @@
 // A read of /proc is slow if there are thousands of processes, and it can hang. Then:
 //
 //   - Descendants outside the group may be ended late.
+//   - New ends wait for a few reads. With a short TTL, the time may be over although the lock was renewed.
 //   - The group may get no SIGTERM, or get it without SIGCONT.
 //   - The group gets SIGKILL on time, unless the read began before SIGTERM was due.
 //     If the supervisor is dead, it gets SIGSTOP on time, and SIGKILL after the read.

@@ -319,6 +319,9 @@ func (n *nemesis) relent() (limit time.Time) {
 		for _, i := range n.members {
 			n.restart(i)
 		}
+		if time.Until(limit) < simRecovers/2 && n.recall() {
+			limit = time.Now().Add(simRecovers) // only now has the last fault ended
+		}
 		if n.idle() && n.votes() {
 			n.lost, n.contested = -1, false
 			n.replacements.Store(0)
@@ -332,6 +335,23 @@ func (n *nemesis) relent() (limit time.Time) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
+}
+
+// recall starts the leaving member if it is down, and the others may have no majority without it.
+// Its removal cannot be committed then, so an operator must start it, too.
+func (n *nemesis) recall() bool {
+	i, voters := n.leaving, 0
+	for _, other := range n.members {
+		if other != i && other != n.lost && n.joined[other] {
+			voters++
+		}
+	}
+	if i == -1 || !n.down[i] || voters > len(n.members)/2 {
+		return false
+	}
+	n.c.Restart(i)
+	delete(n.down, i)
+	return true
 }
 
 func (n *nemesis) peace() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
@@ -83,7 +84,7 @@ func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 	token := tokenKey.Int64(res.Lock.Version)
 	wait.SetAttributes(token)
 	wait.End()
-	t.begin(ctx, res.Lock, names, trace.WithAttributes(token))
+	t.begin(ctx, res.Lock, max(req.TTL, res.Remaining), names, trace.WithAttributes(token))
 	return res, nil
 }
 
@@ -139,7 +140,10 @@ func isOver(err error) bool {
 }
 
 // begin starts the span of a grant, unless it has one: a holder may acquire again.
-func (t *traced) begin(ctx context.Context, lock *client.Lock, options ...trace.SpanStartOption) {
+//
+// A new span expires after ttl at the earliest. ExpiresAt can be much too early: it counts from
+// before the call, which may have waited for a leader.
+func (t *traced) begin(ctx context.Context, lock *client.Lock, ttl time.Duration, options ...trace.SpanStartOption) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	token, left := lock.Version, lock.ExpiresAt.Sub(t.clock.Now())
@@ -148,7 +152,7 @@ func (t *traced) begin(ctx context.Context, lock *client.Lock, options ...trace.
 		return
 	}
 	if _, span := t.tracer.Start(ctx, "raftlock.hold", options...); span.IsRecording() {
-		t.mu.holds[token] = &hold{span, t.clock.AfterFunc(left, func() { t.end(token, "expired") })}
+		t.mu.holds[token] = &hold{span, t.clock.AfterFunc(max(left, ttl), func() { t.end(token, "expired") })}
 	}
 }
 

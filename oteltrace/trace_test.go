@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,6 +112,28 @@ raftlock.hold 0s raftlock.lock=a raftlock.end=released
 `
 		if got := tree(spans.Ended(), trace.SpanID{}, ""); got != want {
 			t.Errorf("the trace is\n%swant\n%s", got, want)
+		}
+	})
+}
+
+// ExpiresAt counts from before a call. After a slow one, a new grant seems to be over. Do renews
+// it and holds it.
+func TestSlowAcquireDoesNotEndTheSpanOfItsHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		cluster := testcluster.New(t, 1, testcluster.WithGRPC())
+		cluster.DelayDisk(0, time.Millisecond, 0) // a renewal takes time
+		remote := cluster.Dial(cluster.ClientConfig())
+		work := func(context.Context, int64) error {
+			time.Sleep(10 * time.Second)
+			return nil
+		}
+		must(t, client.Do(t.Context(), remote, "connect", work))
+		cluster.Pause(0)
+		time.AfterFunc(1500*time.Millisecond, func() { cluster.Resume(0) })
+		must(t, client.Do(t.Context(), oteltrace.Wrap(remote, provider), "a", work, client.NoWait(), client.WithTTL(time.Second)))
+		if got := tree(spans.Ended(), trace.SpanID{}, ""); !strings.Contains(got, "raftlock.end=released") {
+			t.Errorf("the trace of a lock that was released is\n%s", got)
 		}
 	})
 }

@@ -1088,3 +1088,24 @@ func TestLongWaitForTheDefaultTTLWithASlowDisk(t *testing.T) {
 		equal(t, "held when another has the lock", h.IsHeld(), false)
 	})
 }
+
+// A client over the network reads the end of a grant after a wait. If its process was stopped under
+// the grant, that read tells little. The handle must renew for the TTL, and not for that rest.
+func TestPauseUnderANewGrantDoesNotShortenADefaultTTL(t *testing.T) {
+	const wait, pause = 5 * time.Second, 10 * time.Second
+	for name, end := range map[string]func(*testcluster.Client){"stopped": (*testcluster.Client).Resume, "suspended": (*testcluster.Client).Wake} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultTTL: pause}))
+			acquired(t, c.Client(), "a", wait)
+			remote := c.Dial(c.ClientConfig())
+			time.AfterFunc(wait-time.Second, remote.Pause)
+			time.AfterFunc(wait+pause-time.Second, func() { end(remote) })
+			h := newHandle(t, remote, "a")
+			succeeds(t, h.Acquire(t.Context(), 0, true))
+			time.Sleep(pause / 2)
+			equal(t, "held after it was "+name, h.IsHeld(), true)
+			take(t, c.Client(), "a")
+			equal(t, "held when another has the lock", h.IsHeld(), false)
+		})
+	}
+}

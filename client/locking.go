@@ -85,7 +85,8 @@ const waitedShare = 500
 // the wait. An end that cannot be confirmed stays as it is, too early.
 //
 // It also asks if the member answered zero, because it could not tell. Only
-// RequestTimeout bounds that question. confirm returns what the last answer said was left.
+// RequestTimeout bounds that question. confirm returns the most that an answer said was left.
+// That is nearest to the TTL: this process may have been stopped between the answers.
 func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) time.Duration {
 	remaining := lock.ExpiresAt.Sub(sent)
 	if remaining != 0 {
@@ -104,8 +105,8 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 	info := answer.GetLockInfo()
 	switch {
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
-		remaining = durationOf(info.GetRemaining())
-		lock.ExpiresAt = read.sent.Add(remaining)
+		left := durationOf(info.GetRemaining())
+		lock.ExpiresAt, remaining = read.sent.Add(left), max(remaining, left)
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
 		lock.ExpiresAt = sent // it is over already
 	}

@@ -47,8 +47,9 @@ type traced struct {
 
 // hold is the span of a grant. Its timer ends it if nobody releases the lock.
 type hold struct {
-	span  trace.Span
-	timer clock.Timer
+	span    trace.Span
+	timer   clock.Timer
+	expires time.Time
 }
 
 // Clock lets holders count by the time of the wrapped client.
@@ -85,6 +86,7 @@ func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 	wait.SetAttributes(token)
 	wait.End()
 	t.begin(ctx, res.Lock, max(req.TTL, res.Remaining), names, trace.WithAttributes(token))
+	t.extend(res.Lock, 0) // a repeat may tell a later end
 	return res, nil
 }
 
@@ -105,7 +107,7 @@ func (t *traced) Renew(ctx context.Context, req *client.RenewRequest) (*client.R
 	if isOver(err) {
 		t.end(req.Version, "lost")
 	} else if err == nil && res != nil && res.Lock != nil {
-		t.extend(res.Lock)
+		t.extend(res.Lock, req.NewTTL)
 	}
 	return res, err
 }
@@ -140,28 +142,34 @@ func isOver(err error) bool {
 }
 
 // begin starts the span of a grant, unless it has one: a holder may acquire again.
-//
-// A new span expires after ttl at the earliest. ExpiresAt can be much too early: it counts from
-// before the call, which may have waited for a leader.
 func (t *traced) begin(ctx context.Context, lock *client.Lock, ttl time.Duration, options ...trace.SpanStartOption) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	token, left := lock.Version, lock.ExpiresAt.Sub(t.clock.Now())
-	if h := t.mu.holds[token]; h != nil {
-		h.timer.Reset(left)
+	token := lock.Version
+	if t.mu.holds[token] != nil {
 		return
 	}
 	if _, span := t.tracer.Start(ctx, "raftlock.hold", options...); span.IsRecording() {
-		t.mu.holds[token] = &hold{span, t.clock.AfterFunc(max(left, ttl), func() { t.end(token, "expired") })}
+		left := t.left(lock, ttl)
+		t.mu.holds[token] = &hold{span, t.clock.AfterFunc(left, func() { t.end(token, "expired") }), t.clock.Now().Add(left)}
 	}
 }
 
-func (t *traced) extend(lock *client.Lock) {
+// extend moves the end of a grant's span to later, never to sooner.
+func (t *traced) extend(lock *client.Lock, ttl time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if h := t.mu.holds[lock.Version]; h != nil {
-		h.timer.Reset(lock.ExpiresAt.Sub(t.clock.Now()))
+	left := t.left(lock, ttl)
+	if h, end := t.mu.holds[lock.Version], t.clock.Now().Add(left); h != nil && end.After(h.expires) {
+		h.expires = end
+		h.timer.Reset(left)
 	}
+}
+
+// left is how long a grant may last that was just given or renewed for ttl. ExpiresAt can be much
+// too early: it counts from before the call, which may have waited for a leader.
+func (t *traced) left(lock *client.Lock, ttl time.Duration) time.Duration {
+	return max(lock.ExpiresAt.Sub(t.clock.Now()), ttl)
 }
 
 // within returns the context for a call about a grant: the member's span becomes a

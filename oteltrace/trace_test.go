@@ -137,3 +137,29 @@ func TestSlowAcquireDoesNotEndTheSpanOfItsHold(t *testing.T) {
 		}
 	})
 }
+
+// lateRenewals answers as after a wait for a leader: the new end seems to have passed.
+type lateRenewals struct{ client.Client }
+
+func (c lateRenewals) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	res, err := c.Client.Renew(ctx, req)
+	if err == nil {
+		res.Lock.ExpiresAt = time.Now()
+	}
+	return res, err
+}
+
+func TestSlowRenewalDoesNotEndTheSpanOfItsHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		handle, err := client.NewLockHandle(oteltrace.Wrap(lateRenewals{testcluster.New(t, 1).Client()}, provider), "a", "me")
+		must(t, err)
+		must(t, handle.Acquire(t.Context(), time.Minute, false))
+		_ = handle.Renew(t.Context(), time.Second) // it cannot tell the new end
+		time.Sleep(10 * time.Second)
+		must(t, handle.Release(t.Context()))
+		if got := tree(spans.Ended(), trace.SpanID{}, ""); !strings.Contains(got, "raftlock.end=released") {
+			t.Errorf("the trace of a lock that was released is\n%s", got)
+		}
+	})
+}

@@ -160,18 +160,30 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 			set.onEnd(cancel)
 			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}
 			if check != nil {
-				err = check(h)
+				err = o.keepIf(ctx, h, begun, check)
 			}
 			if err == nil {
 				return h, nil
 			}
-			o.releaseInTime(ctx, set, begun)
 		}
 		if o.req.WaitTimeout == 0 || !hasExpired(set.loss()) {
 			return nil, err
 		}
 		o.releaseExpired(ctx, c, set, begun) // if that uses up the wait, takeAll fails with an empty set
 	}
+}
+
+// keepIf calls check, and releases the locks if it fails. A client that was closed meanwhile
+// cannot release them, so keepIf withdraws them.
+func (o *holdOptions) keepIf(ctx context.Context, h *Held, begun time.Time, check func(*Held) error) (err error) {
+	for _, l := range h.set {
+		finish := l.untilHandedOver(ctx)
+		defer func() { finish(err == nil) }()
+	}
+	if err = check(h); err != nil {
+		o.releaseInTime(ctx, h.set, begun)
+	}
+	return err
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context

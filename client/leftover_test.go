@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // A program closes its client when Hold has failed. That ends a release in the background.
@@ -122,5 +125,32 @@ func TestMemberThatCannotWithdrawIsClosedInTime(t *testing.T) {
 		s.crash(own)
 		s.MendDisk((own + 1) % 3)
 		s.MendDisk((own + 2) % 3)
+	})
+}
+
+// Once has its lock, and looks at the record again. The client is closed before the answer
+// comes. The other instances must not wait for the TTL.
+func TestCloseBeforeOnceRunsItsJobLeavesNoGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		var c client.Client
+		looks := 0
+		closeAtSecondLook := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if read, ok := req.(*pb.GetLockInfoRequest); ok && read.GetLockId() == "job:done" {
+				if looks++; looks == 2 {
+					go func() { _ = c.Close() }()
+					<-ctx.Done()
+				}
+			}
+			return invoke(ctx, method, req, reply, conn, opts...)
+		}
+		c = must[client.Client](t)(client.Dial(client.Config{
+			Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
+			DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(closeAtSecondLook)},
+		}))
+		ran, err := client.Once(t.Context(), c, "job", time.Hour, workFor(0))
+		is(t, "the error", err, client.ErrClientClosed)
+		equal(t, "ran", ran, false)
+		time.Sleep(time.Second)
+		isFree(t, s.Client(), "job")
 	})
 }

@@ -127,6 +127,31 @@ func TestCloseIsBounded(t *testing.T) {
 	})
 }
 
+// A second Close waits for the first. If it waited for a mutex, virtual time would stand still,
+// and a user's test would hang.
+func TestTwoClosesAtOnceLetVirtualTimePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+			return nil, unanswered(ctx)
+		})
+		c := f.client(nil, n1)
+		var calls sync.WaitGroup
+		calls.Go(func() { _, _ = c.Acquire(t.Context(), acquireReq()) })
+		synctest.Wait()
+		begun := time.Now()
+		for range 2 {
+			calls.Go(func() {
+				_ = c.Close()
+				if took := time.Since(begun); took != closeGrace {
+					t.Errorf("Close took %v", took)
+				}
+			})
+		}
+		calls.Wait()
+	})
+}
+
 func TestCloseWhileConnecting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)

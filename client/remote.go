@@ -35,7 +35,7 @@ type remote struct {
 		closed  bool
 		running int // calls and withdrawals
 	}
-	closing sync.Once
+	gone chan struct{} // closed when the first Close returns
 }
 
 var _ Client = (*remote)(nil)
@@ -48,7 +48,7 @@ const (
 )
 
 func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
-	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared()}
+	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared(), gone: make(chan struct{})}
 	c.withdrawing = make(chan struct{}, urgentWithdrawals)
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.afterlife, c.endAfterlife = context.WithCancel(context.Background())
@@ -98,24 +98,28 @@ func (c *remote) end() {
 // Close ends the calls that are under way, gives the withdrawals of those that
 // may have been applied a moment, and closes the connections.
 func (c *remote) Close() error {
-	c.closing.Do(func() {
-		c.mu.Lock()
-		c.mu.closed = true
-		if c.mu.running == 0 {
-			c.endBusy()
-		}
-		c.mu.Unlock()
-		c.endLife()
-		pause(c.busy, c.clock, closeGrace)
-		c.endAfterlife()
-		closing, closed := context.WithCancel(context.Background())
-		go func() { // gRPC may take seconds for a connection whose other side reads nothing
-			c.endpoints.close()
-			<-c.busy.Done()
-			closed()
-		}()
-		pause(closing, c.clock, closeForce)
-	})
+	c.mu.Lock()
+	first := !c.mu.closed
+	c.mu.closed = true
+	if c.mu.running == 0 {
+		c.endBusy()
+	}
+	c.mu.Unlock()
+	if !first {
+		<-c.gone // not a sync.Once: a wait for its mutex stops the time in a synctest bubble
+		return nil
+	}
+	defer close(c.gone)
+	c.endLife()
+	pause(c.busy, c.clock, closeGrace)
+	c.endAfterlife()
+	closing, closed := context.WithCancel(context.Background())
+	go func() { // gRPC may take seconds for a connection whose other side reads nothing
+		c.endpoints.close()
+		<-c.busy.Done()
+		closed()
+	}()
+	pause(closing, c.clock, closeForce)
 	return nil
 }
 

@@ -128,7 +128,7 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if h.open.Err() != nil {
 		return shutError(op)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(throughWrappers(ctx, h.client))
 	defer cancel(nil)
 	defer context.AfterFunc(h.open, func() { cancel(errShut) })()
 	if err := h.takeTurn(ctx, wait); err != nil {

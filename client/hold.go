@@ -153,6 +153,7 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
+	ctx = throughWrappers(ctx, c)
 	for {
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {

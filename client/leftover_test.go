@@ -154,3 +154,18 @@ func TestCloseBeforeOnceRunsItsJobLeavesNoGrant(t *testing.T) {
 		isFree(t, s.Client(), "job")
 	})
 }
+
+// A wrapper, as for traces, hides which client it has. Close must still withdraw what a set has got.
+func TestCloseOfAWrappedClientLeavesNoPartOfASet(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		take(t, s.Client(), "b")
+		c := struct{ client.Client }{must[client.Client](t)(client.Dial(client.Config{
+			Endpoints: []string{addressOf(0), addressOf(1), addressOf(2)}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler)},
+		}))}
+		time.AfterFunc(time.Second, func() { _ = c.Close() })
+		_, err := client.Hold(t.Context(), c, "a", client.And("b"))
+		is(t, "the error", err, client.ErrClientClosed)
+		time.Sleep(time.Second)
+		isFree(t, s.Client(), "a")
+	})
+}

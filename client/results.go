@@ -25,7 +25,7 @@ type AcquireResult struct {
 	Error *ErrorDetail
 
 	// Remaining is what the cluster said was left of the grant, or 0 if it could not tell.
-	// It is about the TTL, also after a wait, and if the request left the TTL to the cluster.
+	// It is about the TTL, also after a wait. It is less if the grant is older than the call, or than its last retry.
 	// Use it to choose a margin. For the end itself, use Lock.ExpiresAt.
 	Remaining time.Duration
 }

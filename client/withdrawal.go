@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -35,6 +36,9 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	if req.RequestID == "" || c.begin() != nil { // a closed client sends nothing
 		return &trackedCall{}, true
 	}
+	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[remote]); ok {
+		behind.Store(c)
+	}
 	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
 	if !c.withdrawals.Begin(key) {
 		c.end()
@@ -46,12 +50,26 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 // keepTracking is for a request whose call has returned, and that may yet have to be withdrawn.
 // After its Close, a client over the network withdraws only calls that it still tracks.
 func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *trackedCall {
-	r, ok := c.(*remote)
-	if !ok {
+	r, _ := c.(*remote)
+	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[remote]); ok && r == nil {
+		r = behind.Load()
+	}
+	if r == nil {
 		return &trackedCall{}
 	}
 	call, _ := r.track(ctx, req)
 	return call
+}
+
+// behindKey is the key of a place in a context. A client over the network notes itself there.
+type behindKey struct{}
+
+// throughWrappers lets keepTracking find a client over the network behind c. A context gets through any wrapper.
+func throughWrappers(ctx context.Context, c RaftLockClient) context.Context {
+	if _, ok := c.(*remote); ok {
+		return ctx
+	}
+	return context.WithValue(ctx, behindKey{}, new(atomic.Pointer[remote]))
 }
 
 // note takes how the call has ended; nil is a grant. A call that only ran out of attempts

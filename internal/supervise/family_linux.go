@@ -219,13 +219,17 @@ func (f family) knows(p process) bool {
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. daemons says whether those with sessions of their own are meant.
 // After killAt it continues nobody: another may have the lock by then.
-func (f family) terminate(daemons bool, killAt Instant) {
-	for _, target := range f.find(daemons) {
-		_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user
-		if Now() < killAt {
-			_ = unix.Kill(target, unix.SIGCONT)
+func (f family) terminate(once termOnce, daemons bool, killAt Instant) {
+	targets := f.find(daemons)
+	once.do(min(killAt.Sub(Now())/2, forgetAfter), func() bool {
+		for _, target := range targets {
+			_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user
+			if Now() < killAt {
+				_ = unix.Kill(target, unix.SIGCONT)
+			}
 		}
-	}
+		return daemons
+	})
 }
 
 // kill ends the family, which may take several calls: between the reading of the

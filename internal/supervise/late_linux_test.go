@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -168,58 +167,47 @@ func (u *untilSignal) Write(line []byte) (int, error) {
 	return len(line), err
 }
 
-// Many commands give up their cleanup at a second SIGTERM. So the supervisor sends its own
-// only if the watchdog does not.
+// Many commands give up their cleanup at a second SIGTERM. On a busy machine, supervisor and
+// watchdog may hear each other late. Here they hear nothing. The second one has a group of
+// its own, so that its first signal shows.
 func TestCommandGetsOneSIGTERMAtTheEnd(t *testing.T) {
 	t.Parallel()
+	ends := func(reason Reason) func(*supervisor) {
+		return func(s *supervisor) { s.begin(reason); s.stopKiller() }
+	}
+	watchdog := func(s *supervisor) {
+		dog := &watcher{term: s.dog.term, out: io.Discard, log: io.Discard}
+		dog.take(order{Group: s.family.group, Grace: s.Grace, End: s.end})
+		dog.begin("the time is over")
+		<-dog.told
+	}
+	dies := func(s *supervisor) { _, _ = s.dog.term.file.Read(make([]byte, 8)) }
 	for name, c := range map[string]struct {
-		reason      Reason
-		left, heard time.Duration // until the end, and until the watchdog is heard
-		want        unix.Signal
+		first, second func(*supervisor)
+		want          unix.Signal
 	}{
-		"the hold expires at the watchdog's time": {LockLost, 2 * time.Hour, time.Minute, unix.SIGKILL},
-		"the supervisor was stopped":              {OutOfTime, time.Hour, time.Millisecond, unix.SIGKILL},
-		"the watchdog is stopped":                 {LockLost, 2 * time.Hour, time.Hour, unix.SIGTERM},
-		"no time is left to hear the watchdog":    {OutOfTime, 0, time.Millisecond, unix.SIGTERM},
-		"the lock is lost long before its end":    {LockLost, 3 * time.Hour, time.Millisecond, unix.SIGTERM},
+		"the hold expires after the watchdog's signal": {watchdog, ends(LockLost), unix.SIGKILL},
+		"the command ends of the watchdog's signal":    {watchdog, ends(ByItself), unix.SIGKILL},
+		"the watchdog becomes due after a loss":        {ends(LockLost), watchdog, unix.SIGKILL},
+		"daemons have not got the first signal":        {ends(ByItself), watchdog, unix.SIGTERM},
+		"the watchdog dies just before its signal":     {dies, ends(Unwatched), unix.SIGTERM},
 	} {
-		s := byHand(t, nil, nil)
-		s.Grace, s.Guard, s.end = time.Hour, time.Hour, Now().Add(c.left)
-		synctest.Test(t, func(*testing.T) {
-			said := make(chan string, 2)
-			s.said = said
-			defer time.AfterFunc(c.heard, func() { said <- saidDue; said <- saidEnding }).Stop()
-			s.begin(c.reason)
-		})
+		term, err := newTermOnce()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer term.close()
+		var s *supervisor
+		for _, act := range []func(*supervisor){c.first, c.second} {
+			s = byHand(t, nil, nil)
+			s.dog.term, s.Grace, s.end = term, long, Now().Add(long)
+			act(s)
+		}
 		_ = unix.Kill(s.family.group, unix.SIGKILL) // the first signal decides the status
 		var status unix.WaitStatus
 		if _, err := unix.Wait4(s.family.group, &status, 0, nil); err != nil || status.Signal() != c.want {
 			t.Errorf("%s: the command has ended of %v, want %v (%v)", name, status.Signal(), c.want, err)
 		}
-	}
-}
-
-// A supervisor was stopped while a renewal was on its way, and the watchdog has sent SIGTERM.
-// It then hears of the new end and of the loss before it hears the watchdog.
-func TestLateEndBringsNoSecondSIGTERM(t *testing.T) {
-	t.Parallel()
-	unread, orders, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _, _ = unread.Close(), orders.Close() }()
-	s := byHand(t, orders, nil)
-	s.Grace, s.Guard, s.end = time.Hour, time.Hour, Now().Add(2*time.Hour) // the watchdog is due
-	said := make(chan string, 2)
-	said <- saidDue
-	said <- saidEnding
-	s.said = said
-	s.extend(Now().Add(5 * time.Hour))
-	s.begin(LockLost)
-	_ = unix.Kill(s.family.group, unix.SIGKILL) // the first signal decides the status
-	var status unix.WaitStatus
-	if _, err := unix.Wait4(s.family.group, &status, 0, nil); err != nil || status.Signal() != unix.SIGKILL {
-		t.Errorf("the command has ended of %v (%v)", status.Signal(), err)
 	}
 }
 
@@ -273,36 +261,5 @@ func TestWatchdogTakesWaitingEndsBeforeItEndsTheCommand(t *testing.T) {
 	dog.orders <- order{End: Now().Add(long)}
 	if dog.look(); dog.ending {
 		t.Error("it ends the command, although a new end waits")
-	}
-}
-
-// The lock is lost, and the supervisor sends SIGTERM. The watchdog may become due while the
-// command cleans up. Here it has a group of its own, so that its first signal shows.
-func TestWatchdogDoesNotRepeatTheSIGTERMForALoss(t *testing.T) {
-	t.Parallel()
-	in, orders, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = in.Close() }()
-	s := byHand(t, orders, make(chan string))
-	s.end = Now().Add(long)
-	s.begin(LockLost)
-	s.stopKiller()
-	_ = orders.Close()
-
-	group := byHand(t, nil, nil).family.group
-	dog := &watcher{out: io.Discard, log: io.Discard, orders: make(chan order, backlog)}
-	dog.take(order{Group: group, Grace: long, End: s.end})
-	readOrders(in, dog.orders)
-	for o := range dog.orders {
-		dog.take(o)
-	}
-	dog.begin("the time is over")
-	<-dog.told
-	_ = unix.Kill(group, unix.SIGKILL) // the first signal decides the status
-	var status unix.WaitStatus
-	if _, err := unix.Wait4(group, &status, 0, nil); err != nil || status.Signal() != unix.SIGKILL {
-		t.Errorf("the command has ended of %v (%v)", status.Signal(), err)
 	}
 }

@@ -17,11 +17,21 @@ import (
 type watchdog struct {
 	cmd    *exec.Cmd
 	orders *os.File
+	term   termOnce
 	said   chan string // closed when the process has ended
 }
 
 // startWatchdog starts a watchdog, which keeps the files in hold open until it ends.
 func startWatchdog(log *os.File, hold ...*os.File) (w *watchdog, err error) {
+	term, err := newTermOnce()
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			term.close()
+		}
+	}()
 	theirIn, orders, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("make a pipe: %w", err)
@@ -30,13 +40,13 @@ func startWatchdog(log *os.File, hold ...*os.File) (w *watchdog, err error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make a pipe: %w", err), theirIn.Close(), orders.Close())
 	}
-	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, said: make(chan string)}
+	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, term: term, said: make(chan string)}
 	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr = theirIn, theirOut, log
 	// For GOMAXPROCS, see reserveThreads. With GODEBUG, the runtime may write to an unread log, and hang.
 	// With GOGC=off, the watchdog would grow without bound.
 	w.cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GODEBUG=", "GOGC=", "GOMEMLIMIT=")
-	w.cmd.Dir = "/" // keeps no file system busy
-	w.cmd.ExtraFiles = hold
+	w.cmd.Dir = "/"                                           // keeps no file system busy
+	w.cmd.ExtraFiles = append([]*os.File{term.file}, hold...) // see termFile
 	// The terminal's signals pass by. A stopped watchdog must wake up when the supervisor dies.
 	w.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGCONT}
 	err = startAndContinue(w.cmd)
@@ -100,7 +110,7 @@ func (w *watchdog) dismiss() (last []string) {
 		select {
 		case word, ok := <-w.said:
 			if !ok {
-				_ = w.orders.Close()
+				w.close()
 				return last
 			}
 			last = append(last, word)
@@ -110,27 +120,29 @@ func (w *watchdog) dismiss() (last []string) {
 	}
 }
 
+// close lets go of a watchdog that has ended.
+func (w *watchdog) close() {
+	_ = w.orders.Close() // nobody reads it
+	w.term.close()
+}
+
 // extend takes a new end, and passes it on to the watchdog.
 func (s *supervisor) extend(end Instant) {
 	if end <= s.end {
 		return
 	}
-	old := s.end
 	s.end = end
 	if s.said == nil {
 		return
 	}
 	// A stopped watchdog may have a full pipe. The wait for room must not put off the end.
 	err := s.dog.tellWithin(order{End: end}, min(writeLimit, s.termAt(s.end).Sub(Now())))
-	if s.reason == ByItself {
-		s.awaitWatchdog(old) // the order may be too late, and the new end does not show that
-	}
 	if err != nil && Now() < s.termAt(s.end) { // otherwise the time is over, and look acts
 		s.begin(Unwatched)
 	}
 }
 
-// heard takes what the watchdog says. What it has begun needs no second SIGTERM.
+// heard takes what the watchdog says.
 func (s *supervisor) heard(word string, alive bool) {
 	switch {
 	case !alive:
@@ -143,36 +155,11 @@ func (s *supervisor) heard(word string, alive bool) {
 	}
 }
 
-// awaitWatchdog reports whether the watchdog has sent SIGTERM for end. The supervisor must not
-// send a second one: many commands give up their cleanup at that.
-//
-// If the watchdog is due, awaitWatchdog waits for its word until termAt. A supervisor that
-// is late still waits for a moment, but never beyond killBy.
-func (s *supervisor) awaitWatchdog(end Instant) (sent bool) {
-	if s.said == nil || !s.late(end) {
-		return false
-	}
-	until := min(max(s.termAt(end), Now().Add(pace)), s.killBy(end))
-	for limit := time.After(until.Sub(Now())); !sent; {
-		select {
-		case word, alive := <-s.said:
-			if !alive {
-				return false // attend hears that, too
-			}
-			s.heard(word, alive)
-			sent = word == saidEnding
-		case <-limit:
-			return false
-		}
-	}
-	return true
-}
-
 // dismissWatchdog ends the watchdog. It reports whether the watchdog may have sent
 // SIGTERM to the command.
 func (s *supervisor) dismissWatchdog() (ending bool) {
 	if s.said == nil {
-		_ = s.dog.orders.Close() // nobody reads it
+		s.dog.close()
 		return s.due
 	}
 	s.said = nil

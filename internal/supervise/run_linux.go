@@ -282,15 +282,9 @@ func (s *supervisor) begin(reason Reason) {
 	if s.reason != ByItself {
 		return
 	}
-	sent := s.awaitWatchdog(s.end)
 	s.stop(reason)
-	if !sent {
-		s.family.terminate(reason != ByItself, s.killAt)
-		s.noteTerminal()
-	}
-	if !sent && reason != ByItself && s.said != nil {
-		_ = s.dog.tellWithin(order{Terminated: true}, 0) // at worst, it sends a second SIGTERM
-	}
+	s.family.terminate(s.dog.term, reason != ByItself, s.killAt)
+	s.noteTerminal()
 }
 
 // stop notes that the command has been told to end, and until when it may.

@@ -895,3 +895,18 @@ func TestKilledSupervisorBringsOneSIGTERM(t *testing.T) {
 		}
 	}
 }
+
+// The watchdog is stopped, so the supervisor sends SIGTERM. The watchdog then wakes up, finds
+// that it is due, and must not send another one.
+func TestWatchdogThatWakesUpSendsNoSecondSIGTERM(t *testing.T) {
+	t.Parallel()
+	r := startReady(t, job{Script: countsSIGTERM, TTL: 2 * time.Second, Grace: time.Second, Guard: 100 * time.Millisecond, NoTerminal: true}, nil)
+	dog := r.watchdog()
+	_ = unix.Kill(dog, unix.SIGSTOP) // on a slow machine, it may have ended
+	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || !r.lives() })
+	_ = unix.Kill(dog, unix.SIGCONT)
+	r.died()
+	if n := r.terms(); n > 1 {
+		t.Errorf("the command has got SIGTERM %d times", n)
+	}
+}

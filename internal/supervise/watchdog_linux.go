@@ -15,7 +15,7 @@ import (
 )
 
 // order is what a supervisor tells its watchdog, one to a line: everything at
-// first, later a new End, Terminated, or Quit.
+// first, later a new End, or Quit.
 type order struct {
 	Name         string        `json:",omitempty"`
 	Grace, Guard time.Duration `json:",omitempty"`
@@ -23,7 +23,6 @@ type order struct {
 	Adopter      int           `json:",omitempty"`
 	Others       []int         `json:",omitempty"`
 	End          Instant       `json:",omitempty"`
-	Terminated   bool          `json:",omitempty"` // the supervisor has sent SIGTERM to the whole family
 	Quit         bool          `json:",omitempty"`
 }
 
@@ -31,7 +30,7 @@ type order struct {
 const (
 	saidArmed  = "armed"  // it knows what to end, and when
 	saidDue    = "due"    // it is about to send SIGTERM
-	saidEnding = "ending" // it has sent SIGTERM
+	saidEnding = "ending" // the family has got SIGTERM
 )
 
 // writeLimit is how long an order may take to be written. A watchdog that does
@@ -45,6 +44,9 @@ const forgetAfter = time.Second
 // backlog is how many orders may wait while the watchdog reads the table. Each lock of a
 // set brings new ends, and they may come faster than that.
 const backlog = 1024
+
+// termFile is the number under which a watchdog inherits its termOnce.
+const termFile = 3
 
 // deaf lists what must not end or stop a watchdog: it goes when its supervisor
 // goes. Without SIGPIPE it outlives the reader of its messages.
@@ -67,7 +69,7 @@ func watch(in io.Reader, out, log io.Writer) int {
 		return 1
 	}
 	defer a.close()
-	w := &watcher{alarm: a, orders: make(chan order, backlog), out: out, log: log}
+	w := &watcher{alarm: a, orders: make(chan order, backlog), term: termOnce{os.NewFile(termFile, "term")}, out: out, log: log}
 	go readOrders(in, w.orders)
 	err = w.run()
 	if w.told != nil {
@@ -117,6 +119,7 @@ func readOrders(in io.Reader, to chan<- order) {
 type watcher struct {
 	alarm    *alarm
 	orders   chan order // nil when the supervisor is gone
+	term     termOnce
 	out, log io.Writer
 
 	order
@@ -178,10 +181,6 @@ func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, 
 // take follows an order. An end that comes when the command is being ended
 // changes nothing.
 func (w *watcher) take(o order) {
-	if o.Terminated {
-		w.Terminated = true
-		return
-	}
 	if w.armed {
 		w.End = o.End
 		// Once for all that have waited, or it would fall behind. When SIGTERM is due, only look
@@ -206,9 +205,7 @@ func (w *watcher) begin(why string) {
 	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
-	if !w.Terminated { // many commands give up their cleanup at a second SIGTERM
-		w.family().terminate(true, w.killAt)
-	}
+	w.family().terminate(w.term, true, w.killAt)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
 	w.told = make(chan struct{})

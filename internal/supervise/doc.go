@@ -54,7 +54,7 @@
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
 // process may outlive the lock.
 //
-// A watchdog that was paused for a TTL ends the command, although the lock was renewed.
+// If the watchdog stays paused for thousands of renewals, the supervisor ends the command.
 //
 // # At a terminal
 //

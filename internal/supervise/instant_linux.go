@@ -22,21 +22,32 @@ func Now() Instant {
 	return Instant(now.Nano())
 }
 
-// alarm wakes at an instant. A timer of package time would be late by the time
-// that the machine was suspended.
+// timer is a file that becomes readable at an instant. A timer of package time would be
+// late by the time that the machine was suspended.
+type timer int
+
+func newTimer() (timer, error) {
+	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
+	if err != nil {
+		return 0, fmt.Errorf("make a timer: %w", err)
+	}
+	return timer(fd), nil
+}
+
+// alarm is a timer with a channel.
 type alarm struct {
-	file *os.File
-	fd   int           // of file, which must not be asked: that would make it block
-	c    chan struct{} // gets a value when the instant has come, or one set before; never closed
-	gone chan struct{} // closed when the goroutine has ended
+	file  *os.File
+	timer               // of file, which must not be asked: that would make it block
+	c     chan struct{} // gets a value when the instant has come, or one set before; never closed
+	gone  chan struct{} // closed when the goroutine has ended
 }
 
 func newAlarm() (*alarm, error) {
-	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
+	t, err := newTimer()
 	if err != nil {
-		return nil, fmt.Errorf("make a timer: %w", err)
+		return nil, err
 	}
-	a := &alarm{file: os.NewFile(uintptr(fd), "timer"), fd: fd, c: make(chan struct{}, 1), gone: make(chan struct{})}
+	a := &alarm{file: os.NewFile(uintptr(t), "timer"), timer: t, c: make(chan struct{}, 1), gone: make(chan struct{})}
 	go a.ring()
 	return a, nil
 }
@@ -56,11 +67,11 @@ func (a *alarm) ring() {
 	}
 }
 
-// set moves the alarm to an instant, which may have passed.
-func (a *alarm) set(at Instant) error {
+// set moves the timer to an instant, which may have passed.
+func (t timer) set(at Instant) error {
 	var when unix.ItimerSpec
 	when.Value = unix.NsecToTimespec(max(int64(at), 1)) // 0 would turn it off
-	if err := unix.TimerfdSettime(a.fd, unix.TFD_TIMER_ABSTIME, &when, nil); err != nil {
+	if err := unix.TimerfdSettime(int(t), unix.TFD_TIMER_ABSTIME, &when, nil); err != nil {
 		return fmt.Errorf("set a timer: %w", err)
 	}
 	return nil

@@ -43,7 +43,7 @@ func TestGateStaysShutAfterTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.alarm.close()
-	s.alarm = &alarm{fd: s.alarm.fd} // it is not heard
+	s.alarm = &alarm{timer: s.alarm.timer} // it is not heard
 	_, g, far, err := newGate("/bin/true", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -256,9 +256,16 @@ func TestNewEndDoesNotWaitForOtherEvents(t *testing.T) {
 // The watchdog reads the table after a new end. The next end may come during that read.
 func TestWatchdogTakesWaitingEndsBeforeItEndsTheCommand(t *testing.T) {
 	t.Parallel()
-	dog := &watcher{out: io.Discard, log: io.Discard, orders: make(chan order, 1)}
+	in, orders, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = in.Close(), orders.Close() }()
+	dog := &watcher{out: io.Discard, log: io.Discard, orders: newInbox(in)}
 	dog.take(order{Group: byHand(t, nil, nil).family.group, End: Now()})
-	dog.orders <- order{End: Now().Add(long)}
+	if err := (&watchdog{orders: orders}).tell(order{End: Now().Add(long)}); err != nil {
+		t.Fatal(err)
+	}
 	if dog.look(); dog.ending {
 		t.Error("it ends the command, although a new end waits")
 	}

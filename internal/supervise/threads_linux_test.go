@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -156,5 +157,32 @@ func TestWatchdogKeepsItsCollector(t *testing.T) {
 		if entry == "GOGC=off" || entry == "GOMEMLIMIT=64GiB" {
 			t.Errorf("the watchdog has %s", entry)
 		}
+	}
+}
+
+// The watchdog is paused over an end, and a new end waits in its pipe. When it wakes up, it
+// may notice the time first. It must not end a command whose lock was renewed.
+func TestPausedWatchdogReadsNewEndsFirst(t *testing.T) {
+	dog := armedWatchdog(t)
+	pid := dog.cmd.Process.Pid
+	for range 10 {
+		end := Now().Add(200 * time.Millisecond)
+		if err := dog.tell(order{End: end}); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(50 * time.Millisecond) // it sets its alarm
+		if err := errors.Join(unix.Kill(pid, unix.SIGSTOP), dog.tell(order{End: Now().Add(time.Hour)})); err != nil {
+			t.Fatal(err)
+		}
+		late := Now() >= end
+		<-time.After(end.Sub(Now()))
+		_ = unix.Kill(pid, unix.SIGCONT) // the SIGSTOP has found it
+		<-time.After(pace)
+		if late {
+			t.Skip("this machine is too busy to renew in time")
+		}
+	}
+	if said := dog.dismiss(); len(said) > 0 {
+		t.Errorf("the watchdog says %q", said)
 	}
 }

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"bufio"
 	"encoding/json"
 	"errors"
 	"io"
@@ -41,10 +42,6 @@ const writeLimit = time.Second
 // system takes longer than that to come back to the same number.
 const forgetAfter = time.Second
 
-// backlog is how many orders may wait while the watchdog reads the table. Each lock of a
-// set brings new ends, and they may come faster than that.
-const backlog = 1024
-
 // termFile is the number under which a watchdog inherits its termOnce.
 const termFile = 3
 
@@ -58,19 +55,18 @@ func deaf() []os.Signal {
 }
 
 // watch is the watchdog itself.
-func watch(in io.Reader, out, log io.Writer) int {
+func watch(in *os.File, out, log io.Writer) int {
 	// Under its own name, so that who kills all processes of the supervisor's
 	// name does not take the watchdog along; it works without, too.
 	_ = os.WriteFile("/proc/self/comm", []byte("lock-watchdog"), 0)
 	reserveThreads()
-	a, err := newAlarm()
+	t, err := newTimer()
 	if err != nil {
 		complain(log, err.Error())
 		return 1
 	}
-	defer a.close()
-	w := &watcher{alarm: a, orders: make(chan order, backlog), term: termOnce{os.NewFile(termFile, "term")}, out: out, log: log}
-	go readOrders(in, w.orders)
+	defer func() { _ = unix.Close(int(t)) }() // nothing was written
+	w := &watcher{timer: t, orders: newInbox(in), term: termOnce{os.NewFile(termFile, "term")}, out: out, log: log}
 	err = w.run()
 	if w.told != nil {
 		select {
@@ -102,23 +98,47 @@ func reserveThreads() {
 	done.Wait()
 }
 
-// readOrders reads until the supervisor is gone, or says what is no order, which
-// comes to the same.
-func readOrders(in io.Reader, to chan<- order) {
-	defer close(to)
-	for lines := json.NewDecoder(in); ; {
-		var o order
-		if lines.Decode(&o) != nil {
-			return
+// inbox has a watchdog's orders. No goroutine reads ahead: after a pause, it could hold a
+// new end that the watchdog does not see. A nil inbox stays empty.
+type inbox struct {
+	file  *os.File
+	lines *bufio.Reader
+}
+
+func newInbox(file *os.File) *inbox { return &inbox{file, bufio.NewReader(file)} }
+
+// waiting reports whether read would return at once.
+func (b *inbox) waiting() bool { return b.poll(-1, 0) }
+
+// await is like waiting, but first waits for an order or the timer.
+func (b *inbox) await(t timer) bool { return b.poll(t, -1) }
+
+func (b *inbox) poll(t timer, milliseconds int) bool {
+	files := []unix.PollFd{{Fd: -1, Events: unix.POLLIN}, {Fd: int32(t), Events: unix.POLLIN}} // poll skips -1
+	if b != nil {
+		if b.lines.Buffered() > 0 {
+			return true
 		}
-		to <- o
+		files[0].Fd = int32(b.file.Fd())
 	}
+	for {
+		if _, err := unix.Poll(files, milliseconds); !errors.Is(err, unix.EINTR) {
+			return files[0].Revents != 0
+		}
+	}
+}
+
+// read returns the next order. ok is false if the supervisor is gone, or says what is no order.
+func (b *inbox) read() (o order, ok bool) {
+	line, err := b.lines.ReadBytes('\n')
+	ok = err == nil && json.Unmarshal(line, &o) == nil
+	return o, ok
 }
 
 // watcher is the state of a watchdog.
 type watcher struct {
-	alarm    *alarm
-	orders   chan order // nil when the supervisor is gone
+	timer    timer
+	orders   *inbox // nil when the supervisor is gone
 	term     termOnce
 	out, log io.Writer
 
@@ -136,12 +156,11 @@ type watcher struct {
 // run returns when there is nothing to watch any more.
 func (w *watcher) run() error {
 	for {
-		if err := w.alarm.set(w.next()); err != nil {
+		if err := w.timer.set(w.next()); err != nil {
 			return err
 		}
-		select {
-		case o, ok := <-w.orders:
-			switch {
+		if w.orders.await(w.timer) {
+			switch o, ok := w.orders.read(); {
 			case !ok && !w.armed, o.Quit:
 				return nil
 			case !ok:
@@ -150,7 +169,6 @@ func (w *watcher) run() error {
 			default:
 				w.take(o)
 			}
-		case <-w.alarm.c:
 		}
 		w.look()
 		if w.over && w.orders == nil {
@@ -185,7 +203,7 @@ func (w *watcher) take(o order) {
 		w.End = o.End
 		// Once for all that have waited, or it would fall behind. When SIGTERM is due, only look
 		// may read the table: it keeps a slow read from putting off SIGKILL.
-		if len(w.orders) == 0 && !w.ending && Now() < w.termAt() {
+		if !w.orders.waiting() && !w.ending && Now() < w.termAt() {
 			w.family().left(true) // notes the members while the supervisor still adopts orphans
 		}
 		return
@@ -230,7 +248,7 @@ func (w *watcher) look() {
 		return
 	}
 	w.forget()
-	if Now() >= w.termAt() && len(w.orders) == 0 { // a new end may have come during a slow read of the table
+	if Now() >= w.termAt() && !w.orders.waiting() { // a new end may have come during a pause, or a slow read of the table
 		w.begin("the lock " + w.Name + " was not renewed in time; its command is ended")
 	}
 	if !w.ending {

@@ -1109,3 +1109,22 @@ func TestPauseUnderANewGrantDoesNotShortenADefaultTTL(t *testing.T) {
 		})
 	}
 }
+
+// A follower reads the end of a grant after a wait, too. Its client in process must keep what the
+// leader said first.
+func TestPauseOfAFollowerUnderANewGrantDoesNotShortenADefaultTTL(t *testing.T) {
+	const wait, ttl = 5 * time.Second, 10 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
+		follower := (c.Leader() + 1) % 3
+		acquired(t, c.Client(), "a", wait)
+		time.AfterFunc(wait-50*time.Millisecond, func() { c.Pause(follower) })
+		time.AfterFunc(wait+ttl-time.Second, func() { c.Resume(follower) })
+		h := newHandle(t, c.ClientOn(follower), "a")
+		succeeds(t, h.Acquire(t.Context(), 0, true))
+		time.Sleep(ttl / 2)
+		equal(t, "held", h.IsHeld(), true)
+		take(t, c.Client(), "a")
+		equal(t, "held when another has the lock", h.IsHeld(), false)
+	})
+}

@@ -131,6 +131,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 	if rep.Result.Code != pb.ErrorCode_OK {
 		return refusedAcquire(op, rep)
 	}
+	told := rep.Remaining // nearest to the TTL: this process may be stopped before the next answer
 	if !c.confirm(ctx, rep) {
 		c.confirmAgain(ctx, &cmd, rep)
 	}
@@ -144,7 +145,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
 	ended = withdrawal.Granted
-	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep), Remaining: time.Duration(rep.Remaining)}, nil
+	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep), Remaining: time.Duration(max(told, rep.Remaining))}, nil
 }
 
 func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {

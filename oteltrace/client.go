@@ -47,9 +47,10 @@ type traced struct {
 
 // hold is the span of a grant. Its timer ends it if nobody releases the lock.
 type hold struct {
-	span    trace.Span
-	timer   clock.Timer
-	expires time.Time
+	span     trace.Span
+	timer    clock.Timer
+	expires  time.Time
+	renewals int // under way
 }
 
 // Clock lets holders count by the time of the wrapped client.
@@ -103,6 +104,7 @@ func (t *traced) Renew(ctx context.Context, req *client.RenewRequest) (*client.R
 	if req == nil {
 		return t.Client.Renew(ctx, req)
 	}
+	defer t.renewing(req.Version)()
 	res, err := t.Client.Renew(t.within(ctx, req.Version), req)
 	if isOver(err) {
 		t.end(req.Version, "lost")
@@ -151,7 +153,7 @@ func (t *traced) begin(ctx context.Context, lock *client.Lock, ttl time.Duration
 	}
 	if _, span := t.tracer.Start(ctx, "raftlock.hold", options...); span.IsRecording() {
 		left := t.left(lock, ttl)
-		t.mu.holds[token] = &hold{span, t.clock.AfterFunc(left, func() { t.end(token, "expired") }), t.clock.Now().Add(left)}
+		t.mu.holds[token] = &hold{span: span, timer: t.clock.AfterFunc(left, func() { t.expire(token) }), expires: t.clock.Now().Add(left)}
 	}
 }
 
@@ -163,6 +165,36 @@ func (t *traced) extend(lock *client.Lock, ttl time.Duration) {
 	if h, end := t.mu.holds[lock.Version], t.clock.Now().Add(left); h != nil && end.After(h.expires) {
 		h.expires = end
 		h.timer.Reset(left)
+	}
+}
+
+// renewing keeps the span of a grant from expiring until done is called. A renewal may wait for
+// a leader, while the TTL is paused.
+func (t *traced) renewing(token int64) (done func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.mu.holds[token]
+	if h == nil {
+		return func() {}
+	}
+	h.renewals++
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if h.renewals--; t.mu.holds[token] == h {
+			h.timer.Reset(h.expires.Sub(t.clock.Now()))
+		}
+	}
+}
+
+// expire ends the span of a grant, unless a renewal is under way.
+func (t *traced) expire(token int64) {
+	t.mu.Lock()
+	h := t.mu.holds[token]
+	over := h != nil && h.renewals == 0
+	t.mu.Unlock()
+	if over {
+		t.end(token, "expired")
 	}
 }
 

@@ -163,3 +163,22 @@ func TestSlowRenewalDoesNotEndTheSpanOfItsHold(t *testing.T) {
 		}
 	})
 }
+
+// TTLs are paused during an outage. So the renewal of a late grant can succeed after more than the TTL.
+func TestRenewalThatWaitsForALeaderKeepsTheSpanOfItsHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		cluster := testcluster.New(t, 1)
+		traced := oteltrace.Wrap(cluster.Client(), provider)
+		res, err := traced.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Second})
+		must(t, err)
+		cluster.Pause(0)
+		time.AfterFunc(2*time.Second, func() { cluster.Resume(0) })
+		_, err = traced.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: res.Lock.Version, NewTTL: time.Second})
+		must(t, err)
+		time.Sleep(time.Minute)
+		if got := tree(spans.Ended(), trace.SpanID{}, ""); !strings.Contains(got, "raftlock.hold 3s") {
+			t.Errorf("the trace of a lock that expired after 3 s is\n%s", got)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package oteltrace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -17,6 +18,9 @@ import (
 )
 
 const scope = "github.com/raftlock/raftlock/oteltrace"
+
+// usualTTL stands for the cluster's default TTL if a member cannot tell how much of a grant is left.
+const usualTTL = 30 * time.Second
 
 const (
 	lockKey   = attribute.Key("raftlock.lock")
@@ -152,7 +156,7 @@ func (t *traced) begin(ctx context.Context, lock *client.Lock, ttl time.Duration
 		return
 	}
 	if _, span := t.tracer.Start(ctx, "raftlock.hold", options...); span.IsRecording() {
-		left := t.left(lock, ttl)
+		left := cmp.Or(t.left(lock, ttl), usualTTL)
 		t.mu.holds[token] = &hold{span: span, timer: t.clock.AfterFunc(left, func() { t.expire(token) }), expires: t.clock.Now().Add(left)}
 	}
 }

@@ -182,3 +182,29 @@ func TestRenewalThatWaitsForALeaderKeepsTheSpanOfItsHold(t *testing.T) {
 		}
 	})
 }
+
+// untimed answers as a member that cannot tell how much of a new grant is left.
+type untimed struct{ client.Client }
+
+func (c untimed) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	res, err := c.Client.Acquire(ctx, req)
+	if err == nil {
+		res.Lock.ExpiresAt, res.Remaining = time.Now(), 0
+	}
+	return res, err
+}
+
+func TestDefaultTTLWithoutAKnownEndKeepsTheSpanOfItsHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		traced := oteltrace.Wrap(untimed{testcluster.New(t, 1).Client()}, provider)
+		res, err := traced.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"})
+		must(t, err)
+		time.Sleep(time.Second)
+		_, err = traced.Release(t.Context(), &client.ReleaseRequest{LockID: "a", ClientID: "me", Version: res.Lock.Version})
+		must(t, err)
+		if got := tree(spans.Ended(), trace.SpanID{}, ""); !strings.Contains(got, "raftlock.end=released") {
+			t.Errorf("the trace of a lock that was released is\n%s", got)
+		}
+	})
+}

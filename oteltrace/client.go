@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -90,6 +92,9 @@ func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 	token := tokenKey.Int64(res.Lock.Version)
 	wait.SetAttributes(token)
 	wait.End()
+	if strings.HasSuffix(req.LockID, input.DoneSuffix) { // it is meant to expire
+		return res, nil
+	}
 	t.begin(ctx, res.Lock, max(req.TTL, res.Remaining), names, trace.WithAttributes(token))
 	t.extend(res.Lock, 0) // a repeat may tell a later end
 	return res, nil

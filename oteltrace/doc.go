@@ -13,6 +13,7 @@
 // Both have the attributes raftlock.lock and raftlock.client, and raftlock.token once
 // the lock is granted. A wait that fails has the status Error, and raftlock.holder if
 // the cluster named the holder. A hold has raftlock.end: released, lost, expired or closed.
+// The ":done" locks of client.Once have no hold: nobody releases them.
 //
 // A client over the network sends the trace along, in the W3C header traceparent. To
 // continue it in the member, add an option to the member's gRPC server:

@@ -208,3 +208,19 @@ func TestDefaultTTLWithoutAKnownEndKeepsTheSpanOfItsHold(t *testing.T) {
 		}
 	})
 }
+
+// Nobody releases the lock that records a job's success. It is meant to expire.
+func TestOnceThatSucceedsHasNoSpanWithAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		traced := oteltrace.Wrap(testcluster.New(t, 1).Client(), provider)
+		_, err := client.Once(t.Context(), traced, "job", time.Hour, func(context.Context, int64) error { return nil })
+		must(t, err)
+		must(t, traced.Close())
+		for _, span := range spans.Ended() {
+			if span.Status().Code == codes.Error {
+				t.Errorf("%s has the error %q", span.Name(), span.Status().Description)
+			}
+		}
+	})
+}

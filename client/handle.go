@@ -142,7 +142,7 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if err != nil {
 		return err
 	}
-	finish := l.untilHandedOver(ctx)
+	finish := l.untilHandedOver()
 	stored := h.store(l)
 	if finish(stored); !stored {
 		go l.abandon(ctx)

@@ -153,7 +153,6 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
-	ctx = throughWrappers(ctx, c)
 	for {
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {
@@ -178,7 +177,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 // cannot release them, so keepIf withdraws them.
 func (o *holdOptions) keepIf(ctx context.Context, h *Held, begun time.Time, check func(*Held) error) (err error) {
 	for _, l := range h.set {
-		finish := l.untilHandedOver(ctx)
+		finish := l.untilHandedOver()
 		defer func() { finish(err == nil) }()
 	}
 	if err = check(h); err != nil {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/pb"
@@ -168,4 +170,49 @@ func TestCloseOfAWrappedClientLeavesNoPartOfASet(t *testing.T) {
 		time.Sleep(time.Second)
 		isFree(t, s.Client(), "a")
 	})
+}
+
+// tenant is a wrapper that changes what it passes on: it adds credentials, and a prefix to the names of locks.
+type tenant struct {
+	client.Client
+	prefix string
+}
+
+type tenantKey struct{}
+
+func (c tenant) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	own := *req
+	own.LockID = c.prefix + req.LockID
+	return c.Client.Acquire(context.WithValue(ctx, tenantKey{}, true), &own)
+}
+
+func (c tenant) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	own := *req
+	own.LockID = c.prefix + req.LockID
+	time.Sleep(time.Millisecond) // it loses the race with Close
+	return c.Client.Release(context.WithValue(ctx, tenantKey{}, true), &own)
+}
+
+// A withdrawal needs the lock's name and the credentials as the wrapper has passed them on.
+func TestWithdrawalIsOfWhatAWrapperHasSent(t *testing.T) {
+	onlyTenants := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if ctx.Value(tenantKey{}) == nil {
+			return status.Error(codes.PermissionDenied, "no credentials")
+		}
+		return invoke(ctx, method, req, reply, conn, opts...)
+	}
+	for _, prefix := range []string{"", "tenant/"} {
+		serve(t, func(t *testing.T, s *served) {
+			take(t, s.Client(), prefix+"b")
+			c := tenant{must[client.Client](t)(client.Dial(client.Config{
+				Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
+				DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(onlyTenants)},
+			})), prefix}
+			time.AfterFunc(time.Second, func() { _ = c.Close() })
+			_, err := client.Hold(t.Context(), c, "a", client.And("b"))
+			is(t, "the error", err, client.ErrClientClosed)
+			time.Sleep(time.Second)
+			isFree(t, s.Client(), prefix+"a")
+		})
+	}
 }

@@ -58,7 +58,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 		if err != nil {
 			return set, o.giveUp(ctx, set, begun, err)
 		}
-		finish := l.untilHandedOver(ctx)
+		finish := l.untilHandedOver()
 		defer func() { finish(why == nil) }()
 		l.onEnd(stop) // without this lock, the next one is of no use
 		l.keep(o.ttl)
@@ -79,14 +79,14 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 // untilHandedOver returns a function for the end of the call that took the lease. If the caller
 // does not get the grant, and it is not released yet, the function withdraws it. Close waits
 // for a withdrawal, but ends a release.
-func (l *lease) untilHandedOver(ctx context.Context) func(handedOver bool) {
+func (l *lease) untilHandedOver() func(handedOver bool) {
 	req := &AcquireRequest{LockID: l.lockID, ClientID: l.clientID, RequestID: l.requestID}
-	call := keepTracking(ctx, l.client, req)
+	call := keepTracking(l.caller, l.client, req)
 	return func(handedOver bool) {
 		defer call.end()
 		if !handedOver && !l.settled.Load() {
 			call.outcome = withdrawal.Cancelled
-			withdraw(ctx, l.client, req)
+			withdraw(l.caller, l.client, req)
 		}
 	}
 }

@@ -24,6 +24,7 @@ const (
 // take takes one lock. With WithWait it tries until that time has passed since begun,
 // whatever keeps the cluster from answering.
 func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
+	ctx = throughWrappers(ctx, c)
 	own := clock.Of(c)
 	if o.req.WaitTimeout == 0 {
 		l, err := o.takeBefore(ctx, c, own.Now())

@@ -36,10 +36,10 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	if req.RequestID == "" || c.begin() != nil { // a closed client sends nothing
 		return &trackedCall{}, true
 	}
-	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[remote]); ok {
-		behind.Store(c)
-	}
 	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
+	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[trackedCall]); ok {
+		behind.Store(&trackedCall{client: c, key: key, caller: ctx})
+	}
 	if !c.withdrawals.Begin(key) {
 		c.end()
 		return &trackedCall{}, false
@@ -51,8 +51,12 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 // After its Close, a client over the network withdraws only calls that it still tracks.
 func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *trackedCall {
 	r, _ := c.(*remote)
-	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[remote]); ok && r == nil {
-		r = behind.Load()
+	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[trackedCall]); ok && r == nil {
+		// The wrapper may have changed the names, or added credentials.
+		if sent := behind.Load(); sent != nil && sent.key.Request == req.RequestID {
+			r, ctx = sent.client, sent.caller
+			req = &AcquireRequest{LockID: sent.key.Lock, ClientID: sent.key.Client, RequestID: sent.key.Request}
+		}
 	}
 	if r == nil {
 		return &trackedCall{}
@@ -61,15 +65,16 @@ func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *t
 	return call
 }
 
-// behindKey is the key of a place in a context. A client over the network notes itself there.
+// behindKey is the key of a place in a context. A client over the network notes its last Acquire there.
 type behindKey struct{}
 
 // throughWrappers lets keepTracking find a client over the network behind c. A context gets through any wrapper.
+// Each lock of a set needs a context of its own.
 func throughWrappers(ctx context.Context, c RaftLockClient) context.Context {
 	if _, ok := c.(*remote); ok {
 		return ctx
 	}
-	return context.WithValue(ctx, behindKey{}, new(atomic.Pointer[remote]))
+	return context.WithValue(ctx, behindKey{}, new(atomic.Pointer[trackedCall]))
 }
 
 // note takes how the call has ended; nil is a grant. A call that only ran out of attempts

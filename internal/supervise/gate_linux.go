@@ -112,10 +112,15 @@ func passGate(args []string, log io.Writer) int {
 
 // dropHandlers gives signals for the command their default action, as the exec will. Go would
 // swallow them, or print its goroutines at SIGQUIT. Package os/signal cannot change that.
+// The exec could also end a thread that has just begun to handle a signal.
 func dropHandlers() {
-	const setSize = 8   // of the kernel's set of signals; on MIPS it is larger, and nothing changes
-	var action [8]int64 // zeros are SIG_DFL in every layout of struct sigaction
-	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
-		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), uintptr(unsafe.Pointer(&action)), 0, setSize, 0, 0)
+	const setSize = 8 // of the kernel's set of signals; on MIPS it is larger, and nothing changes
+	const ignored = 1 // SIG_IGN, as under nohup
+	for _, sig := range []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
+		var before, action [8]uintptr // struct sigaction begins with the handler; zeros are SIG_DFL
+		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), 0, uintptr(unsafe.Pointer(&before)), setSize, 0, 0)
+		if before[0] != ignored {
+			_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), uintptr(unsafe.Pointer(&action)), 0, setSize, 0, 0)
+		}
 	}
 }

@@ -23,6 +23,8 @@ type child struct {
 	// events gets the signal each time the child is stopped. It is closed when
 	// the child has ended; until reap, its number is not given to another.
 	events chan unix.Signal
+	// killedBy is the signal that has ended the child, or 0. Read it only after events is closed.
+	killedBy unix.Signal
 }
 
 func startChild(spec Spec) (*child, error) {
@@ -63,6 +65,9 @@ func (c *child) keep(started chan<- error) {
 		err := unix.Waitid(unix.P_PID, pid, &info, unix.WEXITED|unix.WSTOPPED|unix.WNOWAIT, nil)
 		if errors.Is(err, unix.EINTR) {
 			continue
+		}
+		if info.Code == cldKilled {
+			c.killedBy = unix.Signal(changeOf(&info).status)
 		}
 		if err != nil || info.Code != cldStopped {
 			return
@@ -128,8 +133,11 @@ func jobStops() *unix.Sigset_t {
 	return &set
 }
 
-// cldStopped is CLD_STOPPED, which package unix does not have.
-const cldStopped = 5
+// CLD_KILLED and CLD_STOPPED, which package unix does not have.
+const (
+	cldKilled  = 2
+	cldStopped = 5
+)
 
 // change is the part of a siginfo_t that tells of a child. Package unix does not show it.
 type change struct{ pid, uid, status int32 }

@@ -219,8 +219,9 @@ func (f family) knows(p process) bool {
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. daemons says whether those with sessions of their own are meant.
 // After killAt it continues nobody: another may have the lock by then.
-func (f family) terminate(once termOnce, daemons bool, killAt Instant) {
-	targets := f.find(daemons)
+// It leaves out the targets in except.
+func (f family) terminate(once termOnce, daemons bool, killAt Instant, except ...int) {
+	targets := slices.DeleteFunc(f.find(daemons), func(target int) bool { return slices.Contains(except, target) })
 	once.do(min(killAt.Sub(Now())/2, forgetAfter), func() bool {
 		for _, target := range targets {
 			_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user

@@ -56,6 +56,8 @@ type supervisor struct {
 	opened    <-chan error
 	stoppedBy unix.Signal
 
+	passedTerm bool // we have passed on a SIGTERM
+
 	events   <-chan unix.Signal // child's, nil when that has ended
 	due      bool               // the watchdog may have sent SIGTERM
 	stopping bool
@@ -283,7 +285,11 @@ func (s *supervisor) begin(reason Reason) {
 		return
 	}
 	s.stop(reason)
-	s.family.terminate(s.dog.term, reason != ByItself, s.killAt)
+	var except []int
+	if reason == ByItself && s.passedTerm && s.child.killedBy == unix.SIGTERM {
+		except = []int{-s.family.group} // the rest of the group has got that signal, too
+	}
+	s.family.terminate(s.dog.term, reason != ByItself, s.killAt, except...)
 	s.noteTerminal()
 }
 
@@ -381,6 +387,7 @@ func (s *supervisor) signal(sig os.Signal) {
 		s.asked = false
 		s.resume()
 	case number == unix.SIGTERM || number == unix.SIGHUP:
+		s.passedTerm = s.passedTerm || number == unix.SIGTERM
 		s.pass(number)
 		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:

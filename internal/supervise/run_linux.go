@@ -290,6 +290,9 @@ func (s *supervisor) begin(reason Reason) {
 		except = []int{-s.family.group} // the rest of the group has got that signal, too
 	}
 	s.family.terminate(s.dog.term, reason != ByItself, s.killAt, except...)
+	if reason == LockLost { // this process may be stopped before its SIGKILL
+		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
+	}
 	s.noteTerminal()
 }
 

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -51,4 +52,15 @@ func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 	if o := r.result(); o.Code != -int(unix.SIGTERM) || r.terms() != 1 {
 		t.Errorf("the worker has got SIGTERM %d times: %+v", r.terms(), o)
 	}
+}
+
+// The lock is lost, and the supervisor is stopped after its SIGTERM. Another holder may run already,
+// so SIGKILL must not wait for the last end.
+func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: 2 * time.Second, LostLater: true, NoTerminal: true})
+	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || r.gone.Load() })
+	<-time.After(time.Second)              // the supervisor finishes what it does at a loss
+	_ = r.cmd.Process.Signal(unix.SIGSTOP) // on a slow machine, it may have ended
+	r.died()
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // order is what a supervisor tells its watchdog, one to a line: everything at
-// first, later a new End, or Quit.
+// first, later a new End, KillAt or Quit.
 type order struct {
 	Name         string        `json:",omitempty"`
 	Grace, Guard time.Duration `json:",omitempty"`
@@ -24,6 +24,7 @@ type order struct {
 	Adopter      int           `json:",omitempty"`
 	Others       []int         `json:",omitempty"`
 	End          Instant       `json:",omitempty"`
+	KillAt       Instant       `json:",omitempty"` // the lock is lost, and the supervisor has sent SIGTERM
 	Quit         bool          `json:",omitempty"`
 }
 
@@ -199,6 +200,12 @@ func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, 
 // take follows an order. An end that comes when the command is being ended
 // changes nothing.
 func (w *watcher) take(o order) {
+	if o.KillAt != 0 {
+		if !w.ending {
+			w.ending, w.killAt = true, min(o.KillAt, w.End.Add(-w.Guard))
+		}
+		return
+	}
 	if w.armed {
 		w.End = o.End
 		// Once for all that have waited, or it would fall behind. When SIGTERM is due, only look

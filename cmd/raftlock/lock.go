@@ -498,7 +498,7 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	case supervise.LockLost:
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost (%s); the command was ended", l.what(), reason(held.Err()))}
 	case supervise.Unwatched:
-		return &exit{exitOwnFault, errors.New("the watchdog was killed; the command was ended, as nobody would have ended it in time")}
+		return &exit{exitOwnFault, errors.New("the watchdog was killed or stopped; the command was ended, as nobody would have ended it in time")}
 	}
 	status, ok := result.State.Sys().(syscall.WaitStatus)
 	if !ok || !status.Signaled() {

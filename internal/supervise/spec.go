@@ -90,7 +90,7 @@ const (
 	OutOfTime
 	// LockLost: Spec.Lost was closed.
 	LockLost
-	// Unwatched: the watchdog had died.
+	// Unwatched: the watchdog had died, or was stopped for too long.
 	Unwatched
 )
 

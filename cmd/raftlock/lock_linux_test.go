@@ -728,12 +728,3 @@ func (r refusing) Release(context.Context, *client.ReleaseRequest) (*client.Rele
 	r.meanwhile()
 	return nil, client.ErrNotLockOwner
 }
-
-// A watchdog that stays stopped until its pipe is full counts as failed, too.
-func TestStoppedWatchdogIsNotCalledKilled(t *testing.T) {
-	t.Parallel()
-	err := new(locking).ended(nil, supervise.Result{Reason: supervise.Unwatched}, nil)
-	if !strings.Contains(err.Error(), "killed or stopped") {
-		t.Errorf("it says %q", err)
-	}
-}

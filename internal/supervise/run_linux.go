@@ -285,14 +285,14 @@ func (s *supervisor) begin(reason Reason) {
 		return
 	}
 	s.stop(reason)
+	if reason == LockLost { // this process may be stopped before its signals
+		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
+	}
 	var except []int
 	if reason == ByItself && s.passedTerm && s.child.killedBy == unix.SIGTERM {
 		except = []int{-s.family.group} // the rest of the group has got that signal, too
 	}
 	s.family.terminate(s.dog.term, reason != ByItself, s.killAt, except...)
-	if reason == LockLost { // this process may be stopped before its SIGKILL
-		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
-	}
 	s.noteTerminal()
 }
 

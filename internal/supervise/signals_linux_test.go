@@ -58,9 +58,8 @@ func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 // so SIGKILL must not wait for the last end.
 func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {
 	t.Parallel()
-	r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: 2 * time.Second, LostLater: true, NoTerminal: true})
+	r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: time.Second, LostLater: true, NoTerminal: true})
 	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || r.gone.Load() })
-	<-time.After(time.Second)              // the supervisor finishes what it does at a loss
 	_ = r.cmd.Process.Signal(unix.SIGSTOP) // on a slow machine, it may have ended
 	r.died()
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
@@ -149,6 +150,9 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	return o, nil
 }
 
+// errNotNeeded is the error of a check that has found no work to do under the locks.
+var errNotNeeded = errors.New("the lock is not needed")
+
 // hold takes the locks, and then calls check unless that is nil. After an error of either, it
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
@@ -166,7 +170,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 				return h, nil
 			}
 		}
-		if o.req.WaitTimeout == 0 || !hasExpired(set.loss()) {
+		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || !hasExpired(set.loss()) {
 			return nil, err
 		}
 		o.releaseExpired(ctx, c, set, begun) // if that uses up the wait, takeAll fails with an empty set

@@ -216,3 +216,21 @@ func TestWithdrawalIsOfWhatAWrapperHasSent(t *testing.T) {
 		})
 	}
 }
+
+// Another instance has done the job while Once waited. The client is closed during the release.
+func TestCloseAfterOnceFoundItsJobDoneLeavesNoGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		go func() { _, _ = client.Once(t.Context(), s.Client(), "job", time.Hour, workFor(time.Second)) }()
+		time.Sleep(500 * time.Millisecond)
+		m, closeAndWait := s.closedAtOnce(func(c client.Client) client.RaftLockClient { return c })
+		m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+			time.Sleep(2 * time.Second) // longer than Once waits for it
+			return m.RaftLockClient.Release(ctx, req)
+		})
+		ran, err := client.Once(t.Context(), m, "job", time.Hour, workFor(0), client.WithWait(time.Second))
+		equal(t, "the error", err, nil)
+		equal(t, "ran", ran, false)
+		closeAndWait()
+		isFree(t, s.Client(), "job")
+	})
+}

@@ -97,17 +97,12 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	if err != nil || j.isDone(before) {
 		return false, err
 	}
-	var due bool
-	h, err := j.options.hold(ctx, ctx, j.client, begun, func(h *Held) (err error) {
-		due, err = j.isDue(h, before, begun)
-		return err
-	})
+	h, err := j.options.hold(ctx, ctx, j.client, begun, func(h *Held) error { return j.checkDue(h, before, begun) })
+	if errors.Is(err, errNotNeeded) {
+		return false, nil
+	}
 	if err != nil {
 		return false, err
-	}
-	if !due {
-		j.options.releaseInTime(ctx, h.set, begun)
-		return false, nil
 	}
 	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
 	start := j.clock.Mark()
@@ -163,20 +158,20 @@ func isDoneAt(record *LockInfo, at time.Time) bool {
 	return record.OwnerID != "" && (err != nil || at.Before(until))
 }
 
-// isDue looks again, now that no other instance can run the job.
-func (j *job) isDue(h *Held, before *LockInfo, begun time.Time) (bool, error) {
+// checkDue looks again, now that no other instance can run the job.
+func (j *job) checkDue(h *Held, before *LockInfo, begun time.Time) error {
 	var done bool
 	err := j.options.persist(h.Context(), j.client, begun, func(ctx context.Context) (err error) {
 		done, err = j.lookAgain(ctx, before)
 		return err
 	})
 	if done {
-		return false, nil
+		return errNotNeeded
 	}
 	if err = withLoss(err, h.ctx.ended()); err != nil {
-		return false, fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)
+		return fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)
 	}
-	return true, nil
+	return nil
 }
 
 // lookAgain reports whether the job is done, and releases a record whose period is over. After

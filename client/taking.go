@@ -45,6 +45,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
+	deadline, _ := ctx.Deadline() // the caller's may be earlier
 	for {
 		req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
 		l, err := acquire(ctx, c, &req)
@@ -54,12 +55,13 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if errors.Is(err, ErrOutcomeUnknown) {
 			req.Attempt = 2 // or more: what matters is that there was another
 		}
-		missed := missedGrant(err)
-		if missed {
+		// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
+		anew := missedGrant(err) || waitIsOver(err) && deadline.Sub(own.Now()) > 2*early
+		if anew {
 			req.RequestID, req.Attempt = "", 0
 		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-		if missed || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
+		if anew || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
 			if pauseBeforeRepeat(ctx, c, &req); ctx.Err() == nil {
 				continue
 			}
@@ -71,7 +73,6 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if req.Attempt > 1 {
 			err = stillUnknown(ctx, err)
 		}
-		deadline, _ := ctx.Deadline() // the caller's may be earlier
 		return nil, o.explain(err, min(within, deadline.Sub(begun)))
 	}
 }

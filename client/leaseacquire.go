@@ -116,6 +116,9 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 	if want.RequestID == "" {
 		return // the grant is being given back
 	}
+	call := keepTracking(ctx, c, want) // a wrapper may not pass the repeat on
+	defer call.end()
+	call.outcome = withdrawal.Cancelled
 	ended, end := context.WithCancel(ctx)
 	end()
 	want.Attempt = 2 // or more: what matters is that there was another

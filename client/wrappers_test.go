@@ -5,7 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // A wrapper gives each call a timeout. That must not end the time of WithWait.
@@ -21,5 +26,35 @@ func TestWaitOutlastsTheTimeoutOfAWrapper(t *testing.T) {
 			must[*client.AcquireResult](t)(c.Acquire(t.Context(), &client.AcquireRequest{LockID: "l", ClientID: "another", TTL: 12 * time.Second}))
 			equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Minute)), nil)
 		}
+	})
+}
+
+// A wrapper, as for a rate limit, passes on no call whose context has ended. A grant whose
+// answer was lost must still be withdrawn.
+func TestWithdrawalPassesAWrapperThatChecksTheContext(t *testing.T) {
+	losesGrants := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := invoke(ctx, method, req, reply, conn, opts...)
+		if method == pb.RaftLock_Acquire_FullMethodName {
+			return status.Error(codes.Unavailable, "the answer was lost")
+		}
+		return err
+	}
+	serve(t, func(t *testing.T, s *served) {
+		c := must[client.Client](t)(client.Dial(client.Config{
+			Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
+			DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(losesGrants)},
+		}))
+		defer c.Close()
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if err := ctx.Err(); err != nil {
+				return nil, err
+			}
+			return c.Acquire(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
+		is(t, "the error", err, client.ErrOutcomeUnknown)
+		time.Sleep(3 * time.Second)
+		isFree(t, s.Client(), "l")
 	})
 }

@@ -107,6 +107,22 @@ func TestQuietTimeCountsOverAFailover(t *testing.T) {
 	}
 }
 
+// A cluster of one has no successor that has counted the quiet time.
+func TestQuietTimeCountsOverARestartOfTheOnlyMember(t *testing.T) {
+	const ttl = 30 * time.Second
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		c.DelayDisk(0, tick/2, 0)
+		end := take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: ttl}).ExpiresAt
+		time.Sleep(20 * time.Second)
+		if err := c.Node(0).Close(); err != nil {
+			t.Error(err)
+		}
+		c.Crash(0)
+		c.Restart(0)
+		within(t, "the delay of the end", look(t, c.Client(), "a").ExpiresAt.Sub(end), 0, time.Second)
+	})
+}
+
 // A grant ends on time in steady state, seen from everywhere.
 func TestGrantEndsOnTime(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

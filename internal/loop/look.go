@@ -68,7 +68,7 @@ func (l *Loop) HandOver(limit time.Duration) {
 	handOver := func(r *replica.Replica) replica.Status {
 		if st := r.Status(); st.Leads() && st.Term != begun {
 			begun = st.Term
-			r.HandOverToAny()
+			r.PrepareToEnd()
 		}
 		return r.Status()
 	}

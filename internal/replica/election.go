@@ -134,6 +134,21 @@ func (r *Replica) HandOverToAny() {
 	r.HandOver()
 }
 
+// PrepareToEnd is HandOverToAny for a member that is about to end. The only voter has no successor. But
+// it needs the entry of a hand-over for its own next start: that goes on from the last stamp.
+func (r *Replica) PrepareToEnd() {
+	r.HandOverToAny()
+	if voters, _ := r.voters(); voters == 1 && r.leader.serving() && r.clock.isQuiet() && r.hasEnds() {
+		r.leader.handingOver, r.leader.stampWanted = true, true
+	}
+}
+
+// hasEnds reports whether the table may have a grant or a wait, for which cluster time matters.
+func (r *Replica) hasEnds() bool {
+	_, ok := r.table.NoEndBefore()
+	return ok
+}
+
 // retired reports whether MissedTime has begun a hand-over lately, or this member has gone on
 // missing time since.
 func (r *Replica) retired() bool {

@@ -204,7 +204,7 @@ func (w *watcher) take(o order) {
 		if !w.ending {
 			w.ending, w.killAt = true, min(o.KillAt, w.End.Add(-w.Guard))
 			defer w.haltOnTime().Stop()
-			w.family().terminate(w.term, true, w.killAt)
+			w.family().terminate(w.term, true, w.killAt, 0)
 		}
 		return
 	}
@@ -232,7 +232,7 @@ func (w *watcher) begin(why string) {
 	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
-	w.family().terminate(w.term, true, w.killAt)
+	w.family().terminate(w.term, true, w.killAt, 0)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
 	w.told = make(chan struct{})

@@ -285,7 +285,7 @@ func (s *supervisor) begin(reason Reason) {
 		return
 	}
 	s.stop(reason)
-	if reason == LockLost { // this process may be stopped before its signals
+	if reason == LockLost { // this process may be stopped before its SIGKILL
 		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
 	}
 	var passedAt Instant

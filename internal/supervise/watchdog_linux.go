@@ -24,7 +24,7 @@ type order struct {
 	Adopter      int           `json:",omitempty"`
 	Others       []int         `json:",omitempty"`
 	End          Instant       `json:",omitempty"`
-	KillAt       Instant       `json:",omitempty"` // the lock is lost
+	KillAt       Instant       `json:",omitempty"` // the lock is lost; the supervisor sends SIGTERM
 	Quit         bool          `json:",omitempty"`
 }
 
@@ -203,8 +203,6 @@ func (w *watcher) take(o order) {
 	if o.KillAt != 0 {
 		if !w.ending {
 			w.ending, w.killAt = true, min(o.KillAt, w.End.Add(-w.Guard))
-			defer w.haltOnTime().Stop()
-			w.family().terminate(w.term, true, w.killAt, 0)
 		}
 		return
 	}

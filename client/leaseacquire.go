@@ -33,7 +33,7 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 	}
 	l.mu.over = errReleased // until it begins
 	from := l.clock.Mark()
-	res, err := acquireInTime(ctx, c, want)
+	res, err := acquireTracked(ctx, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest
 		res, err = c.Acquire(ctx, want)
@@ -68,6 +68,21 @@ func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*leas
 		return nil, err
 	}
 	return l, nil
+}
+
+// acquireTracked makes the call. A wrapper may hold a repeat back until ctx ends or the client
+// is closed. The client then does not withdraw what the earlier calls may have won, so this does.
+func acquireTracked(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*AcquireResult, error) {
+	if want.Attempt <= 1 {
+		return acquireInTime(ctx, c, want)
+	}
+	call := keepTracking(ctx, c, want)
+	defer call.end()
+	res, err := acquireInTime(ctx, c, want)
+	if err != nil && (ctx.Err() != nil || call.isClosed()) {
+		call.outcome = withdrawal.Cancelled
+	}
+	return res, err
 }
 
 // expiredError is the error of an Acquire whose grant is over before its lease begins.
@@ -116,9 +131,6 @@ func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
 	if want.RequestID == "" {
 		return // the grant is being given back
 	}
-	call := keepTracking(ctx, c, want) // a wrapper may not pass the repeat on
-	defer call.end()
-	call.outcome = withdrawal.Cancelled
 	ended, end := context.WithCancel(ctx)
 	end()
 	want.Attempt = 2 // or more: what matters is that there was another

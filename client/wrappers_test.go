@@ -29,22 +29,30 @@ func TestWaitOutlastsTheTimeoutOfAWrapper(t *testing.T) {
 	})
 }
 
+// dialThrough makes a client whose calls all pass an interceptor.
+func (s *served) dialThrough(interceptor grpc.UnaryClientInterceptor) client.Client {
+	c := must[client.Client](s.t)(client.Dial(client.Config{
+		Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(interceptor)},
+	}))
+	s.t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// losesGrants is an interceptor that loses the answer of each Acquire.
+func losesGrants(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	err := invoke(ctx, method, req, reply, conn, opts...)
+	if method == pb.RaftLock_Acquire_FullMethodName {
+		return status.Error(codes.Unavailable, "the answer was lost")
+	}
+	return err
+}
+
 // A wrapper, as for a rate limit, passes on no call whose context has ended. A grant whose
 // answer was lost must still be withdrawn.
 func TestWithdrawalPassesAWrapperThatChecksTheContext(t *testing.T) {
-	losesGrants := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		err := invoke(ctx, method, req, reply, conn, opts...)
-		if method == pb.RaftLock_Acquire_FullMethodName {
-			return status.Error(codes.Unavailable, "the answer was lost")
-		}
-		return err
-	}
 	serve(t, func(t *testing.T, s *served) {
-		c := must[client.Client](t)(client.Dial(client.Config{
-			Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
-			DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(losesGrants)},
-		}))
-		defer c.Close()
+		c := s.dialThrough(losesGrants)
 		m := newMachine(c)
 		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 			if err := ctx.Err(); err != nil {
@@ -54,6 +62,45 @@ func TestWithdrawalPassesAWrapperThatChecksTheContext(t *testing.T) {
 		})
 		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
 		is(t, "the error", err, client.ErrOutcomeUnknown)
+		time.Sleep(3 * time.Second)
+		isFree(t, s.Client(), "l")
+	})
+}
+
+// A wrapper holds the repeat of a call back until the time of WithWait is over. The client behind it
+// never sees that repeat. The grant of the first call must still be withdrawn.
+func TestWithdrawalOfARepeatThatAWrapperHeldBack(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(losesGrants)
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if req.Attempt > 1 {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return c.Acquire(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour), client.WithWait(time.Minute))
+		is(t, "the error", err, context.DeadlineExceeded)
+		time.Sleep(3 * time.Second)
+		isFree(t, s.Client(), "l")
+	})
+}
+
+// The client is closed while a wrapper delays the repeat of a call. The grant of the first call must be withdrawn.
+func TestCloseWhileAWrapperDelaysARepeat(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(losesGrants)
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if req.Attempt > 1 {
+				go func() { _ = c.Close() }()
+				time.Sleep(100 * time.Millisecond)
+			}
+			return c.Acquire(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour), client.WithWait(time.Minute))
+		is(t, "the error", err, client.ErrClientClosed)
 		time.Sleep(3 * time.Second)
 		isFree(t, s.Client(), "l")
 	})

@@ -61,6 +61,10 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			req.RequestID, req.Attempt = "", 0
 		}
 		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
+		if unsure && wasCancelled(err) {
+			withdraw(ctx, c, &req)
+			req.RequestID = "" // the client withdraws a call that a wrapper cancels, and that could end a repeat's grant
+		}
 		if anew || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
 			if pauseBeforeRepeat(ctx, c, &req); ctx.Err() == nil {
 				continue
@@ -149,6 +153,11 @@ func gaveUp(err error) bool {
 func timedOut(err error) bool {
 	unsent := detailsOf(err)[detailOutcome] == outcomeNotProposed
 	return gaveUp(err) || errors.Is(err, ErrTimeout) && unsent
+}
+
+// wasCancelled reports whether some context has ended a call.
+func wasCancelled(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // hasExpired reports whether a grant has expired, and another may last.

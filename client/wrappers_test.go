@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,5 +104,40 @@ func TestCloseWhileAWrapperDelaysARepeat(t *testing.T) {
 		is(t, "the error", err, client.ErrClientClosed)
 		time.Sleep(3 * time.Second)
 		isFree(t, s.Client(), "l")
+	})
+}
+
+// A wrapper's timeout cancels a call, so the client withdraws it. That message is late.
+// It must not end the grant of the next call.
+func TestLateWithdrawalAfterTheTimeoutOfAWrapper(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		var late atomic.Pointer[pb.CancelWaitRequest]
+		var calls atomic.Int32
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if withdrawal, ok := req.(*pb.CancelWaitRequest); ok {
+				late.Store(withdrawal)
+			} else if calls.Load() > 1 {
+				return invoke(ctx, method, req, reply, conn, opts...)
+			}
+			_ = invoke(ctx, pb.RaftLock_Health_FullMethodName, new(pb.HealthRequest), new(pb.HealthResponse), conn, opts...) // it counts as sent
+			<-ctx.Done()
+			return status.FromContextError(ctx.Err()).Err()
+		})
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if calls.Add(1) == 2 {
+				time.Sleep(15 * time.Second) // it backs off, and the client gives up the withdrawal
+			}
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			return c.Acquire(ctx, req)
+		})
+		held := must[*client.Held](t)(client.Hold(t.Context(), m, "l", client.WithWait(time.Minute)))
+		w := late.Load()
+		must[*client.CancelWaitResult](t)(s.Client().CancelWait(t.Context(), &client.CancelWaitRequest{LockID: w.GetLockId(), ClientID: w.GetClientId(), RequestID: w.GetRequestId()}))
+		_, err := client.Hold(t.Context(), s.Client(), "l", client.NoWait())
+		is(t, "a second Hold", err, client.ErrLockHeld)
+		equal(t, "Err", held.Err(), nil)
+		equal(t, "Release", held.Release(t.Context()), nil)
 	})
 }

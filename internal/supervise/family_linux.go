@@ -219,13 +219,9 @@ func (f family) knows(p process) bool {
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. daemons says whether those with sessions of their own are meant.
 // After killAt it continues nobody: another may have the lock by then.
-// If passedAt is not 0, the group has got a SIGTERM then, and nobody gets a second one.
-func (f family) terminate(once termOnce, daemons bool, killAt, passedAt Instant) {
-	targets, table := f.find(daemons)
-	if passedAt != 0 {
-		targets = slices.DeleteFunc(targets, func(target int) bool { return target == -f.group })
-		targets = append(targets, f.missed(table, passedAt)...)
-	}
+// It leaves out the targets in except.
+func (f family) terminate(once termOnce, daemons bool, killAt Instant, except ...int) {
+	targets := slices.DeleteFunc(f.find(daemons), func(target int) bool { return slices.Contains(except, target) })
 	once.do(min(killAt.Sub(Now())/2, forgetAfter), func() bool {
 		for _, target := range targets {
 			_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user
@@ -237,29 +233,11 @@ func (f family) terminate(once termOnce, daemons bool, killAt, passedAt Instant)
 	})
 }
 
-// missed lists the processes of the group that were started too late for a signal at an instant.
-// It leaves out the descendants of those that have got the signal: they may do their cleanup.
-func (f family) missed(table map[int]process, at Instant) (pids []int) {
-	const tick = Instant(10 * time.Millisecond) // the unit of start times in /proc
-	for pid, p := range table {
-		for range len(table) { // a reused pid can make a circle
-			if p.group != f.group || p.started-int(at/tick) < 0 { // a difference, as start times wrap around
-				break
-			}
-			if p = table[p.parent]; p.group != f.group {
-				pids = append(pids, pid)
-			}
-		}
-	}
-	return pids
-}
-
 // kill ends the family, which may take several calls: between the reading of the
 // table and a signal, one outside the group can have got a child.
 func (f family) kill(daemons bool) {
 	_ = unix.Kill(-f.group, unix.SIGKILL) // at once: the table takes time to read
-	targets, _ := f.find(daemons)
-	for _, target := range targets {
+	for _, target := range f.find(daemons) {
 		_ = unix.Kill(target, unix.SIGKILL) // see terminate
 	}
 }
@@ -280,12 +258,12 @@ func (f family) freeze() {
 
 // find reads the table and returns the targets. It comes before the first signal, which may
 // end the parent through which a member is found.
-func (f family) find(daemons bool) (targets []int, table map[int]process) {
+func (f family) find(daemons bool) []int {
 	table, err := processes()
 	if err != nil {
-		return []int{-f.group}, nil
+		return []int{-f.group}
 	}
-	return f.targets(table, daemons), table
+	return f.targets(table, daemons)
 }
 
 // targets lists whom to signal, groups as negative numbers. It takes a whole group if a

@@ -56,7 +56,7 @@ type supervisor struct {
 	opened    <-chan error
 	stoppedBy unix.Signal
 
-	passedTerm Instant // when we last passed on a SIGTERM; 0 if never
+	passedTerm bool // we have passed on a SIGTERM
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	due      bool               // the watchdog may have sent SIGTERM
@@ -288,11 +288,11 @@ func (s *supervisor) begin(reason Reason) {
 	if reason == LockLost { // this process may be stopped before its SIGKILL
 		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
 	}
-	var passedAt Instant
-	if reason == ByItself && s.passedTerm != 0 && s.child.killedBy == unix.SIGTERM {
-		passedAt = s.passedTerm // the rest of the group has got that signal, too
+	var except []int
+	if reason == ByItself && s.passedTerm && s.child.killedBy == unix.SIGTERM {
+		except = []int{-s.family.group} // the rest of the group has got that signal, too
 	}
-	s.family.terminate(s.dog.term, reason != ByItself, s.killAt, passedAt)
+	s.family.terminate(s.dog.term, reason != ByItself, s.killAt, except...)
 	s.noteTerminal()
 }
 
@@ -390,9 +390,7 @@ func (s *supervisor) signal(sig os.Signal) {
 		s.asked = false
 		s.resume()
 	case number == unix.SIGTERM || number == unix.SIGHUP:
-		if number == unix.SIGTERM {
-			s.passedTerm = Now()
-		}
+		s.passedTerm = s.passedTerm || number == unix.SIGTERM
 		s.pass(number)
 		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:

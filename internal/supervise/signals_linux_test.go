@@ -40,7 +40,6 @@ func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 		bash -c 'set -m; sh -c "echo \$\$ >job; exec sleep 600" &'
 		(trap 'echo >>terms' TERM; say ready; until test -e go; do sleep 0.05; done) &
 		until test -s job; do sleep 0.05; done
-		sleep 0.02 # start times count in steps of 10 ms
 		trap 'until test -e terms; do sleep 0.05; done; trap - TERM; kill $$' TERM # or two signals may merge
 		say waiting
 		wait`})
@@ -63,25 +62,4 @@ func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {
 	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || r.gone.Load() })
 	_ = r.cmd.Process.Signal(unix.SIGSTOP) // on a slow machine, it may have ended
 	r.died()
-}
-
-// A process that was started after the SIGTERM that was passed on has not got it.
-func TestLateWorkerOfAScriptGetsSIGTERM(t *testing.T) {
-	t.Parallel()
-	r := start(t, job{TTL: long, Grace: long / 4, NoTerminal: true, Script: `
-		(trap 'echo >>terms' TERM; say ready; until test -e go; do sleep 0.05; done) &
-		trap 'say told' TERM
-		sleep 0.02; say waiting # start times count in steps of 10 ms
-		until test -e told && test -e terms; do sleep 0.05; done
-		(trap 'say asked; exit' TERM; say late; while :; do sleep 0.05; done) &
-		until test -e late; do sleep 0.05; done
-		trap - TERM; kill $$`})
-	r.hears("ready")
-	r.hears("waiting")
-	r.kill(unix.SIGTERM)
-	r.hears("asked")
-	r.tell("go")
-	if o := r.result(); o.Code != -int(unix.SIGTERM) || r.terms() != 1 {
-		t.Errorf("the first worker has got SIGTERM %d times: %+v", r.terms(), o)
-	}
 }

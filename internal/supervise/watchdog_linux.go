@@ -230,7 +230,7 @@ func (w *watcher) begin(why string) {
 	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
-	w.family().terminate(w.term, true, w.killAt, 0)
+	w.family().terminate(w.term, true, w.killAt)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
 	w.told = make(chan struct{})

@@ -63,3 +63,21 @@ func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {
 	_ = r.cmd.Process.Signal(unix.SIGSTOP) // on a slow machine, it may have ended
 	r.died()
 }
+
+// The supervisor tells of a loss, and is killed before its SIGTERM. Then the watchdog must send that.
+func TestLossBringsSIGTERMIfTheSupervisorIsKilled(t *testing.T) {
+	t.Parallel()
+	group := byHand(t, nil, nil).family.group
+	dog, err := startWatchdog(os.Stderr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dog.dismiss()
+	for _, o := range []order{{Group: group, Grace: long / 4, End: Now().Add(long)}, {KillAt: Now().Add(long / 4)}} {
+		if err := dog.tell(o); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_ = dog.orders.Close() // as at the supervisor's death
+	eventually(t, "the command has ended", func() bool { p, _, _ := readProcess(os.ReadFile, group); return p.ended() })
+}

@@ -223,11 +223,14 @@ func (w *watcher) take(o order) {
 // say tells the supervisor; whether it still listens is not for here.
 func (w *watcher) say(word string) { _, _ = io.WriteString(w.out, word+"\n") }
 
+// begin ends the command. After a loss it keeps killAt, and only sends a SIGTERM that is still missing.
 func (w *watcher) begin(why string) {
-	if w.ending {
+	if w.told != nil || w.over {
 		return
 	}
-	w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
+	if !w.ending {
+		w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
+	}
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
 	w.family().terminate(w.term, true, w.killAt)
@@ -255,7 +258,7 @@ func (w *watcher) look() {
 		return
 	}
 	w.forget()
-	if Now() >= w.termAt() && !w.orders.waiting() { // a new end may have come during a pause, or a slow read of the table
+	if !w.ending && Now() >= w.termAt() && !w.orders.waiting() { // a new end may have come during a pause, or a slow read of the table
 		w.begin("the lock " + w.Name + " was not renewed in time; its command is ended")
 	}
 	if !w.ending {

@@ -45,26 +45,13 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
-	deadline, _ := ctx.Deadline() // the caller's may be earlier
 	for {
 		req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
 		l, err := acquire(ctx, c, &req)
 		if err == nil {
 			return l, nil
 		}
-		if errors.Is(err, ErrOutcomeUnknown) {
-			req.Attempt = 2 // or more: what matters is that there was another
-		}
-		// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
-		anew := missedGrant(err) || waitIsOver(err) && deadline.Sub(own.Now()) > 2*early
-		if anew {
-			req.RequestID, req.Attempt = "", 0
-		}
-		unsure := req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-		if unsure && wasCancelled(err) {
-			withdraw(ctx, c, &req)
-			req.RequestID = "" // the client withdraws a call that a wrapper cancels, and that could end a repeat's grant
-		}
+		anew, unsure := prepareRepeat(ctx, c, &req, err)
 		if anew || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
 			if pauseBeforeRepeat(ctx, c, &req); ctx.Err() == nil {
 				continue
@@ -77,8 +64,30 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if req.Attempt > 1 {
 			err = stillUnknown(ctx, err)
 		}
+		deadline, _ := ctx.Deadline() // the caller's may be earlier
 		return nil, o.explain(err, min(within, deadline.Sub(begun)))
 	}
+}
+
+// prepareRepeat changes req for a repeat after err. anew says that the request is over, but the
+// wait is not. unsure says that it may have a wait or a grant, which nobody has withdrawn.
+func prepareRepeat(ctx context.Context, c RaftLockClient, req *AcquireRequest, err error) (anew, unsure bool) {
+	if errors.Is(err, ErrOutcomeUnknown) {
+		req.Attempt = 2 // or more: what matters is that there was another
+	}
+	// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
+	deadline, _ := ctx.Deadline()
+	if missedGrant(err) || waitIsOver(err) && deadline.Sub(clock.Of(c).Now()) > 2*early {
+		req.RequestID, req.Attempt = "", 0
+		return true, false
+	}
+	unsure = req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
+	if unsure && wasCancelled(err) {
+		// The client withdraws a call that a wrapper has cancelled. That could end the grant of a repeat.
+		withdraw(ctx, c, req)
+		req.RequestID = ""
+	}
+	return false, unsure
 }
 
 // pauseBeforeRepeat pauses between two calls of a request. If the client is closed meanwhile,

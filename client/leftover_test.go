@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -189,7 +190,7 @@ func (c tenant) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 func (c tenant) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	own := *req
 	own.LockID = c.prefix + req.LockID
-	time.Sleep(time.Millisecond) // it loses the race with Close
+	synctest.Wait() // it loses the race with Close
 	return c.Client.Release(context.WithValue(ctx, tenantKey{}, true), &own)
 }
 

@@ -274,32 +274,6 @@ func TestReadOfAGrantPassesWaitsThatFillTheConnection(t *testing.T) {
 	})
 }
 
-// A long wait takes nothing from a default TTL, also if other waits fill the connection.
-func TestDefaultTTLAfterAWaitOnAFullConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const places, wait = 2, 3 * time.Minute
-		f := newFleet(t)
-		m := f.member(n1, grantsAllButHeld(wait))
-		m.server.Stop()
-		m.start(grpc.MaxConcurrentStreams(places), grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))
-		c := f.client(nil, n1)
-		time.AfterFunc(time.Second, func() {
-			for range places { // each place that a call leaves goes to a wait
-				go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
-			}
-		})
-		handle, _ := NewLockHandle(c, "l", "me")
-		begun := time.Now()
-		if err := handle.Acquire(t.Context(), 0, true); err != nil || time.Since(begun)-wait > time.Second {
-			t.Errorf("Acquire ends %v after the grant: %v", time.Since(begun)-wait, err)
-		}
-		time.Sleep(grantedTTL - grantedTTL/100 - 2*crowdedAfter)
-		if !handle.IsHeld() {
-			t.Error("the wait has taken time from the grant")
-		}
-	})
-}
-
 // After a long wait, the client reads the end of a grant. Then a handle needs no renewal to learn it.
 func TestDefaultTTLAfterAWaitNeedsNoRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

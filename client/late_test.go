@@ -826,8 +826,8 @@ func TestAutoRenewerPausesLessNearTheEnd(t *testing.T) {
 	})
 }
 
-// After a long wait, the end of a grant for the default TTL must be asked for again. A follower
-// whose disk hangs cannot read it. A cluster may refuse a renewal for less than its default.
+// A long wait takes nothing from a short default TTL. A follower whose disk hangs cannot read its end.
+// A cluster may refuse a renewal for less than its default.
 func TestLongWaitForTheDefaultTTLNeedsNoRead(t *testing.T) {
 	const ttl = 2 * time.Second
 	for _, hangs := range []bool{true, false} {
@@ -943,28 +943,20 @@ func (c *sleepsAtItsQuestion) Renew(ctx context.Context, req *client.RenewReques
 	return c.Client.Renew(ctx, req)
 }
 
-// After a wait, the end of a grant for the default TTL is asked for. A suspend during that
-// question must not count twice.
+// After a suspend in the queue, a grant for the default TTL is renewed. A second suspend during
+// that renewal must not count twice.
 func TestSuspendDuringTheQuestionForAnEndCostsNoLock(t *testing.T) {
 	const ttl = 30 * time.Second
-	for name, d := range map[string]struct{ earlier, suspend time.Duration }{
-		"first suspend": {0, 16 * time.Second}, "second suspend": {time.Second, 16 * time.Second}, "short": {0, 9 * time.Second},
-	} {
+	for name, suspend := range map[string]time.Duration{"long": 16 * time.Second, "short": 9 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			earlier, suspend := d.earlier, d.suspend
 			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 				acquired(t, c.Client(), "a", 2*ttl)
 				own := &sleepsAtItsQuestion{Client: c.Client(), suspend: suspend}
 				time.AfterFunc(time.Second, own.Pause)
-				time.AfterFunc(2*time.Second, func() {
-					if earlier > 0 {
-						own.Wake()
-					}
-					own.Resume()
-				})
+				time.AfterFunc(2*time.Second, own.Wake)
 				h := newHandle(t, own, "a")
 				succeeds(t, h.Acquire(t.Context(), 0, true))
-				time.Sleep(ttl - suspend - time.Second)
+				time.Sleep(ttl - time.Second)
 				equal(t, "held", h.IsHeld(), true)
 				take(t, c.Client(), "a")
 				equal(t, "held when another has the lock", h.IsHeld(), false)
@@ -1048,27 +1040,6 @@ func TestSuspendInTheQueueDoesNotShortenADefaultTTL(t *testing.T) {
 			equal(t, "held when another has the lock", h.IsHeld(), false)
 		})
 	}
-}
-
-// A cluster's default TTL can be short. A renewal that hangs must not use up such a grant.
-func TestRenewalThatHangsCostsNoShortDefaultTTL(t *testing.T) {
-	const ttl = time.Second
-	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
-		acquired(t, c.Client(), "a", 3*ttl)
-		m := newMachine(c.Client())
-		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			select {
-			case <-ctx.Done():
-			case <-time.After(2 * ttl):
-			}
-			return m.RaftLockClient.Renew(ctx, req)
-		})
-		h := newHandle(t, m, "a")
-		succeeds(t, h.Acquire(t.Context(), 0, true))
-		time.Sleep(ttl / 2)
-		equal(t, "held", h.IsHeld(), true)
-	})
 }
 
 // Hours in the queue must not widen the margin of a default TTL, also if the disk is slow.

@@ -146,10 +146,7 @@ func TestCloseBeforeOnceRunsItsJobLeavesNoGrant(t *testing.T) {
 			}
 			return invoke(ctx, method, req, reply, conn, opts...)
 		}
-		c = must[client.Client](t)(client.Dial(client.Config{
-			Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
-			DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(closeAtSecondLook)},
-		}))
+		c = s.dialThrough(closeAtSecondLook)
 		ran, err := client.Once(t.Context(), c, "job", time.Hour, workFor(0))
 		is(t, "the error", err, client.ErrClientClosed)
 		equal(t, "ran", ran, false)
@@ -162,9 +159,7 @@ func TestCloseBeforeOnceRunsItsJobLeavesNoGrant(t *testing.T) {
 func TestCloseOfAWrappedClientLeavesNoPartOfASet(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
 		take(t, s.Client(), "b")
-		c := struct{ client.Client }{must[client.Client](t)(client.Dial(client.Config{
-			Endpoints: []string{addressOf(0), addressOf(1), addressOf(2)}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler)},
-		}))}
+		c := struct{ client.Client }{s.dial(0, 1, 2)}
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 		_, err := client.Hold(t.Context(), c, "a", client.And("b"))
 		is(t, "the error", err, client.ErrClientClosed)
@@ -205,10 +200,7 @@ func TestWithdrawalIsOfWhatAWrapperHasSent(t *testing.T) {
 	for _, prefix := range []string{"", "tenant/"} {
 		serve(t, func(t *testing.T, s *served) {
 			take(t, s.Client(), prefix+"b")
-			c := tenant{must[client.Client](t)(client.Dial(client.Config{
-				Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
-				DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(onlyTenants)},
-			})), prefix}
+			c := tenant{s.dialThrough(onlyTenants), prefix}
 			time.AfterFunc(time.Second, func() { _ = c.Close() })
 			_, err := client.Hold(t.Context(), c, "a", client.And("b"))
 			is(t, "the error", err, client.ErrClientClosed)

@@ -6,7 +6,7 @@
 // the terminal. The *watchdog*, a process in a session of its own, ends the group
 // when the time is over, whatever has become of the supervisor.
 //
-//	supervisor ── pipe: orders (a new end, quit) ──▶ watchdog
+//	supervisor ── pipe: a new end, a loss, quit ───▶ watchdog
 //	    │      ◀── pipe: armed, due, ending ────────    │
 //	    └─ fork ─▶ gate ─ exec ─▶ command  ◀── TERM, KILL ┘
 //

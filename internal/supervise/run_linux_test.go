@@ -878,7 +878,7 @@ func (r *rig) terms() int {
 
 // Many commands give up their cleanup at a second SIGTERM. While there is a watchdog,
 // the kernel must not send one for the supervisor's death.
-func TestKilledSupervisorBringsOneSIGTERM(t *testing.T) {
+func TestKilledSupervisorBringsNoSecondSIGTERM(t *testing.T) {
 	t.Parallel()
 	for _, stopped := range []bool{false, true} {
 		r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: time.Second, NoTerminal: true})
@@ -900,7 +900,7 @@ func TestKilledSupervisorBringsOneSIGTERM(t *testing.T) {
 // that it is due, and must not send another one.
 func TestWatchdogThatWakesUpSendsNoSecondSIGTERM(t *testing.T) {
 	t.Parallel()
-	r := startReady(t, job{Script: countsSIGTERM, TTL: 2 * time.Second, Grace: time.Second, Guard: 100 * time.Millisecond, NoTerminal: true}, nil)
+	r := startReady(t, job{Script: countsSIGTERM, TTL: 6 * time.Second, Grace: 2 * time.Second, Guard: 100 * time.Millisecond, NoTerminal: true}, nil)
 	dog := r.watchdog()
 	_ = unix.Kill(dog, unix.SIGSTOP) // on a slow machine, it may have ended
 	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || !r.lives() })

@@ -170,7 +170,7 @@ func TestPausedWatchdogReadsNewEndsFirst(t *testing.T) {
 		if err := dog.tell(order{End: end}); err != nil {
 			t.Fatal(err)
 		}
-		<-time.After(50 * time.Millisecond) // it sets its alarm
+		<-time.After(50 * time.Millisecond) // it sets its timer
 		if err := errors.Join(unix.Kill(pid, unix.SIGSTOP), dog.tell(order{End: Now().Add(time.Hour)})); err != nil {
 			t.Fatal(err)
 		}

@@ -128,6 +128,8 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if h.open.Err() != nil {
 		return shutError(op)
 	}
+	ctx, taking := beginTaking(ctx)
+	defer taking.end()
 	ctx, cancel := context.WithCancelCause(throughWrappers(ctx, h.client))
 	defer cancel(nil)
 	defer context.AfterFunc(h.open, func() { cancel(errShut) })()

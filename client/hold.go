@@ -157,6 +157,8 @@ var errNotNeeded = errors.New("the lock is not needed")
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
+	ctx, taking := beginTaking(ctx)
+	defer taking.end()
 	for {
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {

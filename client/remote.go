@@ -86,6 +86,17 @@ func (c *remote) begin() *failure {
 	return nil
 }
 
+// join is begin, but also succeeds after Close while other calls are under way.
+func (c *remote) join() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.closed && c.mu.running == 0 {
+		return false
+	}
+	c.mu.running++
+	return true
+}
+
 func (c *remote) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

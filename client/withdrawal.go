@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +38,14 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	if req.RequestID == "" || c.begin() != nil { // a closed client sends nothing
 		return &trackedCall{}, true
 	}
+	if t, ok := ctx.Value(takingKey{}).(*taking); ok {
+		t.use(c)
+	}
+	return c.trackBegun(ctx, req)
+}
+
+// trackBegun is track for a call that the client has counted in.
+func (c *remote) trackBegun(ctx context.Context, req *AcquireRequest) (call *trackedCall, ok bool) {
 	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
 	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[trackedCall]); ok {
 		behind.Store(&trackedCall{client: c, key: key, caller: ctx})
@@ -48,7 +58,7 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 }
 
 // keepTracking is for a request whose call has returned, and that may yet have to be withdrawn.
-// After its Close, a client over the network withdraws only calls that it still tracks.
+// It also works while Close still waits.
 func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *trackedCall {
 	r, _ := c.(*remote)
 	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[trackedCall]); ok && r == nil {
@@ -58,11 +68,45 @@ func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *t
 			req = &AcquireRequest{LockID: sent.key.Lock, ClientID: sent.key.Client, RequestID: sent.key.Request}
 		}
 	}
-	if r == nil {
+	if r == nil || req.RequestID == "" || !r.join() {
 		return &trackedCall{}
 	}
-	call, _ := r.track(ctx, req)
+	call, _ := r.trackBegun(ctx, req)
 	return call
+}
+
+// taking is a call of Hold, or of a handle's Acquire. It counts as a call of each client over the
+// network that it has used. So a Close between its steps waits, and it can withdraw what it has won.
+type taking struct {
+	mu      sync.Mutex
+	clients []*remote
+	over    bool
+}
+
+// takingKey finds a taking in a context.
+type takingKey struct{}
+
+// beginTaking returns the context for the steps of a taking. The caller must call end.
+func beginTaking(ctx context.Context) (context.Context, *taking) {
+	t := new(taking)
+	return context.WithValue(ctx, takingKey{}, t), t
+}
+
+func (t *taking) use(c *remote) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.over && !slices.Contains(t.clients, c) && c.join() {
+		t.clients = append(t.clients, c)
+	}
+}
+
+func (t *taking) end() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.over = true
+	for _, c := range t.clients {
+		c.end()
+	}
 }
 
 // behindKey is the key of a place in a context. A client over the network notes its last Acquire there.

@@ -141,3 +141,48 @@ func TestLateWithdrawalAfterTheTimeoutOfAWrapper(t *testing.T) {
 		equal(t, "Release", held.Release(t.Context()), nil)
 	})
 }
+
+// The client is closed while a wrapper holds an answer back. Nobody gets the grant, so it must be withdrawn.
+func TestCloseWhileAWrapperDelaysAnAnswer(t *testing.T) {
+	hold := func(opts ...client.HoldOption) func(context.Context, client.RaftLockClient) error {
+		return func(ctx context.Context, c client.RaftLockClient) error {
+			return client.Do(ctx, c, "l", workFor(0), append(opts, client.WithTTL(time.Hour))...)
+		}
+	}
+	for name, test := range map[string]struct {
+		lost bool
+		take func(context.Context, client.RaftLockClient) error
+	}{
+		"set":       {false, hold(client.And("m"))},
+		"lost":      {true, hold()},
+		"lost wait": {true, hold(client.WithWait(time.Minute))},
+		"handle": {true, func(ctx context.Context, c client.RaftLockClient) error {
+			return client.DoWithLock(ctx, c, "l", "me", time.Hour, func(context.Context) error { return nil })
+		}},
+		"once": {false, func(ctx context.Context, c client.RaftLockClient) error {
+			_, err := client.Once(ctx, c, "l", time.Hour, workFor(0), client.WithTTL(time.Hour))
+			return err
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				c := s.dial(0, 1, 2)
+				if test.lost {
+					c = s.dialThrough(losesGrants)
+				}
+				m := newMachine(c)
+				m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+					res, err := c.Acquire(ctx, req)
+					go func() { _ = c.Close() }()
+					time.Sleep(100 * time.Millisecond)
+					return res, err
+				})
+				if test.take(t.Context(), m) == nil {
+					t.Error("there was no error")
+				}
+				time.Sleep(3 * time.Second)
+				isFree(t, s.Client(), "l")
+			})
+		})
+	}
+}

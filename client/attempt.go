@@ -35,6 +35,9 @@ type exchange struct {
 	lock, owner string
 	streamed    *streamed
 
+	// policy replaces the client's, unless it is nil.
+	policy *RetryPolicy
+
 	// places has a token for each call of its kind on the urgent lane. Nil is no limit.
 	places chan struct{}
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -103,7 +104,7 @@ func (c *remote) attend(ctx context.Context, x *exchange) *failure {
 func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 	limited, cancel := c.limit(ctx, life, x)
 	defer cancel()
-	s := &course{policy: c.policy.Load(), attempt: max(x.first, 1), unsure: x.first > 1}
+	s := &course{policy: cmp.Or(x.policy, c.policy.Load()), attempt: max(x.first, 1), unsure: x.first > 1}
 	s.insists = x.insists && s.policy.MaxRetries > 0
 	for {
 		s.reasons = nil

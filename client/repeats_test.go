@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -197,4 +198,38 @@ func TestUnknownOutcomeAtAnOverloadedMember(t *testing.T) {
 		s.Heal()
 		is(t, "the error", err, client.ErrRateLimit, client.ErrOutcomeUnknown, client.ErrUnavailable)
 	}, testcluster.WithLimits(raftlock.Limits{Pending: 1}))
+}
+
+// The member that granted the lock hangs, and the others serve. The caller's policy repeats nothing,
+// or no timeouts. The withdrawal must reach another member all the same.
+func TestWithdrawalLeavesAHungMemberUnderAnyPolicy(t *testing.T) {
+	noTimeouts := client.DefaultRetryPolicy()
+	noTimeouts.RetryableErrors = []pb.ErrorCode{pb.ErrorCode_UNAVAILABLE}
+	for name, policy := range map[string]client.RetryPolicy{"default": client.DefaultRetryPolicy(), "no retries": {}, "no timeouts": noTimeouts} {
+		t.Run(name, func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				ctx, cancel := context.WithCancel(t.Context())
+				var hung atomic.Pointer[grpc.ClientConn]
+				c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+					if method == pb.RaftLock_Acquire_FullMethodName {
+						_ = invoke(ctx, method, req, reply, conn, opts...)
+						hung.Store(conn)
+						cancel()
+					}
+					if at := hung.Load(); at == nil || at.Target() != conn.Target() {
+						return invoke(ctx, method, req, reply, conn, opts...)
+					}
+					<-ctx.Done()
+					return status.FromContextError(ctx.Err()).Err()
+				})
+				must[*client.HealthStatus](t)(c.Health(ctx, &client.HealthRequest{})) // it names the leader
+				time.Sleep(time.Second)
+				c.SetRetryPolicy(policy)
+				_, err := client.Hold(ctx, c, "l", client.WithTTL(time.Hour), client.NoWait())
+				is(t, "the error", err, client.ErrOutcomeUnknown)
+				time.Sleep(time.Minute)
+				isFree(t, s.Client(), "l")
+			})
+		})
+	}
 }

@@ -177,11 +177,12 @@ func (t *trackedCall) end() {
 }
 
 // withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
-// The policy may leave repeats to a caller, and here is none.
+// It uses the default policy: the client's may leave timeouts and repeats to a caller, and here is none.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
 	defer context.AfterFunc(c.afterlife, cancel)()
+	policy := DefaultRetryPolicy()
 	for failures := 0; ctx.Err() == nil; failures++ {
 		l := laneUrgent
 		if c.withdrawals.Withdrawals() > urgentWithdrawals {
@@ -189,7 +190,7 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 		}
 		f := c.conduct(ctx, c.afterlife, &exchange{
 			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
-			passes: l == laneCalls, places: c.withdrawing,
+			passes: l == laneCalls, places: c.withdrawing, policy: &policy,
 			ask: always(message), answer: new(pb.CancelWaitResponse),
 		})
 		if f == nil || f.final || wouldRepeat(f.err("CancelWait")) {

@@ -268,7 +268,7 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	}
 	text := fmt.Sprintf("did not get lock %q", o.req.LockID)
 	details := detailsOf(err)
-	late := errors.Is(err, ErrTimeout) || errors.Is(err, context.DeadlineExceeded)
+	late := errors.Is(err, ErrTimeout) && !errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	if late {
 		text += fmt.Sprintf(" within %v", within.Round(time.Millisecond))
 	}

@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/pb"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // A wrapper gives each call a timeout. That must not end the time of WithWait.
@@ -185,4 +188,22 @@ func TestCloseWhileAWrapperDelaysAnAnswer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Hold is cancelled in the pause after a call that has timed out. It must not say that its time has passed.
+func TestCancelAfterATimeoutDoesNotNameTheWholeWait(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		m := newMachine(c.Client())
+		m.onAcquire(func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+			time.AfterFunc(time.Millisecond, cancel)
+			return nil, errors.Join(client.ErrTimeout, client.ErrOutcomeUnknown)
+		})
+		_, err := client.Hold(ctx, m, "l", client.WithWait(time.Hour))
+		is(t, "the error", err, context.Canceled)
+		if strings.Contains(err.Error(), "within") {
+			t.Errorf("the error is %q", err)
+		}
+	})
 }

@@ -147,9 +147,10 @@ func TestLateWithdrawalAfterTheTimeoutOfAWrapper(t *testing.T) {
 
 // The client is closed while a wrapper holds an answer back. Nobody gets the grant, so it must be withdrawn.
 func TestCloseWhileAWrapperDelaysAnAnswer(t *testing.T) {
+	idle := func(context.Context, int64) error { return nil }
 	hold := func(opts ...client.HoldOption) func(context.Context, client.RaftLockClient) error {
 		return func(ctx context.Context, c client.RaftLockClient) error {
-			return client.Do(ctx, c, "l", workFor(0), append(opts, client.WithTTL(time.Hour))...)
+			return client.Do(ctx, c, "l", idle, append(opts, client.WithTTL(time.Hour))...)
 		}
 	}
 	for name, test := range map[string]struct {
@@ -163,7 +164,7 @@ func TestCloseWhileAWrapperDelaysAnAnswer(t *testing.T) {
 			return client.DoWithLock(ctx, c, "l", "me", time.Hour, func(context.Context) error { return nil })
 		}},
 		"once": {false, func(ctx context.Context, c client.RaftLockClient) error {
-			_, err := client.Once(ctx, c, "l", time.Hour, workFor(0), client.WithTTL(time.Hour))
+			_, err := client.Once(ctx, c, "l", time.Hour, idle, client.WithTTL(time.Hour))
 			return err
 		}},
 	} {

@@ -25,7 +25,7 @@ type AcquireResult struct {
 	Error *ErrorDetail
 
 	// Remaining is what the cluster said was left of the grant, or 0 if it could not tell.
-	// It is about the TTL, also after a wait. It is less if the grant is older than the call, or than its last retry.
+	// It is close to the TTL, also after a wait. It is less if an earlier attempt got the grant.
 	// Use it to choose a margin. For the end itself, use Lock.ExpiresAt.
 	Remaining time.Duration
 }

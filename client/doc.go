@@ -84,6 +84,7 @@
 //	watch.go       who holds what, told on change
 //	handle.go      one lock with its state kept for the caller
 //	renewer.go     renewing in the background
+//	claim.go       a request until its grant is handed over or withdrawn
 //	lease*.go      one grant in the hands of this process, under all of these
 //	metrics.go     what a client counts
 //

@@ -128,9 +128,7 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if h.open.Err() != nil {
 		return shutError(op)
 	}
-	ctx, taking := beginTaking(ctx)
-	defer taking.end()
-	ctx, cancel := context.WithCancelCause(throughWrappers(ctx, h.client))
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(h.open, func() { cancel(errShut) })()
 	if err := h.takeTurn(ctx, wait); err != nil {
@@ -144,28 +142,28 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if err != nil {
 		return err
 	}
-	finish := l.untilHandedOver()
-	stored := h.store(l)
-	if finish(stored); !stored {
+	set := leaseSet{l}
+	if err = set.handOver(func() error { return h.store(l) }); err != nil {
+		l.end(errReleased)
+		set.giveUpClaims()
 		go l.abandon(ctx)
-		return shutError(op)
 	}
-	return nil
+	return err
 }
 
-// store makes a lease the handle's. It returns false after Close, which did not see the lease.
-func (h *lockHandle) store(l *lease) bool {
+// store makes a lease the handle's. It fails after Close, which did not see the lease.
+func (h *lockHandle) store(l *lease) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open.Err() != nil {
-		return false
+		return shutError("Acquire")
 	}
 	h.mu.lease = l
 	if h.mu.next != nil {
 		close(h.mu.next)
 		h.mu.next = nil
 	}
-	return true
+	return nil
 }
 
 // nextGrant is closed when the handle has got another lease.
@@ -210,7 +208,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		}
 	}
 	for {
-		l, err := acquireOnce(ctx, h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})
+		l, err := newClaim(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait}).acquireOnce(ctx)
 		if err == nil {
 			l.eager = !h.underWork
 		}

@@ -157,8 +157,6 @@ var errNotNeeded = errors.New("the lock is not needed")
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
-	ctx, taking := beginTaking(ctx)
-	defer taking.end()
 	for {
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {
@@ -166,30 +164,22 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 			set.onEnd(cancel)
 			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}
 			if check != nil {
-				err = o.keepIf(ctx, h, begun, check)
+				err = check(h)
+			}
+			if err == nil {
+				err = o.explain(set.handOver(nil), 0)
 			}
 			if err == nil {
 				return h, nil
 			}
+			o.releaseInTime(ctx, set, begun)
 		}
+		set.giveUpClaims()
 		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || !hasExpired(set.loss()) {
 			return nil, err
 		}
 		o.releaseExpired(ctx, c, set, begun) // if that uses up the wait, takeAll fails with an empty set
 	}
-}
-
-// keepIf calls check, and releases the locks if it fails. A client that was closed meanwhile
-// cannot release them, so keepIf withdraws them.
-func (o *holdOptions) keepIf(ctx context.Context, h *Held, begun time.Time, check func(*Held) error) (err error) {
-	for _, l := range h.set {
-		finish := l.untilHandedOver()
-		defer func() { finish(err == nil) }()
-	}
-	if err = check(h); err != nil {
-		o.releaseInTime(ctx, h.set, begun)
-	}
-	return err
 }
 
 // Context is for the work. It ends with the hold, and has the values of the context

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -243,14 +244,16 @@ func TestWaitWithoutALeader(t *testing.T) {
 // not take that same grant: the release is still on its way.
 func TestGrantThatIsGivenBackIsNotTakenAgain(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		var answered atomic.Bool
 		m := newMachine(c.Client())
 		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-			m.onAcquire(nil)
+			if err := ctx.Err(); err != nil {
+				return nil, err // so no withdrawal ends the grant sooner
+			}
 			res, err := m.RaftLockClient.Acquire(ctx, req)
-			m.warp.Pause()
-			time.Sleep(time.Second)
-			m.warp.Wake() // the machine has slept, and its network is not back yet
-			m.here(res.Lock)
+			if err == nil && !answered.Swap(true) {
+				res.Lock.ExpiresAt = time.Now() // nothing seems to be left
+			}
 			return res, err
 		})
 		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {

@@ -48,8 +48,8 @@ type lease struct {
 	clientID string
 	version  int64
 
-	requestID string        // of the Acquire
-	took      time.Duration // by the call that told the first end
+	claim *claim        // that won the grant, until it is handed over
+	took  time.Duration // by the call that told the first end
 
 	// eager says that what a late renewal may have won is released at the known end
 	// of the grant: no work has to be waited for.

@@ -3,86 +3,60 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // How a lease is acquired: the call, and the checks of its grant before the lease begins.
 
-// acquire makes the call and returns the lease. A call without a RequestID gets one.
+// acquire makes a call of the claim, and returns the lease.
 //
-// A grant that comes after the end of ctx, or with an error, is released in the background.
-// Our clients withdraw such calls themselves, but other implementations may not. Then want
-// loses its RequestID: a repeat with it could get the grant that is about to end.
-func acquire(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
-	want.RequestID = cmp.Or(want.RequestID, rand.Text())
-	wanted := ctx.Err() == nil // a withdrawal is not withdrawn
+// A grant that is of no use ends the claim: a repeat could get that grant. It is also released
+// in the background. Our clients withdraw it, but other implementations may not.
+func (k *claim) acquire(ctx context.Context) (*lease, error) {
+	c, want := k.client, &k.req
 	asLongAsCtx := want.Wait && want.WaitTimeout == 0
 	if asLongAsCtx {
 		want.WaitTimeout = longestWait
 	}
 	l := &lease{
 		client: c, clock: clock.Of(c).Shared(), lockID: want.LockID, clientID: want.ClientID,
-		caller: context.WithoutCancel(ctx), releasing: make(chan struct{}, 1),
+		claim: k, caller: context.WithoutCancel(ctx), releasing: make(chan struct{}, 1),
 	}
 	l.mu.over = errReleased // until it begins
-	from := l.clock.Mark()
-	res, err := acquireTracked(ctx, c, want)
+	from, claimed := l.clock.Mark(), context.WithValue(ctx, claimKey{}, k)
+	res, err := acquireInTime(claimed, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest
-		res, err = c.Acquire(ctx, want)
+		res, err = c.Acquire(claimed, want)
 	}
-	granted := res != nil && res.Acquired && res.Lock != nil
-	if !granted {
-		return nil, refusalOr(err, res)
+	if res == nil || !res.Acquired || res.Lock == nil {
+		err = refusalOr(err, res)
+		k.unsure = k.unsure || errors.Is(err, ErrOutcomeUnknown) && !wasEndedBy(ctx, err)
+		return nil, err
 	}
-	call := keepTracking(ctx, c, want)
-	defer call.end()
-	l.version, l.requestID = res.Lock.Version, want.RequestID
-	offer, delivered := offerOf(res, from, want.TTL), wanted && err == nil
+	k.unsure = k.unsure || err == nil
+	l.version = res.Lock.Version
+	offer := offerOf(res, from, want.TTL)
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
 	if err == nil {
 		err = l.refresh(ctx, &offer)
 	}
-	if err == nil && call.isClosed() { // refresh goes on without an answer if the grant is of use
-		err = closedBefore().as(outcomeUnknown).err("Acquire")
-	}
 	if err == nil && !l.begin(&offer) {
 		err = expiredError(nil)
 	}
-	if delivered && err != nil {
-		call.outcome = withdrawal.Cancelled
-		withdraw(ctx, c, want) // Close waits for a withdrawal, but not for the release below
-	}
 	if err != nil {
+		k.giveUp(ctx)
 		go l.abandon(ctx)
-		want.RequestID = ""
 		return nil, err
 	}
 	return l, nil
-}
-
-// acquireTracked makes the call. A wrapper may hold a repeat back until ctx ends or the client
-// is closed. The client then does not withdraw what the earlier calls may have won, so this does.
-func acquireTracked(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*AcquireResult, error) {
-	if want.Attempt <= 1 {
-		return acquireInTime(ctx, c, want)
-	}
-	call := keepTracking(ctx, c, want)
-	defer call.end()
-	res, err := acquireInTime(ctx, c, want)
-	if err != nil && (ctx.Err() != nil || call.isClosed()) {
-		call.outcome = withdrawal.Cancelled
-	}
-	return res, err
 }
 
 // expiredError is the error of an Acquire whose grant is over before its lease begins.
@@ -109,12 +83,11 @@ func (l *lease) abandon(wait context.Context) {
 	}
 }
 
-// acquireOnce is acquire for who does not repeat the call: what it may have won is
-// withdrawn if nobody knows how it ended.
-func acquireOnce(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*lease, error) {
-	l, err := acquire(ctx, c, want)
-	if errors.Is(err, ErrOutcomeUnknown) && !wasEndedBy(ctx, err) {
-		withdraw(ctx, c, want)
+// acquireOnce is for who does not repeat the call. After an error, it gives the claim up.
+func (k *claim) acquireOnce(ctx context.Context) (*lease, error) {
+	l, err := k.acquire(ctx)
+	if err != nil {
+		k.giveUp(ctx)
 	}
 	return l, err
 }
@@ -123,18 +96,6 @@ func acquireOnce(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*
 // such a call itself. ctx alone cannot tell: it may have ended just after the call.
 func wasEndedBy(ctx context.Context, err error) bool {
 	return ctx.Err() != nil && errors.Is(err, ctx.Err())
-}
-
-// withdraw withdraws what calls of unknown outcome may have won: a repeat whose context
-// has ended does that, behind its caller's back, and nothing else.
-func withdraw(ctx context.Context, c RaftLockClient, want *AcquireRequest) {
-	if want.RequestID == "" {
-		return // the grant is being given back
-	}
-	ended, end := context.WithCancel(ctx)
-	end()
-	want.Attempt = 2 // or more: what matters is that there was another
-	_, _ = acquire(ended, c, want)
 }
 
 // offer is a grant before its lease begins.

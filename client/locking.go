@@ -26,7 +26,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		detail, err := c.count(op, &failure{code: pb.ErrorCode_NOT_WAITING, final: true}).refuse(op)
 		return &AcquireResult{Error: detail}, err
 	}
-	defer call.end()
+	defer call.returned()
 	fault := faulty(checkAcquire(req))
 	var t streamed
 	if fault == nil {

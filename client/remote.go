@@ -86,15 +86,11 @@ func (c *remote) begin() *failure {
 	return nil
 }
 
-// join is begin, but also succeeds after Close while other calls are under way.
-func (c *remote) join() bool {
+// beginAnother is begin for who has a call under way. It also works after Close.
+func (c *remote) beginAnother() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.closed && c.mu.running == 0 {
-		return false
-	}
 	c.mu.running++
-	return true
 }
 
 func (c *remote) end() {

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/raftlock/raftlock/internal/withdrawal"
 )
 
 // And takes these locks, too: all of them or none.
@@ -47,7 +45,7 @@ func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.
 	return leaseSet{l}, nil
 }
 
-func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (_ leaseSet, why error) {
+func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (leaseSet, error) {
 	names := append(slices.Clone(o.and), o.req.LockID)
 	slices.Sort(names)
 	wait, stop := context.WithCancelCause(ctx)
@@ -58,8 +56,6 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 		if err != nil {
 			return set, o.giveUp(ctx, set, begun, err)
 		}
-		finish := l.untilHandedOver()
-		defer func() { finish(why == nil) }()
 		l.onEnd(stop) // without this lock, the next one is of no use
 		l.keep(o.ttl)
 		set = append(set, l)
@@ -74,21 +70,6 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 		return set, o.giveUp(ctx, set, begun, err)
 	}
 	return set, nil
-}
-
-// untilHandedOver returns a function for the end of the call that took the lease. If the caller
-// does not get the grant, and it is not released yet, the function withdraws it. Close waits
-// for a withdrawal, but ends a release.
-func (l *lease) untilHandedOver() func(handedOver bool) {
-	req := &AcquireRequest{LockID: l.lockID, ClientID: l.clientID, RequestID: l.requestID}
-	call := keepTracking(l.caller, l.client, req)
-	return func(handedOver bool) {
-		defer call.end()
-		if !handedOver && !l.settled.Load() {
-			call.outcome = withdrawal.Cancelled
-			withdraw(l.caller, l.client, req)
-		}
-	}
 }
 
 // about returns the same options for another lock.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/withdrawal"
 )
 
 // How Hold and Do get their lock, and what they say when they do not.
@@ -24,7 +23,6 @@ const (
 // take takes one lock. With WithWait it tries until that time has passed since begun,
 // whatever keeps the cluster from answering.
 func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
-	ctx = throughWrappers(ctx, c)
 	own := clock.Of(c)
 	if o.req.WaitTimeout == 0 {
 		l, err := o.takeBefore(ctx, c, own.Now())
@@ -38,67 +36,50 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	return o.takeWithin(ctx, c, begun)
 }
 
-// takeWithin is take with WithWait. It keeps its RequestID while that may have a wait or a grant.
+// takeWithin is take with WithWait. It keeps its claim while that may have a wait or a grant.
 func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
 	own := clock.Of(c)
-	within, req := o.req.WaitTimeout, o.req
+	within := o.req.WaitTimeout
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
+	deadline, _ := ctx.Deadline() // the caller's may be earlier
+	k, unknown := newClaim(c, &o.req), false
 	for {
-		req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
-		l, err := acquire(ctx, c, &req)
+		k.req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
+		l, err := k.acquire(ctx)
 		if err == nil {
 			return l, nil
 		}
-		anew, unsure := prepareRepeat(ctx, c, &req, err)
-		if anew || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
-			if pauseBeforeRepeat(ctx, c, &req); ctx.Err() == nil {
+		// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
+		spent := missedGrant(err) || waitIsOver(err) && deadline.Sub(own.Now()) > 2*early
+		unknown = !spent && (unknown || errors.Is(err, ErrOutcomeUnknown))
+		k = o.claimAfter(ctx, k, err, spent)
+		if spent || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
+			if pause(ctx, own, holdPause); ctx.Err() == nil {
 				continue
 			}
 			err = endedAfter(ctx, err)
 		}
-		if unsure {
-			withdraw(ctx, c, &req)
-		}
-		if req.Attempt > 1 {
+		k.giveUp(ctx)
+		if unknown {
 			err = stillUnknown(ctx, err)
 		}
-		deadline, _ := ctx.Deadline() // the caller's may be earlier
 		return nil, o.explain(err, min(within, deadline.Sub(begun)))
 	}
 }
 
-// prepareRepeat changes req for a repeat after err. anew says that the request is over, but the
-// wait is not. unsure says that it may have a wait or a grant, which nobody has withdrawn.
-func prepareRepeat(ctx context.Context, c RaftLockClient, req *AcquireRequest, err error) (anew, unsure bool) {
+// claimAfter returns the claim for a repeat after err: k, or a new one if k is of no use any more.
+func (o *holdOptions) claimAfter(ctx context.Context, k *claim, err error, spent bool) *claim {
 	if errors.Is(err, ErrOutcomeUnknown) {
-		req.Attempt = 2 // or more: what matters is that there was another
+		k.req.Attempt = 2 // or more: what matters is that there was another
 	}
-	// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
-	deadline, _ := ctx.Deadline()
-	if missedGrant(err) || waitIsOver(err) && deadline.Sub(clock.Of(c).Now()) > 2*early {
-		req.RequestID, req.Attempt = "", 0
-		return true, false
+	// A client may withdraw a call that a wrapper has cancelled. That could end the grant of a repeat.
+	if spent || wasCancelled(err) || k.isOver() {
+		k.giveUp(ctx)
+		return newClaim(k.client, &o.req)
 	}
-	unsure = req.Attempt > 1 && !waitIsOver(err) && !wasEndedBy(ctx, err)
-	if unsure && wasCancelled(err) {
-		// The client withdraws a call that a wrapper has cancelled. That could end the grant of a repeat.
-		withdraw(ctx, c, req)
-		req.RequestID = ""
-	}
-	return false, unsure
-}
-
-// pauseBeforeRepeat pauses between two calls of a request. If the client is closed meanwhile,
-// it withdraws what the earlier calls may have won: the repeat will not be sent.
-func pauseBeforeRepeat(ctx context.Context, c RaftLockClient, req *AcquireRequest) {
-	call := keepTracking(ctx, c, req)
-	defer call.end()
-	pause(ctx, clock.Of(c), holdPause)
-	if req.Attempt > 1 && call.isClosed() {
-		call.outcome = withdrawal.Cancelled
-	}
+	return k
 }
 
 // stillUnknown is the error of a repeat after a call of unknown outcome. A client in process
@@ -125,7 +106,7 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 		return o.takeUnhurried(ctx, c)
 	}
 	req.WaitTimeout = shortOf(left)
-	l, err := acquireOnce(context.WithValue(ctx, inTimeKey{}, true), c, &req)
+	l, err := newClaim(c, &req).acquireOnce(context.WithValue(ctx, inTimeKey{}, true))
 	if _, tooLong := longestAllowed(err); tooLong {
 		return o.takeUnhurried(ctx, c)
 	}
@@ -144,9 +125,9 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 func (o *holdOptions) takeUnhurried(ctx context.Context, c RaftLockClient) (*lease, error) {
 	own := clock.Of(c)
 	for {
-		req, asked := o.req, own.Now()
-		l, err := acquireOnce(ctx, c, &req)
-		if !req.Wait || !gaveUp(err) || ctx.Err() != nil || own.Now().Sub(asked) < req.WaitTimeout {
+		k, asked := newClaim(c, &o.req), own.Now()
+		l, err := k.acquireOnce(ctx)
+		if !k.req.Wait || !gaveUp(err) || ctx.Err() != nil || own.Now().Sub(asked) < k.req.WaitTimeout {
 			return l, err
 		}
 	}

@@ -3,9 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -30,6 +27,9 @@ type trackedCall struct {
 	key     withdrawal.Key
 	outcome withdrawal.Outcome
 	caller  context.Context // its values may be the credentials for the withdrawal
+
+	claim  *claim // nil unless the call is one of Hold, or of a handle
+	sender *sender
 }
 
 // track begins a call. It returns false while an earlier call with the same RequestID
@@ -38,108 +38,38 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	if req.RequestID == "" || c.begin() != nil { // a closed client sends nothing
 		return &trackedCall{}, true
 	}
-	if t, ok := ctx.Value(takingKey{}).(*taking); ok {
-		t.use(c)
-	}
-	return c.trackBegun(ctx, req)
-}
-
-// trackBegun is track for a call that the client has counted in.
-func (c *remote) trackBegun(ctx context.Context, req *AcquireRequest) (call *trackedCall, ok bool) {
 	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
-	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[trackedCall]); ok {
-		behind.Store(&trackedCall{client: c, key: key, caller: ctx})
-	}
 	if !c.withdrawals.Begin(key) {
 		c.end()
-		return &trackedCall{}, false
+		return nil, false
 	}
-	return &trackedCall{client: c, key: key, caller: ctx}, true
+	call = &trackedCall{client: c, key: key, caller: ctx, claim: claimOf(ctx, req)}
+	if call.claim != nil {
+		call.sender = call.claim.begin(call)
+	}
+	return call, true
 }
 
-// keepTracking is for a request whose call has returned, and that may yet have to be withdrawn.
-// It also works while Close still waits.
-func keepTracking(ctx context.Context, c RaftLockClient, req *AcquireRequest) *trackedCall {
-	r, _ := c.(*remote)
-	if behind, ok := ctx.Value(behindKey{}).(*atomic.Pointer[trackedCall]); ok && r == nil {
-		// The wrapper may have changed the names, or added credentials.
-		if sent := behind.Load(); sent != nil && sent.key.Request == req.RequestID {
-			r, ctx = sent.client, sent.caller
-			req = &AcquireRequest{LockID: sent.key.Lock, ClientID: sent.key.Client, RequestID: sent.key.Request}
-		}
-	}
-	if r == nil || req.RequestID == "" || !r.join() {
-		return &trackedCall{}
-	}
-	call, _ := r.trackBegun(ctx, req)
-	return call
-}
-
-// taking is a call of Hold, or of a handle's Acquire. It counts as a call of each client over the
-// network that it has used. So a Close between its steps waits, and it can withdraw what it has won.
-type taking struct {
-	mu      sync.Mutex
-	clients []*remote
-	over    bool
-}
-
-// takingKey finds a taking in a context.
-type takingKey struct{}
-
-// beginTaking returns the context for the steps of a taking. The caller must call end.
-func beginTaking(ctx context.Context) (context.Context, *taking) {
-	t := new(taking)
-	return context.WithValue(ctx, takingKey{}, t), t
-}
-
-func (t *taking) use(c *remote) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.over && !slices.Contains(t.clients, c) && c.join() {
-		t.clients = append(t.clients, c)
-	}
-}
-
-func (t *taking) end() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.over = true
-	for _, c := range t.clients {
-		c.end()
-	}
-}
-
-// behindKey is the key of a place in a context. A client over the network notes its last Acquire there.
-type behindKey struct{}
-
-// throughWrappers lets keepTracking find a client over the network behind c. A context gets through any wrapper.
-// Each lock of a set needs a context of its own.
-func throughWrappers(ctx context.Context, c RaftLockClient) context.Context {
-	if _, ok := c.(*remote); ok {
-		return ctx
-	}
-	return context.WithValue(ctx, behindKey{}, new(atomic.Pointer[trackedCall]))
+// another counts in one more call with the same key. That cannot fail while t is under way.
+func (t *trackedCall) another() trackedCall {
+	t.client.beginAnother()
+	t.client.withdrawals.Begin(t.key)
+	return trackedCall{client: t.client, key: t.key, caller: t.caller}
 }
 
 // note takes how the call has ended; nil is a grant. A call that only ran out of attempts
 // or time is left alone, since its caller may repeat it. So is one whose caller is a
-// server that lost a connection.
+// server that lost a connection. A claim knows by itself whether it is repeated.
 func (t *trackedCall) note(ctx context.Context, f *failure) {
 	if f == nil {
 		t.outcome = withdrawal.Granted
 		return
 	}
 	cancelled := ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost)
-	if !cancelled && !f.closed {
-		return
-	}
-	if f.unknown() {
+	if f.unknown() && (cancelled || f.closed || t.claim != nil) {
 		t.outcome = withdrawal.Cancelled
 	}
 }
-
-// isClosed reports whether the client was closed since the call began.
-func (t *trackedCall) isClosed() bool { return t.client != nil && t.client.life.Err() != nil }
 
 // deliver returns a grant, unless the call or its client has ended meanwhile. Then the grant is
 // withdrawn. Close waits for that, but not for a release that the caller has yet to begin.
@@ -147,7 +77,7 @@ func (t *trackedCall) deliver(ctx context.Context, granted *AcquireResult) (*Acq
 	var f *failure
 	switch {
 	case t.client == nil:
-	case t.isClosed():
+	case t.client.life.Err() != nil:
 		f = closedBefore().as(outcomeUnknown)
 	case ctx.Err() != nil:
 		f = endedBy(ctx.Err()).as(outcomeUnknown)
@@ -159,13 +89,20 @@ func (t *trackedCall) deliver(ctx context.Context, granted *AcquireResult) (*Acq
 	return &AcquireResult{Error: detail}, err
 }
 
-// end ends the call, and starts the withdrawal if one is due. Close waits for that.
-func (t *trackedCall) end() {
-	c := t.client
-	if c == nil {
-		return
+// returned ends a call with the outcome that it has noted.
+func (t *trackedCall) returned() {
+	switch {
+	case t.claim != nil:
+		t.end(t.claim.end(t.sender, t.outcome != withdrawal.Failed))
+	case t.client != nil:
+		t.end(t.outcome)
 	}
-	if !c.withdrawals.End(t.key, t.outcome) {
+}
+
+// end counts the call out, and starts the withdrawal if one is due. Close waits for that.
+func (t *trackedCall) end(outcome withdrawal.Outcome) {
+	c := t.client
+	if !c.withdrawals.End(t.key, outcome) {
 		c.end()
 		return
 	}

@@ -1,0 +1,162 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+
+	"github.com/raftlock/raftlock/internal/withdrawal"
+)
+
+// claim is one request of Hold or of a handle, with a RequestID of its own. It lasts from the
+// first Acquire until the caller has the grant. It ends in one of two ways:
+//
+//   - handOver: the caller gets the grant, and nothing withdraws it from then on.
+//   - giveUp: whatever the request may have won is withdrawn.
+//
+// A client over the network finds the claim in the context, also behind wrappers. It leaves the
+// withdrawal to the claim, unless it is closed. Then it withdraws at once, and handOver fails.
+type claim struct {
+	client RaftLockClient
+	req    AcquireRequest // a wrapper may change it
+	id     string
+	unsure bool // the answers say that the request may have a wait or a grant
+
+	mu struct {
+		sync.Mutex
+		senders []*sender
+		kept    bool // the grant is being handed over
+		over    bool
+	}
+}
+
+// sender is a client over the network that has got the request of a claim.
+type sender struct {
+	// call counts as a call of that client. While it lasts, the client withdraws nothing.
+	call  trackedCall
+	own   func() bool // reports whether the claim must end call; otherwise Close does
+	risks int         // the calls that are under way, or may have won something
+}
+
+// claimKey finds a claim in a context.
+type claimKey struct{}
+
+func newClaim(c RaftLockClient, req *AcquireRequest) *claim {
+	k := &claim{client: c, req: *req, id: rand.Text()}
+	k.req.RequestID = k.id
+	return k
+}
+
+// claimOf returns the claim that a call belongs to, or nil.
+func claimOf(ctx context.Context, req *AcquireRequest) *claim {
+	if k, ok := ctx.Value(claimKey{}).(*claim); ok && k.id == req.RequestID {
+		return k
+	}
+	return nil
+}
+
+// begin takes note of a call that its client has counted in. It returns nil if the claim has ended.
+func (k *claim) begin(call *trackedCall) *sender {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.mu.kept || k.mu.over {
+		return nil
+	}
+	i := slices.IndexFunc(k.mu.senders, func(s *sender) bool { return s.call.client == call.client && s.call.key == call.key })
+	if i < 0 {
+		s := &sender{call: call.another()}
+		s.own = sync.OnceValue(context.AfterFunc(call.client.life, func() { s.call.end(withdrawal.Failed) }))
+		i, k.mu.senders = len(k.mu.senders), append(k.mu.senders, s)
+	}
+	k.mu.senders[i].risks++
+	return k.mu.senders[i]
+}
+
+// end takes the end of a call, and returns its outcome for the client's tracker. s is from begin.
+func (k *claim) end(s *sender, mayHaveWon bool) withdrawal.Outcome {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	switch {
+	case k.mu.kept && s == nil: // a wrapper's late copy must not withdraw the caller's grant
+		return withdrawal.Granted
+	case mayHaveWon:
+		return withdrawal.Cancelled
+	case s != nil:
+		s.risks--
+	}
+	return withdrawal.Failed
+}
+
+// keep prepares the handing over. It returns false if a Close has withdrawn the request.
+func (k *claim) keep() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.mu.kept = !slices.ContainsFunc(k.mu.senders, func(s *sender) bool { return !s.own() && s.risks > 0 })
+	return k.mu.kept
+}
+
+func (k *claim) isOver() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.mu.over
+}
+
+// finish ends the claim. It reports whether it did, and no client over the network had the request.
+func (k *claim) finish(outcome withdrawal.Outcome) (unsent bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.mu.over {
+		return false
+	}
+	k.mu.over, k.mu.kept = true, outcome == withdrawal.Granted
+	for _, s := range k.mu.senders {
+		if s.own() {
+			s.call.end(outcome)
+		}
+	}
+	return len(k.mu.senders) == 0
+}
+
+// giveUp withdraws, in the background, what the request may have won. A client that does not know
+// claims gets a repeat whose context has ended. That withdraws, and does nothing else.
+func (k *claim) giveUp(ctx context.Context) {
+	if k.finish(withdrawal.Failed) && k.unsure {
+		ended, end := context.WithCancel(ctx)
+		end()
+		k.req.Attempt = 2 // or more: what matters is that there was another
+		_, _ = k.acquire(ended)
+	}
+}
+
+// handOver ends the claims of a set, all or none. It fails if a client was closed, or if accept
+// does. The caller must call giveUpClaims then.
+func (s leaseSet) handOver(accept func() error) error {
+	for _, l := range s {
+		if !l.claim.keep() {
+			return closedBefore().as(outcomeUnknown).err("Acquire")
+		}
+	}
+	if accept != nil {
+		if err := accept(); err != nil {
+			return err
+		}
+	}
+	for _, l := range s {
+		l.claim.finish(withdrawal.Granted)
+		l.claim = nil
+	}
+	return nil
+}
+
+// giveUpClaims withdraws the grants that are not released yet. Close waits for a withdrawal,
+// but ends a release.
+func (s leaseSet) giveUpClaims() {
+	for _, l := range s {
+		if l.settled.Load() {
+			l.claim.finish(withdrawal.Granted)
+		} else {
+			l.claim.giveUp(l.caller)
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// A wrapper sends a copy of each Acquire, and cancels it after Hold has returned.
+// The withdrawal of that copy would end the grant.
+func TestLateCopyOfAnAcquireIsNotWithdrawn(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c, slow := s.dial(0, 1, 2), s.dialThrough(losesGrants)
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			second := *req
+			time.AfterFunc(time.Second, func() {
+				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Millisecond)
+				defer cancel()
+				_, _ = slow.Acquire(ctx, &second)
+			})
+			return c.Acquire(ctx, req)
+		})
+		held := must[*client.Held](t)(client.Hold(t.Context(), m, "l"))
+		time.Sleep(5 * time.Second)
+		_, err := client.Hold(t.Context(), s.Client(), "l", client.NoWait())
+		is(t, "a second Hold", err, client.ErrLockHeld)
+		equal(t, "Release", held.Release(t.Context()), nil)
+	})
+}
+
+// A wrapper repeats an Acquire with a new client, and closes the old one. That withdraws
+// the request, so Hold must not return its grant.
+func TestGrantThatAClosedClientWithdrawsIsNotReturned(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		old, next := s.dialThrough(losesGrants), s.dial(0, 1, 2)
+		m := newMachine(next)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			_, _ = old.Acquire(ctx, req)
+			defer func() { _ = old.Close() }()
+			return next.Acquire(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l")
+		is(t, "the error", err, client.ErrClientClosed)
+		isFree(t, s.Client(), "l")
+	})
+}
+
+// Close does not wait for a wrapper that holds a grant back.
+func TestCloseWithdrawsWhatAWrapperHoldsBackForLong(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dial(0, 1, 2)
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			defer func() { _ = c.Close() }()
+			return c.Acquire(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
+		is(t, "the error", err, client.ErrClientClosed)
+		isFree(t, s.Client(), "l")
+	})
+}

@@ -1099,3 +1099,25 @@ func TestPauseOfAFollowerUnderANewGrantDoesNotShortenADefaultTTL(t *testing.T) {
 		equal(t, "held when another has the lock", h.IsHeld(), false)
 	})
 }
+
+// raisingTTL is a wrapper that asks for an hour at least.
+type raisingTTL struct{ *testcluster.Client }
+
+func (w raisingTTL) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	own := *req
+	own.TTL = max(own.TTL, time.Hour)
+	return w.Client.Acquire(ctx, &own)
+}
+
+// Clocks drift for as long as a grant lasts, whatever TTL the holder has asked for.
+func TestMarginOfAGrantThatIsLongerThanItsTTL(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		slow := c.Client()
+		slow.SkewRate(-400)
+		h := newHandle(t, raisingTTL{slow}, "a")
+		equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
+		next := newHandle(t, c.Client(), "a")
+		equal(t, "the next Acquire", next.Acquire(t.Context(), time.Second, true), nil)
+		equal(t, "held when another has the lock", h.IsHeld(), false)
+	})
+}

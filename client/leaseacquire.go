@@ -108,10 +108,11 @@ type offer struct {
 
 // offerOf is the grant in an answer. Only the cluster knows its default TTL. What it says is left
 // stands for that. If a client does not pass that on, the time of the call counts too.
+// More than ttl may be left: a wrapper may have asked for more.
 func offerOf(res *AcquireResult, from clock.Mark, ttl time.Duration) offer {
 	lock := completed(res.Lock, from, ttl)
 	ttl = cmp.Or(ttl, res.Remaining)
-	return offer{lock: lock, from: from, ttl: ttl, span: cmp.Or(ttl, lock.ExpiresAt.Sub(from.Time()))}
+	return offer{lock: lock, from: from, ttl: ttl, span: cmp.Or(max(ttl, res.Remaining), lock.ExpiresAt.Sub(from.Time()))}
 }
 
 // remaining is what an offer surely has left.

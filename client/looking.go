@@ -105,8 +105,11 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResul
 		TotalMatching: answer.GetTotalMatchingFilter(), HasMore: answer.GetHasMore(),
 		Revision: answer.GetRevision(), Since: answer.GetSince(),
 	}
+	// Ends count from the end of the member's wait. Its clock may gain a thousandth on ours.
+	waited := max(0, durationOf(answer.GetWaited()))
+	from := x.sent.Add(min(waited-waited/1000, x.took))
 	for _, l := range answer.GetLocks() {
-		page.Locks = append(page.Locks, infoOf(l, x.sent))
+		page.Locks = append(page.Locks, infoOf(l, from))
 	}
 	return page, nil
 }

@@ -1008,7 +1008,10 @@ type GetLocksResponse struct {
 	Revision int64 `protobuf:"varint,100,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The request's `after`, if these are the changes since then. Zero if these
 	// are all locks that match: a missing one is free.
-	Since         int64 `protobuf:"varint,101,opt,name=since,proto3" json:"since,omitempty"`
+	Since int64 `protobuf:"varint,101,opt,name=since,proto3" json:"since,omitempty"`
+	// How long a call with `wait` was at the server before each `remaining` was
+	// measured. Add it to the time of sending, less 0.1 % for clock drift.
+	Waited        *durationpb.Duration `protobuf:"bytes,102,opt,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1076,6 +1079,13 @@ func (x *GetLocksResponse) GetSince() int64 {
 		return x.Since
 	}
 	return 0
+}
+
+func (x *GetLocksResponse) GetWaited() *durationpb.Duration {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
 }
 
 // EnqueueWaiterRequest joins the queue of a lock.
@@ -3045,13 +3055,14 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\vstart_after\x18d \x01(\tR\n" +
 	"startAfter\x12\x14\n" +
 	"\x05after\x18e \x01(\x03R\x05after\x12-\n" +
-	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xbd\x01\n" +
+	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xf0\x01\n" +
 	"\x10GetLocksResponse\x12(\n" +
 	"\x05locks\x18\x01 \x03(\v2\x12.raftlock.LockInfoR\x05locks\x122\n" +
 	"\x15total_matching_filter\x18\x02 \x01(\x05R\x13totalMatchingFilter\x12\x19\n" +
 	"\bhas_more\x18\x03 \x01(\bR\ahasMore\x12\x1a\n" +
 	"\brevision\x18d \x01(\x03R\brevision\x12\x14\n" +
-	"\x05since\x18e \x01(\x03R\x05since\"\xb7\x01\n" +
+	"\x05since\x18e \x01(\x03R\x05since\x121\n" +
+	"\x06waited\x18f \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xb7\x01\n" +
 	"\x14EnqueueWaiterRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x123\n" +
@@ -3348,73 +3359,74 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	26, // 15: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
 	43, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
 	28, // 17: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	43, // 18: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	43, // 19: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	2,  // 20: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
-	2,  // 21: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	31, // 22: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	32, // 23: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	34, // 24: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	35, // 25: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
-	21, // 26: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
-	43, // 27: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
-	1,  // 28: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	35, // 29: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	44, // 30: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	44, // 31: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	38, // 32: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	44, // 33: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 34: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	39, // 35: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	43, // 36: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	44, // 37: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 38: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	30, // 39: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	40, // 40: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	44, // 41: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	43, // 42: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	29, // 43: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
-	44, // 44: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	43, // 45: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
-	41, // 46: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
-	44, // 47: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	44, // 48: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	43, // 49: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	43, // 50: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	42, // 51: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	44, // 52: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	43, // 53: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 54: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	43, // 55: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	44, // 56: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	33, // 57: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 58: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 59: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 60: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 61: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 62: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 63: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 64: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 65: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 66: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	22, // 67: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	24, // 68: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 69: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 70: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 71: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 72: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 73: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 74: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 75: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 76: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 77: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	23, // 78: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	25, // 79: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	69, // [69:80] is the sub-list for method output_type
-	58, // [58:69] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	43, // 18: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
+	43, // 19: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	43, // 20: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	2,  // 21: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
+	2,  // 22: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
+	31, // 23: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	32, // 24: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	34, // 25: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	35, // 26: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	21, // 27: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
+	43, // 28: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	1,  // 29: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	35, // 30: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	44, // 31: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	44, // 32: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	38, // 33: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	44, // 34: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 35: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	39, // 36: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	43, // 37: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	44, // 38: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 39: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	30, // 40: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	40, // 41: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	44, // 42: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	43, // 43: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	29, // 44: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	44, // 45: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	43, // 46: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	41, // 47: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	44, // 48: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	44, // 49: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	43, // 50: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	43, // 51: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	42, // 52: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	44, // 53: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	43, // 54: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 55: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	43, // 56: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	44, // 57: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	33, // 58: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 59: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 60: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 61: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 62: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 63: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 64: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 65: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 66: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 67: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	22, // 68: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	24, // 69: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 70: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 71: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 72: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 73: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 74: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 75: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 76: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 77: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 78: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	23, // 79: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	25, // 80: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	70, // [70:81] is the sub-list for method output_type
+	59, // [59:70] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }

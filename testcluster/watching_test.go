@@ -126,6 +126,20 @@ func TestLooksThatWait(t *testing.T) {
 	})
 }
 
+// The wait of a look takes nothing from the grants that it shows.
+func TestLookThatWaitedTellsTheEnd(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		changes := askForChanges(t, cl, "a", revisionAt(t, cl), time.Minute)
+		time.Sleep(time.Second)
+		granted, err := c.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "one", TTL: time.Minute})
+		got := <-changes
+		if err != nil || got.err != nil || len(got.Locks) != 1 {
+			t.Fatalf("Acquire: %v; GetLocks: %+v, %v", err, got.GetLocksResult, got.err)
+		}
+		within(t, "the time from the shown end to the grant's", granted.Lock.ExpiresAt.Sub(got.Locks[0].ExpiresAt), 0, late)
+	})
+}
+
 func TestLooksThatWaitIgnoreHiddenLocks(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Client()

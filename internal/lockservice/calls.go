@@ -158,11 +158,14 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 	if ask.Limit == 0 {
 		ask.Limit = largestPage
 	}
-	answer := new(pb.GetLocksResponse)
+	answer, begun := new(pb.GetLocksResponse), s.clock.Now()
 	err = s.carry(ctx, ask.Wait > 0, func(ctx context.Context) error {
 		result, err := s.locks.GetLocks(ctx, ask)
 		if err != nil {
 			return err
+		}
+		if ask.Wait > 0 {
+			answer.Waited = durationpb.New(s.clock.Now().Sub(begun))
 		}
 		for _, info := range result.Locks {
 			answer.Locks = append(answer.Locks, s.lockInfo(info))

@@ -270,3 +270,19 @@ func TestWatchdogTakesWaitingEndsBeforeItEndsTheCommand(t *testing.T) {
 		t.Error("it ends the command, although a new end waits")
 	}
 }
+
+// A busy machine needs more time for the start than the first end gives. The lock is renewed meanwhile.
+func TestSlowStartTakesNewEnds(t *testing.T) {
+	ends := make(chan Instant, 1)
+	ends <- Now().Add(long)
+	s := &supervisor{end: Now(), family: family{known: map[int]int{}}, Spec: Spec{
+		Path: "/bin/true", Args: []string{"true"}, Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Ends: ends,
+	}}
+	defer s.last.close()
+	if err := s.start(); err != nil {
+		t.Fatal(err)
+	}
+	if result, err := s.run(); err != nil || result.Reason != ByItself || !result.State.Success() {
+		t.Errorf("%+v, %v", result, err)
+	}
+}

@@ -126,6 +126,15 @@ func (w *watchdog) close() {
 	w.term.close()
 }
 
+// takeEnd takes a new end, if one is waiting.
+func (s *supervisor) takeEnd() {
+	select {
+	case end := <-s.Ends:
+		s.extend(end)
+	default:
+	}
+}
+
 // extend takes a new end, and passes it on to the watchdog.
 func (s *supervisor) extend(end Instant) {
 	if end <= s.end {

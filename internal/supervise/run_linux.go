@@ -127,8 +127,10 @@ func (s *supervisor) adopt() error {
 	return nil
 }
 
-// release lets the gate become the command, once the watchdog is armed.
-func (s *supervisor) release() error {
+// arm gives the watchdog its first order, and waits for the answer. New ends do not
+// prolong that wait: the watchdog may hang.
+func (s *supervisor) arm() error {
+	s.takeEnd() // on a busy machine, the forks may have used up the first one
 	first := order{
 		Name: s.Name, Grace: s.Grace, Guard: s.Guard, End: s.end,
 		Group: s.family.group, Adopter: s.family.adopter, Others: s.family.others,
@@ -139,15 +141,29 @@ func (s *supervisor) release() error {
 	if err := s.alarm.set(s.termAt(s.end)); err != nil {
 		return err
 	}
-	select {
-	case word, ok := <-s.dog.said:
-		if !ok {
-			return errors.New("the watchdog has ended before it was armed")
-		} else if word != saidArmed {
-			return fmt.Errorf("the watchdog does not work: it said %q", word)
+	for {
+		select {
+		case word, ok := <-s.dog.said:
+			if !ok {
+				return errors.New("the watchdog has ended before it was armed")
+			} else if word != saidArmed {
+				return fmt.Errorf("the watchdog does not work: it said %q", word)
+			}
+			return nil
+		case end := <-s.Ends:
+			if end > s.end && s.dog.tellWithin(order{End: end}, 0) == nil {
+				s.end = end
+			}
+		case <-s.alarm.c:
+			return ErrLate
 		}
-	case <-s.alarm.c:
-		return ErrLate
+	}
+}
+
+// release lets the gate become the command, once the watchdog is armed.
+func (s *supervisor) release() error {
+	if err := s.arm(); err != nil {
+		return err
 	}
 	if s.tty.ours(s.Stdin, s.Stdout) && s.tty.foreground() == s.tty.own {
 		s.handed = true
@@ -322,11 +338,7 @@ func (s *supervisor) look() {
 	if s.Adopt {
 		s.child.reapTraced()
 	}
-	select {
-	case end := <-s.Ends: // attend picks events at random, and each may cost a slow read of the table
-		s.extend(end)
-	default:
-	}
+	s.takeEnd() // attend picks events at random, and each may cost a slow read of the table
 	if !s.stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}

@@ -19,9 +19,8 @@ import (
 // withdrawal to the claim, unless it is closed. Then it withdraws at once, and handOver fails.
 type claim struct {
 	client RaftLockClient
-	req    AcquireRequest // a wrapper may change it
-	id     string
-	unsure bool // the answers say that the request may have a wait or a grant
+	req    AcquireRequest // each call gets a copy: a wrapper may change or keep it
+	unsure bool           // the answers say that the request may have a wait or a grant
 
 	mu struct {
 		sync.Mutex
@@ -43,14 +42,14 @@ type sender struct {
 type claimKey struct{}
 
 func newClaim(c RaftLockClient, req *AcquireRequest) *claim {
-	k := &claim{client: c, req: *req, id: rand.Text()}
-	k.req.RequestID = k.id
+	k := &claim{client: c, req: *req}
+	k.req.RequestID = rand.Text()
 	return k
 }
 
 // claimOf returns the claim that a call belongs to, or nil.
 func claimOf(ctx context.Context, req *AcquireRequest) *claim {
-	if k, ok := ctx.Value(claimKey{}).(*claim); ok && k.id == req.RequestID {
+	if k, ok := ctx.Value(claimKey{}).(*claim); ok && k.req.RequestID == req.RequestID {
 		return k
 	}
 	return nil

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -60,5 +61,28 @@ func TestCloseWithdrawsWhatAWrapperHoldsBackForLong(t *testing.T) {
 		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
 		is(t, "the error", err, client.ErrClientClosed)
 		isFree(t, s.Client(), "l")
+	})
+}
+
+// A wrapper adds a prefix to the name in the request itself. A repeat must ask for the same lock.
+func TestRepeatBehindAWrapperThatChangesTheRequest(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dial(0, 1, 2)
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			req.LockID = "app/" + req.LockID
+			equal(t, "the lock", req.LockID, "app/l")
+			res, err := c.Acquire(ctx, req)
+			if req.Attempt <= 1 {
+				return nil, errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown)
+			}
+			return res, err
+		})
+		m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+			req.LockID = "app/" + req.LockID
+			return c.Release(ctx, req)
+		})
+		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Minute)), nil)
+		isFree(t, s.Client(), "app/l")
 	})
 }

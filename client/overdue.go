@@ -8,27 +8,27 @@ import (
 	"github.com/raftlock/raftlock/internal/clock"
 )
 
-// acquireInTime is Acquire. If the caller wants its answer before the deadline of ctx, and
-// that answer is overdue, it reads who holds the lock. The error then names the holder.
+// acquireInTime is Acquire with a copy of want. If the caller wants its answer before the deadline
+// of ctx, and that answer is overdue, it reads who holds the lock. The error then names the holder.
 //
 // The cluster does not count time without a leader. After an election, it ends the wait
 // too late for the caller, who must still be able to tell a held lock from an outage.
 func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*AcquireResult, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok || ctx.Value(inTimeKey{}) == nil {
-		return c.Acquire(ctx, want)
+		return c.Acquire(ctx, new(*want))
 	}
 	own := clock.Of(c)
 	left := deadline.Sub(own.Now())
 	short := left < 4*early && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
 	if short || ctx.Err() != nil {
-		return c.Acquire(ctx, want)
+		return c.Acquire(ctx, new(*want))
 	}
 	read, stop := context.WithCancel(ctx)
 	defer stop()
 	holder := make(chan string, 1)
 	overdue := own.AfterFunc((shortOf(left)+left)/2, func() { holder <- otherHolder(read, c, want) })
-	res, err := c.Acquire(ctx, want)
+	res, err := c.Acquire(ctx, new(*want))
 	if overdue.Stop() {
 		return res, err
 	}

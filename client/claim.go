@@ -65,11 +65,18 @@ func (k *claim) begin(call *trackedCall) *sender {
 	i := slices.IndexFunc(k.mu.senders, func(s *sender) bool { return s.call.client == call.client && s.call.key == call.key })
 	if i < 0 {
 		s := &sender{call: call.another()}
-		s.own = sync.OnceValue(context.AfterFunc(call.client.life, func() { s.call.end(withdrawal.Failed) }))
+		s.own = sync.OnceValue(context.AfterFunc(call.client.life, func() {
+			k.mu.Lock()
+			last := s.call
+			k.mu.Unlock()
+			last.end(withdrawal.Failed)
+		}))
 		i, k.mu.senders = len(k.mu.senders), append(k.mu.senders, s)
 	}
-	k.mu.senders[i].risks++
-	return k.mu.senders[i]
+	s := k.mu.senders[i]
+	s.call.caller = call.caller // earlier credentials may have expired
+	s.risks++
+	return s
 }
 
 // end takes the end of a call, and returns its outcome for the client's tracker. s is from begin.

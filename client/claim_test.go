@@ -6,6 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
 	"github.com/raftlock/raftlock/client"
 )
 
@@ -84,5 +89,27 @@ func TestRepeatBehindAWrapperThatChangesTheRequest(t *testing.T) {
 		})
 		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Minute)), nil)
 		isFree(t, s.Client(), "app/l")
+	})
+}
+
+// A wrapper repeats a call with a new token, because the old one has expired. The withdrawal needs the new one.
+func TestWithdrawalHasTheNewestCredentials(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if md, _ := metadata.FromOutgoingContext(ctx); md.Get("token")[0] != "new" {
+				return status.Error(codes.Unauthenticated, "the token has expired")
+			}
+			return losesGrants(ctx, method, req, reply, conn, invoke, opts...)
+		})
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			_, err := c.Acquire(metadata.AppendToOutgoingContext(ctx, "token", "old"), req)
+			is(t, "the first call", err, client.ErrPermissionDenied)
+			return c.Acquire(metadata.AppendToOutgoingContext(ctx, "token", "new"), req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
+		is(t, "the error", err, client.ErrOutcomeUnknown)
+		time.Sleep(3 * time.Second)
+		isFree(t, s.Client(), "l")
 	})
 }

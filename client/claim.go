@@ -108,20 +108,22 @@ func (k *claim) isOver() bool {
 	return k.mu.over
 }
 
-// finish ends the claim. It reports whether it did, and no client over the network had the request.
-func (k *claim) finish(outcome withdrawal.Outcome) (unsent bool) {
+// finish ends the claim. It reports whether it did, and no client over the network withdraws it now.
+func (k *claim) finish(outcome withdrawal.Outcome) (unwithdrawn bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.over {
 		return false
 	}
 	k.mu.over, k.mu.kept = true, outcome == withdrawal.Granted
+	unwithdrawn = true
 	for _, s := range k.mu.senders {
 		if s.own() {
 			s.call.end(outcome)
+			unwithdrawn = unwithdrawn && s.risks == 0
 		}
 	}
-	return len(k.mu.senders) == 0
+	return unwithdrawn
 }
 
 // giveUp withdraws, in the background, what the request may have won. A client that does not know

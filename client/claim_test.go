@@ -113,3 +113,23 @@ func TestWithdrawalHasTheNewestCredentials(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	})
 }
+
+// A wrapper cannot reach the cluster over the network, and falls back on an embedded member.
+// That answer is lost. The first client has sent nothing, so the second must withdraw.
+func TestWithdrawalReachesTheFallbackOfAWrapper(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		unreachable, embedded := s.dialThrough(func(context.Context, string, any, any, *grpc.ClientConn, grpc.UnaryInvoker, ...grpc.CallOption) error {
+			return status.Error(codes.Unavailable, "the connection was refused")
+		}), s.Node(0).Client()
+		m := newMachine(embedded)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			_, _ = unreachable.Acquire(ctx, req)
+			_, _ = embedded.Acquire(ctx, req)
+			return nil, errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
+		is(t, "the error", err, client.ErrOutcomeUnknown)
+		time.Sleep(3 * time.Second)
+		isFree(t, s.Client(), "l")
+	})
+}

@@ -102,10 +102,11 @@ func (k *claim) keep() bool {
 	return k.mu.kept
 }
 
+// isOver reports whether the claim has ended, or a Close has withdrawn its request.
 func (k *claim) isOver() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.mu.over
+	return k.mu.over || slices.ContainsFunc(k.mu.senders, func(s *sender) bool { return s.call.client.life.Err() != nil && s.risks > 0 })
 }
 
 // finish ends the claim. It reports whether it did, and no client over the network withdraws it now.

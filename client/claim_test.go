@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // A wrapper sends a copy of each Acquire, and cancels it after Hold has returned.
@@ -131,5 +132,29 @@ func TestWithdrawalReachesTheFallbackOfAWrapper(t *testing.T) {
 		is(t, "the error", err, client.ErrOutcomeUnknown)
 		time.Sleep(3 * time.Second)
 		isFree(t, s.Client(), "l")
+	})
+}
+
+// After a failure, a wrapper closes its client and goes on with a new one. The old one cannot
+// deliver its withdrawal. WithWait must still get the lock.
+func TestWaitOutlastsAWrapperThatReplacesItsClient(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		next := s.dial(0, 1, 2)
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method == pb.RaftLock_CancelWait_FullMethodName {
+				return status.Error(codes.Unavailable, "the connection was refused")
+			}
+			return losesGrants(ctx, method, req, reply, conn, invoke, opts...)
+		})
+		m := newMachine(next)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			res, err := c.Acquire(ctx, req)
+			if err != nil && c != next {
+				_ = c.Close()
+				c = next
+			}
+			return res, err
+		})
+		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithTTL(time.Hour), client.WithWait(time.Minute)), nil)
 	})
 }

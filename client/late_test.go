@@ -1101,23 +1101,32 @@ func TestPauseOfAFollowerUnderANewGrantDoesNotShortenADefaultTTL(t *testing.T) {
 }
 
 // raisingTTL is a wrapper that asks for an hour at least.
-type raisingTTL struct{ *testcluster.Client }
+type raisingTTL struct {
+	*testcluster.Client
+	dropsRemaining bool
+}
 
 func (w raisingTTL) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	own := *req
 	own.TTL = max(own.TTL, time.Hour)
-	return w.Client.Acquire(ctx, &own)
+	res, err := w.Client.Acquire(ctx, &own)
+	if w.dropsRemaining {
+		res.Remaining = 0
+	}
+	return res, err
 }
 
 // Clocks drift for as long as a grant lasts, whatever TTL the holder has asked for.
 func TestMarginOfAGrantThatIsLongerThanItsTTL(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		slow := c.Client()
-		slow.SkewRate(-400)
-		h := newHandle(t, raisingTTL{slow}, "a")
-		equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
-		next := newHandle(t, c.Client(), "a")
-		equal(t, "the next Acquire", next.Acquire(t.Context(), time.Second, true), nil)
-		equal(t, "held when another has the lock", h.IsHeld(), false)
-	})
+	for name, drops := range map[string]bool{"with Remaining": false, "without Remaining": true} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			slow := c.Client()
+			slow.SkewRate(-400)
+			h := newHandle(t, raisingTTL{slow, drops}, "a")
+			equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
+			next := newHandle(t, c.Client(), "a")
+			equal(t, "the next Acquire", next.Acquire(t.Context(), time.Second, true), nil)
+			equal(t, name+", held when another has the lock", h.IsHeld(), false)
+		})
+	}
 }

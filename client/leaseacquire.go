@@ -41,7 +41,7 @@ func (k *claim) acquire(ctx context.Context) (*lease, error) {
 	}
 	k.unsure = k.unsure || err == nil
 	l.version = res.Lock.Version
-	offer := offerOf(res, from, want.TTL)
+	offer := l.offerOf(res, from, want.TTL)
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
@@ -109,10 +109,11 @@ type offer struct {
 // offerOf is the grant in an answer. Only the cluster knows its default TTL. What it says is left
 // stands for that. If a client does not pass that on, the time of the call counts too.
 // More than ttl may be left: a wrapper may have asked for more.
-func offerOf(res *AcquireResult, from clock.Mark, ttl time.Duration) offer {
+func (l *lease) offerOf(res *AcquireResult, from clock.Mark, ttl time.Duration) offer {
 	lock := completed(res.Lock, from, ttl)
 	ttl = cmp.Or(ttl, res.Remaining)
-	return offer{lock: lock, from: from, ttl: ttl, span: cmp.Or(max(ttl, res.Remaining), lock.ExpiresAt.Sub(from.Time()))}
+	span := cmp.Or(max(ttl, res.Remaining), lock.ExpiresAt.Sub(from.Time()))
+	return offer{lock: lock, from: from, ttl: ttl, span: max(span, lock.ExpiresAt.Sub(l.clock.Now()))}
 }
 
 // remaining is what an offer surely has left.

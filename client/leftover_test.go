@@ -102,7 +102,7 @@ func TestMemberThatIsClosedAfterAFailedSetLeavesNoGrant(t *testing.T) {
 			for i := range 3 {
 				s.DelayDisk(i, 50*time.Millisecond, 0)
 			}
-			_, err := client.Hold(t.Context(), s.Node(own).Client(), "a", client.And("b", "c"), client.WithWait(230*time.Millisecond))
+			_, err := client.Hold(t.Context(), s.Node(own).Client(), "a", client.And("b", "c"), client.WithWait(115*time.Millisecond))
 			is(t, "the error", err, client.ErrTimeout)
 			equal(t, "Close", s.Node(own).Close(), nil)
 			s.crash(own) // it only takes the closed member away

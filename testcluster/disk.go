@@ -138,8 +138,11 @@ func (d *faultyDisk) meet() error {
 	return d.faults.meet(d.gone)
 }
 
-// Append implements raftlock.Storage.
+// Append implements raftlock.Storage. An empty append is no write, as on a real disk.
 func (d *faultyDisk) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
+	if hard == nil && len(entries) == 0 {
+		return nil
+	}
 	d.mu.Lock()
 	d.mu.writing, d.mu.hard, d.mu.entries = true, hard, entries
 	d.mu.Unlock()

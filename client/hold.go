@@ -23,7 +23,8 @@ type holdOptions struct {
 //
 // The lock is renewed at least every third of the TTL. With a TTL of 2 s or more, a holder
 // keeps the lock through a network outage of up to a quarter of the TTL. That needs
-// retries, and disks that write in less than a thirtieth of the TTL.
+// retries, and disks that write in less than a thirtieth of the TTL. If the cluster loses
+// its leader, the outage lasts until another one serves. Slow disks make that election longer.
 //
 // With a shorter TTL, or without retries, a member that hangs can cost the lock. The holder is
 // still told first.

@@ -28,7 +28,7 @@ func byHand(t *testing.T, orders *os.File, said chan string) *supervisor {
 }
 
 // A supervisor was stopped over the end, before it gave its first order. The watchdog then
-// says that it is armed, and that may be heard before the alarm and the loss.
+// says that it is armed, and that may be heard before the loss.
 func TestGateStaysShutAfterTheEnd(t *testing.T) {
 	t.Parallel()
 	unread, orders, err := os.Pipe()
@@ -39,11 +39,6 @@ func TestGateStaysShutAfterTheEnd(t *testing.T) {
 	said := make(chan string, 1)
 	said <- saidArmed
 	s := byHand(t, orders, said)
-	if s.alarm, err = newAlarm(); err != nil {
-		t.Fatal(err)
-	}
-	defer s.alarm.close()
-	s.alarm = &alarm{timer: s.alarm.timer} // it is not heard
 	_, g, far, err := newGate("/bin/true", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -284,5 +279,40 @@ func TestSlowStartTakesNewEnds(t *testing.T) {
 	}
 	if result, err := s.run(); err != nil || result.Reason != ByItself || !result.State.Success() {
 		t.Errorf("%+v, %v", result, err)
+	}
+}
+
+// startingByHand makes a supervisor that has not armed its watchdog yet. The test plays the watchdog.
+func startingByHand(t *testing.T, said chan string) *supervisor {
+	t.Helper()
+	unread, orders, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = unread.Close(), orders.Close() })
+	s := byHand(t, orders, said)
+	s.said = nil
+	return s
+}
+
+// The first end passes while the watchdog starts. The lock is renewed meanwhile.
+func TestSlowWatchdogIsWaitedFor(t *testing.T) {
+	t.Parallel()
+	said, ends := make(chan string, 1), make(chan Instant, 1)
+	s := startingByHand(t, said)
+	s.end, s.Ends = Now(), ends
+	defer time.AfterFunc(10*pace, func() { ends <- Now().Add(long); said <- saidArmed }).Stop()
+	if err := s.arm(); err != nil {
+		t.Error(err)
+	}
+}
+
+// The supervisor hears no signal while it waits, and its lock is renewed.
+func TestWatchdogThatHangsAtItsStartIsAFailure(t *testing.T) {
+	t.Parallel()
+	s := startingByHand(t, make(chan string))
+	s.end = Now().Add(30 * time.Second)
+	if err := s.arm(); err == nil || errors.Is(err, ErrLate) {
+		t.Errorf("got %v, want a failure of the watchdog", err)
 	}
 }

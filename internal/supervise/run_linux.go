@@ -127,8 +127,10 @@ func (s *supervisor) adopt() error {
 	return nil
 }
 
-// arm gives the watchdog its first order, and waits for the answer. New ends do not
-// prolong that wait: the watchdog may hang.
+// armSeconds is how long a watchdog may take to start. Signals wait for that long.
+const armSeconds = 10
+
+// arm gives the watchdog its first order, and waits for the answer.
 func (s *supervisor) arm() error {
 	s.takeEnd() // on a busy machine, the forks may have used up the first one
 	first := order{
@@ -138,10 +140,8 @@ func (s *supervisor) arm() error {
 	if err := s.dog.tell(first); err != nil {
 		return err
 	}
-	if err := s.alarm.set(s.termAt(s.end)); err != nil {
-		return err
-	}
-	for {
+	seconds := time.Tick(time.Second) // a stop of this process counts as one at most
+	for waited := 0; waited < armSeconds; {
 		select {
 		case word, ok := <-s.dog.said:
 			if !ok {
@@ -154,10 +154,13 @@ func (s *supervisor) arm() error {
 			if end > s.end && s.dog.tellWithin(order{End: end}, 0) == nil {
 				s.end = end
 			}
-		case <-s.alarm.c:
+		case <-s.Lost:
 			return ErrLate
+		case <-seconds:
+			waited++
 		}
 	}
+	return fmt.Errorf("the watchdog has not started within %ds; the command has not run", armSeconds)
 }
 
 // release lets the gate become the command, once the watchdog is armed.
@@ -176,7 +179,7 @@ func (s *supervisor) release() error {
 		return ErrLate
 	default:
 	}
-	if s.late(s.end) { // after a stop of this process, the alarm and the loss may be heard last
+	if s.late(s.end) { // after a stop of this process, the loss may be heard last
 		return ErrLate
 	}
 	opened := make(chan error, 1)

@@ -66,6 +66,10 @@ func (c *child) keep(started chan<- error) {
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
+		if info.Code == cldTrapped { // it has called PTRACE_TRACEME: let it go on, with its signal
+			_, _, _ = unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_DETACH, uintptr(pid), 0, uintptr(changeOf(&info).status), 0, 0) // ESRCH: it was killed
+			continue
+		}
 		if info.Code == cldKilled {
 			c.killedBy = unix.Signal(changeOf(&info).status)
 		}
@@ -133,9 +137,10 @@ func jobStops() *unix.Sigset_t {
 	return &set
 }
 
-// CLD_KILLED and CLD_STOPPED, which package unix does not have.
+// CLD_KILLED, CLD_TRAPPED and CLD_STOPPED, which package unix does not have.
 const (
 	cldKilled  = 2
+	cldTrapped = 4
 	cldStopped = 5
 )
 

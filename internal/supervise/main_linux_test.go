@@ -51,6 +51,9 @@ func init() { // which runs on the first thread
 		go exitTraced()
 		select {}
 	}
+	if len(os.Args) == 2 && os.Args[1] == trapped {
+		exitAfterTrap()
+	}
 	if len(os.Args) != 2 || os.Args[1] != headless {
 		return
 	}
@@ -80,6 +83,20 @@ func exitTraced() {
 	_ = unix.PthreadSigmask(unix.SIG_BLOCK, &all, nil)                    // a signal would stop the thread
 	_, _, _ = unix.RawSyscall(unix.SYS_PTRACE, unix.PTRACE_TRACEME, 0, 0) // the system may forbid it
 	_ = os.WriteFile("ready", nil, 0o600)
+	unix.Exit(3)
+}
+
+// trapped is the argument that makes a program whose parent traces its first thread.
+const trapped = "trapped"
+
+// exitAfterTrap has the parent trace this thread, gets a signal, and exits with 3 a little later.
+func exitAfterTrap() {
+	heard := make(chan os.Signal, 1)
+	signal.Notify(heard, unix.SIGUSR1)
+	_, _, _ = unix.RawSyscall(unix.SYS_PTRACE, unix.PTRACE_TRACEME, 0, 0) // the system may forbid it
+	_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGUSR1)
+	<-heard
+	<-time.After(500 * time.Millisecond)
 	unix.Exit(3)
 }
 

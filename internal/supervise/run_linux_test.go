@@ -847,6 +847,18 @@ func TestTracedThreadIsReaped(t *testing.T) {
 	}
 }
 
+// A signal stops a command that has called PTRACE_TRACEME. That is not its end.
+func TestTracedCommandOutlivesASignal(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if o := start(t, job{Script: "exec " + self + " " + trapped, TTL: long}).result(); o.Code != 3 || o.Reason != ByItself {
+		t.Errorf("%+v", o)
+	}
+}
+
 func TestParseStat(t *testing.T) {
 	for stat, want := range map[string]process{
 		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55},

@@ -16,11 +16,12 @@ import (
 //   - giveUp: whatever the request may have won is withdrawn.
 //
 // A client over the network finds the claim in the context, also behind wrappers. It leaves the
-// withdrawal to the claim, unless it is closed. Then it withdraws at once, and handOver fails.
+// withdrawal to the claim, unless it is closed. Then handOver fails.
 type claim struct {
-	client RaftLockClient
-	req    AcquireRequest // each call gets a copy: a wrapper may change or keep it
-	unsure bool           // the answers say that the request may have a wait or a grant
+	client   RaftLockClient
+	req      AcquireRequest // each call gets a copy: a wrapper may change or keep it
+	unsure   bool           // the answers say that the request may have a wait or a grant
+	repeated bool           // by giveUp
 
 	mu struct {
 		sync.Mutex
@@ -35,6 +36,7 @@ type sender struct {
 	// call counts as a call of that client. While it lasts, the client withdraws nothing.
 	call  trackedCall
 	own   func() bool // reports whether the claim must end call; otherwise Close does
+	hurry func()      // tells Close that the claim has ended
 	risks int         // the calls that are under way, or may have won something
 }
 
@@ -64,18 +66,26 @@ func (k *claim) begin(call *trackedCall) *sender {
 	}
 	i := slices.IndexFunc(k.mu.senders, func(s *sender) bool { return s.call.client == call.client && s.call.key == call.key })
 	if i < 0 {
-		s := &sender{call: call.another()}
-		s.own = sync.OnceValue(context.AfterFunc(call.client.life, func() {
-			k.mu.Lock()
-			last := s.call
-			k.mu.Unlock()
-			last.end(withdrawal.Failed)
-		}))
-		i, k.mu.senders = len(k.mu.senders), append(k.mu.senders, s)
+		i, k.mu.senders = len(k.mu.senders), append(k.mu.senders, k.newSender(call))
 	}
 	s := k.mu.senders[i]
 	s.call.caller = call.caller // earlier credentials may have expired
 	s.risks++
+	return s
+}
+
+// newSender lets a Close end the sender's call if the claim does not end soon: a wrapper may hang.
+func (k *claim) newSender(call *trackedCall) *sender {
+	c, s := call.client, &sender{call: call.another()}
+	patience, hurry := context.WithCancel(context.Background())
+	s.hurry = hurry
+	s.own = sync.OnceValue(context.AfterFunc(c.life, func() {
+		pause(patience, c.clock, closeGrace/2)
+		k.mu.Lock()
+		last := s.call
+		k.mu.Unlock()
+		last.end(withdrawal.Failed)
+	}))
 	return s
 }
 
@@ -94,7 +104,7 @@ func (k *claim) end(s *sender, mayHaveWon bool) withdrawal.Outcome {
 	return withdrawal.Failed
 }
 
-// keep prepares the handing over. It returns false if a Close has withdrawn the request.
+// keep prepares the handing over. It returns false if a Close withdraws the request.
 func (k *claim) keep() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -102,40 +112,45 @@ func (k *claim) keep() bool {
 	return k.mu.kept
 }
 
-// isOver reports whether the claim has ended, or a Close has withdrawn its request.
+// isOver reports whether the claim has ended, or a Close withdraws its request.
 func (k *claim) isOver() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.mu.over || slices.ContainsFunc(k.mu.senders, func(s *sender) bool { return s.call.client.life.Err() != nil && s.risks > 0 })
 }
 
-// finish ends the claim. It reports whether it did, and no client over the network withdraws it now.
-func (k *claim) finish(outcome withdrawal.Outcome) (unwithdrawn bool) {
+// finish ends the claim, unless it is over.
+func (k *claim) finish(outcome withdrawal.Outcome) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.over {
-		return false
+		return
 	}
 	k.mu.over, k.mu.kept = true, outcome == withdrawal.Granted
-	unwithdrawn = true
 	for _, s := range k.mu.senders {
 		if s.own() {
 			s.call.end(outcome)
-			unwithdrawn = unwithdrawn && s.risks == 0
+		} else {
+			s.hurry()
 		}
 	}
-	return unwithdrawn
 }
 
-// giveUp withdraws, in the background, what the request may have won. A client that does not know
-// claims gets a repeat whose context has ended. That withdraws, and does nothing else.
+// giveUp withdraws, in the background, what the request may have won. It first sends a repeat whose
+// context has ended. That is how any other client withdraws. And a wrapper that records a history
+// learns from it that the grant may end.
 func (k *claim) giveUp(ctx context.Context) {
-	if k.finish(withdrawal.Failed) && k.unsure {
+	k.mu.Lock()
+	k.mu.kept = false // a handOver may have failed halfway
+	k.mu.Unlock()
+	if k.unsure && !k.repeated {
+		k.repeated = true
 		ended, end := context.WithCancel(ctx)
 		end()
 		k.req.Attempt = 2 // or more: what matters is that there was another
 		_, _ = k.acquire(ended)
 	}
+	k.finish(withdrawal.Failed)
 }
 
 // handOver ends the claims of a set, all or none. It fails if a client was closed, or if accept

@@ -55,7 +55,7 @@ func TestGrantThatAClosedClientWithdrawsIsNotReturned(t *testing.T) {
 	})
 }
 
-// Close does not wait for a wrapper that holds a grant back.
+// Close does not wait long for a wrapper that holds a grant back.
 func TestCloseWithdrawsWhatAWrapperHoldsBackForLong(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
 		c := s.dial(0, 1, 2)
@@ -105,7 +105,9 @@ func TestWithdrawalHasTheNewestCredentials(t *testing.T) {
 		m := newMachine(c)
 		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 			_, err := c.Acquire(metadata.AppendToOutgoingContext(ctx, "token", "old"), req)
-			is(t, "the first call", err, client.ErrPermissionDenied)
+			if ctx.Err() == nil {
+				is(t, "the first call", err, client.ErrPermissionDenied)
+			}
 			return c.Acquire(metadata.AppendToOutgoingContext(ctx, "token", "new"), req)
 		})
 		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
@@ -157,4 +159,38 @@ func TestWaitOutlastsAWrapperThatReplacesItsClient(t *testing.T) {
 		})
 		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithTTL(time.Hour), client.WithWait(time.Minute)), nil)
 	})
+}
+
+// A wrapper that records a history must hear of a withdrawal before the grant ends.
+func TestWrapperHearsOfAWithdrawalFirst(t *testing.T) {
+	for _, closes := range []bool{false, true} {
+		serve(t, func(t *testing.T, s *served) {
+			c := s.dial(0, 1, 2)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			m, heard := newMachine(c), false
+			m.onRelease(func(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+				return nil, client.ErrUnavailable
+			})
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				switch {
+				case req.LockID == "a" && ctx.Err() != nil:
+					time.Sleep(100 * time.Millisecond)
+					heard = info(t, s.Client(), "a").OwnerID != ""
+				case req.LockID == "b" && closes:
+					go func() { _ = c.Close() }()
+					time.Sleep(time.Millisecond)
+				case req.LockID == "b":
+					cancel()
+				}
+				return c.Acquire(ctx, req)
+			})
+			if _, err := client.Hold(ctx, m, "a", client.And("b")); err == nil {
+				t.Fatal("there was no error")
+			}
+			equal(t, "heard while the grant lasts", heard, true)
+			time.Sleep(time.Second)
+			isFree(t, s.Client(), "a")
+		})
+	}
 }

@@ -1130,3 +1130,28 @@ func TestMarginOfAGrantThatIsLongerThanItsTTL(t *testing.T) {
 		})
 	}
 }
+
+// Without Remaining, the holder cannot tell a late answer from a wait. Clocks may have drifted
+// during all of the call.
+func TestMarginOfALongerGrantWhoseAnswerIsLate(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		slow := c.Client()
+		slow.SkewRate(-400)
+		h := newHandle(t, lateAnswer{raisingTTL{slow, true}, func() { time.Sleep(59 * time.Minute) }}, "a")
+		equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
+		next := newHandle(t, c.Client(), "a")
+		equal(t, "the next Acquire", next.Acquire(t.Context(), time.Second, true), nil)
+		equal(t, "held when another has the lock", h.IsHeld(), false)
+	})
+}
+
+// lateAnswer calls delay before it returns a grant.
+type lateAnswer struct {
+	raisingTTL
+	delay func()
+}
+
+func (w lateAnswer) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	defer w.delay()
+	return w.raisingTTL.Acquire(ctx, req)
+}

@@ -112,8 +112,8 @@ type offer struct {
 func (l *lease) offerOf(res *AcquireResult, from clock.Mark, ttl time.Duration) offer {
 	lock := completed(res.Lock, from, ttl)
 	ttl = cmp.Or(ttl, res.Remaining)
-	span := cmp.Or(max(ttl, res.Remaining), lock.ExpiresAt.Sub(from.Time()))
-	return offer{lock: lock, from: from, ttl: ttl, span: max(span, lock.ExpiresAt.Sub(l.clock.Now()))}
+	told := cmp.Or(res.Remaining, lock.ExpiresAt.Sub(from.Time()))
+	return offer{lock: lock, from: from, ttl: ttl, span: max(ttl, told, lock.ExpiresAt.Sub(l.clock.Now()))}
 }
 
 // remaining is what an offer surely has left.

@@ -17,6 +17,7 @@ import (
 //
 // A client over the network finds the claim in the context, also behind wrappers. It leaves the
 // withdrawal to the claim, unless it is closed. Then handOver fails.
+// A client in process leaves it the withdrawal of a cancelled call: see Adopt.
 type claim struct {
 	client   RaftLockClient
 	req      AcquireRequest // each call gets a copy: a wrapper may change or keep it
@@ -26,7 +27,8 @@ type claim struct {
 	mu struct {
 		sync.Mutex
 		senders []*sender
-		kept    bool // the grant is being handed over
+		adopted []func() // withdrawals of clients in process
+		kept    bool     // the grant is being handed over
 		over    bool
 	}
 }
@@ -40,9 +42,6 @@ type sender struct {
 	risks int         // the calls that are under way, or may have won something
 }
 
-// claimKey finds a claim in a context.
-type claimKey struct{}
-
 func newClaim(c RaftLockClient, req *AcquireRequest) *claim {
 	k := &claim{client: c, req: *req}
 	k.req.RequestID = rand.Text()
@@ -51,7 +50,7 @@ func newClaim(c RaftLockClient, req *AcquireRequest) *claim {
 
 // claimOf returns the claim that a call belongs to, or nil.
 func claimOf(ctx context.Context, req *AcquireRequest) *claim {
-	if k, ok := ctx.Value(claimKey{}).(*claim); ok && k.req.RequestID == req.RequestID {
+	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.req.RequestID == req.RequestID {
 		return k
 	}
 	return nil
@@ -104,6 +103,20 @@ func (k *claim) end(s *sender, mayHaveWon bool) withdrawal.Outcome {
 	return withdrawal.Failed
 }
 
+// Adopt implements withdrawal.Claim.
+func (k *claim) Adopt(request string, withdraw func()) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if request != k.req.RequestID {
+		return false
+	}
+	if k.mu.over {
+		return k.mu.kept
+	}
+	k.mu.adopted = append(k.mu.adopted, withdraw)
+	return true
+}
+
 // keep prepares the handing over. It returns false if a Close withdraws the request.
 func (k *claim) keep() bool {
 	k.mu.Lock()
@@ -127,6 +140,11 @@ func (k *claim) finish(outcome withdrawal.Outcome) {
 		return
 	}
 	k.mu.over, k.mu.kept = true, outcome == withdrawal.Granted
+	if !k.mu.kept {
+		for _, withdraw := range k.mu.adopted {
+			withdraw()
+		}
+	}
 	for _, s := range k.mu.senders {
 		if s.own() {
 			s.call.end(outcome)

@@ -194,3 +194,29 @@ func TestWrapperHearsOfAWithdrawalFirst(t *testing.T) {
 		})
 	}
 }
+
+// A wrapper gives up on an embedded member that is cut off, and falls back on the network.
+// When that member is back, it must not withdraw the holder's grant.
+func TestFallbackFromAnEmbeddedMemberKeepsTheGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		leader := s.Leader()
+		member := (leader + 1) % 3
+		embedded, remote := s.Node(member).Client(), s.dial(leader)
+		m := newMachine(remote)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
+			defer cancel()
+			_, err := embedded.Acquire(short, req)
+			is(t, "the first call", err, context.DeadlineExceeded)
+			req.Attempt = 2
+			return remote.Acquire(ctx, req)
+		})
+		s.Cut(member, leader)
+		held := must[*client.Held](t)(client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour)))
+		s.Heal()
+		time.Sleep(15 * time.Second)
+		_, err := client.Hold(t.Context(), remote, "l", client.NoWait())
+		is(t, "a second Hold", err, client.ErrLockHeld)
+		equal(t, "Release", held.Release(t.Context()), nil)
+	})
+}

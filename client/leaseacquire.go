@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -28,7 +29,7 @@ func (k *claim) acquire(ctx context.Context) (*lease, error) {
 		claim: k, caller: context.WithoutCancel(ctx), releasing: make(chan struct{}, 1),
 	}
 	l.mu.over = errReleased // until it begins
-	from, claimed := l.clock.Mark(), context.WithValue(ctx, claimKey{}, k)
+	from, claimed := l.clock.Mark(), context.WithValue(ctx, withdrawal.ClaimKey{}, k)
 	res, err := acquireInTime(claimed, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest

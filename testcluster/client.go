@@ -177,9 +177,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
 		outcome = withdrawal.Cancelled
 	}
-	if c.withdrawals.End(key, outcome) {
-		c.withdraw(key)
-	}
+	c.withdrawals.Finish(ctx, key, outcome, c.withdraw)
 	return result, err
 }
 

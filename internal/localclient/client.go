@@ -116,7 +116,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		if !c.member.withdrawals.Begin(key) {
 			return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
 		}
-		defer func() { c.member.endAcquire(key, ended) }()
+		defer func() { c.member.withdrawals.Finish(ctx, key, ended, c.member.withdraw) }()
 	}
 	a, outcome, err := c.run(ctx, op, &cmd)
 	if err != nil {

@@ -72,12 +72,8 @@ func (m *Member) CatchUp(ctx context.Context, op string) error {
 	return err
 }
 
-// endAcquire ends an Acquire with a RequestID. If calls with that RequestID were cancelled,
-// it withdraws them in the background: their wait, or the grant that won the race.
-func (m *Member) endAcquire(key withdrawal.Key, outcome withdrawal.Outcome) {
-	if !m.withdrawals.End(key, outcome) {
-		return
-	}
+// withdraw takes cancelled calls back in the background: their wait, or the grant that won the race.
+func (m *Member) withdraw(key withdrawal.Key) {
 	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request}
 	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.

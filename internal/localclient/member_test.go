@@ -76,7 +76,7 @@ func TestWithdrawalsAreBounded(t *testing.T) {
 		for i := range 10 {
 			key := withdrawal.Key{Lock: "a", Client: "me", Request: fmt.Sprint(i)}
 			m.withdrawals.Begin(key)
-			m.endAcquire(key, withdrawal.Cancelled)
+			m.withdrawals.Finish(t.Context(), key, withdrawal.Cancelled, m.withdraw)
 		}
 		if n := underWay(); n != 3 {
 			t.Errorf("%d are under way", n)

@@ -168,6 +168,9 @@ func (j *job) checkDue(h *Held, before *LockInfo, begun time.Time) error {
 	if done {
 		return errNotNeeded
 	}
+	if loss := h.set.loss(); loss != nil {
+		err = loss // it has cancelled the read; the caller has not
+	}
 	if err = withLoss(err, h.ctx.ended()); err != nil {
 		return fmt.Errorf("did not run job %q: %w", j.options.req.LockID, err)
 	}

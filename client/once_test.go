@@ -613,3 +613,21 @@ func TestOnceMeetsAnotherRecordAfterARefusedRelease(t *testing.T) {
 		equal(t, "the error", err, nil)
 	})
 }
+
+// The lock expires while Once reads the record. Nobody has cancelled, so the error must not
+// look like a shutdown.
+func TestOnceThatLosesItsLockBeforeTheJobIsNotCancelled(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cut := c.Client()
+		m := newMachine(cut)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			defer cut.Cut()
+			return cut.Acquire(ctx, req)
+		})
+		ran, err := client.Once(t.Context(), m, "job", time.Hour, workFor(0), client.WithTTL(time.Second))
+		cut.Mend()
+		equal(t, "ran", ran, false)
+		is(t, "the error", err, client.ErrLockLost)
+		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
+	})
+}

@@ -165,7 +165,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 			set.onEnd(cancel)
 			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}
 			if check != nil {
-				err = check(h)
+				set.guard(func() { err = check(h) })
 			}
 			if err == nil {
 				err = o.explain(set.handOver(nil), 0)

@@ -51,8 +51,10 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	wait, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var set leaseSet
+	var err error
 	for _, name := range slices.Compact(names) {
-		l, err := o.about(name).take(wait, c, begun)
+		var l *lease
+		set.guard(func() { l, err = o.about(name).take(wait, c, begun) })
 		if err != nil {
 			return set, o.giveUp(ctx, set, begun, err)
 		}
@@ -63,13 +65,27 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	// The set uses the last token for all its locks. That is safe only if nobody else was
 	// granted one of them before that token. This process cannot know: it may have been
 	// paused without noticing. A renewal asks the cluster.
-	err := set[:len(set)-1].each(func(l *lease) error {
+	renew := func(l *lease) error {
 		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
-	})
+	}
+	set.guard(func() { err = set[:len(set)-1].each(renew) })
 	if err = cmp.Or(err, set.loss()); err != nil { // after a sleep, no timer has told of an expiry yet
 		return set, o.giveUp(ctx, set, begun, err)
 	}
 	return set, nil
+}
+
+// guard makes calls before a set is handed over. If a wrapper panics in them, guard gives the
+// set up. Otherwise it would be renewed for ever, and nobody could release it.
+func (s leaseSet) guard(calls func()) {
+	defer func() {
+		for _, l := range s {
+			l.end(errReleased)
+		}
+		s.giveUpClaims()
+	}()
+	calls()
+	s = nil
 }
 
 // about returns the same options for another lock.

@@ -208,3 +208,30 @@ func TestCancelAfterATimeoutDoesNotNameTheWholeWait(t *testing.T) {
 		}
 	})
 }
+
+// A wrapper panics when some locks are held already, and the caller recovers, as an HTTP
+// server does. Nobody can release these locks, so they must not be renewed for ever.
+func TestPanicOfAWrapperLeavesNoLock(t *testing.T) {
+	for _, call := range []string{"Acquire", "Renew", "GetLockInfo"} {
+		t.Run(call, func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				var armed atomic.Bool
+				c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+					if strings.HasSuffix(method, "/"+call) && armed.Swap(false) {
+						panic("a bug")
+					}
+					if acquire, ok := req.(*pb.AcquireRequest); ok && acquire.GetLockId() == "l" {
+						armed.Store(true)
+					}
+					return invoke(ctx, method, req, reply, conn, opts...)
+				})
+				func() {
+					defer func() { equal(t, "the panic", recover(), any("a bug")) }()
+					_, _ = client.Once(t.Context(), c, "l", time.Hour, workFor(0), client.And("m"))
+				}()
+				time.Sleep(time.Second)
+				isFree(t, s.Client(), "l")
+			})
+		})
+	}
+}

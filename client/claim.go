@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/rand"
+	"maps"
 	"slices"
 	"sync"
 
@@ -20,7 +21,7 @@ import (
 // A client in process leaves it the withdrawal of a cancelled call: see Adopt.
 type claim struct {
 	client   RaftLockClient
-	req      AcquireRequest // each call gets a copy: a wrapper may change or keep it
+	req      AcquireRequest // each call gets a copy
 	unsure   bool           // the answers say that the request may have a wait or a grant
 	repeated bool           // by giveUp
 
@@ -46,6 +47,13 @@ func newClaim(c RaftLockClient, req *AcquireRequest) *claim {
 	k := &claim{client: c, req: *req}
 	k.req.RequestID = rand.Text()
 	return k
+}
+
+// copyOf is the request for one call. A wrapper may change or keep it.
+func copyOf(req *AcquireRequest) *AcquireRequest {
+	own := *req
+	own.Metadata = maps.Clone(req.Metadata)
+	return &own
 }
 
 // claimOf returns the claim that a call belongs to, or nil.

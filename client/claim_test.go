@@ -220,3 +220,16 @@ func TestFallbackFromAnEmbeddedMemberKeepsTheGrant(t *testing.T) {
 		equal(t, "Release", held.Release(t.Context()), nil)
 	})
 }
+
+// One option may serve many goroutines. A wrapper that adds an entry must not write to its map.
+func TestWrapperGetsACopyOfTheMetadata(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		m, shared := newMachine(s.Client()), map[string]string{"job": "report"}
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			req.Metadata["trace"] = "1"
+			return m.RaftLockClient.Acquire(ctx, req)
+		})
+		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithMetadata(shared)), nil)
+		equal(t, "the entries of the caller's map", len(shared), 1)
+	})
+}

@@ -33,7 +33,7 @@ func (k *claim) acquire(ctx context.Context) (*lease, error) {
 	res, err := acquireInTime(claimed, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest
-		res, err = c.Acquire(claimed, new(*want))
+		res, err = c.Acquire(claimed, copyOf(want))
 	}
 	if res == nil || !res.Acquired || res.Lock == nil {
 		err = refusalOr(err, res)

@@ -16,19 +16,19 @@ import (
 func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*AcquireResult, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok || ctx.Value(inTimeKey{}) == nil {
-		return c.Acquire(ctx, new(*want))
+		return c.Acquire(ctx, copyOf(want))
 	}
 	own := clock.Of(c)
 	left := deadline.Sub(own.Now())
 	short := left < 4*early && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
 	if short || ctx.Err() != nil {
-		return c.Acquire(ctx, new(*want))
+		return c.Acquire(ctx, copyOf(want))
 	}
 	read, stop := context.WithCancel(ctx)
 	defer stop()
 	holder := make(chan string, 1)
 	overdue := own.AfterFunc((shortOf(left)+left)/2, func() { holder <- otherHolder(read, c, want) })
-	res, err := c.Acquire(ctx, new(*want))
+	res, err := c.Acquire(ctx, copyOf(want))
 	if overdue.Stop() {
 		return res, err
 	}

@@ -66,20 +66,21 @@ func (c *child) keep(started chan<- error) {
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
-		if info.Code == cldTrapped { // it has called PTRACE_TRACEME: let it go on, with its signal
-			_, _, _ = unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_DETACH, uintptr(pid), 0, uintptr(changeOf(&info).status), 0, 0) // ESRCH: it was killed
-			continue
-		}
 		if info.Code == cldKilled {
 			c.killedBy = unix.Signal(changeOf(&info).status)
 		}
-		if err != nil || info.Code != cldStopped {
+		if err != nil || info.Code != cldStopped && info.Code != cldTrapped {
 			return
 		}
-		// Take note of the stop, and of nothing else.
-		err = unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG, nil)
-		if err == nil && info.Code == cldStopped {
-			c.events <- unix.Signal(changeOf(&info).status)
+		// Take note of a stop, and of nothing else. It may be a newer one, or none.
+		if unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG, nil) != nil {
+			continue
+		}
+		switch by := changeOf(&info).status; info.Code {
+		case cldStopped:
+			c.events <- unix.Signal(by)
+		case cldTrapped: // it has called PTRACE_TRACEME: let it go on, with its signal
+			_, _, _ = unix.Syscall6(unix.SYS_PTRACE, unix.PTRACE_DETACH, uintptr(pid), 0, uintptr(by), 0, 0) // ESRCH: it was killed
 		}
 	}
 }

@@ -54,6 +54,9 @@ func init() { // which runs on the first thread
 	if len(os.Args) == 2 && os.Args[1] == trapped {
 		exitAfterTrap()
 	}
+	if len(os.Args) == 2 && os.Args[1] == trappedOften {
+		exitAfterTraps()
+	}
 	if len(os.Args) != 2 || os.Args[1] != headless {
 		return
 	}
@@ -97,6 +100,18 @@ func exitAfterTrap() {
 	_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGUSR1)
 	<-heard
 	<-time.After(500 * time.Millisecond)
+	unix.Exit(3)
+}
+
+// trappedOften is the argument that makes a program which has itself traced again and again.
+const trappedOften = "trapped-often"
+
+// exitAfterTraps exits with 3 after two seconds.
+func exitAfterTraps() {
+	for end := Now().Add(2 * time.Second); Now() < end; {
+		_, _, _ = unix.RawSyscall(unix.SYS_PTRACE, unix.PTRACE_TRACEME, 0, 0) // the system may forbid it
+		_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGWINCH)
+	}
 	unix.Exit(3)
 }
 

@@ -859,6 +859,31 @@ func TestTracedCommandOutlivesASignal(t *testing.T) {
 	}
 }
 
+// While the supervisor takes note of a stop, the command may go on, and stop again as a traced one.
+func TestTrapRightAfterAStopIsNotMissed(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := start(t, job{Script: "echo $$ >command\nsay ready\nexec " + self + " " + trappedOften, TTL: long, NoTerminal: true})
+	r.hears("ready")
+	command, err := os.FindProcess(r.pidIn("command"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = command.Release() }()
+	for end := Now().Add(2 * time.Second); Now() < end; {
+		for _, sig := range []unix.Signal{unix.SIGSTOP, unix.SIGCONT} {
+			_ = command.Signal(sig)                          // it may have ended
+			_ = unix.Nanosleep(&unix.Timespec{Nsec: 1}, nil) // lets the others run
+		}
+	}
+	if o := r.result(); o.Code != 3 || o.Reason != ByItself {
+		t.Errorf("%+v", o)
+	}
+}
+
 func TestParseStat(t *testing.T) {
 	for stat, want := range map[string]process{
 		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55},

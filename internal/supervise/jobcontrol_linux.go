@@ -115,12 +115,7 @@ func (s *supervisor) continued(table map[int]process) (over bool) {
 	if s.FlushSignals != nil {
 		s.FlushSignals()
 	}
-	for range len(s.Signals) {
-		sig := <-s.Signals
-		s.signal(sig)
-		over = over || sig == unix.SIGCONT || sig == unix.SIGTERM || sig == unix.SIGHUP
-	}
-	return over
+	return s.takeSignals() || over
 }
 
 // offerTerminal serves a command that waits for the terminal without an event: one that is

@@ -260,7 +260,7 @@ func (s *supervisor) attend() {
 		case <-lost:
 			s.begin(LockLost)
 		case sig := <-s.Signals:
-			s.signal(sig)
+			s.takeSignals(sig)
 		case <-s.Resizes:
 			s.pass(unix.SIGWINCH)
 		case <-s.Children:
@@ -391,6 +391,26 @@ func (s *supervisor) finish() (Result, error) {
 	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
 	return Result{State: state, Reason: s.reason, HadTerminal: had}, cmp.Or(refused, err)
+}
+
+// takeSignals handles some signals, and those that wait behind them. It reports whether one
+// has continued the command. Like the kernel, it drops a SIGTSTP that waits before such a
+// signal: the short stop could be heard late, and then stop the job again.
+func (s *supervisor) takeSignals(signals ...os.Signal) (continued bool) {
+	for range len(s.Signals) {
+		signals = append(signals, <-s.Signals)
+	}
+	for i, sig := range signals {
+		if sig != unix.SIGTSTP || !slices.ContainsFunc(signals[i:], continues) {
+			s.signal(sig)
+		}
+	}
+	return slices.ContainsFunc(signals, continues)
+}
+
+// continues reports whether a signal to the supervisor continues a stopped command.
+func continues(sig os.Signal) bool {
+	return sig == unix.SIGCONT || sig == unix.SIGTERM || sig == unix.SIGHUP
 }
 
 // signal does what a signal to the supervisor is for: most are for the command.

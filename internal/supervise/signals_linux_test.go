@@ -3,6 +3,7 @@ package supervise
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -80,4 +81,31 @@ func TestLossBringsSIGTERMIfTheSupervisorIsKilled(t *testing.T) {
 	}
 	_ = dog.orders.Close() // as at the supervisor's death
 	eventually(t, "the command has ended", func() bool { p, _, _ := readProcess(os.ReadFile, group); return p.ended() })
+}
+
+// ^Z and fg have both come while the supervisor was busy. If it stopped the command for a
+// moment, it could take the command's next stop for that ^Z, and stop the job again.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestStopThatIsOverIsNotPassedOn(t *testing.T) {
+	const between = 10000 // gives the command time to hear a SIGTSTP before SIGCONT drops it
+	signals, ready := make(chan os.Signal, between+3), filepath.Join(t.TempDir(), "ready")
+	s := &supervisor{end: Now().Add(long), family: family{known: map[int]int{}}, Spec: Spec{
+		Path: "/bin/sh", Args: []string{"sh", "-c", `trap 'exit 1' TSTP; trap 'exit 0' USR1; : >"$0"; while :; do :; done`, ready},
+		Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Signals: signals,
+	}}
+	defer s.last.close()
+	if err := s.start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the command has set its traps", func() bool { _, err := os.Stat(ready); return err == nil })
+	signals <- unix.SIGTSTP
+	for range between {
+		signals <- unix.SIGWINCH
+	}
+	signals <- unix.SIGCONT
+	signals <- unix.SIGUSR1
+	if result, err := s.run(); err != nil || !result.State.Success() {
+		t.Errorf("%v, %v", result.State, err)
+	}
 }

@@ -226,13 +226,14 @@ func (l *locking) runLocked(s *invocation) error {
 
 // supervise runs the command.
 func (l *locking) supervise(s *invocation, held holding) (supervise.Result, error) {
-	children := hearForCommand(s.signals)
+	others := make(chan os.Signal, 16) // never stopped: a ^Z must not put off the release
+	children := hearForCommand(others)
 	defer signal.Stop(children)
 	resizes := make(chan os.Signal, 1)
 	signal.Notify(resizes, ofWindow()...)
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
-	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, children, resizes))
+	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, others, children, resizes))
 }
 
 // find looks for a program in PATH. Unlike a shell, it refuses one in a relative directory of PATH.
@@ -404,12 +405,13 @@ func isOutage(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable)
 }
 
-func (l *locking) spec(path string, held holding, w *witness, signals, children, resizes <-chan os.Signal) supervise.Spec {
+func (l *locking) spec(path string, held holding, w *witness, endings, others, children, resizes <-chan os.Signal) supervise.Spec {
 	return supervise.Spec{
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
-		Grace: l.grace, Guard: l.guard(), Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes, Adopt: true,
+		Grace: l.grace, Guard: l.guard(), Adopt: true,
+		Endings: endings, Signals: others, FlushSignals: flushSignals, Children: children, Resizes: resizes,
 		PauseGC: pauseGC, Notice: l.notice,
 	}
 }

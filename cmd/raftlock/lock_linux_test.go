@@ -345,6 +345,28 @@ func TestResizesLeaveRoomForSignals(t *testing.T) {
 	}
 }
 
+// Signals wait while the watchdog starts. Many others must not take the place of a SIGTERM.
+func TestOtherSignalsLeaveRoomForSIGTERM(t *testing.T) {
+	t.Parallel()
+	slow := filepath.Join(t.TempDir(), "slow")
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sleep", "600")
+	p.Env = append(p.Env, slowEnv+"="+slow)
+	p.start()
+	eventually(t, "the watchdog starts", func() bool { return exists(slow) })
+	for range 40 {
+		send(t, p.Process.Pid, unix.SIGCONT) // as cpulimit does
+		<-time.After(10 * time.Millisecond)
+	}
+	send(t, p.Process.Pid, unix.SIGTERM)
+	<-time.After(100 * time.Millisecond)
+	if err := os.Remove(slow); err != nil {
+		t.Fatal(err)
+	}
+	if code := p.end(); code != 143 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
 func TestLockPassesOnAResize(t *testing.T) {
 	t.Parallel()
 	ready := filepath.Join(t.TempDir(), "ready")

@@ -261,6 +261,8 @@ func (s *supervisor) attend() {
 			s.begin(LockLost)
 		case sig := <-s.Signals:
 			s.takeSignals(sig)
+		case sig := <-s.Endings: // last: an older SIGTSTP must not stop the cleanup
+			s.takeSignals(append(waiting(s.Signals), sig)...)
 		case <-s.Resizes:
 			s.pass(unix.SIGWINCH)
 		case <-s.Children:
@@ -397,15 +399,21 @@ func (s *supervisor) finish() (Result, error) {
 // has continued the command. Like the kernel, it drops a SIGTSTP that waits before such a
 // signal: the short stop could be heard late, and then stop the job again.
 func (s *supervisor) takeSignals(signals ...os.Signal) (continued bool) {
-	for range len(s.Signals) {
-		signals = append(signals, <-s.Signals)
-	}
+	signals = slices.Concat(signals, waiting(s.Signals), waiting(s.Endings))
 	for i, sig := range signals {
 		if sig != unix.SIGTSTP || !slices.ContainsFunc(signals[i:], continues) {
 			s.signal(sig)
 		}
 	}
 	return slices.ContainsFunc(signals, continues)
+}
+
+// waiting takes the signals that a channel has now.
+func waiting(from <-chan os.Signal) (signals []os.Signal) {
+	for range len(from) {
+		signals = append(signals, <-from)
+	}
+	return signals
 }
 
 // continues reports whether a signal to the supervisor continues a stopped command.

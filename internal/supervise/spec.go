@@ -56,7 +56,10 @@ type Spec struct {
 	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
 	// the supervisor's own work needs.
 	Signals <-chan os.Signal
-	// FlushSignals returns when no signal is on its way to Signals. It may be nil.
+	// Endings are passed on, too. SIGTERM and the like come here, so that they find
+	// room when Signals is full.
+	Endings <-chan os.Signal
+	// FlushSignals returns when no signal is on its way to these two. It may be nil.
 	FlushSignals func()
 	// Children gets SIGCHLD. It is apart because there may be so many of these
 	// that they would leave no room for other signals.

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strconv"
 	"time"
 
@@ -167,6 +168,9 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	}
 	fault := faulty(checkIDs(req.LockID, req.ClientID))
 	only, _ := ctx.Value(onlyKey{}).(*endpoint)
+	if only != nil && !slices.Contains(c.endpoints.snapshot(), only) {
+		only = nil // a wrapper may have turned to this client from another
+	}
 	var t streamed
 	if fault == nil && only == nil {
 		t = c.tryStream(ctx, laneUrgent, &callstream.Request{

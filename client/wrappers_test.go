@@ -235,3 +235,28 @@ func TestPanicOfAWrapperLeavesNoLock(t *testing.T) {
 		})
 	}
 }
+
+// A renewal times out, and a wrapper turns to another client. That one must not use the
+// connections of the first: they have other credentials, and another mutex.
+func TestFallbackOfAWrapperRenewsOverItsOwnConnections(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		type fallbackKey struct{}
+		first := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method != pb.RaftLock_Renew_FullMethodName {
+				return invoke(ctx, method, req, reply, conn, opts...)
+			}
+			equal(t, "the mark of the fallback", ctx.Value(fallbackKey{}), nil)
+			<-ctx.Done()
+			return status.FromContextError(ctx.Err()).Err()
+		})
+		fallback, m := s.dial(0, 1, 2), newMachine(first)
+		var calls atomic.Int32
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			if calls.Add(1) == 1 {
+				return first.Renew(ctx, req)
+			}
+			return fallback.Renew(context.WithValue(ctx, fallbackKey{}, true), req)
+		})
+		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(time.Minute)), nil)
+	})
+}

@@ -453,3 +453,18 @@ func TestReleaseOfALostLockSaysSoAfterOneThatWasNotSent(t *testing.T) {
 		equal(t, "Close", h.Close(t.Context()), nil)
 	})
 }
+
+// The lock expires while a renewal waits for its answer. Nobody has cancelled that call.
+func TestRenewalThatOutlastsItsLockIsNotCancelled(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		h := acquired(t, m, "a", time.Second)
+		m.onRenew(func(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
+			<-ctx.Done()
+			return nil, unknown(ctx.Err())
+		})
+		err := h.Renew(t.Context(), time.Second)
+		is(t, "the error", err, client.ErrLockLost, client.ErrNotLockOwner, client.ErrOutcomeUnknown)
+		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
+	})
+}

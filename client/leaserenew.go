@@ -20,11 +20,11 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	if over := l.look(); over != nil {
 		return over
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	call, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()
 	from := l.clock.Mark()
-	lock, err := l.askToRenew(ctx, ttl)
+	lock, err := l.askToRenew(call, ttl)
 	if l.eager && l.hasEnded(lock) { // a member that has lost its leader cannot tell the new end
 		err = NewClientError("Renew", errNoEnd, pb.ErrorCode_UNAVAILABLE, map[string]string{detailOutcome: outcomeUnknown})
 	}
@@ -45,13 +45,28 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	if l.eager && errors.Is(over, errExpired) {
 		l.releaseAt(l.grant().ExpiresAt, ttl) // the renewal may have come through
 	}
-	switch {
-	case over == nil:
+	if over == nil {
 		return err
-	case err == nil || errors.Is(over, err):
+	}
+	if ctx.Err() == nil {
+		err = withoutCancel(err)
+	}
+	if err == nil || errors.Is(over, err) {
 		return over
 	}
 	return fmt.Errorf("%w: %w", over, err)
+}
+
+// withoutCancel is for a call that the end of a lock may have cancelled. A caller would take
+// context.Canceled for its own shutdown. So of such an error, only an unknown outcome is kept.
+func withoutCancel(err error) error {
+	switch {
+	case !errors.Is(err, context.Canceled):
+		return err
+	case errors.Is(err, ErrOutcomeUnknown):
+		return ErrOutcomeUnknown
+	}
+	return nil
 }
 
 // askToRenew makes the call. An answer that neither renews nor says why breaks

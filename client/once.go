@@ -235,7 +235,7 @@ func (j *job) record(h *Held, start clock.Mark) error {
 			return err
 		}
 		if pause(h.ctx, j.clock, holdPause); h.Err() != nil {
-			return withLoss(err, h.ctx.ended())
+			return withLoss(withoutCancel(err), h.ctx.ended())
 		}
 	}
 }

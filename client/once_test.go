@@ -631,3 +631,20 @@ func TestOnceThatLosesItsLockBeforeTheJobIsNotCancelled(t *testing.T) {
 		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
 	})
 }
+
+// The same while Once waits for the answer to its record.
+func TestOnceThatLosesItsLockWhileItRecordsIsNotCancelled(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		onRecord(m, func(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+			m.cut()
+			<-ctx.Done()
+			return nil, unknown(ctx.Err())
+		})
+		ran, err := client.Once(t.Context(), m, "job", time.Hour, workFor(0))
+		m.mend()
+		equal(t, "ran", ran, true)
+		is(t, "the error", err, client.ErrLockLost, client.ErrOutcomeUnknown)
+		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
+	})
+}

@@ -35,6 +35,8 @@ const (
 	deathPatience = 10 * time.Second
 	// noticePatience is how long a stop waits for its message to be written.
 	noticePatience = 500 * time.Millisecond
+	// signalRoom is how many signals can wait.
+	signalRoom = 16
 )
 
 func lockCommand() *cobra.Command {
@@ -161,7 +163,8 @@ type invocation struct {
 	cmd     *cobra.Command
 	path    string // of the program
 	witness *witness
-	signals chan os.Signal
+	signals chan os.Signal // all but SIGTERM, in their order
+	terms   chan os.Signal // SIGTERM, which must find room in a flood of others
 }
 
 // holding is a lock that is held: a *client.Held, or the lock of a job.
@@ -189,10 +192,12 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
-	signals := make(chan os.Signal, 16)
-	signal.Notify(signals, heeded(endings()...)...)
+	signals, terms := make(chan os.Signal, signalRoom), make(chan os.Signal, 1)
+	signal.Notify(signals, heeded(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)...) // Go never inherits an ignored SIGQUIT
 	defer signal.Stop(signals)
-	return body(&invocation{cmd, path, newWitness(locks, l.ttl, l.names()...), signals})
+	signal.Notify(terms, syscall.SIGTERM)
+	defer signal.Stop(terms)
+	return body(&invocation{cmd, path, newWitness(locks, l.ttl, l.names()...), signals, terms})
 }
 
 func (l *locking) names() []string { return append([]string{l.name}, l.and...) }
@@ -226,14 +231,13 @@ func (l *locking) runLocked(s *invocation) error {
 
 // supervise runs the command.
 func (l *locking) supervise(s *invocation, held holding) (supervise.Result, error) {
-	others := make(chan os.Signal, 16) // never stopped: a ^Z must not put off the release
-	children := hearForCommand(others)
+	children := hearForCommand(s.signals)
 	defer signal.Stop(children)
 	resizes := make(chan os.Signal, 1)
 	signal.Notify(resizes, ofWindow()...)
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
-	return supervise.Run(l.spec(s.path, held, s.witness, s.signals, others, children, resizes))
+	return supervise.Run(l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes))
 }
 
 // find looks for a program in PATH. Unlike a shell, it refuses one in a relative directory of PATH.
@@ -278,7 +282,7 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 	interrupted := s.cmd.Context().Done() // by a signal that came before this command listened for any
 	select {
 	case <-interrupted:
-		return l.interrupted(nil, s.signals)
+		return l.interrupted(nil, s)
 	default:
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -295,10 +299,11 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 				return nil
 			}
 			if err = l.notAcquired(s.cmd.Context(), s.witness, err); s.cmd.Context().Err() != nil {
-				return l.interrupted(nil, s.signals) // the signal may have ended a question to the cluster
+				return l.interrupted(nil, s) // the signal may have ended a question to the cluster
 			}
 			return err
 		case sig = <-s.signals:
+		case sig = <-s.terms:
 		case <-interrupted:
 		case <-told.C:
 			if isTerminal(l.log) {
@@ -308,13 +313,13 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 		}
 		cancel()
 		<-done
-		return l.interrupted(sig, s.signals)
+		return l.interrupted(sig, s)
 	}
 }
 
 // interrupted is the end of a wait by a signal. One that was heard of as the end
-// of the program's context is known by its name only if it is in signals too.
-func (l *locking) interrupted(sig os.Signal, signals <-chan os.Signal) error {
+// of the program's context is known by its name only if it is in a channel of s too.
+func (l *locking) interrupted(sig os.Signal, s *invocation) error {
 	if sig == nil {
 		// A signal reaches the context and signals one after the other. Stop returns only
 		// when no signal is on its way.
@@ -322,7 +327,8 @@ func (l *locking) interrupted(sig os.Signal, signals <-chan os.Signal) error {
 		signal.Notify(flush, heeded(endings()...)...)
 		signal.Stop(flush)
 		select {
-		case sig = <-signals:
+		case sig = <-s.signals:
+		case sig = <-s.terms:
 		default:
 			sig = os.Interrupt
 		}
@@ -405,13 +411,13 @@ func isOutage(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable)
 }
 
-func (l *locking) spec(path string, held holding, w *witness, endings, others, children, resizes <-chan os.Signal) supervise.Spec {
+func (l *locking) spec(path string, held holding, w *witness, terms, signals, children, resizes <-chan os.Signal) supervise.Spec {
 	return supervise.Spec{
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
 		Grace: l.grace, Guard: l.guard(), Adopt: true,
-		Endings: endings, Signals: others, FlushSignals: flushSignals, Children: children, Resizes: resizes,
+		Terms: terms, Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes,
 		PauseGC: pauseGC, Notice: l.notice,
 	}
 }

@@ -348,23 +348,39 @@ func TestResizesLeaveRoomForSignals(t *testing.T) {
 // Signals wait while the watchdog starts. Many others must not take the place of a SIGTERM.
 func TestOtherSignalsLeaveRoomForSIGTERM(t *testing.T) {
 	t.Parallel()
+	signals := append(slices.Repeat([]unix.Signal{unix.SIGCONT}, 2*signalRoom), unix.SIGTERM)
+	if code := signalDuringStart(t, signals...); code != 143 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
+// Signals keep their order. Otherwise a ^Z could overtake a ^C, and stop a command that should end.
+func TestLockPassesOnSignalsInOrder(t *testing.T) {
+	t.Parallel()
+	// The first signal that ends a process decides its status.
+	if code := signalDuringStart(t, unix.SIGHUP, unix.SIGUSR1); code != 128+int(unix.SIGHUP) {
+		t.Errorf("exit code %d", code)
+	}
+}
+
+// signalDuringStart sends signals to raftlock lock while its watchdog starts, and returns the exit code.
+func signalDuringStart(t *testing.T, signals ...unix.Signal) int {
+	t.Helper()
 	slow := filepath.Join(t.TempDir(), "slow")
 	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sleep", "600")
 	p.Env = append(p.Env, slowEnv+"="+slow)
 	p.start()
 	eventually(t, "the watchdog starts", func() bool { return exists(slow) })
-	for range 40 {
-		send(t, p.Process.Pid, unix.SIGCONT) // as cpulimit does
-		<-time.After(10 * time.Millisecond)
+	for _, sig := range signals {
+		send(t, p.Process.Pid, sig)
+		// Signals that come at once may merge, or change places. A timer of Go is too coarse.
+		pause := unix.NsecToTimespec(int64(time.Second) / int64(len(signals)))
+		_ = unix.Nanosleep(&pause, nil) // a shorter pause does no harm
 	}
-	send(t, p.Process.Pid, unix.SIGTERM)
-	<-time.After(100 * time.Millisecond)
 	if err := os.Remove(slow); err != nil {
 		t.Fatal(err)
 	}
-	if code := p.end(); code != 143 {
-		t.Errorf("exit code %d", code)
-	}
+	return p.end()
 }
 
 func TestLockPassesOnAResize(t *testing.T) {

@@ -261,7 +261,7 @@ func (s *supervisor) attend() {
 			s.begin(LockLost)
 		case sig := <-s.Signals:
 			s.takeSignals(sig)
-		case sig := <-s.Endings: // last: an older SIGTSTP must not stop the cleanup
+		case sig := <-s.Terms: // last: an older SIGTSTP must not stop the cleanup
 			s.takeSignals(append(waiting(s.Signals), sig)...)
 		case <-s.Resizes:
 			s.pass(unix.SIGWINCH)
@@ -399,7 +399,7 @@ func (s *supervisor) finish() (Result, error) {
 // has continued the command. Like the kernel, it drops a SIGTSTP that waits before such a
 // signal: the short stop could be heard late, and then stop the job again.
 func (s *supervisor) takeSignals(signals ...os.Signal) (continued bool) {
-	signals = slices.Concat(signals, waiting(s.Signals), waiting(s.Endings))
+	signals = slices.Concat(signals, waiting(s.Signals), waiting(s.Terms))
 	for i, sig := range signals {
 		if sig != unix.SIGTSTP || !slices.ContainsFunc(signals[i:], continues) {
 			s.signal(sig)

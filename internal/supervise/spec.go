@@ -56,9 +56,9 @@ type Spec struct {
 	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
 	// the supervisor's own work needs.
 	Signals <-chan os.Signal
-	// Endings are passed on, too. SIGTERM and the like come here, so that they find
-	// room when Signals is full.
-	Endings <-chan os.Signal
+	// Terms gets SIGTERM, so that it finds room when Signals is full. It is passed on
+	// after the signals that wait there.
+	Terms <-chan os.Signal
 	// FlushSignals returns when no signal is on its way to these two. It may be nil.
 	FlushSignals func()
 	// Children gets SIGCHLD. It is apart because there may be so many of these

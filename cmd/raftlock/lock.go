@@ -35,8 +35,9 @@ const (
 	deathPatience = 10 * time.Second
 	// noticePatience is how long a stop waits for its message to be written.
 	noticePatience = 500 * time.Millisecond
-	// signalRoom is how many signals can wait.
-	signalRoom = 16
+	// signalRoom is how many signals can wait. The watchdog may take ten seconds to start,
+	// and a CPU limiter sends up to a hundred SIGCONTs in each.
+	signalRoom = 4096
 )
 
 func lockCommand() *cobra.Command {

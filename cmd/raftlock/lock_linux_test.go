@@ -354,6 +354,15 @@ func TestOtherSignalsLeaveRoomForSIGTERM(t *testing.T) {
 	}
 }
 
+// The last of many signals that wait while the watchdog starts is passed on, too.
+func TestLockPassesOnManyWaitingSignals(t *testing.T) {
+	t.Parallel()
+	signals := append(slices.Repeat([]unix.Signal{unix.SIGCONT}, 40), unix.SIGUSR1)
+	if code := signalDuringStart(t, signals...); code != 128+int(unix.SIGUSR1) {
+		t.Errorf("exit code %d", code)
+	}
+}
+
 // Signals keep their order. Otherwise a ^Z could overtake a ^C, and stop a command that should end.
 func TestLockPassesOnSignalsInOrder(t *testing.T) {
 	t.Parallel()
@@ -371,11 +380,14 @@ func signalDuringStart(t *testing.T, signals ...unix.Signal) int {
 	p.Env = append(p.Env, slowEnv+"="+slow)
 	p.start()
 	eventually(t, "the watchdog starts", func() bool { return exists(slow) })
-	for _, sig := range signals {
+	// Signals that come at once may merge, or change places. So they are spread over a second.
+	// A busy machine catches up: the watchdog must start within ten.
+	began := time.Now()
+	for i, sig := range signals {
 		send(t, p.Process.Pid, sig)
-		// Signals that come at once may merge, or change places. A timer of Go is too coarse.
-		pause := unix.NsecToTimespec(int64(time.Second) / int64(len(signals)))
-		_ = unix.Nanosleep(&pause, nil) // a shorter pause does no harm
+		next := time.Second * time.Duration(i+1) / time.Duration(len(signals))
+		pause := unix.NsecToTimespec(int64(next - time.Since(began)))
+		_ = unix.Nanosleep(&pause, nil) // a timer of Go is too coarse; EINVAL: it is late
 	}
 	if err := os.Remove(slow); err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ type LockHandle interface {
 
 	// IsHeld reports whether the lock is held now. It reads the clock, does not
 	// block, and turns false by itself before the grant ends in the cluster (by
-	// 1 %, at least 50 ms, at most half of what was left), network or not.
+	// 1 %, at least 50 ms or half of what was left), network or not.
 	IsHeld() bool
 
 	// Lock returns a copy of the grant, or nil when IsHeld is false. It does

@@ -468,3 +468,19 @@ func TestRenewalThatOutlastsItsLockIsNotCancelled(t *testing.T) {
 		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
 	})
 }
+
+// A sleep of under 5 ms cannot be noticed. So a grant that has less left is of no use as it is.
+func TestGrantWithLessLeftThanAnUnnoticedSleepIsRenewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: 5 * time.Second}))
+		m := newMachine(c.Client())
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			res, err := m.RaftLockClient.Acquire(ctx, req)
+			res.Remaining = 4 * time.Millisecond // as in the answer to a late repeat
+			res.Lock.ExpiresAt = m.Clock().Now().Add(res.Remaining)
+			return res, err
+		})
+		h := acquired(t, m, "a", 0)
+		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 5*time.Second)
+	})
+}

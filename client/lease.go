@@ -98,9 +98,11 @@ func (l *lease) begin(o *offer) bool {
 	return l.lookLocked() == nil
 }
 
-// margin is by how much a holder stops before the end of its grant.
+// margin is by how much a holder stops before the end of its grant. Of a short grant
+// it takes half, but never so little that an unnoticed sleep could use it up.
 func margin(remaining time.Duration) time.Duration {
-	return max(0, min(max(remaining/100, 50*time.Millisecond), remaining/2))
+	most := min(remaining, max(remaining/2, clock.SleepNoise))
+	return max(0, min(max(remaining/100, 50*time.Millisecond), most))
 }
 
 // completed is a copy of a grant, with an end if its client did not tell one.

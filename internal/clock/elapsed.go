@@ -23,7 +23,7 @@ func (c Clock) Since(m Mark) time.Duration {
 
 // SleptSince is how much of the time since a mark the machine has slept.
 func (c Clock) SleptSince(m Mark) time.Duration {
-	if slept := c.slept() - m.slept; slept >= sleepNoise {
+	if slept := c.slept() - m.slept; slept >= SleepNoise {
 		return slept
 	}
 	return 0
@@ -36,10 +36,10 @@ func (c Clock) CountSleep(m Mark) (Mark, time.Duration) {
 	return Mark{at: m.at.Add(-slept), slept: m.slept + slept}, slept
 }
 
-// sleepNoise is what two readings of slept differ by at most without a sleep.
+// SleepNoise is what two readings of slept differ by at most without a sleep.
 // In a synctest bubble, whose time has nothing to do with the machine's, a
 // sleep therefore counts as nothing.
-const sleepNoise = 5 * time.Millisecond
+const SleepNoise = 5 * time.Millisecond
 
 func (c Clock) slept() time.Duration {
 	if c.warp != nil {

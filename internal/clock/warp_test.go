@@ -241,7 +241,7 @@ func TestWarpInRealTime(t *testing.T) {
 func TestMachineSleptIsSteady(t *testing.T) {
 	first := machineSlept()
 	for range 1000 {
-		if d := machineSlept() - first; d <= -sleepNoise || d >= sleepNoise {
+		if d := machineSlept() - first; d <= -SleepNoise || d >= SleepNoise {
 			t.Fatalf("the machine seems to have slept for %v", d)
 		}
 	}

@@ -48,20 +48,17 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	if over == nil {
 		return err
 	}
-	if ctx.Err() == nil {
-		err = withoutCancel(err)
-	}
-	if err == nil || errors.Is(over, err) {
+	if err = withoutCancel(err); err == nil || errors.Is(over, err) {
 		return over
 	}
 	return fmt.Errorf("%w: %w", over, err)
 }
 
-// withoutCancel is for a call that the end of a lock may have cancelled. A caller would take
-// context.Canceled for its own shutdown. So of such an error, only an unknown outcome is kept.
+// withoutCancel is for a call that the end of a lock, or a timeout of ours, may have ended. A caller
+// would take a context's error for its own. So of such an error, only an unknown outcome is kept.
 func withoutCancel(err error) error {
 	switch {
-	case !errors.Is(err, context.Canceled):
+	case !wasCancelled(err):
 		return err
 	case errors.Is(err, ErrOutcomeUnknown):
 		return ErrOutcomeUnknown

@@ -648,3 +648,18 @@ func TestOnceThatLosesItsLockWhileItRecordsIsNotCancelled(t *testing.T) {
 		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
 	})
 }
+
+// The same if the attempt to record runs into the timeout of Once.
+func TestOnceThatLosesItsLockWhileItRecordsHasNoDeadline(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		onRecord(m, func(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+			m.cut()
+			<-ctx.Done() // the timeout and a cancel come at the same instant
+			return nil, unknown(context.DeadlineExceeded)
+		})
+		_, err := client.Once(t.Context(), m, "job", time.Hour, workFor(0), client.WithTTL(3*time.Second))
+		is(t, "the error", err, client.ErrLockLost, client.ErrOutcomeUnknown)
+		isNot(t, "the error", err, context.DeadlineExceeded, context.Canceled)
+	})
+}

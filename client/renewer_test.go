@@ -391,3 +391,19 @@ func TestReleaseJustAfterAFailedRenewalIsNoLoss(t *testing.T) {
 		equal(t, "Err", r.Err(), nil)
 	})
 }
+
+// The last renewal runs into a timeout of the renewer. No deadline of the caller has passed.
+func TestLossOfARenewerIsNoDeadline(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		r := newRenewer(t, acquired(t, m, "a", 3*time.Second), time.Second, 3*time.Second)
+		m.onRenew(func(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
+			<-ctx.Done() // the timeout and the lock's end come at the same instant
+			return nil, unknown(context.DeadlineExceeded)
+		})
+		r.Start(t.Context())
+		<-r.Done()
+		is(t, "Err", r.Err(), client.ErrLockLost)
+		isNot(t, "Err", r.Err(), context.DeadlineExceeded, context.Canceled)
+	})
+}

@@ -158,11 +158,14 @@ func lostToCall(remaining, ttl, took time.Duration) time.Duration {
 // the grant for the renewal. It is due after a third if the interval leaves no time for an answer,
 // or if the grant has clearly less left than ttl. Such a grant came late, or was given for less.
 func renewalDue(left, interval, ttl time.Duration) time.Duration {
+	if left <= 0 { // only a handle of the program can still hold then; do not spin
+		return min(interval, time.Millisecond)
+	}
 	latest := left - left/3
 	if left+margin(ttl) < ttl-ttl/10 || left-interval < answerTime {
 		latest = left / 3
 	}
-	return max(0, min(interval, latest))
+	return min(interval, latest)
 }
 
 // attemptLimit bounds one renewal: half of what is left, so that another can

@@ -79,3 +79,17 @@ func TestCloseOfAHandleIsBounded(t *testing.T) {
 		}
 	})
 }
+
+// The margin takes all of a TTL of 5 ms. The renewer must still pause between renewals.
+func TestAutoRenewerWithATinyTTLKeepsItsInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		h := &mockHandle{stop: cancel}
+		r := newRenewer(t, h, time.Millisecond, 5*time.Millisecond)
+		r.Start(ctx)
+		time.Sleep(10*time.Millisecond + time.Microsecond)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+		equal(t, "the number of renewals in 10 ms", h.renewals, 10)
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -223,7 +224,7 @@ func (l *locking) runLocked(s *invocation) error {
 	loss := l.release(s.witness, held, result.Reason == supervise.ByItself)
 	switch {
 	case err != nil:
-		return notRun(err)
+		return s.notRun(err)
 	case result.Reason == supervise.ByItself && loss != nil:
 		return loss
 	}
@@ -464,7 +465,7 @@ func (l *locking) environment(held holding) (env []string) {
 }
 
 // notRun is why a command was not run.
-func notRun(err error) error {
+func (s *invocation) notRun(err error) error {
 	path, ok := errors.AsType[*fs.PathError](err)
 	ok = ok && path.Op == "execute" // not one of starting the watchdog
 	switch {
@@ -475,7 +476,24 @@ func notRun(err error) error {
 	case ok:
 		return &exit{exitNotExecutable, fmt.Errorf("%s cannot be executed: %w", path.Path, path.Err)}
 	}
+	if sig := s.ending(); sig != nil { // a ^C, or systemd's SIGTERM, also ends a watchdog that is still starting
+		return &exit{exitSignal + number(sig), fmt.Errorf("%v before the command had started", sig)}
+	}
 	return &exit{exitOwnFault, err}
+}
+
+// ending returns a signal of endings that was not passed on, or nil.
+func (s *invocation) ending() (sig os.Signal) {
+	flushSignals()
+	for !slices.Contains(endings(), sig) {
+		select {
+		case sig = <-s.signals:
+		case sig = <-s.terms:
+		default:
+			return nil
+		}
+	}
+	return sig
 }
 
 // release gives the lock back. It returns an error only if somebody has taken the lock away.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,14 +29,14 @@ var rewrite = flag.Bool("rewrite", false, "write what was said to testdata")
 // asEnv says what the test's program is run as, instead of the tests.
 const asEnv = "RAFTLOCK_TEST_AS"
 
-// slowEnv names a file. A watchdog makes it at its start, and waits until it is removed.
+// slowEnv names a file. A watchdog writes its pid there at its start, and waits until it is removed.
 const slowEnv = "RAFTLOCK_TEST_SLOW_WATCHDOG"
 
 func TestMain(m *testing.M) {
 	walstore.UseSegmentSize(testsize.Segment())
 	_, hidden := supervise.Hidden(os.Args)
 	if file := os.Getenv(slowEnv); file != "" && hidden && len(os.Args) == 2 {
-		for err := os.WriteFile(file, nil, 0o600); err == nil; _, err = os.Stat(file) {
+		for err := os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o600); err == nil; _, err = os.Stat(file) {
 			<-time.After(10 * time.Millisecond)
 		}
 	}

@@ -132,7 +132,7 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	<-finished
 	switch {
 	case err != nil:
-		return notRun(err)
+		return s.notRun(err)
 	case !exited:
 		return o.ended(s, result, t)
 	case lost:

@@ -464,7 +464,7 @@ func TestRenewalThatOutlastsItsLockIsNotCancelled(t *testing.T) {
 			return nil, unknown(ctx.Err())
 		})
 		err := h.Renew(t.Context(), time.Second)
-		is(t, "the error", err, client.ErrLockLost, client.ErrNotLockOwner, client.ErrOutcomeUnknown)
+		is(t, "the error", err, client.ErrLockLost, client.ErrNotLockOwner, client.ErrUnavailable, client.ErrOutcomeUnknown)
 		equal(t, "cancelled", errors.Is(err, context.Canceled), false)
 	})
 }

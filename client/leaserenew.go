@@ -61,7 +61,7 @@ func withoutCancel(err error) error {
 	case !wasCancelled(err):
 		return err
 	case errors.Is(err, ErrOutcomeUnknown):
-		return ErrOutcomeUnknown
+		return fmt.Errorf("%w: %w", ErrUnavailable, ErrOutcomeUnknown)
 	}
 	return nil
 }

@@ -484,3 +484,20 @@ func TestGrantWithLessLeftThanAnUnnoticedSleepIsRenewed(t *testing.T) {
 		equal(t, "what is left", h.Lock().ExpiresAt.Sub(m.Clock().Now()), 5*time.Second)
 	})
 }
+
+// The same if the caller's deadline passes just after the lock's end.
+func TestRenewalThatOutlastsItsLockAndDeadlineIsNotCancelled(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		h := acquired(t, m, "a", time.Second)
+		caller, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		m.onRenew(func(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
+			<-caller.Done()
+			return nil, unknown(ctx.Err())
+		})
+		err := h.Renew(caller, time.Second)
+		is(t, "the error", err, client.ErrLockLost)
+		isNot(t, "the error", err, context.Canceled)
+	})
+}

@@ -165,7 +165,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 		}
 		begun := r.clock.Now()
 		held := r.handle.IsHeld() // if that ends meanwhile, the next renewal tells a release from a loss
-		err := r.renew(ctx, interval)
+		err := r.renew(ctx, interval, held)
 		switch {
 		case err == nil:
 			r.patient.end()
@@ -226,11 +226,16 @@ func asLoss(err error) error {
 }
 
 // renew makes one attempt, which leaves time for another one.
-func (r *autoRenewer) renew(ctx context.Context, interval time.Duration) error {
+func (r *autoRenewer) renew(ctx context.Context, interval time.Duration, held bool) error {
 	renew := func(ctx context.Context) error { return r.handle.Renew(ctx, r.ttl) }
 	life := ctx
-	if left, ok := r.horizon.left(r.handle, r.clock.Now()); ok {
-		limited, cancel := r.clock.WithTimeout(ctx, attemptLimit(left, interval, r.ttl))
+	left, tells := r.horizon.left(r.handle, r.clock.Now())
+	if tells || !held {
+		limit := interval // the lock is over, and a renewal can only tell why
+		if tells {
+			limit = attemptLimit(left, interval, r.ttl)
+		}
+		limited, cancel := r.clock.WithTimeout(ctx, limit)
 		defer cancel()
 		ctx = limited
 	}

@@ -218,7 +218,12 @@ func (r *autoRenewer) pause(interval time.Duration) time.Duration {
 	return retryPause(interval)
 }
 
+// asLoss is the error of a renewer whose last renewal has failed with err. Of a context's error
+// it keeps only the text: a caller would take it for the end of its own context.
 func asLoss(err error) error {
+	if wasCancelled(err) {
+		return expiredAfter(err)
+	}
 	if errors.Is(err, ErrLockLost) {
 		return err
 	}

@@ -407,3 +407,23 @@ func TestLossOfARenewerIsNoDeadline(t *testing.T) {
 		isNot(t, "Err", r.Err(), context.DeadlineExceeded, context.Canceled)
 	})
 }
+
+// muteHandle is a handle of the program whose renewals get no answer.
+type muteHandle struct{ client.LockHandle }
+
+func (muteHandle) Renew(ctx context.Context, _ time.Duration) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// The same with a handle that returns the error of the renewer's context as it is.
+func TestLossOfAnotherHandleIsNoDeadline(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		r := newRenewer(t, muteHandle{acquired(t, newMachine(c.Client()), "a", 3*time.Second)}, time.Second, 3*time.Second)
+		r.Start(t.Context())
+		<-r.Done()
+		err := r.Stop(t.Context())
+		is(t, "Stop", err, client.ErrLockLost)
+		isNot(t, "Stop", err, context.DeadlineExceeded)
+	})
+}

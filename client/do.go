@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -65,7 +66,7 @@ func DoWithLock(
 		defer timer.Stop()
 	}
 	err = fn(heldContext(ctx, work, cancel, handle))
-	return withLoss(err, lossOf(handle, nil))
+	return withLoss(err, lossOf(ctx, work, handle, nil))
 }
 
 // RunWithLock waits for a lock, calls fn while it holds it, and gives it back
@@ -107,12 +108,7 @@ func RunWithLock(
 	defer func() { _ = afterWork(ctx, own, renewer.Stop) }()
 	go watch(work, cancel, handle, renewer)
 	err = fn(heldContext(ctx, work, cancel, handle))
-	// Return what the work was told, so that it is told once. A cause of ctx is about another lock.
-	loss := context.Cause(work)
-	if !errors.Is(loss, ErrLockLost) || errors.Is(context.Cause(ctx), loss) {
-		loss = lossOf(handle, renewer.Err())
-	}
-	return withLoss(err, loss)
+	return withLoss(err, lossOf(ctx, work, handle, renewer.Err()))
 }
 
 // watch ends the work when its renewer gives up, and at the end of the lock,
@@ -123,7 +119,7 @@ func watch(work context.Context, cancel context.CancelCauseFunc, handle LockHand
 	for {
 		left, tells := end.left(handle, own.Now())
 		if !handle.IsHeld() || tells && left <= 0 {
-			cancel(lossOf(handle, renewer.Err()))
+			cancel(cmp.Or(renewer.Err(), errExpired))
 			return
 		}
 		timer := own.NewTimer(left)
@@ -166,9 +162,12 @@ func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, h
 	}}
 }
 
-// lossOf is how a handle has lost its lock, as its renewer says or the clock;
-// nil if it has not.
-func lossOf(handle LockHandle, renewing error) error {
+// lossOf is how a handle has lost its lock; nil if it has not. The work's cause comes first,
+// so that the caller is told once. A cause of its parent is about another lock.
+func lossOf(parent, work context.Context, handle LockHandle, renewing error) error {
+	if told := context.Cause(work); errors.Is(told, ErrLockLost) && !errors.Is(context.Cause(parent), told) {
+		return told
+	}
 	if renewing == nil && !handle.IsHeld() {
 		return errExpired
 	}

@@ -453,3 +453,32 @@ func TestContextOfWorkIsComparable(t *testing.T) {
 		}), nil)
 	})
 }
+
+// marginless is a handle that says it holds its lock until the very end. It cannot renew.
+type marginless struct {
+	spy
+	end time.Time
+}
+
+func (h *marginless) IsHeld() bool                               { return time.Now().Before(h.end) }
+func (h *marginless) Lock() *client.Lock                         { return &client.Lock{ExpiresAt: h.end} }
+func (h *marginless) Renew(context.Context, time.Duration) error { return client.ErrUnavailable }
+
+// The work is ended a margin before ExpiresAt. That is a loss, whatever the handle says.
+func TestWorkUnderAHandleWithoutAMargin(t *testing.T) {
+	handles := client.NewLockHandleFunc
+	defer func() { client.NewLockHandleFunc = handles }()
+	client.NewLockHandleFunc = func(client.RaftLockClient, string, string) (client.LockHandle, error) {
+		return &marginless{end: time.Now().Add(30 * time.Second)}, nil
+	}
+	for _, name := range []string{"DoWithLock", "RunWithLock"} {
+		synctest.Test(t, func(t *testing.T) {
+			err := ways[name](t.Context(), newMachine(nil), func(ctx context.Context) error {
+				<-ctx.Done()
+				is(t, name+", the cause", context.Cause(ctx), client.ErrLockLost)
+				return nil
+			})
+			is(t, name, err, client.ErrLockLost)
+		})
+	}
+}

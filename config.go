@@ -73,7 +73,7 @@ type Config struct {
 // A freed lock counts in Locks and Bytes for a minute, and then until the end of the next
 // write. So a table that was full and is idle still refuses the calls of that write.
 type Limits struct {
-	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms
+	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms (client.Hold needs over 5 ms)
 	MaxTTL      time.Duration // longest TTL; default 31 days, at most 10 years
 	DefaultTTL  time.Duration // for a TTL of 0; default 30 s, within the two
 	DefaultWait time.Duration // for a wait time-out of 0; default 60 s, at most MaxWait

@@ -102,8 +102,11 @@ func (c *clusterClock) applied(stamp command.Time) {
 	c.anchor = mark{stamp, c.counted}
 }
 
+// quiet is how long ago the last entry was applied.
+func (c *clusterClock) quiet() time.Duration { return c.counted - c.anchor.at }
+
 // isQuiet reports whether the last entry was applied more than an election time-out ago.
-func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }
+func (c *clusterClock) isQuiet() bool { return c.quiet() > c.maxJump/2 }
 
 // handedOver drops as much time as a hand-over takes. A member that was paused has counted old
 // messages as new, although the leader held renewals back by then (rule 10).

@@ -1,6 +1,9 @@
 package replica
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+)
 
 // leadership is how far this member has come as the leader of its term.
 //
@@ -17,6 +20,8 @@ type leadership struct {
 
 	stampWanted bool   // an entry is wanted, although no call waits
 	forLate     uint64 // the index of the last entry that was wanted because a member wrote late
+	// lateBy is how late each member was that has caused such an entry, since the last other entry.
+	lateBy map[uint64]time.Duration
 
 	// A promotion survives a power cut when a majority has on disk that it is committed.
 	// Every entry that is proposed after it was applied tells them.
@@ -105,10 +110,14 @@ func (l *leadership) applied(b *batch, tick int) {
 func (l *leadership) wantStamp() { l.stampWanted = l.stampWanted || l.serving() }
 
 // writtenLate takes the news that a member has written the last entry long after its commit.
-// It lacks that time. The entry that tells it asks for no other: a slow disk is always late.
-func (l *leadership) writtenLate(index uint64) {
+// It lacks that time, so another entry tells it. A slow disk is late with that one, too. So the
+// same member gets a further entry only if it is more than twice as late.
+func (l *leadership) writtenLate(member, index uint64, by time.Duration) {
 	if index > l.forLate {
-		l.forLate = index + 1
+		l.lateBy = map[uint64]time.Duration{}
+	}
+	if by > 2*l.lateBy[member] {
+		l.lateBy[member], l.forLate = by, index+1
 		l.wantStamp()
 	}
 }

@@ -119,7 +119,7 @@ func (r *Replica) InboundDown(peer, session uint64) {
 // what it has written, and counts cluster time from then.
 func (r *Replica) noteWritten(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() == r.applied && r.leader.serving() && r.clock.isQuiet() {
-		r.leader.writtenLate(r.applied)
+		r.leader.writtenLate(m.GetFrom(), r.applied, r.clock.quiet())
 	}
 }
 

@@ -107,7 +107,10 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 	switch {
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
 		left := durationOf(info.GetRemaining())
-		lock.ExpiresAt, remaining = read.sent.Add(left), max(remaining, left)
+		remaining = max(remaining, left)
+		if end := read.sent.Add(left); end.After(lock.ExpiresAt) { // a slow read can lose more than the wait did
+			lock.ExpiresAt = end
+		}
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
 		lock.ExpiresAt = sent // it is over already
 	}

@@ -260,3 +260,22 @@ func TestFallbackOfAWrapperRenewsOverItsOwnConnections(t *testing.T) {
 		equal(t, "Do", client.Do(t.Context(), m, "l", workFor(time.Minute)), nil)
 	})
 }
+
+// After a wait, the client asks for the end of its grant. If that question is slow, the answer
+// gives an earlier end than the grant did.
+func TestSlowQuestionDoesNotShortenAGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method == pb.RaftLock_GetLockInfo_FullMethodName {
+				_ = invoke(ctx, method, req, reply, conn, opts...) // the question now counts as sent
+				time.Sleep(2 * time.Second)
+			}
+			return invoke(ctx, method, req, reply, conn, opts...)
+		})
+		acquired(t, s.Client(), "a", 100*time.Millisecond)
+		handle, begun := newHandle(t, c, "a"), time.Now()
+		equal(t, "Acquire", handle.Acquire(t.Context(), 10*time.Second, true), nil)
+		time.Sleep(9*time.Second - time.Since(begun))
+		equal(t, "IsHeld after 9 of 10 s", handle.IsHeld(), true)
+	})
+}

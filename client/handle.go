@@ -205,6 +205,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		}
 		if !last.settled.Load() {
 			_ = last.releaseWithin(ctx) // or the next grant would wait for what is left of it
+			go last.releaseDuring(ctx)  // ctx ends with Acquire
 		}
 	}
 	for {

@@ -67,7 +67,7 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 		if loss == nil {
 			return result
 		}
-		candidate.failure = loss
+		candidate.failure, candidate.lost = loss, h.set
 	}
 }
 
@@ -95,11 +95,17 @@ type candidate struct {
 	client  RaftLockClient
 	clock   clock.Clock
 	failure error     // the last one
+	lost    leaseSet  // of the last turn; their release may have failed
 	warned  time.Time // when the last warning was logged
 }
 
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	for _, l := range c.lost {
+		go l.releaseDuring(waiting)
+	}
 	for failures := 0; ctx.Err() == nil; failures++ {
 		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now(), nil)
 		if err == nil || wouldRepeat(err) {

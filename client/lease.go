@@ -319,6 +319,20 @@ func (l *lease) releaseAt(end time.Time, ttl time.Duration) {
 	l.clock.AfterFunc(end.Sub(l.clock.Now()), release)
 }
 
+// releaseDuring repeats a release that has failed, for as long as a new wait for the lock lasts.
+// That wait would stand behind this grant until the grant expires.
+func (l *lease) releaseDuring(wait context.Context) {
+	for failures := 0; !l.settled.Load(); failures++ {
+		pause(wait, l.clock, pauseAfter(failures))
+		ctx, cancel := l.clock.WithTimeout(wait, releaseLimit)
+		err := l.releaseWithin(ctx)
+		cancel()
+		if wait.Err() != nil || wouldRepeat(err) {
+			return
+		}
+	}
+}
+
 // isRefusal reports whether a Renew or Release was refused because the grant
 // that it named is over.
 func isRefusal(err error) bool {

@@ -1,0 +1,58 @@
+package client_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// dialWithOutage makes a client whose calls are lost while down is set.
+func (s *served) dialWithOutage(down *atomic.Bool) client.Client {
+	return s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if down.Load() {
+			return status.Error(codes.Unavailable, "the network is down")
+		}
+		return invoke(ctx, method, req, reply, conn, opts...)
+	})
+}
+
+// An outage ends after Acquire has given up the release of the last grant, and before its own last retry.
+func TestHandleDoesNotWaitForItsOwnGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		var down atomic.Bool
+		handle := acquired(t, s.dialWithOutage(&down), "a", time.Hour)
+		down.Store(true)
+		is(t, "Release", handle.Release(t.Context()), client.ErrUnavailable)
+		time.AfterFunc(time.Second, func() { down.Store(false) })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		equal(t, "Acquire", handle.Acquire(ctx, time.Hour, true), nil)
+	})
+}
+
+// The TTL is paused during an outage. So the lost grant is still there when the cluster is back.
+func TestLeadDoesNotWaitForItsOwnGrant(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		const ttl, outage = time.Minute, 90 * time.Second
+		ctx, cancel := context.WithTimeout(t.Context(), outage+ttl/3)
+		defer cancel()
+		first := true
+		err := client.Lead(ctx, s.dial(0, 1, 2), "a", func(ctx context.Context, _ int64) error {
+			if first {
+				first = false
+				s.Partition()
+				time.AfterFunc(outage, s.Heal)
+				<-ctx.Done()
+			}
+			return nil
+		}, client.WithTTL(ttl))
+		equal(t, "Lead", err, nil)
+	})
+}

@@ -193,12 +193,13 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, locks.Close()) }()
 	signals, terms := make(chan os.Signal, signalRoom), make(chan os.Signal, 1)
 	signal.Notify(signals, heeded(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)...) // Go never inherits an ignored SIGQUIT
 	defer signal.Stop(signals)
 	signal.Notify(terms, syscall.SIGTERM)
 	defer signal.Stop(terms)
+	// Close may withdraw a grant. It runs before Stop, so that a second signal does not cut it off.
+	defer func() { err = errors.Join(err, locks.Close()) }()
 	return body(&invocation{cmd, path, newWitness(locks, l.ttl, l.names()...), signals, terms})
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -246,6 +247,14 @@ func (l *locking) supervise(s *invocation, held holding) (supervise.Result, erro
 // find looks for a program in PATH. Unlike a shell, it refuses one in a relative directory of PATH.
 func find(command string) (string, error) {
 	path, err := exec.LookPath(command)
+	if errors.Is(err, exec.ErrNotFound) { // LookPath skips what it cannot execute
+		for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+			file := filepath.Join(dir, command)
+			if info, err := os.Stat(file); err == nil && !info.IsDir() {
+				return "", &exit{exitNotExecutable, fmt.Errorf("%q cannot be executed: %w", file, fs.ErrPermission)}
+			}
+		}
+	}
 	switch {
 	case err == nil:
 		return path, nil

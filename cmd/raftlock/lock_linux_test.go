@@ -800,3 +800,15 @@ func (r refusing) Release(context.Context, *client.ReleaseRequest) (*client.Rele
 	r.meanwhile()
 	return nil, client.ErrNotLockOwner
 }
+
+// A script in PATH that lacks chmod +x is there. The user must not look for it.
+func TestCommandInPathThatCannotBeExecuted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	touch(t, filepath.Join(dir, "script"))
+	p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--", "script"})
+	p.Env = append(p.Env, "PATH="+dir)
+	if code := p.run(); code != exitNotExecutable || !strings.Contains(p.err.String(), "permission denied") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}

@@ -109,3 +109,20 @@ func TestStopThatIsOverIsNotPassedOn(t *testing.T) {
 		t.Errorf("%v, %v", result.State, err)
 	}
 }
+
+// On a busy machine, a signal is passed on to a gate that has not dropped Go's handlers yet.
+func TestSignalDuringASlowStartOfTheGate(t *testing.T) {
+	t.Parallel()
+	for _, sig := range []unix.Signal{unix.SIGUSR1, unix.SIGUSR2} {
+		r := start(t, job{Script: "exit 5", TTL: long, StopGate: true, NoTerminal: true})
+		r.hears("gate")
+		gate := r.pidIn("gate")
+		eventually(t, "the gate is stopped", func() bool { return r.child(gate).state == 'T' })
+		r.kill(sig)
+		eventually(t, "the signal is passed on", func() bool { return firstPending(gate, sig) != 0 })
+		r.kill(unix.SIGCONT)
+		if o := r.result(); o.Code != -int(sig) || o.Error != "" {
+			t.Errorf("%+v, want an end by %v", o, sig)
+		}
+	}
+}

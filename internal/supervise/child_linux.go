@@ -132,11 +132,10 @@ func continueForks() {
 }
 
 // heldBack are the signals that a gate blocks until its exec: those with which a terminal
-// stops a job, and those that Go would swallow before dropHandlers.
+// stops a job.
 func heldBack() *unix.Sigset_t {
 	var set unix.Sigset_t
-	set.Val[0] = 1<<(unix.SIGTSTP-1) | 1<<(unix.SIGTTIN-1) | 1<<(unix.SIGTTOU-1) |
-		1<<(unix.SIGUSR1-1) | 1<<(unix.SIGUSR2-1) | 1<<(unix.SIGALRM-1)
+	set.Val[0] = 1<<(unix.SIGTSTP-1) | 1<<(unix.SIGTTIN-1) | 1<<(unix.SIGTTOU-1)
 	return &set
 }
 

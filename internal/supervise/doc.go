@@ -14,7 +14,8 @@
 //
 // The command starts only after the watchdog has said that it is armed: it is
 // forked as a gate, a small mode of the same program that waits for a word
-// before it becomes the command, and goes away without one.
+// before it becomes the command, and goes away without one. The gate gets
+// signals and the terminal only after it has said that it is ready.
 //
 // An end is an Instant on CLOCK_BOOTTIME, which all processes of a machine share
 // and which counts the time that the machine was suspended. Before an end that

@@ -16,8 +16,9 @@ import (
 
 // gate is the supervisor's hand on a process that waits to become the command.
 type gate struct {
-	end    *os.File // of a pair of sockets
-	unread bool     // it has ended before it read its word; set by open
+	end    *os.File      // of a pair of sockets
+	ready  chan struct{} // closed when signals act on it as on the command, or when it has ended
+	unread bool          // it has ended before it read its word; set by open
 }
 
 // refusal is what a gate says when it cannot become the command.
@@ -42,13 +43,18 @@ func newGate(path string, args []string) (cmd *exec.Cmd, g *gate, far *os.File, 
 		return nil, nil, nil, errors.Join(fmt.Errorf("pass on a socket: %w", err), near.Close(), far.Close())
 	}
 	cmd = exec.Command(self, append([]string{gateMode, strconv.Itoa(pair[1]), path}, args...)...)
-	return cmd, &gate{end: near}, far, nil
+	g = &gate{end: near, ready: make(chan struct{})}
+	go func() {
+		defer close(g.ready)
+		_, _ = near.Read(make([]byte, 1)) // an error means that it has ended, which open sees too
+	}()
+	return cmd, g, far, nil
 }
 
 // self is the running program, also when its file was replaced or removed.
 const self = "/proc/self/exe"
 
-// open lets the process become the command, and returns why it could not, a
+// open lets a ready process become the command, and returns why it could not, a
 // unix.Errno. A gate that was killed before it could either is no error: that a
 // process has ended, and why, is seen elsewhere.
 func (g *gate) open() error {
@@ -88,17 +94,28 @@ func passGate(args []string, log io.Writer) int {
 		complain(log, "this mode is for its own use")
 		return 1
 	}
-	runtime.LockOSThread() // exec keeps the signal mask of its caller
+	return become(getReady(fd), args[1], args[2:], log)
+}
+
+// getReady prepares the gate for the command's signals, and tells the supervisor.
+func getReady(fd int) (end *os.File) {
 	dropHandlers()
 	unix.CloseOnExec(fd)
-	end := os.NewFile(uintptr(fd), "gate")
+	end = os.NewFile(uintptr(fd), "gate")
+	_, _ = end.Write([]byte{'\n'}) // if the supervisor has gone, no word comes
+	return end
+}
+
+// become waits for the supervisor's word, and executes the command.
+func become(end *os.File, path string, args []string, log io.Writer) int {
+	runtime.LockOSThread() // exec keeps the signal mask of its caller
 	var word [1]byte
 	if n, err := end.Read(word[:]); n == 0 || err != nil {
 		return 1 // the supervisor has gone, or thought better of it
 	}
 	err := unix.PthreadSigmask(unix.SIG_UNBLOCK, heldBack(), nil) // see child.fork
 	if err == nil {
-		err = unix.Exec(args[1], args[2:], os.Environ())
+		err = unix.Exec(path, args, os.Environ())
 	}
 	errno, ok := errors.AsType[unix.Errno](err)
 	if !ok {

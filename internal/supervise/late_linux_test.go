@@ -291,7 +291,7 @@ func startingByHand(t *testing.T, said chan string) *supervisor {
 	}
 	t.Cleanup(func() { _, _ = unread.Close(), orders.Close() })
 	s := byHand(t, orders, said)
-	s.said = nil
+	s.said, s.child = nil, &child{gate: &gate{}} // no gate is waited for
 	return s
 }
 
@@ -303,6 +303,26 @@ func TestSlowWatchdogIsWaitedFor(t *testing.T) {
 	s.end, s.Ends = Now(), ends
 	defer time.AfterFunc(10*pace, func() { ends <- Now().Add(long); said <- saidArmed }).Stop()
 	if err := s.arm(); err != nil {
+		t.Error(err)
+	}
+}
+
+// On a busy machine, the gate may start later than the watchdog. It must get no signal,
+// and not the terminal, until it is ready.
+func TestSlowGateIsWaitedFor(t *testing.T) {
+	t.Parallel()
+	said, ends, armed := make(chan string), make(chan Instant), make(chan error)
+	s := startingByHand(t, said)
+	s.end, s.Ends, s.child.gate.ready = Now().Add(long), ends, make(chan struct{})
+	go func() { armed <- s.arm() }()
+	said <- saidArmed
+	select {
+	case err := <-armed:
+		t.Fatalf("it goes on before the gate is ready: %v", err)
+	case ends <- Now():
+	}
+	close(s.child.gate.ready)
+	if err := <-armed; err != nil {
 		t.Error(err)
 	}
 }

@@ -39,10 +39,13 @@ func init() { // which runs on the first thread
 			os.Exit(2)
 		}
 		if os.Getenv(stopGateEnv) == "true" {
-			awaitWord()
+			fd, _ := strconv.Atoi(os.Args[2])
+			end := getReady(fd)
+			awaitWord(fd)
 			_ = os.WriteFile("gate.tmp", fmt.Append(nil, os.Getpid()), 0o600)
 			_ = os.Rename("gate.tmp", "gate")
 			_ = unix.Tgkill(os.Getpid(), unix.Gettid(), unix.SIGSTOP)
+			os.Exit(become(end, os.Args[3], os.Args[4:], os.Stderr))
 		}
 		go func() { os.Exit(passGate(os.Args[2:], os.Stderr)) }()
 		select {}
@@ -116,8 +119,7 @@ func exitAfterTraps() {
 }
 
 // awaitWord returns when a gate may go on. The SIGCONT that follows its start has come by then.
-func awaitWord() {
-	fd, _ := strconv.Atoi(os.Args[2])
+func awaitWord(fd int) {
 	for {
 		if _, _, err := unix.Recvfrom(fd, make([]byte, 1), unix.MSG_PEEK); !errors.Is(err, unix.EINTR) {
 			return

@@ -127,10 +127,11 @@ func (s *supervisor) adopt() error {
 	return nil
 }
 
-// armSeconds is how long a watchdog may take to start. Signals wait for that long.
+// armSeconds is how long the watchdog and the gate may take to start. Signals wait for that long.
 const armSeconds = 10
 
-// arm gives the watchdog its first order, and waits for the answer.
+// arm gives the watchdog its first order, and waits for the answer. It also waits until the gate
+// is ready. Before that, Go would swallow a signal for the command, or crash at a SIGQUIT.
 func (s *supervisor) arm() error {
 	s.takeEnd() // on a busy machine, the forks may have used up the first one
 	first := order{
@@ -141,15 +142,17 @@ func (s *supervisor) arm() error {
 		return err
 	}
 	seconds := time.Tick(time.Second) // a stop of this process counts as one at most
-	for waited := 0; waited < armSeconds; {
+	for said, ready, waited := s.dog.said, s.child.gate.ready, 0; said != nil || ready != nil; {
 		select {
-		case word, ok := <-s.dog.said:
+		case <-ready:
+			ready = nil
+		case word, ok := <-said:
 			if !ok {
 				return errors.New("the watchdog has ended before it was armed")
 			} else if word != saidArmed {
 				return fmt.Errorf("the watchdog does not work: it said %q", word)
 			}
-			return nil
+			said = nil
 		case end := <-s.Ends:
 			if end > s.end && s.dog.tellWithin(order{End: end}, 0) == nil {
 				s.end = end
@@ -157,10 +160,12 @@ func (s *supervisor) arm() error {
 		case <-s.Lost:
 			return ErrLate
 		case <-seconds:
-			waited++
+			if waited++; waited == armSeconds {
+				return fmt.Errorf("the processes of raftlock have not started within %ds; the command has not run", armSeconds)
+			}
 		}
 	}
-	return fmt.Errorf("the watchdog has not started within %ds; the command has not run", armSeconds)
+	return nil
 }
 
 // release lets the gate become the command, once the watchdog is armed.

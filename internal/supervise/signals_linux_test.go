@@ -23,14 +23,16 @@ func TestGateCatchesNoSignalOfTheCommand(t *testing.T) {
 		}
 		_, _ = c.reap() // the status is known
 	}()
-	eventually(t, "the gate has dropped its handlers", func() bool {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pid)) // the next look may succeed
-		_, rest, _ := strings.Cut(string(status), "SigCgt:")
-		var caught uint64
-		_, _ = fmt.Sscanf(rest, "%x", &caught)
-		const endings = 1<<(unix.SIGHUP-1) | 1<<(unix.SIGINT-1) | 1<<(unix.SIGTERM-1)
-		return caught&(1<<(unix.SIGWINCH-1)) != 0 && caught&endings == 0 // Go catches SIGWINCH after those
-	})
+	<-c.gate.ready
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.pid)) // an error fails the scan
+	_, rest, _ := strings.Cut(string(status), "SigCgt:")
+	var caught uint64
+	_, err = fmt.Sscanf(rest, "%x", &caught)
+	for _, sig := range []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
+		if err != nil || caught&(1<<(sig-1)) != 0 {
+			t.Errorf("a ready gate catches %v (%v)", sig, err)
+		}
+	}
 }
 
 // A script dies of the SIGTERM that is passed on, and leaves its worker behind. The worker has got
@@ -110,10 +112,10 @@ func TestStopThatIsOverIsNotPassedOn(t *testing.T) {
 	}
 }
 
-// On a busy machine, a signal is passed on to a gate that has not dropped Go's handlers yet.
+// On a busy machine, a signal is passed on to a gate that has not become the command yet.
 func TestSignalDuringASlowStartOfTheGate(t *testing.T) {
 	t.Parallel()
-	for _, sig := range []unix.Signal{unix.SIGUSR1, unix.SIGUSR2} {
+	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2} {
 		r := start(t, job{Script: "exit 5", TTL: long, StopGate: true, NoTerminal: true})
 		r.hears("gate")
 		gate := r.pidIn("gate")

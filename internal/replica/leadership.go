@@ -20,7 +20,8 @@ type leadership struct {
 
 	stampWanted bool   // an entry is wanted, although no call waits
 	forLate     uint64 // the index of the last entry that was wanted because a member wrote late
-	// lateBy is how late each member was that has caused such an entry, since the last other entry.
+	// lateBy has the members that have caused such entries, and how late they wrote. It starts
+	// empty again after an entry for another reason.
 	lateBy map[uint64]time.Duration
 
 	// A promotion survives a power cut when a majority has on disk that it is committed.

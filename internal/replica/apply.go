@@ -39,7 +39,7 @@ func (r *Replica) mayPropose() bool {
 	case !l.serving() || l.handingOver && !l.stampWanted:
 		return false
 	case len(p.flight) == 0:
-		return p.waiting() > 0 || l.stampWanted || r.endIsDue()
+		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now()
 	case len(p.flight) >= maxInflight:
 		return false
 	}
@@ -54,6 +54,16 @@ func (r *Replica) endIsDue() bool {
 	}
 	end, ok := r.table.NextEnd(now)
 	return ok && end > r.proposals.last
+}
+
+// regularStamp is when a quiet leader proposes an entry only for its stamp (rule 11).
+func (r *Replica) regularStamp() command.Time {
+	end, ok := r.table.NoEndBefore()
+	if !ok || len(r.proposals.flight) > 0 {
+		return command.Never
+	}
+	last := r.proposals.last
+	return last.Plus(max(command.Span(leastQuiet), command.Span(end-last)/quietShare))
 }
 
 // proposeBatch makes one entry of the calls that wait. If raft refuses it, they wait on.

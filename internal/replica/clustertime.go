@@ -11,7 +11,7 @@ import (
 // the next leader can go on where the last one stopped.
 //
 // No lock expires early, because the time between two stamps is never more than the real time
-// between them. Ten rules see to that. The tests named TestRule have the same numbers.
+// between them. These rules see to that. The tests named TestRule have the same numbers.
 //
 //  1. Each applied entry, and each loaded snapshot, becomes the anchor: its stamp, and the
 //     instant of applying it. So a quiet cluster loses hardly any time at a failover.
@@ -27,7 +27,6 @@ import (
 //     longer, never shorter. Its callers hear "unknown" unless it is seen applied or overwritten.
 //  7. A member that was down or cut off lacks the quiet time. So the leader commits an entry
 //     when it hears that member again, when it has sent it a snapshot, and before a hand-over.
-//     It does the same for a member that has written the last entry late.
 //  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go),
 //     but only for what is left. So a new leader drops a thousandth of the time since the
 //     anchor: the old one may have told ends by a slower clock.
@@ -39,6 +38,9 @@ import (
 //     such a call is not committed, the leader's messages say so, and do not count as
 //     contact (2). So the next leader does not count that time, and the call can be repeated
 //     there. That is no promise: a paused member takes old messages for new ones.
+//  11. After a fault, the next leader may lack all the time since the last entry. So a quiet
+//     leader commits an entry after a tenth of the time to the next end, but not within 5 s.
+//     Without grants and waits, it commits none.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.
@@ -62,6 +64,9 @@ const (
 	driftShare = 1000
 	// harmlessDrift need not be dropped: it is half of a holder's least margin.
 	harmlessDrift = 25 * time.Millisecond
+	// A leader stays quiet for a quietShare-th of the time to the next end, or leastQuiet (rule 11).
+	quietShare = 10
+	leastQuiet = 5 * time.Second
 )
 
 // mark is an instant on both scales.
@@ -102,11 +107,8 @@ func (c *clusterClock) applied(stamp command.Time) {
 	c.anchor = mark{stamp, c.counted}
 }
 
-// quiet is how long ago the last entry was applied.
-func (c *clusterClock) quiet() time.Duration { return c.counted - c.anchor.at }
-
 // isQuiet reports whether the last entry was applied more than an election time-out ago.
-func (c *clusterClock) isQuiet() bool { return c.quiet() > c.maxJump/2 }
+func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }
 
 // handedOver drops as much time as a hand-over takes. A member that was paused has counted old
 // messages as new, although the leader held renewals back by then (rule 10).

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// The ten rules of cluster time, each by name. slack says how exact the harness
+// The rules of cluster time, each by name. slack says how exact the harness
 // is: one tick for the alarm, one for the commit.
 const slack = 2 * testTick
 
@@ -394,81 +394,6 @@ func TestRule7MemberThatReturnsWithANewStreamCatchesUpWithTime(t *testing.T) {
 		l.elect(back)
 		left := l.freedAfter("a", time.Minute)
 		requireBetween(t, fmt.Sprintf("lived with %+v", carries), 6*time.Second+left, 10*time.Second-slack, 10*time.Second+slack+testElection)
-	}
-}
-
-// A member whose disk hangs answers heartbeats, but applies nothing.
-func TestRule7MemberWhoseDiskHungCatchesUpWithTime(t *testing.T) {
-	l := newHarness(t, 3)
-	old, back := l.nodes[0], l.nodes[1]
-	l.elect(old)
-	back.diskHung = true
-	l.acquire(old, "a", "me", 10*time.Second)
-	l.pass(5 * time.Second)
-	back.diskHung = false
-	l.pass(time.Second)
-	old.cut = true
-	l.elect(back)
-	left := l.freedAfter("a", time.Minute)
-	requireBetween(t, "lived", 6*time.Second+left, 10*time.Second-slack, 10*time.Second+slack+testElection)
-}
-
-// The entry that tells one late member the time may wait for the disk of another, or of the same.
-func TestRule7MemberWhoseDiskHungOverTheEntryForALateOneCatchesUp(t *testing.T) {
-	for name, first := range map[string]int{"the same": 1, "another": 2} {
-		t.Run(name, func(t *testing.T) {
-			l := newHarness(t, 3)
-			old, back, late := l.nodes[0], l.nodes[1], l.nodes[first]
-			l.elect(old)
-			late.diskHung = true
-			l.acquire(old, "a", "me", 10*time.Second)
-			l.pass(time.Second)
-			back.diskHung = true
-			l.flush(late)
-			late.diskHung = late == back
-			l.pass(4 * time.Second)
-			back.diskHung = false
-			l.pass(time.Second)
-			old.cut = true
-			l.elect(back)
-			left := l.freedAfter("a", time.Minute)
-			requireBetween(t, "lived", 6*time.Second+left, 10*time.Second-slack, 10*time.Second+slack+testElection)
-		})
-	}
-}
-
-func TestRule7MembersThatAreLateInTurnDoNotKeepTheLogGrowing(t *testing.T) {
-	l := newHarness(t, 5)
-	leader, slow := l.nodes[0], l.nodes[1:3]
-	l.elect(leader)
-	slow[0].diskHung, slow[1].diskHung = true, true
-	l.acquire(leader, "a", "me", time.Minute)
-	takeTurns := func() uint64 {
-		for i := range 10 {
-			l.pass(3 * testElection)
-			l.flush(slow[i%2])
-		}
-		return leader.r.commit
-	}
-	before := takeTurns()
-	if more := takeTurns() - before; more > 0 {
-		t.Errorf("an idle cluster has committed %d entries", more)
-	}
-}
-
-func TestRule7MemberThatIsAlwaysLateDoesNotKeepTheLogGrowing(t *testing.T) {
-	l := newHarness(t, 3)
-	leader, slow := l.nodes[0], l.nodes[1]
-	l.elect(leader)
-	slow.diskHung = true
-	l.acquire(leader, "a", "me", time.Minute)
-	before := leader.r.commit
-	for range 5 {
-		l.pass(3 * testElection)
-		l.flush(slow)
-	}
-	if more := leader.r.commit - before; more > 1 {
-		t.Errorf("an idle cluster has committed %d entries", more)
 	}
 }
 

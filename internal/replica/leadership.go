@@ -2,7 +2,6 @@ package replica
 
 import (
 	"cmp"
-	"time"
 )
 
 // leadership is how far this member has come as the leader of its term.
@@ -18,11 +17,7 @@ type leadership struct {
 
 	restarts int // how often it has started again since it last served
 
-	stampWanted bool   // an entry is wanted, although no call waits
-	forLate     uint64 // the index of the last entry that was wanted because a member wrote late
-	// lateBy has the members that have caused such entries, and how late they wrote. It starts
-	// empty again after an entry for another reason.
-	lateBy map[uint64]time.Duration
+	stampWanted bool // an entry is wanted, although no call waits
 
 	// A promotion survives a power cut when a majority has on disk that it is committed.
 	// Every entry that is proposed after it was applied tells them.
@@ -109,19 +104,6 @@ func (l *leadership) applied(b *batch, tick int) {
 
 // wantStamp asks for an entry, so that other members learn the cluster time.
 func (l *leadership) wantStamp() { l.stampWanted = l.stampWanted || l.serving() }
-
-// writtenLate takes the news that a member has written the last entry long after its commit.
-// It lacks that time, so another entry tells it. A slow disk is late with that one, too. So the
-// same member gets a further entry only if it is more than twice as late.
-func (l *leadership) writtenLate(member, index uint64, by time.Duration) {
-	if index > l.forLate {
-		l.lateBy = map[uint64]time.Duration{}
-	}
-	if by > 2*l.lateBy[member] {
-		l.lateBy[member], l.forLate = by, index+1
-		l.wantStamp()
-	}
-}
 
 // lateSuccessor is the member whose hand-over may be what ends this leadership, or 0. A hand-over
 // that began more than stallTimeouts ago is not.

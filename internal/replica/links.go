@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/raftlock/raftlock/internal/command"
 )
 
@@ -112,14 +110,6 @@ func (r *Replica) InboundDown(peer, session uint64) {
 	r.dropStream(peer, session)
 	if old := r.links.raft[peer]; old.in == session {
 		r.links.raft[peer] = link{out: old.out}
-	}
-}
-
-// noteWritten looks whether a member has written the last entry late. A member applies only
-// what it has written, and counts cluster time from then.
-func (r *Replica) noteWritten(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() == r.applied && r.leader.serving() && r.clock.isQuiet() {
-		r.leader.writtenLate(m.GetFrom(), r.applied, r.clock.quiet())
 	}
 }
 

@@ -255,7 +255,6 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	}
 	r.noteHandOver(m)
 	r.noteOwnVote(m)
-	r.noteWritten(m)
 	r.changes.noteAnswer(m)
 	if m.GetType() == raftpb.MsgStorageAppendResp && !raft.IsEmptySnap(m.GetSnapshot()) {
 		if err := r.install(m.GetSnapshot()); err != nil {

@@ -88,7 +88,7 @@ func (r *Replica) Idle() bool {
 }
 
 // nextEnd is how long it is until this leader must propose an entry that ends a grant or
-// a wait. False means that it need not wake up for one.
+// a wait, or tells the time. False means that it need not wake up for one.
 func (r *Replica) nextEnd() (time.Duration, bool) {
 	p := &r.proposals
 	if !r.leader.serving() || p.refused || r.leader.handingOver || len(p.flight) >= maxInflight {
@@ -101,5 +101,5 @@ func (r *Replica) nextEnd() (time.Duration, bool) {
 	if !ok {
 		return 0, false
 	}
-	return r.clock.until(end), true
+	return r.clock.until(min(end, r.regularStamp())), true
 }

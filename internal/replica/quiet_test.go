@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// Each fault lasts for two thirds of the TTL. Then the leader is lost, and the member that had
+// the fault leads if it can.
+func TestRule11FaultExtendsALockOnlyALittle(t *testing.T) {
+	faults := map[string]func(n *testNode, on bool){
+		"partition": func(n *testNode, on bool) { n.cut = on },
+		"hung disk": func(n *testNode, on bool) { n.diskHung = on },
+	}
+	lastOf := func(n *testNode) uint64 {
+		last, _ := n.log.LastIndex() // a log in memory has no errors
+		return last
+	}
+	for name, fault := range faults {
+		for ttl, most := range map[time.Duration]time.Duration{30 * time.Second: 5 * time.Second, 5 * time.Minute: 30 * time.Second} {
+			t.Run(fmt.Sprint(name, " ", ttl), func(t *testing.T) {
+				l := newHarness(t, 3)
+				old, back := l.nodes[0], l.nodes[1]
+				l.elect(old)
+				back.diskHung = name == "hung disk" // it must write the grant late
+				l.acquire(old, "a", "me", ttl)
+				begun := l.now
+				l.pass(testElection)
+				fault(back, true)
+				l.pass(ttl * 2 / 3)
+				fault(back, false)
+				l.flush(back)
+				old.cut = true
+				if lastOf(back) == lastOf(old) {
+					back.refuses = raftpb.MsgPreVote // so that the third member cannot win
+				}
+				l.leader()
+				lived := l.now.Sub(begun)
+				lived += l.freedAfter("a", ttl+time.Minute)
+				requireBetween(t, "lived", lived, ttl-slack, ttl+most+slack+5*testElection)
+			})
+		}
+	}
+}
+
+func TestRule11QuietClusterWritesLittle(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	l.elect(n)
+	entriesIn := func(d time.Duration) uint64 {
+		before := n.r.commit
+		l.pass(d)
+		return n.r.commit - before
+	}
+	l.acquire(n, "a", "me", 22*time.Second)
+	if got := entriesIn(time.Minute); got != 5 {
+		t.Errorf("%d entries for a lock of 22 s, want 4 and the one that ends it", got)
+	}
+	if got := entriesIn(time.Minute); got != 0 {
+		t.Errorf("%d entries without a lock", got)
+	}
+	l.acquire(n, "b", "me", 20*time.Minute)
+	if got := entriesIn(3 * time.Minute); got != 1 {
+		t.Errorf("%d entries in 3 minutes of a lock of 20, want 1", got)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 
 	"github.com/raftlock/raftlock/internal/clock"
 )
@@ -36,18 +37,30 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) 
 	return res, naming(<-holder, err)
 }
 
-// otherHolder returns who holds the lock. It is "" unless the lock certainly has a grant that
-// is not of this call. Of several holders it names the oldest, as the cluster's answer does.
+// otherHolder returns who holds the lock. Of several holders it names the oldest, as the
+// cluster's answer does. It is "" if that grant may be of this call.
 func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) string {
 	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID})
 	if err != nil || info == nil {
 		return ""
 	}
-	own := info.OwnerID == want.ClientID || withoutIdentity(info.OwnerID) == want.ClientID
-	if own && info.HolderCount <= 1 {
+	if isOwn(info.OwnerID, want) && (info.HolderCount <= 1 || want.Limit != 0 && !stillWaits(ctx, c, want)) {
 		return ""
 	}
 	return info.OwnerID
+}
+
+// stillWaits reports whether the caller is in the queue. If not, a share with its ClientID may be
+// its own, whose answer is late. The lists can be long, so the first read does not ask for them.
+func stillWaits(ctx context.Context, c RaftLockClient, want *AcquireRequest) bool {
+	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID, IncludeWaiters: true})
+	return err == nil && info != nil &&
+		slices.ContainsFunc(info.WaitersInfo, func(w *WaiterInfo) bool { return w != nil && isOwn(w.ClientID, want) })
+}
+
+// isOwn reports whether a holder or waiter has the ClientID of the call.
+func isOwn(shown string, want *AcquireRequest) bool {
+	return shown == want.ClientID || withoutIdentity(shown) == want.ClientID
 }
 
 // naming adds a holder to the error of a call that its deadline has ended.

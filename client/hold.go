@@ -158,6 +158,11 @@ var errNotNeeded = errors.New("the lock is not needed")
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
+	if o.req.WaitTimeout != 0 {
+		var stop context.CancelFunc
+		ctx, stop = withWholeWait(ctx)
+		defer stop()
+	}
 	for {
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {
@@ -177,6 +182,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		}
 		set.giveUpClaims()
 		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || !hasExpired(set.loss()) {
+			set.releaseDuringWholeWait(ctx)
 			return nil, err
 		}
 		o.releaseExpired(ctx, c, set, begun) // if that uses up the wait, takeAll fails with an empty set

@@ -101,13 +101,11 @@ type candidate struct {
 
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
-	waiting, stop := context.WithCancel(ctx)
+	waiting, stop := withWholeWait(ctx)
 	defer stop()
-	for _, l := range c.lost {
-		go l.releaseDuring(waiting)
-	}
+	c.lost.releaseDuringWholeWait(waiting)
 	for failures := 0; ctx.Err() == nil; failures++ {
-		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now(), nil)
+		h, err := c.options.hold(callctx.WithEndOnClose(waiting), ctx, c.client, c.clock.Now(), nil)
 		if err == nil || wouldRepeat(err) {
 			return h, err
 		}

@@ -70,12 +70,25 @@ func expiredError(failure error) error {
 	return NewClientError("Acquire", err, pb.ErrorCode_TIMEOUT, nil)
 }
 
-// abandon releases a grant that is of no use. A wait with a deadline may ask again, and would
-// stand behind this grant. So the release is repeated for as long as such a wait lasts.
-func (l *lease) abandon(wait context.Context) {
+// wholeWaitKey finds a context that lasts for as long as the caller may ask for its locks again.
+type wholeWaitKey struct{}
+
+// withWholeWait begins a wait that starts over after failures. The caller must call stop.
+func withWholeWait(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	ctx, stop = context.WithCancel(ctx)
+	return context.WithValue(ctx, wholeWaitKey{}, ctx), stop
+}
+
+// abandon releases a grant that is of no use. Lead, or a wait with a deadline, may ask again, and
+// would stand behind this grant. So the release is repeated for as long as such a wait lasts.
+func (l *lease) abandon(ctx context.Context) {
+	wait, repeats := ctx.Value(wholeWaitKey{}).(context.Context)
+	if !repeats {
+		wait, repeats = ctx, ctx.Value(inTimeKey{}) != nil
+	}
 	for {
-		err := afterWork(wait, l.clock, l.release)
-		if l.settled.Load() || wouldRepeat(err) || wait.Value(inTimeKey{}) == nil {
+		err := afterWork(ctx, l.clock, l.release)
+		if l.settled.Load() || wouldRepeat(err) || !repeats {
 			return
 		}
 		if pause(wait, l.clock, holdPause); wait.Err() != nil {

@@ -145,6 +145,15 @@ func (o *holdOptions) releaseExpired(ctx context.Context, c RaftLockClient, set 
 	_ = set.each(func(l *lease) error { return o.persist(ctx, c, begun, l.releaseWithin) })
 }
 
+// releaseDuringWholeWait repeats the release of a set in the background, if the caller asks again.
+func (s leaseSet) releaseDuringWholeWait(ctx context.Context) {
+	if wait, ok := ctx.Value(wholeWaitKey{}).(context.Context); ok {
+		for _, l := range s {
+			go l.releaseDuring(wait)
+		}
+	}
+}
+
 // startRelease releases in the background. The context that it returns ends with that.
 func (s leaseSet) startRelease(ctx context.Context) context.Context {
 	releasing, done := context.WithCancel(context.Background())

@@ -56,3 +56,37 @@ func TestLeadDoesNotWaitForItsOwnGrant(t *testing.T) {
 		equal(t, "Lead", err, nil)
 	})
 }
+
+// An outage begins while a set waits for its second lock. The first one is lost, and cannot be released.
+func TestLeadDoesNotWaitForAPartOfItsOwnSet(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		const ttl, outage = time.Minute, 90 * time.Second
+		acquired(t, s.Client(), "b", 3*time.Second)
+		time.AfterFunc(time.Second, func() { s.Partition() })
+		time.AfterFunc(outage, s.Heal)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(outage+ttl/3, cancel).Stop()
+		equal(t, "Lead", client.Lead(ctx, s.dial(0, 1, 2), "a", workFor(0), client.WithTTL(ttl), client.And("b")), nil)
+	})
+}
+
+// An outage begins before the first renewal of a new grant. That grant is given up, and cannot be released.
+func TestRepeatDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
+	const outage = 90 * time.Second
+	ttl := client.WithTTL(15 * time.Second)
+	for name, wait := range map[string]func(context.Context, client.Client) error{
+		"Lead": func(ctx context.Context, c client.Client) error {
+			return client.Lead(ctx, c, "l", workFor(0), ttl)
+		},
+		"a set with WithWait": func(ctx context.Context, c client.Client) error {
+			return client.Do(ctx, c, "l", workFor(0), ttl, client.And("a"), client.WithWait(time.Hour))
+		},
+	} {
+		serve(t, func(t *testing.T, s *served) {
+			c := s.leaderlessAtTheGrant(outage)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer time.AfterFunc(outage+22*time.Second, cancel).Stop() // 12 s after the outage
+			equal(t, "the error of "+name, wait(ctx, c), nil)
+		})
+	}
+}

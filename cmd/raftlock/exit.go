@@ -44,6 +44,9 @@ func (e *exit) Error() string {
 
 func (e *exit) Unwrap() error { return e.err }
 
+// isInterrupt reports whether SIGINT has made lock or once give up. A command's own 130 does not count.
+func (e *exit) isInterrupt() bool { return e.code == exitInterrupted && e.err != nil }
+
 // misuse is the error of a command line that makes no sense.
 func misuse(format string, args ...any) error {
 	return &exit{exitUsage, fmt.Errorf(format, args...)}

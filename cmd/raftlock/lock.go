@@ -557,8 +557,8 @@ func code(n int) error {
 	return &exit{code: n}
 }
 
-// dieOf ends this process by a signal that both it and its command got, so that
-// a shell ends the script that it is in, as it would without us.
+// dieOf ends this process by a signal, so that a shell ends the script that it is in,
+// as it would without us. After an exit with 130, bash would go on.
 func dieOf(sig syscall.Signal) {
 	if os.Getpid() == 1 {
 		return // a container's first process cannot die of its own signal, and Go would exit with 2

@@ -238,7 +238,7 @@ func TestLockSignals(t *testing.T) {
 	dir := t.TempDir()
 	first := f.raftlock("lock", "a", "--", "sh", "-c", "trap 'exit 9' USR1; touch "+dir+"/ready; while :; do sleep 0.1; done").start()
 	eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
-	for sig, want := range map[unix.Signal]int{unix.SIGINT: 130, unix.SIGTERM: 143, unix.SIGHUP: 129} {
+	for sig, want := range map[unix.Signal]int{unix.SIGINT: -1, unix.SIGTERM: 143, unix.SIGHUP: 129} {
 		waits := f.raftlock("lock", "a", "--", "touch", dir+"/wrong").start()
 		eventually(t, "it waits", func() bool { return f.waiters("a") == 1 })
 		if err := waits.Process.Signal(sig); err != nil {

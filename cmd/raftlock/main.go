@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -26,7 +27,11 @@ func main() {
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(context.Background(), heeded(os.Interrupt, syscall.SIGTERM)...)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
-	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
+	code, err := execute(ctx, os.Args[1:], os.Stdout, os.Stderr)
+	if e, ok := errors.AsType[*exit](err); ok && e.isInterrupt() {
+		dieOf(syscall.SIGINT)
+	}
+	os.Exit(code)
 }
 
 // heeded are those of some signals that this process was not started to ignore,
@@ -37,8 +42,8 @@ func heeded(signals ...os.Signal) []os.Signal {
 	return slices.DeleteFunc(signals, signal.Ignored)
 }
 
-// run is the program without its process.
-func run(ctx context.Context, args []string, out, errOut io.Writer) int {
+// execute is the program without its process. It has printed the error that it returns.
+func execute(ctx context.Context, args []string, out, errOut io.Writer) (code int, err error) {
 	root := rootCommand()
 	root.SetArgs(args)
 	root.SetOut(out)
@@ -46,7 +51,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	parsed := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { parsed = true }
 	cmd, err := root.ExecuteContextC(ctx)
-	return report(ctx, err, cmd.CommandPath(), parsed, errOut)
+	return report(ctx, err, cmd.CommandPath(), parsed, errOut), err
 }
 
 func rootCommand() *cobra.Command {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -62,6 +63,12 @@ func init() { // which runs on the first thread
 	if os.Getenv(asEnv) == "interrupted" {
 		runtime.LockOSThread()
 	}
+}
+
+// run is execute for those who need only the exit code.
+func run(ctx context.Context, args []string, out, errOut io.Writer) int {
+	code, _ := execute(ctx, args, out, errOut)
+	return code
 }
 
 // hearSignals lets the programs that the tests start get the signals that were

@@ -266,8 +266,8 @@ func TestLockTellsHolder(t *testing.T) {
 	second := term.run(f.raftlock("lock", "a", "--", "true"))
 	term.sees("waiting for the lock a, which somebody has")
 	term.types(ctrlC)
-	if code := second.end(); code != exitInterrupted {
-		t.Errorf("exit code %d", code)
+	if !diesOfInterrupt(second) {
+		t.Errorf("it ended with %v", second.ProcessState)
 	}
 	if err := first.Process.Signal(unix.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -58,10 +58,10 @@ func (r *Replica) endIsDue() bool {
 
 // regularStamp is when a quiet leader proposes an entry only for its stamp (rule 11).
 func (r *Replica) regularStamp() command.Time {
-	end, ok := r.table.NoEndBefore()
-	if !ok || len(r.proposals.flight) > 0 {
+	if !r.hasEnds() || len(r.proposals.flight) > 0 {
 		return command.Never
 	}
+	end, _ := r.table.NoEndBefore() // it may be too early, which only costs entries
 	last := r.proposals.last
 	return last.Plus(max(command.Span(leastQuiet), command.Span(end-last)/quietShare))
 }

@@ -143,11 +143,9 @@ func (r *Replica) PrepareToEnd() {
 	}
 }
 
-// hasEnds reports whether the table may have a grant or a wait, for which cluster time matters.
-func (r *Replica) hasEnds() bool {
-	_, ok := r.table.NoEndBefore()
-	return ok
-}
+// hasEnds reports whether the table has a grant or a wait, for which cluster time matters.
+// NoEndBefore cannot tell: it still counts the ends of released grants.
+func (r *Replica) hasEnds() bool { return r.table.HeldCount()+r.table.WaiterCount() > 0 }
 
 // retired reports whether MissedTime has begun a hand-over lately, or this member has gone on
 // missing time since.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/command"
 )
 
 // Each fault lasts for two thirds of the TTL. Then the leader is lost, and the member that had
@@ -65,5 +67,19 @@ func TestRule11QuietClusterWritesLittle(t *testing.T) {
 	l.acquire(n, "b", "me", 20*time.Minute)
 	if got := entriesIn(3 * time.Minute); got != 1 {
 		t.Errorf("%d entries in 3 minutes of a lock of 20, want 1", got)
+	}
+}
+
+// The table keeps the end of a released grant among its deadlines, until that time has come.
+func TestRule11ReleasedLockCausesNoWrites(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	l.elect(n)
+	grant := l.acquire(n, "a", "me", time.Minute).Result.Lock
+	l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: grant.Version})
+	before := n.r.commit
+	l.pass(2 * time.Minute)
+	if got := n.r.commit - before; got != 0 {
+		t.Errorf("%d entries after the only lock was released", got)
 	}
 }

@@ -112,10 +112,7 @@ func (s *supervisor) continued(table map[int]process) (over bool) {
 			over = false
 		}
 	}
-	if s.FlushSignals != nil {
-		s.FlushSignals()
-	}
-	return s.takeSignals() || over
+	return s.takeAllSignals() || over
 }
 
 // offerTerminal serves a command that waits for the terminal without an event: one that is

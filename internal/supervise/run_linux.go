@@ -179,6 +179,7 @@ func (s *supervisor) release() error {
 			return err
 		}
 	}
+	s.takeAllSignals() // now they end the gate; later, a short command could do its work first
 	select {
 	case <-s.Lost:
 		return ErrLate
@@ -411,6 +412,14 @@ func (s *supervisor) takeSignals(signals ...os.Signal) (continued bool) {
 		}
 	}
 	return slices.ContainsFunc(signals, continues)
+}
+
+// takeAllSignals is takeSignals, also for the signals that are still on their way.
+func (s *supervisor) takeAllSignals() (continued bool) {
+	if s.FlushSignals != nil {
+		s.FlushSignals()
+	}
+	return s.takeSignals()
 }
 
 // waiting takes the signals that a channel has now.

@@ -128,3 +128,28 @@ func TestSignalDuringASlowStartOfTheGate(t *testing.T) {
 		}
 	}
 }
+
+// The user has called the command off while raftlock was starting. If the gate opened first,
+// a short command could do all its work before the signal.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestSignalBeforeTheStartKeepsTheCommandFromRunning(t *testing.T) {
+	for _, sig := range []unix.Signal{unix.SIGINT, unix.SIGTERM} {
+		signals, ran := make(chan os.Signal, 1), filepath.Join(t.TempDir(), "ran")
+		signals <- sig
+		s := &supervisor{end: Now().Add(long), family: family{known: map[int]int{}}, Spec: Spec{
+			Path: "/bin/sh", Args: []string{"sh", "-c", `: >"$0"`, ran},
+			Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Signals: signals,
+		}}
+		if err := s.start(); err != nil {
+			t.Fatal(err)
+		}
+		// On a busy machine, the supervisor's next turn may come this late.
+		eventually(t, "the child has ended", func() bool { p, _, _ := readProcess(os.ReadFile, s.child.pid); return p.ended() })
+		result, err := s.run()
+		s.last.close()
+		if _, missing := os.Stat(ran); missing == nil || err != nil || s.child.killedBy != sig {
+			t.Errorf("%v: the command has run: %t; %v, %v", sig, missing == nil, result.State, err)
+		}
+	}
+}

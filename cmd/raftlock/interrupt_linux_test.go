@@ -1,6 +1,9 @@
 package main
 
 import (
+	"io"
+	"os"
+	"os/signal"
 	"strings"
 	"testing"
 
@@ -36,4 +39,19 @@ func TestHandledInterruptKeepsItsExitCode(t *testing.T) {
 func diesOfInterrupt(p *program) bool {
 	p.end()
 	return p.ProcessState.Sys().(interface{ Signal() unix.Signal }).Signal() == unix.SIGINT
+}
+
+// A SIGTERM may come while a certificate is read. It must not be taken for a ^C.
+//
+// It is not parallel: this process gets the signal.
+func TestEarlySIGTERMIsNoInterrupt(t *testing.T) {
+	ctx, stop := signal.NotifyContext(t.Context(), unix.SIGINT, unix.SIGTERM) // as main does
+	defer stop()
+	send(t, os.Getpid(), unix.SIGTERM)
+	<-ctx.Done()
+	for _, line := range []string{"lock a -- true", "once a --every 1h -- true"} {
+		if code, err := execute(ctx, strings.Fields(line), io.Discard, io.Discard); code != 143 {
+			t.Errorf("%s: exit code %d: %v", line, code, err)
+		}
+	}
 }

@@ -329,8 +329,7 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 	}
 }
 
-// interrupted is the end of a wait by a signal. One that was heard of as the end
-// of the program's context is known by its name only if it is in a channel of s too.
+// interrupted is the end of a wait by a signal. sig is nil if only the program's context has told of it.
 func (l *locking) interrupted(sig os.Signal, s *invocation) error {
 	if sig == nil {
 		// A signal reaches the context and signals one after the other. Stop returns only
@@ -342,7 +341,7 @@ func (l *locking) interrupted(sig os.Signal, s *invocation) error {
 		case sig = <-s.signals:
 		case sig = <-s.terms:
 		default:
-			sig = os.Interrupt
+			sig = signalOf(s.cmd.Context())
 		}
 	}
 	return &exit{exitSignal + number(sig), fmt.Errorf("%v while waiting for the lock %s", sig, l.what())}

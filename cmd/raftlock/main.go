@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -32,6 +33,14 @@ func main() {
 		dieOf(syscall.SIGINT)
 	}
 	os.Exit(code)
+}
+
+// signalOf is the signal that has ended main's context. Only the text of the cause names it.
+func signalOf(ctx context.Context) os.Signal {
+	if strings.Contains(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
+		return syscall.SIGTERM
+	}
+	return os.Interrupt
 }
 
 // heeded are those of some signals that this process was not started to ignore,

@@ -24,6 +24,7 @@ type claim struct {
 	req      AcquireRequest // each call gets a copy
 	unsure   bool           // the answers say that the request may have a wait or a grant
 	repeated bool           // by giveUp
+	won      *lease         // nil unless an answer had a grant; it may have been given up
 
 	mu struct {
 		sync.Mutex

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -106,7 +107,8 @@ type lockHandle struct {
 	lockID, clientID string
 	underWork        bool // RunWithLock releases the lock itself, when its work has returned
 
-	turn chan struct{}   // one slot: who puts a token in may acquire
+	turn chan struct{}   // one slot: who puts a token in may acquire, and owns won
+	won  *lease          // the last grant, also if Acquire gave it up; nil if there was none
 	open context.Context // ends with Close
 	shut context.CancelCauseFunc
 
@@ -199,17 +201,17 @@ func (h *lockHandle) takeTurn(ctx context.Context, wait bool) error {
 }
 
 func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) (*lease, error) {
-	if last := h.last(); last != nil {
-		if last.look() == nil {
-			return nil, h.heldError()
-		}
-		if !last.settled.Load() {
-			_ = last.releaseWithin(ctx) // or the next grant would wait for what is left of it
-			go last.releaseDuring(ctx)  // ctx ends with Acquire
-		}
+	if h.IsHeld() {
+		return nil, h.heldError()
+	}
+	if old := h.won; old != nil && !old.settled.Load() {
+		_ = old.releaseWithin(ctx) // or the next grant would wait for what is left of it
+		go old.releaseDuring(ctx)  // ctx ends with Acquire
 	}
 	for {
-		l, err := newClaim(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait}).acquireOnce(ctx)
+		k := newClaim(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})
+		l, err := k.acquireOnce(ctx)
+		h.won = cmp.Or(k.won, h.won)
 		if err == nil {
 			l.eager = !h.underWork
 		}

@@ -41,7 +41,7 @@ func (k *claim) acquire(ctx context.Context) (*lease, error) {
 		return nil, err
 	}
 	k.unsure = k.unsure || err == nil
-	l.version = res.Lock.Version
+	l.version, k.won = res.Lock.Version, l
 	offer := l.offerOf(res, from, want.TTL)
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)

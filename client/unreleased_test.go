@@ -90,3 +90,20 @@ func TestRepeatDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
 		})
 	}
 }
+
+// The same for a handle, whose caller repeats Acquire.
+func TestHandleDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		const ttl, outage = 15 * time.Second, 90 * time.Second
+		handle := must[client.LockHandle](t)(client.NewLockHandle(s.leaderlessAtTheGrant(outage), "l", "me"))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(outage+22*time.Second, cancel).Stop() // 12 s after the outage
+		err := handle.Acquire(ctx, ttl, true)
+		is(t, "the first Acquire", err, client.ErrLockLost)
+		for err != nil && ctx.Err() == nil {
+			err = handle.Acquire(ctx, ttl, true)
+		}
+		equal(t, "the last Acquire", err, nil)
+		equal(t, "Close", handle.Close(t.Context()), nil)
+	})
+}

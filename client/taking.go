@@ -28,7 +28,10 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 		l, err := o.takeBefore(ctx, c, own.Now())
 		// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
 		for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err))) && ctx.Err() == nil {
-			pause(ctx, own, holdPause)
+			if pause(ctx, own, holdPause); ctx.Err() != nil {
+				err = endedAfter(ctx, err)
+				break
+			}
 			l, err = o.takeBefore(ctx, c, own.Now())
 		}
 		return l, o.explain(err, own.Now().Sub(begun))

@@ -223,14 +223,14 @@ func (s *sim) rest() {
 	if !s.one(8) { // the rest takes longer than all that was before
 		return
 	}
-	token := leader.r.Table().LastToken()
+	token, enqueued := leader.r.Table().LastToken(), s.enqueuedAt(leader)
 	s.advance(simRest, nil)
 	for _, m := range s.living() {
 		if n := m.r.Table().WaiterCount(); n > 0 {
 			s.fail("%d places are kept for nobody at %s", n, m.name)
 		}
 		for lock := range s.shape.locks {
-			if v, _ := m.r.Table().Info(simLock(lock)); v.Owner != "" && v.Version > token {
+			if v, _ := m.r.Table().Info(simLock(lock)); v.Owner != "" && v.Version > token && !enqueued[simAsk{v.ID, v.Owner, v.Request}] {
 				s.fail("%s is granted to %s by token %d, which does not know of it", v.ID, v.Owner, v.Version)
 			}
 		}
@@ -238,6 +238,18 @@ func (s *sim) rest() {
 			s.fail("%s counts %d pending calls when all is done", m.name, n)
 		}
 	}
+}
+
+// enqueuedAt lists the waits that need no call. They may get their locks during the rest:
+// a plain call can have prolonged them.
+func (s *sim) enqueuedAt(m *simMember) map[simAsk]bool {
+	enqueued := map[simAsk]bool{}
+	for lock := range s.shape.locks {
+		for _, w := range m.r.Table().Waiters(simLock(lock)) {
+			enqueued[simAsk{simLock(lock), w.Client, w.Request}] = w.Enqueued
+		}
+	}
+	return enqueued
 }
 
 // judge holds what the clients have seen against the rules of package history.

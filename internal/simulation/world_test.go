@@ -245,7 +245,7 @@ func (s *sim) rest() {
 func (s *sim) enqueuedAt(m *simMember) map[simAsk]bool {
 	enqueued := map[simAsk]bool{}
 	for lock := range s.shape.locks {
-		for _, w := range m.r.Table().Waiters(simLock(lock)) {
+		for _, w := range m.r.Table().View().Waiters(simLock(lock)) {
 			enqueued[simAsk{simLock(lock), w.Client, w.Request}] = w.Enqueued
 		}
 	}

@@ -27,3 +27,19 @@ func TestLateShareIsNotNamedAsTheHolder(t *testing.T) {
 		isNot(t, "the error", err, client.ErrLockHeld)
 	})
 }
+
+// The caller's deadline comes before the end of WithWait. The error has both it and the holder.
+func TestEarlierDeadlineNamesTheHolderWithEachClient(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		held := mustHold(t, s.Client(), "a", client.WithClientID("web"))
+		for kind, c := range map[string]client.Client{"in process": s.Client(), "over the network": s.dial(0, 1, 2)} {
+			for _, left := range []time.Duration{500 * time.Millisecond, 3 * time.Second} {
+				ctx, cancel := context.WithTimeout(t.Context(), left)
+				_, err := client.Hold(ctx, c, "a", client.WithWait(time.Minute), client.WithClientID("web"))
+				cancel()
+				is(t, "the error "+kind, err, client.ErrLockHeld, context.DeadlineExceeded)
+			}
+		}
+		equal(t, "Release", held.Release(t.Context()), nil)
+	})
+}

@@ -43,6 +43,7 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
 	own := clock.Of(c)
 	within := o.req.WaitTimeout
+	callers, _ := ctx.Deadline()
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
@@ -50,6 +51,9 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 	k, unknown := newClaim(c, &o.req), false
 	for {
 		k.req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
+		if left := callers.Sub(own.Now()); left > 0 {
+			k.req.WaitTimeout = min(k.req.WaitTimeout, shortOf(left))
+		}
 		l, err := k.acquire(ctx)
 		if err == nil {
 			return l, nil
@@ -67,6 +71,9 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		k.giveUp(ctx)
 		if unknown {
 			err = stillUnknown(ctx, err)
+		}
+		if deadline.Equal(callers) {
+			err = atDeadline(ctx, own, err)
 		}
 		return nil, o.explain(err, min(within, deadline.Sub(begun)))
 	}
@@ -113,13 +120,21 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 	if _, tooLong := longestAllowed(err); tooLong {
 		return o.takeUnhurried(ctx, c)
 	}
+	return l, atDeadline(ctx, clock.Of(c), err)
+}
+
+// atDeadline is for a wait that the cluster has ended just before the caller's deadline. It waits
+// for that deadline, and adds it to the error.
+func atDeadline(ctx context.Context, own clock.Clock, err error) error {
 	// The deadline stands still while the machine sleeps. If it is still far, take waits again.
-	near := deadline.Sub(clock.Of(c).Now()) <= 2*early
-	if e, ok := errors.AsType[*ClientError](err); ok && waitIsOver(err) && near {
-		<-ctx.Done() // in a moment
-		err = NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
+	deadline, _ := ctx.Deadline()
+	near := deadline.Sub(own.Now()) <= 2*early
+	e, ok := errors.AsType[*ClientError](err)
+	if !ok || !waitIsOver(err) || !near || wasEndedBy(ctx, err) {
+		return err
 	}
-	return l, err
+	<-ctx.Done() // in a moment
+	return NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
 }
 
 // takeUnhurried takes the lock with the longest wait that the cluster allows. The cluster

@@ -81,19 +81,19 @@ func withWholeWait(ctx context.Context) (_ context.Context, stop context.CancelF
 
 // abandon releases a grant that is of no use. Lead, or a wait with a deadline, may ask again, and
 // would stand behind this grant. So the release is repeated for as long as such a wait lasts.
+// The last attempt comes after the wait: that may have ended with a second share beside this one.
 func (l *lease) abandon(ctx context.Context) {
 	wait, repeats := ctx.Value(wholeWaitKey{}).(context.Context)
 	if !repeats {
 		wait, repeats = ctx, ctx.Value(inTimeKey{}) != nil
 	}
 	for {
+		last := !repeats || wait.Err() != nil
 		err := afterWork(ctx, l.clock, l.release)
-		if l.settled.Load() || wouldRepeat(err) || !repeats {
-			return
+		if l.settled.Load() || wouldRepeat(err) || last {
+			return // what is not released ends with its TTL
 		}
-		if pause(wait, l.clock, holdPause); wait.Err() != nil {
-			return // the grant lapses
-		}
+		pause(wait, l.clock, holdPause)
 	}
 }
 

@@ -107,3 +107,36 @@ func TestHandleDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
 		equal(t, "Close", handle.Close(t.Context()), nil)
 	})
 }
+
+// An outage makes Hold give up a share. Afterwards the next share fits beside it, and ends the wait.
+func TestShareThatWasGivenUpIsReleasedAfterTheWait(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+		c := s.Client()
+		m := newMachine(c)
+		m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+			return nil, client.ErrUnavailable
+		})
+		m.onRelease(func(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+			return nil, client.ErrUnavailable
+		})
+		first := true
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if ctx.Err() != nil {
+				return nil, ctx.Err() // the withdrawal is lost, too
+			}
+			res, err := c.Acquire(ctx, req)
+			if first {
+				first, res.Lock.ExpiresAt = false, time.Now() // as after a long wait
+				return res, err
+			}
+			time.Sleep(50 * time.Millisecond) // between two releases
+			m.mend()
+			return res, err
+		})
+		held := mustHold(t, m, "a", client.Shared(), client.WithTTL(time.Hour), client.WithWait(time.Minute))
+		equal(t, "Release", held.Release(t.Context()), nil)
+		time.Sleep(10 * time.Second)
+		isFree(t, c, "a")
+	})
+}

@@ -68,6 +68,7 @@ These signals are passed on to COMMAND: HUP, INT, QUIT, TERM, USR1, USR2, ALRM, 
 and CONT. Exit codes:
 
   COMMAND's own, and 128+n if signal n ended it
+  1    also: the cluster's policy or limits refuse the lock; COMMAND has not run
   64   a flag or an argument is wrong
   69   no member can be reached, or there is no leader; with --wait, when that was over
   70   the watchdog failed; COMMAND has not run, or was ended

@@ -191,6 +191,17 @@ func TestExitCodeOfATimeout(t *testing.T) {
 	}
 }
 
+// A script that does not know of this code takes a refusal for a failure of its command.
+func TestHelpListsTheExitCodeOfARefusal(t *testing.T) {
+	for _, refusal := range []error{client.ErrPermissionDenied, client.ErrRateLimit} {
+		err := (&locking{name: "a"}).notAcquired(t.Context(), nil, refusal)
+		code := report(t.Context(), err, "raftlock lock", true, io.Discard)
+		if !strings.Contains(lockCommand().Long, fmt.Sprintf("\n  %d ", code)) {
+			t.Errorf("%v: the help lacks the exit code %d", refusal, code)
+		}
+	}
+}
+
 // answering is a client whose look at a lock ends with err.
 type answering struct {
 	client.Client

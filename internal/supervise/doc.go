@@ -85,6 +85,8 @@
 //   - A SIGSTOP may be undone in the two seconds after the command has asked for the terminal.
 //   - While the command has the terminal, a script misses ^\, and a ^C that the command catches.
 //     A SIGTSTP that stops only a child of the command is undone.
+//   - If the command has the terminal and dies of SIGINT, that counts as a ^C, whoever has sent it.
+//     The script then gets SIGINT, too. Once the supervisor has passed on a SIGINT, no ^C counts.
 //   - A script of another user needs a second ^Z.
 //   - If the supervisor is killed, a script does not get the terminal back.
 //

@@ -104,7 +104,7 @@ type Result struct {
 	// Reason says whether it had been told to end.
 	Reason Reason
 	// HadTerminal says that it ended in the foreground, and that no SIGINT was passed on.
-	// If it has died of SIGINT, that was a ^C which only it has heard.
+	// If it has died of SIGINT, that was probably a ^C which only it has heard.
 	HadTerminal bool
 }
 

@@ -541,10 +541,10 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	if !ok || !status.Signaled() {
 		return code(result.State.ExitCode())
 	}
-	if status.Signal() == syscall.SIGINT && result.HadTerminal {
-		interruptJob() // without us, the ^C would have reached the script, too
+	if status.Signal() == syscall.SIGINT && s.cmd.Context().Err() != nil {
 		dieOf(syscall.SIGINT)
-	} else if status.Signal() == syscall.SIGINT && s.cmd.Context().Err() != nil {
+	} else if status.Signal() == syscall.SIGINT && result.HadTerminal {
+		interruptJob() // without us, the ^C would have reached the script, too
 		dieOf(syscall.SIGINT)
 	}
 	return code(exitSignal + int(status.Signal()))

@@ -551,19 +551,6 @@ func TestInterruptAtTheTerminalEndsTheScript(t *testing.T) {
 	term.sees("code=130 end")
 }
 
-// The command has outlived a SIGTERM, so the user presses ^C. The script has heard neither.
-func TestInterruptAfterASIGTERMEndsTheScript(t *testing.T) {
-	t.Parallel()
-	term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'trap "go=1" TERM; read x; kill $PPID
-until [ "$go" ]; do :; done; echo got=$x; exec sleep 600'; exit 7`)
-	term.types("sh script\nword\n")
-	term.sees("got=word")
-	term.types(ctrlC)
-	term.sees("prompt> ")
-	term.types("echo code=$? end\n")
-	term.sees("code=130 end")
-}
-
 // No shell can bring an orphaned job to the foreground. Its command stops again as soon as
 // it is continued, so raftlock must pause before it does that.
 func TestOrphanedLockPausesBeforeItsCommandReadsAgain(t *testing.T) {
@@ -759,4 +746,15 @@ $RAFTLOCK lock b -- sh -c ': <asked; echo $$ >pid; read x </dev/tty; echo b=$x'`
 	term.types("fg\nword\nword\n")
 	term.sees("=word")
 	term.sees("=word")
+}
+
+// Nobody has pressed ^C: the command's trap for INT and TERM ends with SIGINT.
+func TestSIGTERMThatEndsInSIGINTLeavesTheScriptAlone(t *testing.T) {
+	t.Parallel()
+	term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'trap "trap - INT; kill -INT \$\$" INT TERM; read x; kill $PPID
+while :; do :; done'; exit 7`)
+	term.types("sh script\nword\n")
+	term.sees("prompt> ")
+	term.types("echo code=$? end\n")
+	term.sees("code=7 end")
 }

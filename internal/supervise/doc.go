@@ -86,7 +86,7 @@
 //   - While the command has the terminal, a script misses ^\, and a ^C that the command catches.
 //     A SIGTSTP that stops only a child of the command is undone.
 //   - If the command has the terminal and dies of SIGINT, that counts as a ^C, whoever has sent it.
-//     The script then gets SIGINT, too. Once the supervisor has passed on a SIGINT, no ^C counts.
+//     The script then gets SIGINT, too. Once the supervisor has got SIGINT or SIGTERM, no ^C counts.
 //   - A script of another user needs a second ^Z.
 //   - If the supervisor is killed, a script does not get the terminal back.
 //

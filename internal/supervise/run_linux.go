@@ -57,7 +57,6 @@ type supervisor struct {
 	stoppedBy unix.Signal
 
 	passedTerm bool // we have passed on a SIGTERM
-	passedInt  bool // likewise a SIGINT
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	due      bool               // the watchdog may have sent SIGTERM
@@ -397,7 +396,7 @@ func (s *supervisor) finish() (Result, error) {
 	s.stopKiller()
 	state, err := s.child.reap()
 	killed := err == nil && !state.Exited()
-	had := s.tty.foreground() == s.child.pid && !s.passedInt
+	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
 	return Result{State: state, Reason: s.reason, HadTerminal: had}, cmp.Or(refused, err)
 }
@@ -452,7 +451,6 @@ func (s *supervisor) signal(sig os.Signal) {
 		s.pass(number)
 		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:
-		s.passedInt = s.passedInt || number == unix.SIGINT
 		s.pass(number)
 	}
 }

@@ -103,8 +103,7 @@ type Result struct {
 	State *os.ProcessState
 	// Reason says whether it had been told to end.
 	Reason Reason
-	// HadTerminal says that it ended in the foreground, and that no SIGINT was passed on.
-	// If it has died of SIGINT, that was probably a ^C which only it has heard.
+	// HadTerminal says that it ended in the foreground. Only it has heard a ^C, then.
 	HadTerminal bool
 }
 

@@ -119,3 +119,28 @@ func TestReplicationStatus(t *testing.T) {
 		}
 	})
 }
+
+// Cluster time stands still while all members are down. So it cannot tell how old the log is.
+func TestStatsOfARestartedClusterHaveNoOldGrants(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		bubble(t, size, func(t *testing.T, c *testcluster.Cluster) {
+			take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: time.Second})
+			time.Sleep(time.Hour)
+			for i := range size {
+				c.Crash(i)
+			}
+			for i := range size {
+				c.Restart(i)
+			}
+			cl := c.ClientOn(c.Leader())
+			look(t, cl, "a") // it has applied its log
+			status, err := cl.GetStatus(t.Context(), &client.GetStatusRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := *status.LockStats; got != (client.LockManagerStats{}) {
+				t.Errorf("%d members: %+v, an hour after the last grant", size, got)
+			}
+		})
+	}
+}

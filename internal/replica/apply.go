@@ -134,7 +134,7 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 	out := r.table.ApplyEach(&r.decoded, nil)
 	clear(r.decoded.Commands) // it must not keep what the table lets go of
 	r.clock.applied(r.table.Now())
-	r.count(&out)
+	r.count(&r.decoded, &out)
 	return nil
 }
 
@@ -153,14 +153,14 @@ func (r *Replica) applyBatch(b *batch) {
 	out := r.table.ApplyEach(&b.entry, func(i int, res *command.Result) { r.resolve(b.calls[i], res, b.term) })
 	r.clock.applied(r.table.Now())
 	r.endWaits(out.Events)
-	r.count(&out)
+	r.count(&b.entry, &out)
 	r.cfg.Recorder.Committed(r.now.Sub(b.proposed), &b.entry, &out)
 	r.proposals.recycle(b)
 }
 
 // count counts what an entry did. If it left expired locks behind, another must follow.
-func (r *Replica) count(out *fsm.Outcome) {
-	r.stats.note(r.table.Now(), Tally{
+func (r *Replica) count(e *command.Entry, out *fsm.Outcome) {
+	r.stats.note(r.stats.timeOf(e, r.table.Now()), Tally{
 		Granted: out.Granted, Ended: out.Ended, Expired: observe.Expired(out),
 		Held: time.Duration(out.HeldFor) * time.Microsecond,
 	})

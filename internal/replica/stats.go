@@ -10,13 +10,16 @@ import (
 const statsWindow = 60 // seconds
 
 // stats counts what happened to grants in the last minute, for GetStatus. Every
-// member counts as it applies, by cluster time, so that what it reads back at a
+// member counts as it applies, by cluster time plus outages. So what it reads back at a
 // start counts as old as it is. Nothing depends on it, and its memory is fixed.
 type stats struct {
 	seconds [statsWindow]Tally // of the second that each stands for, see at
 	at      [statsWindow]int64
 	begun   command.Time // of the first entry that was counted
 	counts  bool         // there was one
+
+	lead    time.Duration // of the last entry's wall clock over its stamp
+	outages command.Span  // what cluster time has missed between terms
 }
 
 // Tally is what became of grants.
@@ -32,7 +35,18 @@ func (t *Tally) add(more Tally) {
 	t.Held += more.Held
 }
 
-// note counts an entry with the stamp at. Only the first entries of a member
+// timeOf is the time at which the next entry counts. Only wall clocks can tell how long the
+// cluster was down before a term.
+func (s *stats) timeOf(e *command.Entry, stamp command.Time) command.Time {
+	lead := time.Duration(e.Wall)*time.Microsecond - time.Duration(stamp)
+	if e.First && s.counts {
+		s.outages += command.Span(max(0, lead-s.lead))
+	}
+	s.lead = lead
+	return stamp.Plus(s.outages)
+}
+
+// note counts an entry at the time at. Only the first entries of a member
 // can be noted late, and only among each other, so that a slot is never older
 // than what it is to count.
 func (s *stats) note(at command.Time, t Tally) {
@@ -53,6 +67,7 @@ func (s *stats) note(at command.Time, t Tally) {
 // last is the sum of the minute that ends at now, and how long that is: less
 // than a minute for a member that has not counted for that long.
 func (s *stats) last(now command.Time) (sum Tally, over time.Duration) {
+	now = now.Plus(s.outages)
 	second := int64(now) / int64(time.Second)
 	first := second - statsWindow + 1
 	for i, at := range s.at {

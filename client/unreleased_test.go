@@ -74,19 +74,16 @@ func TestLeadDoesNotWaitForAPartOfItsOwnSet(t *testing.T) {
 func TestRepeatDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
 	const outage = 90 * time.Second
 	ttl := client.WithTTL(15 * time.Second)
-	for name, wait := range map[string]func(context.Context, client.Client) error{
-		"Lead": func(ctx context.Context, c client.Client) error {
-			return client.Lead(ctx, c, "l", workFor(0), ttl)
-		},
-		"a set with WithWait": func(ctx context.Context, c client.Client) error {
-			return client.Do(ctx, c, "l", workFor(0), ttl, client.And("a"), client.WithWait(time.Hour))
-		},
-	} {
+	for _, isSet := range []bool{false, true} {
 		serve(t, func(t *testing.T, s *served) {
 			c := s.leaderlessAtTheGrant(outage)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer time.AfterFunc(outage+22*time.Second, cancel).Stop() // 12 s after the outage
-			equal(t, "the error of "+name, wait(ctx, c), nil)
+			if isSet {
+				equal(t, "Do with a set", client.Do(ctx, c, "l", workFor(0), ttl, client.And("a"), client.WithWait(time.Hour)), nil)
+			} else {
+				equal(t, "Lead", client.Lead(ctx, c, "l", workFor(0), ttl), nil)
+			}
 		})
 	}
 }

@@ -89,7 +89,7 @@ func (c *child) keep(started chan<- error) {
 // stopped it before its exec, Start would never return. So it starts with such signals blocked.
 func (c *child) fork() error {
 	var before unix.Sigset_t
-	if err := unix.PthreadSigmask(unix.SIG_BLOCK, heldBack(), &before); err != nil {
+	if err := unix.PthreadSigmask(unix.SIG_BLOCK, jobStops(), &before); err != nil {
 		return fmt.Errorf("block signals: %w", err)
 	}
 	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil) }() // the same call has just worked
@@ -131,9 +131,8 @@ func continueForks() {
 	}
 }
 
-// heldBack are the signals that a gate blocks until its exec: those with which a terminal
-// stops a job.
-func heldBack() *unix.Sigset_t {
+// jobStops are the signals with which a terminal stops a job.
+func jobStops() *unix.Sigset_t {
 	var set unix.Sigset_t
 	set.Val[0] = 1<<(unix.SIGTSTP-1) | 1<<(unix.SIGTTIN-1) | 1<<(unix.SIGTTOU-1)
 	return &set

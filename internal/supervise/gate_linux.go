@@ -113,7 +113,7 @@ func become(end *os.File, path string, args []string, log io.Writer) int {
 	if n, err := end.Read(word[:]); n == 0 || err != nil {
 		return 1 // the supervisor has gone, or thought better of it
 	}
-	err := unix.PthreadSigmask(unix.SIG_UNBLOCK, heldBack(), nil) // see child.fork
+	err := unix.PthreadSigmask(unix.SIG_UNBLOCK, jobStops(), nil) // see child.fork
 	if err == nil {
 		err = unix.Exec(path, args, os.Environ())
 	}

@@ -1,8 +1,6 @@
 package replica
 
-import (
-	"cmp"
-)
+import "cmp"
 
 // leadership is how far this member has come as the leader of its term.
 //

@@ -23,7 +23,8 @@ type Lock struct {
 	// ExpiresAt is when the grant ends unless it is renewed, by this process's
 	// own monotonic clock: the instant before the answered request was sent
 	// plus the time that the leader said was left. Comparing it with time.Now
-	// is right, printing it and comparing it elsewhere is not.
+	// is right, printing it and comparing it elsewhere is not. That clock stands
+	// still while the machine sleeps: only Hold and LockHandle notice a sleep.
 	//
 	// It has no margin for clocks that run at different rates: the grant can end
 	// sooner, by 1.8 s in an hour at 500 ppm. Stop 1 % early, as Hold does.

@@ -21,7 +21,7 @@ import (
 // Do returns fn's error. If it has noticed that the lock was lost, it joins ErrLockLost to
 // that. A paused machine may not notice, so also check for your store's refusal of the token.
 // If Do does not get the lock, it does not call fn, and returns the error of Hold. A failed
-// release takes up to 5 s, and is no error: the lock then expires with its TTL.
+// release takes up to 5 s, and is no error. It goes on in the background; see Held.Release.
 func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	if fn == nil {
 		return badArgument("Do", "fn", nil, "must not be nil")

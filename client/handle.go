@@ -41,7 +41,6 @@ type LockHandle interface {
 	// already stays. It returns at the end of the grant, too. If the outcome is
 	// unknown the lock stays held until the end that is known for sure; after
 	// that end it never comes back, and what a late renewal has won is released.
-	// The handle tries that for newTTL. After a longer outage, the grant may have to expire.
 	//
 	// Errors: ErrNotLockOwner if the handle does not hold the lock, with
 	// ErrLockLost unless it gave it back itself, and those of
@@ -148,7 +147,7 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if err = set.handOver(func() error { return h.store(l) }); err != nil {
 		l.end(errReleased)
 		set.giveUpClaims()
-		go l.abandon(ctx)
+		l.discard(0)
 	}
 	return err
 }
@@ -205,8 +204,9 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		return nil, h.heldError()
 	}
 	if old := h.won; old != nil && !old.settled.Load() {
-		_ = old.releaseWithin(ctx) // or the next grant would wait for what is left of it
-		go old.releaseDuring(ctx)  // ctx ends with Acquire
+		if old.isLeftOver(old.releaseWithin(ctx)) { // or the next grant would wait for what is left of it
+			old.discard(holdPause)
+		}
 	}
 	for {
 		k := newClaim(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})

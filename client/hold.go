@@ -158,11 +158,6 @@ var errNotNeeded = errors.New("the lock is not needed")
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
-	if o.req.WaitTimeout != 0 {
-		var stop context.CancelFunc
-		ctx, stop = withWholeWait(ctx)
-		defer stop()
-	}
 	for {
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {
@@ -182,10 +177,9 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		}
 		set.giveUpClaims()
 		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || !hasExpired(set.loss()) {
-			set.releaseDuringWholeWait(ctx)
 			return nil, err
 		}
-		o.releaseExpired(ctx, c, set, begun) // if that uses up the wait, takeAll fails with an empty set
+		pause(ctx, set[0].clock, holdPause) // if the wait is over, takeAll fails with an empty set
 	}
 }
 
@@ -223,8 +217,8 @@ func (h *Held) Lock() *Lock {
 // Release ends the hold and gives the lock back; the first of the queue holds it
 // from the same instant. It may be called again: after a success it returns nil,
 // after a failure it tries again. It works when ctx is done, too: then it takes
-// up to 5 s of its own. When it cannot reach the cluster the lock lapses at its
-// end.
+// up to 5 s of its own. After a failure, it also keeps trying in the background,
+// until the client is closed or a day has passed. Otherwise the lock expires.
 //
 // Of a hold that was lost it returns why, around ErrLockLost, after giving back
 // what the cluster may still hold for it. Other errors: those of

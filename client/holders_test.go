@@ -135,6 +135,12 @@ func (m *machine) mend() {
 	m.onRelease(nil)
 }
 
+// mendAndDrain lets the releases in the background come through.
+func (m *machine) mendAndDrain() {
+	m.mend()
+	time.Sleep(10 * time.Second)
+}
+
 // lostRenewal is a renewal that is never answered.
 func lostRenewal(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
 	<-ctx.Done()

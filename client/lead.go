@@ -67,7 +67,7 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 		if loss == nil {
 			return result
 		}
-		candidate.failure, candidate.lost = loss, h.set
+		candidate.failure = loss
 	}
 }
 
@@ -84,7 +84,7 @@ func markedAsLead(metadata map[string]string) map[string]string {
 
 // workUnder calls fn under a hold and releases it, also when fn panics.
 func workUnder(ctx context.Context, h *Held, fn func(context.Context, int64) error) (result, loss error) {
-	defer func() { _ = afterWork(ctx, h.lease.clock, h.Release) }() // what is not released ends with its TTL
+	defer func() { _ = afterWork(ctx, h.lease.clock, h.Release) }() // it goes on after a failure
 	result = fn(h.ctx, h.Token())
 	return result, h.set.loss()
 }
@@ -95,17 +95,13 @@ type candidate struct {
 	client  RaftLockClient
 	clock   clock.Clock
 	failure error     // the last one
-	lost    leaseSet  // of the last turn; their release may have failed
 	warned  time.Time // when the last warning was logged
 }
 
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
-	waiting, stop := withWholeWait(ctx)
-	defer stop()
-	c.lost.releaseDuringWholeWait(waiting)
 	for failures := 0; ctx.Err() == nil; failures++ {
-		h, err := c.options.hold(callctx.WithEndOnClose(waiting), ctx, c.client, c.clock.Now(), nil)
+		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now(), nil)
 		if err == nil || wouldRepeat(err) {
 			return h, err
 		}

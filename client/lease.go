@@ -23,6 +23,8 @@ const (
 	longestWait = 24 * time.Hour
 	// releaseLimit bounds a release that no caller's context bounds.
 	releaseLimit = 5 * time.Second
+	// discardLimit bounds the repeats of a release. A client of another make may never say that it is closed.
+	discardLimit = 24 * time.Hour
 	// answerTime is the least time between a renewal at its interval and the local end.
 	answerTime = 50 * time.Millisecond
 )
@@ -52,7 +54,7 @@ type lease struct {
 	took  time.Duration // by the call that told the first end
 
 	// eager says that what a late renewal may have won is released at the known end
-	// of the grant: no work has to be waited for.
+	// of the grant: no work has to be waited for. Until then, the holder has time to stop.
 	eager bool
 
 	caller context.Context // has the values of the Acquire, which may be credentials; never ends
@@ -64,6 +66,7 @@ type lease struct {
 	unsure    bool  // an earlier release may have been applied
 	outcome   error // of the release that settled it
 	settled   atomic.Bool
+	discarded atomic.Bool
 
 	patient patientRenewals // of keep
 
@@ -72,11 +75,11 @@ type lease struct {
 		lock    *Lock      // as last granted
 		from    clock.Mark // the local end is left after it
 		left    time.Duration
-		alarm   *clock.Entry  // never runs after the local end; may run before
-		renewal *clock.Entry  // nil unless keep was called
-		over    error         // why it is not held any more
-		failure error         // of the last renewal; nil if it succeeded
-		unheard time.Duration // if eager, the longest TTL of a renewal with an unknown outcome
+		alarm   *clock.Entry // never runs after the local end; may run before
+		renewal *clock.Entry // nil unless keep was called
+		over    error        // why it is not held any more
+		failure error        // of the last renewal; nil if it succeeded
+		unheard bool         // if eager: a renewal had an unknown outcome
 		cancels []context.CancelCauseFunc
 
 		slept chan struct{} // one slot, never closed; nil unless sleeps was called
@@ -244,8 +247,8 @@ func (l *lease) endLocked(cause error) {
 		cancel(cause)
 	}
 	l.mu.cancels = nil
-	if l.mu.unheard > 0 && errors.Is(cause, errExpired) {
-		l.releaseAt(l.mu.lock.ExpiresAt, l.mu.unheard)
+	if l.mu.unheard && errors.Is(cause, errExpired) {
+		l.discard(l.mu.lock.ExpiresAt.Sub(l.clock.Now()))
 	}
 	if counter, ok := l.client.(metrics.LossCounter); ok && errors.Is(cause, ErrLockLost) {
 		counter.CountLostLock()
@@ -306,32 +309,30 @@ func (l *lease) askToRelease(ctx context.Context) error {
 	return nil
 }
 
-// releaseAt releases what a renewal for ttl may have won. It begins at the known end of the grant:
-// until then, the holder has time to stop. It repeats the release until ttl after that end.
-func (l *lease) releaseAt(end time.Time, ttl time.Duration) {
+// discard releases a grant that nobody works under, in the background. It begins after d.
+// Every release that this package repeats by itself is repeated here.
+//
+// TTLs are paused during an outage, so the grant would outlast any. Then the next holder would
+// wait for it, which may be this process. So discard goes on until the release is settled.
+// It gives up when the client is closed, or after discardLimit.
+func (l *lease) discard(d time.Duration) {
+	if l.discarded.Swap(true) {
+		return
+	}
+	begun, failures := l.clock.Now().Add(d), 0
 	var release func()
 	release = func() {
-		err := afterWork(l.caller, l.clock, l.release)
-		if !l.settled.Load() && !wouldRepeat(err) && l.clock.Now().Sub(end) < ttl {
-			l.clock.AfterFunc(retryPause(ttl), release)
+		err := afterWork(l.caller, l.clock, l.releaseWithin)
+		if l.isLeftOver(err) && l.clock.Now().Sub(begun) < discardLimit {
+			failures++
+			l.clock.AfterFunc(pauseAfter(min(failures-1, 3)), release) // under a second
 		}
 	}
-	l.clock.AfterFunc(end.Sub(l.clock.Now()), release)
+	l.clock.AfterFunc(d, release)
 }
 
-// releaseDuring repeats a release that has failed, for as long as a new wait for the lock lasts.
-// That wait would stand behind this grant until the grant expires.
-func (l *lease) releaseDuring(wait context.Context) {
-	for failures := 0; !l.settled.Load(); failures++ {
-		pause(wait, l.clock, pauseAfter(failures))
-		ctx, cancel := l.clock.WithTimeout(wait, releaseLimit)
-		err := l.releaseWithin(ctx)
-		cancel()
-		if wait.Err() != nil || wouldRepeat(err) {
-			return
-		}
-	}
-}
+// isLeftOver reports whether a release has failed with err, and another may succeed.
+func (l *lease) isLeftOver(err error) bool { return !l.settled.Load() && !wouldRepeat(err) }
 
 // isRefusal reports whether a Renew or Release was refused because the grant
 // that it named is over.

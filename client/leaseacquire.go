@@ -54,7 +54,7 @@ func (k *claim) acquire(ctx context.Context) (*lease, error) {
 	}
 	if err != nil {
 		k.giveUp(ctx)
-		go l.abandon(ctx)
+		l.discard(0)
 		return nil, err
 	}
 	return l, nil
@@ -68,33 +68,6 @@ func expiredError(failure error) error {
 		err = fmt.Errorf("%w: %w", err, failure)
 	}
 	return NewClientError("Acquire", err, pb.ErrorCode_TIMEOUT, nil)
-}
-
-// wholeWaitKey finds a context that lasts for as long as the caller may ask for its locks again.
-type wholeWaitKey struct{}
-
-// withWholeWait begins a wait that starts over after failures. The caller must call stop.
-func withWholeWait(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
-	ctx, stop = context.WithCancel(ctx)
-	return context.WithValue(ctx, wholeWaitKey{}, ctx), stop
-}
-
-// abandon releases a grant that is of no use. Lead, or a wait with a deadline, may ask again, and
-// would stand behind this grant. So the release is repeated for as long as such a wait lasts.
-// The last attempt comes after the wait: that may have ended with a second share beside this one.
-func (l *lease) abandon(ctx context.Context) {
-	wait, repeats := ctx.Value(wholeWaitKey{}).(context.Context)
-	if !repeats {
-		wait, repeats = ctx, ctx.Value(inTimeKey{}) != nil
-	}
-	for {
-		last := !repeats || wait.Err() != nil
-		err := afterWork(ctx, l.clock, l.release)
-		if l.settled.Load() || wouldRepeat(err) || last {
-			return // what is not released ends with its TTL
-		}
-		pause(wait, l.clock, holdPause)
-	}
 }
 
 // acquireOnce is for who does not repeat the call. After an error, it gives the claim up.

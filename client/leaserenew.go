@@ -33,7 +33,7 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 		l.mu.failure = err
 	}
 	if l.eager && errors.Is(err, ErrOutcomeUnknown) {
-		l.mu.unheard = max(l.mu.unheard, ttl)
+		l.mu.unheard = true
 	}
 	l.mu.Unlock()
 	if err == nil {
@@ -43,7 +43,7 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	}
 	over := l.look()
 	if l.eager && errors.Is(over, errExpired) {
-		l.releaseAt(l.grant().ExpiresAt, ttl) // the renewal may have come through
+		l.discard(l.grant().ExpiresAt.Sub(l.clock.Now())) // the renewal may have come through
 	}
 	if over == nil {
 		return err

@@ -388,6 +388,7 @@ func loseOnce(t *testing.T, c *testcluster.Cluster, seed uint64) {
 	}
 	e := <-ended
 	at := <-next
+	m.mendAndDrain()
 	if e.cause == nil || !errors.Is(e.cause, client.ErrLockLost) || !e.at.Before(at) {
 		t.Errorf("seed %d (%s, TTL %v): told %v before the next grant, %v", seed, way, ttl, at.Sub(e.at), e.cause)
 	}
@@ -670,10 +671,37 @@ func TestMarginOfADefaultTTLAfterALongWait(t *testing.T) {
 	})
 }
 
+// Do has returned long before the outage ends. Its grant must not stay for the rest of its TTL.
+func TestFailedReleaseGoesOnInTheBackground(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRelease(lostRelease)
+		_ = client.Do(t.Context(), m, "a", func(context.Context, int64) error { return nil }, client.WithTTL(time.Hour))
+		time.Sleep(time.Minute)
+		m.mend()
+		time.Sleep(6 * time.Second)
+		isFree(t, m, "a")
+	})
+}
+
+func TestReleaseInTheBackgroundEndsWithTheClient(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		held := must[*client.Held](t)(client.Hold(t.Context(), m, "a"))
+		m.onRelease(lostRelease)
+		is(t, "the release", held.Release(held.Context()), client.ErrOutcomeUnknown)
+		is(t, "closing", m.Close(), nil)
+		m.mend()
+		time.Sleep(time.Minute)
+		_, _, releases := m.calls()
+		equal(t, "the releases", releases, 2)
+	})
+}
+
 // The outage that hid the answer of a renewal also fails the release of what it has won.
-// The handle repeats that release, but not for longer than the renewal can last.
+// The handle repeats that release, for a day at most.
 func TestReleaseOfALateRenewalIsRepeated(t *testing.T) {
-	for _, outage := range []time.Duration{20 * time.Second, 2 * time.Minute} {
+	for _, outage := range []time.Duration{20 * time.Second, 2 * time.Minute, 25 * time.Hour} {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			m := newMachine(c.Client())
 			handle := acquired(t, m, "a", time.Second)
@@ -688,8 +716,8 @@ func TestReleaseOfALateRenewalIsRepeated(t *testing.T) {
 			_, _, before := m.calls()
 			time.Sleep(10 * time.Second)
 			_, _, after := m.calls()
-			equal(t, "a release after the outage", after > before, outage < time.Minute)
-			isFree(t, m, "a")
+			equal(t, "a release after the outage", after > before, outage < 24*time.Hour)
+			is(t, "the next Acquire", handle.Acquire(t.Context(), time.Second, false), nil)
 		})
 	}
 }

@@ -398,7 +398,7 @@ func TestOnceThatDoesNotRunEndsInTime(t *testing.T) {
 		_, err := client.Once(t.Context(), m, "job", period, never(t), client.WithWait(2*time.Second))
 		is(t, "the error", err, client.ErrTimeout)
 		equal(t, "the time it took", time.Since(begun), 2500*time.Millisecond)
-		time.Sleep(5 * time.Second) // the release gives up
+		m.mendAndDrain()
 	})
 }
 

@@ -135,31 +135,12 @@ func (o *holdOptions) releaseInTime(ctx context.Context, set leaseSet, begun tim
 	<-releasing.Done()
 }
 
-// releaseExpired pauses, and then repeats the release of a set while WithWait has time left.
-// TTLs are paused during an outage, so the next attempt would wait behind these grants.
-func (o *holdOptions) releaseExpired(ctx context.Context, c RaftLockClient, set leaseSet, begun time.Time) {
-	own := set[0].clock
-	ctx, cancel := own.WithTimeout(ctx, o.req.WaitTimeout-own.Now().Sub(begun))
-	defer cancel()
-	pause(ctx, own, holdPause)
-	_ = set.each(func(l *lease) error { return o.persist(ctx, c, begun, l.releaseWithin) })
-}
-
-// releaseDuringWholeWait repeats the release of a set in the background, if the caller asks again.
-func (s leaseSet) releaseDuringWholeWait(ctx context.Context) {
-	if wait, ok := ctx.Value(wholeWaitKey{}).(context.Context); ok {
-		for _, l := range s {
-			go l.releaseDuring(wait)
-		}
-	}
-}
-
 // startRelease releases in the background. The context that it returns ends with that.
 func (s leaseSet) startRelease(ctx context.Context) context.Context {
 	releasing, done := context.WithCancel(context.Background())
 	go func() {
 		defer done()
-		_ = afterWork(ctx, s[0].clock, s.release) // what is not released ends with its TTL
+		_ = afterWork(ctx, s[0].clock, s.release) // it goes on after a failure
 	}()
 	return releasing
 }
@@ -189,8 +170,15 @@ func (s leaseSet) loss() error {
 	return nil
 }
 
+// release releases all leases. Those that fail are discarded.
 func (s leaseSet) release(ctx context.Context) error {
-	return s.each(func(l *lease) error { return l.release(ctx) })
+	return s.each(func(l *lease) error {
+		err := l.release(ctx)
+		if l.isLeftOver(err) {
+			l.discard(holdPause)
+		}
+		return err
+	})
 }
 
 // each makes one call for each lease, all at the same time. It returns the first error.

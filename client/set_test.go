@@ -182,7 +182,7 @@ func TestRefusedSetIsGivenUpInTime(t *testing.T) {
 		if took := time.Since(begun); took > shortTTL/2+500*time.Millisecond {
 			t.Errorf("it took %v", took)
 		}
-		time.Sleep(5 * time.Second) // the release gives up
+		m.mendAndDrain()
 	})
 }
 
@@ -237,17 +237,17 @@ func TestSetThatStartsOverAtItsDeadlineReturnsInTime(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		const within = 1050 * time.Millisecond // "a" ends here after 950 ms, and the pause takes 100 ms
 		m := newMachine(c.Client())
-		m.onRenew(brokenRenewal)
-		m.onRelease(lostRelease)
 		must[*client.AcquireResult](t)(c.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "b", ClientID: "another", TTL: time.Hour}))
 		for range 20 {
+			m.onRenew(brokenRenewal)
+			m.onRelease(lostRelease)
 			begun := time.Now()
 			_, err := client.Hold(t.Context(), m, "a", client.And("b"), client.WithTTL(time.Second), client.WithWait(within))
 			is(t, "the error", err, client.ErrTimeout)
 			if took := time.Since(begun); took > within+500*time.Millisecond {
 				t.Errorf("it took %v", took)
 			}
-			time.Sleep(5 * time.Second) // the release gives up
+			m.mendAndDrain()
 		}
 	})
 }

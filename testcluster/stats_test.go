@@ -144,3 +144,31 @@ func TestStatsOfARestartedClusterHaveNoOldGrants(t *testing.T) {
 		})
 	}
 }
+
+// Cluster time also stands still while the leader is paused. Its term may go on afterwards.
+func TestStatsOfAPausedClusterHaveNoOldGrants(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		bubble(t, size, func(t *testing.T, c *testcluster.Cluster) {
+			take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: time.Second})
+			time.Sleep(2 * time.Second)
+			for i := range size {
+				c.Pause(i)
+			}
+			time.Sleep(time.Hour)
+			for i := range size {
+				c.Resume(i)
+			}
+			for i := range size {
+				cl := c.ClientOn(i)
+				look(t, cl, "a") // it has applied the entry after the pause
+				status, err := cl.GetStatus(t.Context(), &client.GetStatusRequest{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got := *status.LockStats; got != (client.LockManagerStats{}) {
+					t.Errorf("member %d of %d: %+v, an hour after the last grant", i, size, got)
+				}
+			}
+		})
+	}
+}

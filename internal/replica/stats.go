@@ -18,8 +18,8 @@ type stats struct {
 	begun   command.Time // of the first entry that was counted
 	counts  bool         // there was one
 
-	lead    time.Duration // of the last entry's wall clock over its stamp
-	outages command.Span  // what cluster time has missed between terms
+	lead    time.Duration // of a wall clock over its stamp: the greatest in this term
+	outages command.Span  // what cluster time has missed
 }
 
 // Tally is what became of grants.
@@ -36,13 +36,16 @@ func (t *Tally) add(more Tally) {
 }
 
 // timeOf is the time at which the next entry counts. Only wall clocks can tell how long the
-// cluster was down before a term.
+// cluster was down, or its leader was paused. The lead varies a little from entry to entry. So
+// only a new maximum counts, or the variations would add up.
 func (s *stats) timeOf(e *command.Entry, stamp command.Time) command.Time {
 	lead := time.Duration(e.Wall)*time.Microsecond - time.Duration(stamp)
-	if e.First && s.counts {
+	if s.counts {
 		s.outages += command.Span(max(0, lead-s.lead))
 	}
-	s.lead = lead
+	if e.First || !s.counts || lead > s.lead {
+		s.lead = lead
+	}
 	return stamp.Plus(s.outages)
 }
 

@@ -28,13 +28,14 @@ const (
 )
 
 func newStage(out io.Writer) *stage {
-	return &stage{out: out, colour: isTerminal(out) && os.Getenv("NO_COLOR") == ""}
+	knowsColours := isTerminal(out) && runtime.GOOS != "windows" && os.Getenv("TERM") != "dumb"
+	return &stage{out: out, colour: knowsColours && os.Getenv("NO_COLOR") == ""}
 }
 
-// isTerminal reports whether out is a terminal that knows colours.
+// isTerminal reports whether out is a terminal.
 func isTerminal(out io.Writer) bool {
 	f, ok := out.(*os.File)
-	if !ok || runtime.GOOS == "windows" || os.Getenv("TERM") == "dumb" {
+	if !ok {
 		return false
 	}
 	info, err := f.Stat()

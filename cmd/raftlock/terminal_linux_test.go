@@ -758,3 +758,14 @@ while :; do :; done'; exit 7`)
 	term.types("echo code=$? end\n")
 	term.sees("code=7 end")
 }
+
+// The notice needs no colours. The shell of Emacs is such a terminal.
+func TestLockTellsHolderAtADumbTerminal(t *testing.T) {
+	t.Parallel()
+	f, term := newFleet(t, 1, nil), newTerminal(t)
+	f.occupy("a")
+	p := f.raftlock("lock", "a", "--", "true")
+	p.Env = append(p.Env, "TERM=dumb")
+	term.run(p)
+	term.sees("waiting for the lock a")
+}

@@ -319,7 +319,7 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 		case sig = <-s.terms:
 		case <-interrupted:
 		case <-told.C:
-			if isTerminal(l.log) {
+			if isTerminal(l.log) && !supervise.StopsAtAWrite() {
 				go l.tellHolder(ctx, s.witness)
 			}
 			continue

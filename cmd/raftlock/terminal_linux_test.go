@@ -769,3 +769,15 @@ func TestLockTellsHolderAtADumbTerminal(t *testing.T) {
 	term.run(p)
 	term.sees("waiting for the lock a")
 }
+
+// After stty tostop, a write stops a background job. A stopped waiter would get the lock,
+// and keep it for its TTL without running the command.
+func TestNoticeDoesNotStopAWaiterInTheBackground(t *testing.T) {
+	t.Parallel()
+	term, dir := atPrompt(t, "")
+	term.types("export TERM=vt100; stty tostop\n")
+	term.types("$RAFTLOCK lock a -- sh -c 'touch held; sleep 3' &\n")
+	eventually(t, "the lock is held", func() bool { return exists(filepath.Join(dir, "held")) })
+	term.types("$RAFTLOCK lock a -- touch ran &\n")
+	eventually(t, "the waiter's command has run", func() bool { return exists(filepath.Join(dir, "ran")) })
+}

@@ -24,6 +24,9 @@ func Ignores(int, syscall.Signal) bool { return false }
 // InForeground is always false: nobody can tell here.
 func InForeground() bool { return false }
 
+// StopsAtAWrite is always false: nobody can tell here.
+func StopsAtAWrite() bool { return false }
+
 func deaf() []os.Signal { return nil }
 
 func watch(_ io.Reader, _, log io.Writer) int {

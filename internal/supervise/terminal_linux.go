@@ -55,6 +55,17 @@ func InForeground() bool {
 	return t != nil && t.foreground() == t.own
 }
 
+// StopsAtAWrite reports whether this process is in the background of a terminal with stty tostop.
+func StopsAtAWrite() bool {
+	t := openTerminal()
+	defer t.close()
+	if t == nil || t.foreground() == t.own {
+		return false
+	}
+	settings, err := unix.IoctlGetTermios(t.fd, unix.TCGETS)
+	return err == nil && settings.Lflag&unix.TOSTOP != 0
+}
+
 // remember notes the settings for restore. While this process is in the background,
 // they are those of another program, such as the shell's line editor.
 func (t *terminal) remember() {

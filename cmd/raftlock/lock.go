@@ -72,7 +72,7 @@ and CONT. Exit codes:
   64   a flag or an argument is wrong
   69   no member can be reached, or there is no leader; with --wait, when that was over
   70   the watchdog failed; COMMAND has not run, or was ended
-  75   another holder has the lock: with --try, or when --wait was over
+  75   another holder has the lock: with --try, when --wait was over, or if the queue is full
   76   the lock was lost before raftlock saw COMMAND end; it no longer runs
   126  COMMAND cannot be executed
   127  COMMAND was not found`,

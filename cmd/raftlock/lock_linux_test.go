@@ -823,3 +823,19 @@ func TestCommandInPathThatCannotBeExecuted(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
+
+// helpOfCode is the line of lock's help for an exit code.
+func helpOfCode(code int) string {
+	_, rest, _ := strings.Cut(lockCommand().Long, fmt.Sprintf("\n  %d ", code))
+	line, _, _ := strings.Cut(rest, "\n")
+	return line
+}
+
+// A full queue is a limit of the cluster, but its code is not that of the other limits.
+func TestHelpListsTheExitCodeOfAFullQueue(t *testing.T) {
+	err := (&locking{name: "a"}).notAcquired(t.Context(), nil, client.ErrWaitQueueFull)
+	code := report(t.Context(), err, "raftlock lock", true, io.Discard)
+	if help := helpOfCode(code); !strings.Contains(help, "queue is full") {
+		t.Errorf("exit code %d, of which the help says: %s", code, help)
+	}
+}

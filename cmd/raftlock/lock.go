@@ -73,7 +73,7 @@ and CONT. Exit codes:
   69   no member can be reached, or there is no leader; with --wait, when that was over
   70   the watchdog failed; COMMAND has not run, or was ended
   75   another holder has the lock: with --try, when --wait was over, or if the queue is full
-  76   the lock was lost before raftlock saw COMMAND end; it no longer runs
+  76   the lock was lost before raftlock saw COMMAND and its children end; they no longer run
   126  COMMAND cannot be executed
   127  COMMAND was not found`,
 		Example: `  raftlock lock nightly-report --ttl 30s -- ./report --month 2026-11

@@ -839,3 +839,16 @@ func TestHelpListsTheExitCodeOfAFullQueue(t *testing.T) {
 		t.Errorf("exit code %d, of which the help says: %s", code, help)
 	}
 }
+
+// The command has succeeded, and raftlock has seen that: only then does its child get SIGTERM.
+func TestHelpListsALossAfterTheCommandsEnd(t *testing.T) {
+	t.Parallel()
+	const script = `(trap '$RAFTLOCK release a --force; exit' TERM; : >ready; while :; do sleep 0.02; done) &
+until test -e ready; do sleep 0.02; done`
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--ttl", "1h", "--kill-after", "1m", "--", "sh", "-c", script)
+	p.Dir, p.Env = t.TempDir(), append(p.Env, "RAFTLOCK="+p.Path)
+	code := p.run()
+	if help := helpOfCode(code); code != exitLost || !strings.Contains(help, "its children") {
+		t.Errorf("exit code %d, of which the help says: %s", code, help)
+	}
+}

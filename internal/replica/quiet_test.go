@@ -83,3 +83,13 @@ func TestRule11ReleasedLockCausesNoWrites(t *testing.T) {
 		t.Errorf("%d entries after the only lock was released", got)
 	}
 }
+
+// A resting test cluster has no heartbeats that would wake its leader.
+func TestRule11LeaderWakesForARegularStamp(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.nodes[0]
+	l.elect(leader)
+	l.acquire(leader, "a", "me", time.Hour)
+	l.pass(time.Second) // for its notices to the followers
+	requireBetween(t, "the sleep", leader.r.nextDuty(time.Hour), 5*time.Minute, 6*time.Minute)
+}

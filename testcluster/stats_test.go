@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -171,4 +172,35 @@ func TestStatsOfAPausedClusterHaveNoOldGrants(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A snapshot does not tell the grants that it replaces. So their time must not count either.
+func TestRateAfterASnapshotFromTheLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const rate = 10
+		cl, away := c.ClientOn(c.Leader()), (c.Leader()+1)%3
+		work := func(seconds int) {
+			for range seconds * rate {
+				give(t, cl, hold(t, cl, "a", "holder"))
+				time.Sleep(time.Second / rate)
+			}
+		}
+		work(1)
+		c.Isolate(away)
+		work(30)
+		c.Heal()
+		work(10)
+		if got, want := statsAt(t, c, away).AcquisitionRatePerSecond, statsAt(t, c, c.Leader()).AcquisitionRatePerSecond; got < want*0.8 || got > want*1.2 {
+			t.Errorf("%.1f grants a second, the leader says %.1f", got, want)
+		}
+	}, testcluster.WithSnapshots(raftlock.Snapshots{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10}))
+}
+
+func statsAt(t *testing.T, c *testcluster.Cluster, member int) client.LockManagerStats {
+	t.Helper()
+	status, err := c.ClientOn(member).GetStatus(t.Context(), &client.GetStatusRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return *status.LockStats
 }

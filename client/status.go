@@ -111,7 +111,8 @@ type PeerState struct {
 	ReplicationLag uint64
 }
 
-// LockManagerStats counts over the table of locks.
+// LockManagerStats counts over the table of locks. The last minute goes by wall clocks. So it is
+// wrong if this member's clock differs from the leader's, or if one of them was just set.
 type LockManagerStats struct {
 	// ActiveLocksCount is how many locks are held.
 	ActiveLocksCount int32

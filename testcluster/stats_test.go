@@ -174,6 +174,24 @@ func TestStatsOfAPausedClusterHaveNoOldGrants(t *testing.T) {
 	}
 }
 
+// Without a leader, a restarted member cannot tell how old its log is.
+func TestStatsOfAMemberThatRestartsAloneHaveNoOldGrants(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: time.Second})
+		time.Sleep(2 * time.Second)
+		give(t, c.Client(), hold(t, c.Client(), "b", "holder")) // so the disks know that the expiry is committed
+		time.Sleep(time.Hour)
+		for i := range 3 {
+			c.Crash(i)
+		}
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+		if got := statsAt(t, c, 0); got != (client.LockManagerStats{}) {
+			t.Errorf("%+v, an hour after the last grant", got)
+		}
+	})
+}
+
 // A snapshot does not tell the grants that it replaces. So their time must not count either.
 func TestRateAfterASnapshotFromTheLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -203,4 +221,24 @@ func statsAt(t *testing.T, c *testcluster.Cluster, member int) client.LockManage
 		t.Fatal(err)
 	}
 	return *status.LockStats
+}
+
+// A follower applies late what it has missed.
+func TestStatsAfterAHungDiskHaveNoOldGrants(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		follower := (leader + 1) % 3
+		c.HangDisk(follower)
+		take(t, c.ClientOn(leader), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: time.Second})
+		time.Sleep(10 * time.Minute)
+		c.MendDisk(follower)
+		time.Sleep(5 * time.Second)
+		status, err := c.ClientOn(follower).GetStatus(t.Context(), &client.GetStatusRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := *status.LockStats; got != (client.LockManagerStats{}) {
+			t.Errorf("%+v, ten minutes after the last grant", got)
+		}
+	})
 }

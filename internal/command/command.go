@@ -89,7 +89,7 @@ type Entry struct {
 	Format Format
 
 	Stamp Time  // cluster time; ends that the commands make count from it
-	Wall  int64 // the leader's wall clock, µs since 1970: stored for people, never compared
+	Wall  int64 // the leader's wall clock, µs since 1970: for people and statistics; no lock depends on it
 
 	// First marks the first entry of a term. It carries floor, below or at
 	// which no token of the term lies (ignored above maxFloor), and detaches

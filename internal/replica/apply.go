@@ -160,7 +160,7 @@ func (r *Replica) applyBatch(b *batch) {
 
 // count counts what an entry did. If it left expired locks behind, another must follow.
 func (r *Replica) count(e *command.Entry, out *fsm.Outcome) {
-	r.stats.note(r.stats.timeOf(e, r.table.Now()), Tally{
+	r.stats.note(time.UnixMicro(e.Wall), r.now, Tally{
 		Granted: out.Granted, Ended: out.Ended, Expired: observe.Expired(out),
 		Held: time.Duration(out.HeldFor) * time.Microsecond,
 	})

@@ -1,25 +1,19 @@
 package replica
 
-import (
-	"time"
-
-	"github.com/raftlock/raftlock/internal/command"
-)
+import "time"
 
 // statsWindow is the span over which rates and averages are told.
 const statsWindow = 60 // seconds
 
-// stats counts what happened to grants in the last minute, for GetStatus. Every
-// member counts as it applies, by cluster time plus outages. So what it reads back at a
-// start counts as old as it is. Nothing depends on it, and its memory is fixed.
+// stats counts what happened to grants in the last minute, for GetStatus. Nothing depends on it,
+// and its memory is fixed.
+//
+// It goes by wall clocks: the leader's tells when an entry was made, and this member's what time
+// it is. Cluster time cannot tell the age of an entry, because it stands still during outages.
 type stats struct {
 	seconds [statsWindow]Tally // of the second that each stands for, see at
-	at      [statsWindow]int64
-	begun   command.Time // of the first entry that was counted
-	counts  bool         // there was one
-
-	lead    time.Duration // of a wall clock over its stamp: the greatest in this term
-	outages command.Span  // what cluster time has missed
+	at      [statsWindow]int64 // seconds since 1970
+	begun   time.Time          // of the earliest entry that was noted; zero if there was none
 }
 
 // Tally is what became of grants.
@@ -35,32 +29,19 @@ func (t *Tally) add(more Tally) {
 	t.Held += more.Held
 }
 
-// timeOf is the time at which the next entry counts. Only wall clocks can tell how long the
-// cluster was down, or its leader was paused. The lead varies a little from entry to entry. So
-// only a new maximum counts, or the variations would add up.
-func (s *stats) timeOf(e *command.Entry, stamp command.Time) command.Time {
-	lead := time.Duration(e.Wall)*time.Microsecond - time.Duration(stamp)
-	if s.counts {
-		s.outages += command.Span(max(0, lead-s.lead))
+// note counts an entry that was made at the time at, and is applied now.
+func (s *stats) note(at, now time.Time, t Tally) {
+	if at.After(now) { // the leader's clock is ahead
+		at = now.Round(0)
 	}
-	if e.First || !s.counts || lead > s.lead {
-		s.lead = lead
+	if s.begun.IsZero() || at.Before(s.begun) {
+		s.begun = at
 	}
-	return stamp.Plus(s.outages)
-}
-
-// note counts an entry at the time at. Only the first entries of a member
-// can be noted late, and only among each other, so that a slot is never older
-// than what it is to count.
-func (s *stats) note(at command.Time, t Tally) {
-	if !s.counts {
-		s.begun, s.counts = at, true
-	}
-	if t == (Tally{}) {
+	second := at.Unix()
+	if t == (Tally{}) || second <= now.Unix()-statsWindow {
 		return
 	}
-	second := int64(at) / int64(time.Second)
-	slot := second % statsWindow
+	slot := uint64(second) % statsWindow
 	if s.at[slot] != second {
 		s.seconds[slot], s.at[slot] = Tally{}, second
 	}
@@ -69,15 +50,12 @@ func (s *stats) note(at command.Time, t Tally) {
 
 // last is the sum of the minute that ends at now, and how long that is: less
 // than a minute for a member that has not counted for that long.
-func (s *stats) last(now command.Time) (sum Tally, over time.Duration) {
-	now = now.Plus(s.outages)
-	second := int64(now) / int64(time.Second)
-	first := second - statsWindow + 1
+func (s *stats) last(now time.Time) (sum Tally, over time.Duration) {
+	first := now.Unix() - statsWindow + 1
 	for i, at := range s.at {
-		if at >= first && at <= second {
+		if at >= first && at <= now.Unix() {
 			sum.add(s.seconds[i])
 		}
 	}
-	begun := max(s.begun, command.Time(first*int64(time.Second)))
-	return sum, max(time.Second, time.Duration(now-begun))
+	return sum, max(time.Second, min(now.Sub(s.begun), now.Sub(time.Unix(first, 0))))
 }

@@ -64,7 +64,7 @@ func (r *Replica) EstimatedTime() command.Time { return r.clock.estimate() }
 
 // LastMinute returns what became of grants lately, and over how long a time.
 func (r *Replica) LastMinute() (Tally, time.Duration) {
-	return r.stats.last(max(r.table.Now(), r.clock.estimate()))
+	return r.stats.last(r.now)
 }
 
 // LogRange returns the snapshot that the log begins after, and its last durable entry.

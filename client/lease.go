@@ -265,8 +265,18 @@ func (l *lease) release(ctx context.Context) error {
 	return l.releaseWithin(ctx)
 }
 
-// releaseWithin is release for a caller who must return when ctx ends.
+// releaseWithin is release for a caller who must return when ctx ends. After a failure, the
+// lease is discarded.
 func (l *lease) releaseWithin(ctx context.Context) error {
+	err := l.releaseOnce(ctx)
+	if l.isLeftOver(err) {
+		l.discard(holdPause)
+	}
+	return err
+}
+
+// releaseOnce makes one call, unless the release is settled.
+func (l *lease) releaseOnce(ctx context.Context) error {
 	l.end(errReleased)
 	if ctx.Err() != nil {
 		return endedError("Release", ctx)
@@ -322,7 +332,7 @@ func (l *lease) discard(d time.Duration) {
 	begun, failures := l.clock.Now().Add(d), 0
 	var release func()
 	release = func() {
-		err := afterWork(l.caller, l.clock, l.releaseWithin)
+		err := afterWork(l.caller, l.clock, l.releaseOnce)
 		if l.isLeftOver(err) && l.clock.Now().Sub(begun) < discardLimit {
 			failures++
 			l.clock.AfterFunc(pauseAfter(min(failures-1, 3)), release) // under a second

@@ -684,6 +684,32 @@ func TestFailedReleaseGoesOnInTheBackground(t *testing.T) {
 	})
 }
 
+// The caller of DoWithLock or RunWithLock has no handle, so it cannot repeat the release.
+func TestEachWayRepeatsAFailedRelease(t *testing.T) {
+	eachWay(t, func(t *testing.T, m *machine, with func(context.Context, func(context.Context) error) error) {
+		m.onRelease(lostRelease)
+		succeeds(t, with(t.Context(), func(context.Context) error { return nil }))
+		m.mendAndDrain()
+		isFree(t, m, "a")
+	})
+}
+
+// A failed Release ends the lease before it expires. What a late renewal has won must still go.
+func TestLateRenewalIsReleasedAfterAFailedRelease(t *testing.T) {
+	withHandle(t, func(t *testing.T, m *machine, h client.LockHandle) {
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			must[*client.RenewResult](t)(m.RaftLockClient.Renew(ctx, req))
+			return nil, unknown(client.ErrUnavailable)
+		})
+		m.onRelease(lostRelease)
+		is(t, "Renew", h.Renew(t.Context(), 24*time.Hour), client.ErrOutcomeUnknown)
+		is(t, "Close", h.Close(t.Context()), client.ErrOutcomeUnknown)
+		m.mend()
+		time.Sleep(2 * time.Hour)
+		isFree(t, m, "a")
+	})
+}
+
 func TestReleaseInTheBackgroundEndsWithTheClient(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		m := newMachine(c.Client())

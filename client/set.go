@@ -170,15 +170,8 @@ func (s leaseSet) loss() error {
 	return nil
 }
 
-// release releases all leases. Those that fail are discarded.
 func (s leaseSet) release(ctx context.Context) error {
-	return s.each(func(l *lease) error {
-		err := l.release(ctx)
-		if l.isLeftOver(err) {
-			l.discard(holdPause)
-		}
-		return err
-	})
+	return s.each(func(l *lease) error { return l.release(ctx) })
 }
 
 // each makes one call for each lease, all at the same time. It returns the first error.

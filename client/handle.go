@@ -139,6 +139,9 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	defer func() { <-h.turn }()
 	l, err := h.acquire(ctx, ttl, wait)
 	if err != nil && h.open.Err() != nil {
+		if err = withoutCancel(err); err == nil {
+			return shutError(op)
+		}
 		return NewClientError(op, fmt.Errorf("%w: %w", errShut, err), pb.ErrorCode_UNAVAILABLE, nil)
 	}
 	if err != nil {

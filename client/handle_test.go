@@ -325,6 +325,20 @@ func TestCloseEndsAcquire(t *testing.T) {
 	})
 }
 
+// The caller would take context.Canceled for the end of its own context.
+func TestAcquireThatCloseEndsIsNotCancelled(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		acquired(t, s.Client(), "a", time.Hour)
+		for _, c := range []client.Client{s.Client(), s.dial(0, 1, 2)} {
+			h := newHandle(t, c, "a")
+			time.AfterFunc(time.Second, func() { _ = h.Close(t.Context()) })
+			err := h.Acquire(t.Context(), time.Minute, true)
+			is(t, "Acquire", err, client.ErrClientClosed, client.ErrOutcomeUnknown)
+			isNot(t, "Acquire", err, context.Canceled)
+		}
+	})
+}
+
 // A grant that comes while the handle is being closed is given back.
 func TestCloseDuringAGrant(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"runtime"
 	"strings"
@@ -14,8 +15,9 @@ import (
 
 // What New and the methods say to a test that uses them wrongly.
 
-// errOver is what the calls of clients return after the end of the test.
-var errOver = errors.New("testcluster: the test has ended, and its cluster with it: wait for whatever uses the client before the test returns")
+// errOver is what the calls of clients return after the end of the test. It is
+// client.ErrClientClosed, so that nothing repeats them in the background.
+var errOver = fmt.Errorf("%w: testcluster: the test has ended, and its cluster with it: wait for whatever uses the client before the test returns", client.ErrClientClosed)
 
 // overError is errOver as the error of a call.
 func overError() error {

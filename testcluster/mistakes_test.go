@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -176,6 +178,35 @@ func TestLogIsBounded(t *testing.T) {
 	if r.text.Len() > 300<<10 {
 		t.Errorf("the log has %d bytes", r.text.Len())
 	}
+}
+
+// releaseCounter counts the releases of a client.
+type releaseCounter struct {
+	client.Client
+	n atomic.Int32
+}
+
+func (c *releaseCounter) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	c.n.Add(1)
+	return c.Client.Release(ctx, req)
+}
+
+// A failed release goes on in the background. It must not call a test's wrapper for another day.
+func TestFailedReleaseEndsWithTheTest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &recorder{TB: t}
+		cl := &releaseCounter{Client: testcluster.New(r, 1).Client()}
+		held, err := client.Hold(t.Context(), cl, "a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.end()
+		_ = held.Release(t.Context())
+		time.Sleep(time.Minute)
+		if n := cl.n.Load(); n != 1 {
+			t.Errorf("%d releases after the end of the test", n)
+		}
+	})
 }
 
 // A test's cluster answers after its end: with an error that says so, and nothing

@@ -215,7 +215,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		l, err := k.acquireOnce(ctx)
 		h.won = cmp.Or(k.won, h.won)
 		if err == nil {
-			l.eager = !h.underWork
+			l.eager, l.ofHandle = !h.underWork, true
 		}
 		if !wait || !missedGrant(err) || ctx.Err() != nil {
 			return l, err

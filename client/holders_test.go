@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -150,7 +151,7 @@ func lostRenewal(ctx context.Context, _ *client.RenewRequest) (*client.RenewResu
 // lostRelease is a release that is never answered.
 func lostRelease(ctx context.Context, _ *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	<-ctx.Done()
-	return &client.ReleaseResult{}, unknown(ctx.Err())
+	return &client.ReleaseResult{}, client.NewClientError("Release", unknown(ctx.Err()), pb.ErrorCode_UNAVAILABLE, nil)
 }
 
 // brokenRenewal is one whose connection breaks at once.

@@ -57,6 +57,8 @@ type lease struct {
 	// of the grant: no work has to be waited for. Until then, the holder has time to stop.
 	eager bool
 
+	ofHandle bool // a handle has got it
+
 	caller context.Context // has the values of the Acquire, which may be credentials; never ends
 	life   context.Context // ends with the lease; the cause says why
 
@@ -266,10 +268,11 @@ func (l *lease) release(ctx context.Context) error {
 }
 
 // releaseWithin is release for a caller who must return when ctx ends. After a failure, the
-// lease is discarded.
+// lease is discarded. Handles are older than that, and their users' mocks expect no further call.
+// So a handle discards only after a ClientError, which is what real clients return.
 func (l *lease) releaseWithin(ctx context.Context) error {
 	err := l.releaseOnce(ctx)
-	if l.isLeftOver(err) {
+	if _, fromClient := errors.AsType[*ClientError](err); l.isLeftOver(err) && (fromClient || !l.ofHandle) {
 		l.discard(holdPause)
 	}
 	return err

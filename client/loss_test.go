@@ -710,6 +710,21 @@ func TestLateRenewalIsReleasedAfterAFailedRelease(t *testing.T) {
 	})
 }
 
+// A mock would fail its test at a call that it does not expect.
+func TestHandleDoesNotRepeatTheReleaseOfAMock(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		handle := acquired(t, m, "a", time.Hour)
+		m.onRelease(func(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+			return nil, client.ErrUnavailable
+		})
+		is(t, "the release", handle.Release(t.Context()), client.ErrUnavailable)
+		time.Sleep(time.Minute)
+		_, _, releases := m.calls()
+		equal(t, "the releases", releases, 1)
+	})
+}
+
 func TestReleaseInTheBackgroundEndsWithTheClient(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		m := newMachine(c.Client())

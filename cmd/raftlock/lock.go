@@ -319,7 +319,7 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 		case sig = <-s.terms:
 		case <-interrupted:
 		case <-told.C:
-			if isTerminal(l.log) && !supervise.StopsAtAWrite() {
+			if isTerminal(l.log) {
 				go l.tellHolder(ctx, s.witness)
 			}
 			continue
@@ -366,7 +366,7 @@ func (l *locking) options() []client.HoldOption {
 func (l *locking) tellHolder(ctx context.Context, locks *witness) {
 	for _, name := range l.names() {
 		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
-		if err == nil && info.OwnerID != "" && !locks.has(name) {
+		if err == nil && info.OwnerID != "" && !locks.has(name) && !supervise.StopsAtAWrite() {
 			l.say("waiting for the lock %s, which %s has", name, info.OwnerID)
 		}
 	}

@@ -781,3 +781,20 @@ func TestNoticeDoesNotStopAWaiterInTheBackground(t *testing.T) {
 	term.types("$RAFTLOCK lock a -- touch ran &\n")
 	eventually(t, "the waiter's command has run", func() bool { return exists(filepath.Join(dir, "ran")) })
 }
+
+// The job is in the foreground when it asks who has the lock, and in the background at the answer.
+func TestLateNoticeDoesNotStopAWaiterInTheBackground(t *testing.T) {
+	t.Parallel()
+	f, way, term, dir := newFleet(t, 1, nil), newProxies(t, 1), newTerminal(t), t.TempDir()
+	term.runShell(f, dir)
+	term.types("stty tostop; $RAFTLOCK lock a -- sh -c 'touch held; until test -e free; do sleep 0.05; done; sleep 2' &\n")
+	eventually(t, "the lock is held", func() bool { return exists(filepath.Join(dir, "held")) })
+	term.types("(sleep 2; touch asked) & $RAFTLOCK lock a --wait 1m --endpoints " + way.endpoints() + " -- touch ran\n")
+	eventually(t, "the waiter has asked", func() bool { return exists(filepath.Join(dir, "asked")) })
+	term.types(ctrlZ)
+	term.sees("Stopped")
+	term.types("bg; touch free\n")
+	eventually(t, "the waiter is continued", func() bool { return exists(filepath.Join(dir, "free")) })
+	way.open(0, f.endpoints())
+	eventually(t, "the waiter's command has run", func() bool { return exists(filepath.Join(dir, "ran")) })
+}

@@ -129,7 +129,7 @@ var hungUp = regexp.MustCompile(`connection error: desc = "error reading server 
 // reason is what a client's error says, without what is for programs.
 func reason(err error) string {
 	if e, ok := errors.AsType[*client.ClientError](err); ok {
-		err = e.Err
+		return reason(e.Err) // a timeout may wrap the error of its last attempt
 	}
 	text := err.Error()
 	for _, known := range []error{client.ErrUnavailable, client.ErrLeaderUnavailable} { // which the caller has said

@@ -852,3 +852,12 @@ until test -e ready; do sleep 0.02; done`
 		t.Errorf("exit code %d, of which the help says: %s", code, help)
 	}
 }
+
+// At the end of --wait, the error of the last attempt is inside that of the timeout.
+func TestWaitForAnUnreachableClusterPrintsNoCodes(t *testing.T) {
+	t.Parallel()
+	p := newProgram(t, "127.0.0.1:1", strings.Fields("lock a --wait 1s -- true"))
+	if code := p.run(); code != exitNoCluster || strings.Contains(p.err.String(), "code:") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}

@@ -519,7 +519,7 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	}
 	// A hold that has expired does not tell how its release went, and a set tells only of one lock.
 	if err := w.whyNotReleased(); err != nil && !grantIsOver(err) && loud {
-		l.say("the lock %s could not be released: %s; it will be free within %v", l.what(), reason(err), l.ttl)
+		l.say("the lock %s could not be released: %s; it will be free within %v, plus any time without a leader", l.what(), reason(err), l.ttl)
 	}
 	return nil
 }

@@ -861,3 +861,19 @@ func TestWaitForAnUnreachableClusterPrintsNoCodes(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
+
+// An outage is the usual reason for a failed release, and it pauses the TTL.
+func TestFailedReleaseTellsThatAnOutageDelaysTheEnd(t *testing.T) {
+	t.Parallel()
+	way := newProxies(t, 1)
+	newFleet(t, 1, way)
+	p := newProgram(t, way.endpoints(), []string{"lock", "a", "--ttl", "1h", "--", "sh", "-c", ": >held; until test -e cut; do sleep 0.02; done"})
+	p.Dir = t.TempDir()
+	p.start()
+	eventually(t, "the command runs", func() bool { return exists(filepath.Join(p.Dir, "held")) })
+	way.cut()
+	touch(t, filepath.Join(p.Dir, "cut"))
+	if code := p.end(); code != exitDone || !strings.Contains(p.err.String(), "plus any time without a leader") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}

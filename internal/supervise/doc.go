@@ -81,7 +81,7 @@
 // Other limits:
 //
 //   - A pager in the same pipeline can stop the supervisor. So can SIGTSTP and SIGCONT within
-//     a millisecond.
+//     a millisecond. After stty tostop, so can any other process of the job that writes to the terminal.
 //   - A SIGSTOP may be undone in the two seconds after the command has asked for the terminal.
 //   - While the command has the terminal, a script misses ^\, and a ^C that the command catches.
 //     A SIGTSTP that stops only a child of the command is undone.

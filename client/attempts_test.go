@@ -405,7 +405,7 @@ func TestFailureTexts(t *testing.T) {
 		want   string
 	}{
 		{noLeader(), "client Acquire failed: no leader available: " + n1 + ": NO_LEADER (code: NO_LEADER, details: map[outcome:not_proposed])"},
-		{refusal(codes.Unavailable, unknown), "client Acquire failed: service unavailable: " + n1 + ": the leader was lost: outcome unknown: the command may have been applied (code: UNAVAILABLE, details: map[outcome:unknown])"},
+		{refusal(codes.Unavailable, unknown), "client Acquire failed: service unavailable: " + n1 + ": the leader was lost: outcome unknown: the call may have been applied (code: UNAVAILABLE, details: map[outcome:unknown])"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFleet(t)

@@ -98,7 +98,7 @@ var (
 	// is safe, and tells. In an Acquire, also set Attempt to 2. Only an Acquire
 	// whose context has ended needs a new RequestID: it is withdrawn, and the old
 	// one is refused with ErrNotWaiting.
-	ErrOutcomeUnknown = errors.New("outcome unknown: the command may have been applied")
+	ErrOutcomeUnknown = errors.New("outcome unknown: the call may have been applied")
 )
 
 // errorOfCode is what each code means to a caller. Codes that are not in it

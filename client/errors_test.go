@@ -26,7 +26,7 @@ func TestErrorTexts(t *testing.T) {
 		ErrRateLimit:         "request rate limited",
 		ErrClientClosed:      "client is closed",
 		ErrLockLost:          "lock lost",
-		ErrOutcomeUnknown:    "outcome unknown: the command may have been applied",
+		ErrOutcomeUnknown:    "outcome unknown: the call may have been applied",
 	} {
 		if err.Error() != want {
 			t.Errorf("got %q, want %q", err, want)

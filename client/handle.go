@@ -31,8 +31,8 @@ type LockHandle interface {
 	// returns nil, after a failure it tries again with the token that it kept. It
 	// works when ctx is done, and then takes up to 5 s of its own. A lock that
 	// was lost is released too, in case the cluster still holds it for the
-	// handle; if it does not, the error says so. A failed release also goes on in
-	// the background; see Held.Release.
+	// handle; if it does not, the error says so. A release that fails with a
+	// *ClientError also goes on in the background; see Held.Release.
 	//
 	// Errors: ErrNotLockOwner if the handle never held the lock, and those of
 	// RaftLockClient.Release.
@@ -208,7 +208,9 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		return nil, h.heldError()
 	}
 	if old := h.won; old != nil && !old.settled.Load() {
-		_ = old.releaseWithin(ctx) // or the next grant would wait for what is left of it
+		if old.isLeftOver(old.releaseOnce(ctx)) { // or the next grant would wait for what is left of it
+			old.discard(holdPause)
+		}
 	}
 	for {
 		k := newClaim(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})

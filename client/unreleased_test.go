@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // dialWithOutage makes a client whose calls are lost while down is set.
@@ -135,5 +137,26 @@ func TestShareThatWasGivenUpIsReleasedAfterTheWait(t *testing.T) {
 		equal(t, "Release", held.Release(t.Context()), nil)
 		time.Sleep(10 * time.Second)
 		isFree(t, c, "a")
+	})
+}
+
+// errBreakerOpen is the error of a wrapper that does not pass a call on.
+var errBreakerOpen = errors.New("the circuit breaker is open")
+
+func refusedRelease(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return nil, errBreakerOpen
+}
+
+// A wrapper fails the release of the last grant with an error of its own.
+func TestHandleBehindAWrapperDoesNotWaitForItsOwnGrant(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		handle := acquired(t, m, "a", time.Hour)
+		m.onRelease(refusedRelease)
+		is(t, "Release", handle.Release(t.Context()), errBreakerOpen)
+		time.AfterFunc(time.Second, m.mend)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		equal(t, "Acquire", handle.Acquire(ctx, time.Hour, true), nil)
 	})
 }

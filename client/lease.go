@@ -250,7 +250,7 @@ func (l *lease) endLocked(cause error) {
 	}
 	l.mu.cancels = nil
 	if l.mu.unheard && errors.Is(cause, errExpired) {
-		l.discard(l.mu.lock.ExpiresAt.Sub(l.clock.Now()))
+		l.discardAt(l.mu.lock.ExpiresAt)
 	}
 	if counter, ok := l.client.(metrics.LossCounter); ok && errors.Is(cause, ErrLockLost) {
 		counter.CountLostLock()
@@ -342,6 +342,11 @@ func (l *lease) discard(d time.Duration) {
 		}
 	}
 	l.clock.AfterFunc(d, release)
+}
+
+// discardAt plans a discard. A release that fails before then begins its own.
+func (l *lease) discardAt(end time.Time) {
+	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() { l.discard(0) })
 }
 
 // isLeftOver reports whether a release has failed with err, and another may succeed.

@@ -43,7 +43,7 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	}
 	over := l.look()
 	if l.eager && errors.Is(over, errExpired) {
-		l.discard(l.grant().ExpiresAt.Sub(l.clock.Now())) // the renewal may have come through
+		l.discardAt(l.grant().ExpiresAt) // the renewal may have come through
 	}
 	if over == nil {
 		return err

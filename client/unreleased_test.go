@@ -160,3 +160,16 @@ func TestHandleBehindAWrapperDoesNotWaitForItsOwnGrant(t *testing.T) {
 		equal(t, "Acquire", handle.Acquire(ctx, time.Hour, true), nil)
 	})
 }
+
+// A handle plans to release a late renewal at the grant's known end. A failed Release must not wait for that.
+func TestFailedReleaseDoesNotWaitForAPlannedOne(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		handle := acquired(t, m, "a", 24*time.Hour)
+		m.cut()
+		is(t, "Renew", handle.Renew(t.Context(), time.Hour), client.ErrLockLost) // 14 min before that end
+		is(t, "Close", handle.Close(t.Context()), client.ErrOutcomeUnknown)
+		m.mendAndDrain()
+		isFree(t, m, "a")
+	})
+}

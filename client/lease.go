@@ -62,13 +62,14 @@ type lease struct {
 	caller context.Context // has the values of the Acquire, which may be credentials; never ends
 	life   context.Context // ends with the lease; the cause says why
 
-	// releasing has one slot: who puts a token in may release, and owns unsure
-	// and outcome.
+	// releasing has one slot: a caller who puts a token in may release. discard needs none:
+	// it may wait for a lost answer, and must not hold up a caller meanwhile.
 	releasing chan struct{}
-	unsure    bool  // an earlier release may have been applied
+	risks     atomic.Int64 // the releases that are under way, or may have been applied
+	settle    sync.Once
 	outcome   error // of the release that settled it
 	settled   atomic.Bool
-	discarded atomic.Bool
+	discarded atomic.Pointer[context.CancelFunc] // ends the call of discard; nil until that begins
 
 	patient patientRenewals // of keep
 
@@ -290,21 +291,34 @@ func (l *lease) releaseOnce(ctx context.Context) error {
 	case <-ctx.Done():
 		return endedError("Release", ctx)
 	}
+	return l.tryRelease(ctx)
+}
+
+// tryRelease is releaseOnce for a lease that has ended. It waits for no other release.
+func (l *lease) tryRelease(ctx context.Context) error {
 	if l.settled.Load() {
 		return l.outcome
 	}
+	l.risks.Add(1)
 	err := l.askToRelease(ctx)
 	switch {
 	case err == nil:
 	case !isRefusal(err):
-		l.unsure = l.unsure || detailsOf(err)[detailOutcome] != outcomeNotProposed
+		if detailsOf(err)[detailOutcome] == outcomeNotProposed {
+			l.risks.Add(-1)
+		}
 		return err
-	case l.unsure:
-		err = nil // the release before this one came through, or the grant ended by itself
+	case l.risks.Load() > 1:
+		err = nil // another release came through, or the grant ended by itself
 	}
-	l.outcome = err
-	l.settled.Store(true)
-	return err
+	l.settle.Do(func() {
+		l.outcome = err
+		l.settled.Store(true)
+		if cancel := l.discarded.Load(); cancel != nil {
+			(*cancel)()
+		}
+	})
+	return l.outcome
 }
 
 // askToRelease makes the call. An answer that neither releases nor says why breaks
@@ -322,20 +336,24 @@ func (l *lease) askToRelease(ctx context.Context) error {
 	return nil
 }
 
-// discard releases a grant that nobody works under, in the background. It begins after d.
+// discard releases the grant of a lease that has ended, in the background. It begins after d.
 // Every release that this package repeats by itself is repeated here.
 //
 // TTLs are paused during an outage, so the grant would outlast any. Then the next holder would
 // wait for it, which may be this process. So discard goes on until the release is settled.
 // It gives up when the client is closed, or after discardLimit.
 func (l *lease) discard(d time.Duration) {
-	if l.discarded.Swap(true) {
+	ctx, cancel := context.WithCancel(l.caller)
+	if !l.discarded.CompareAndSwap(nil, &cancel) {
+		cancel()
 		return
 	}
 	begun, failures := l.clock.Now().Add(d), 0
 	var release func()
 	release = func() {
-		err := afterWork(l.caller, l.clock, l.releaseOnce)
+		call, stop := l.clock.WithTimeout(ctx, releaseLimit)
+		defer stop()
+		err := l.tryRelease(call)
 		if l.isLeftOver(err) && l.clock.Now().Sub(begun) < discardLimit {
 			failures++
 			l.clock.AfterFunc(pauseAfter(min(failures-1, 3)), release) // under a second

@@ -173,3 +173,22 @@ func TestFailedReleaseDoesNotWaitForAPlannedOne(t *testing.T) {
 		isFree(t, m, "a")
 	})
 }
+
+// The network is back, but a release in the background still waits for its lost answer.
+func TestReleaseDoesNotWaitForOneInTheBackground(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		held := mustHold(t, m, "a", client.WithTTL(time.Hour))
+		release := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return held.Release(ctx)
+		}
+		m.cut()
+		is(t, "the first Release", release(), client.ErrOutcomeUnknown)
+		time.Sleep(time.Second)
+		m.mend()
+		equal(t, "the second Release", release(), nil)
+		isFree(t, m, "a")
+	})
+}

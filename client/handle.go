@@ -151,7 +151,7 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if err = set.handOver(func() error { return h.store(l) }); err != nil {
 		l.end(errReleased)
 		set.giveUpClaims()
-		l.discard(0)
+		l.discard(ctx, 0)
 	}
 	return err
 }
@@ -209,7 +209,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	}
 	if old := h.won; old != nil && !old.settled.Load() {
 		if old.isLeftOver(old.releaseOnce(ctx)) { // or the next grant would wait for what is left of it
-			old.discard(holdPause)
+			old.discard(ctx, holdPause)
 		}
 	}
 	for {

@@ -274,7 +274,7 @@ func (l *lease) release(ctx context.Context) error {
 func (l *lease) releaseWithin(ctx context.Context) error {
 	err := l.releaseOnce(ctx)
 	if _, fromClient := errors.AsType[*ClientError](err); l.isLeftOver(err) && (fromClient || !l.ofHandle) {
-		l.discard(holdPause)
+		l.discard(ctx, holdPause)
 	}
 	return err
 }
@@ -342,8 +342,9 @@ func (l *lease) askToRelease(ctx context.Context) error {
 // TTLs are paused during an outage, so the grant would outlast any. Then the next holder would
 // wait for it, which may be this process. So discard goes on until the release is settled.
 // It gives up when the client is closed, or after discardLimit.
-func (l *lease) discard(d time.Duration) {
-	ctx, cancel := context.WithCancel(l.caller)
+// It uses only the values of ctx: the credentials of the Acquire may have expired.
+func (l *lease) discard(ctx context.Context, d time.Duration) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	if !l.discarded.CompareAndSwap(nil, &cancel) {
 		cancel()
 		return
@@ -364,7 +365,7 @@ func (l *lease) discard(d time.Duration) {
 
 // discardAt plans a discard. A release that fails before then begins its own.
 func (l *lease) discardAt(end time.Time) {
-	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() { l.discard(0) })
+	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() { l.discard(l.caller, 0) })
 }
 
 // isLeftOver reports whether a release has failed with err, and another may succeed.

@@ -54,7 +54,7 @@ func (k *claim) acquire(ctx context.Context) (*lease, error) {
 	}
 	if err != nil {
 		k.giveUp(ctx)
-		l.discard(0)
+		l.discard(ctx, 0)
 		return nil, err
 	}
 	return l, nil

@@ -192,3 +192,26 @@ func TestReleaseDoesNotWaitForOneInTheBackground(t *testing.T) {
 		isFree(t, m, "a")
 	})
 }
+
+// A handle can outlive the credentials of its Acquire. Each of its calls brings new ones.
+func TestFailedReleaseIsRepeatedWithItsOwnCredentials(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		var down, rotated atomic.Bool
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			switch {
+			case down.Load():
+				return status.Error(codes.Unavailable, "the network is down")
+			case rotated.Load() && ctx.Value(tenantKey{}) == nil:
+				return status.Error(codes.Unauthenticated, "the credentials have expired")
+			}
+			return invoke(ctx, method, req, reply, conn, opts...)
+		})
+		handle := acquired(t, c, "a", time.Hour)
+		rotated.Store(true)
+		down.Store(true)
+		is(t, "Release", handle.Release(context.WithValue(t.Context(), tenantKey{}, true)), client.ErrUnavailable)
+		down.Store(false)
+		time.Sleep(10 * time.Second)
+		isFree(t, s.Client(), "a")
+	})
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"sync"
@@ -326,4 +327,39 @@ func (h *halfLate) Release(ctx context.Context, req *client.ReleaseRequest) (*cl
 		h.expire()
 	}
 	return h.halfHeard.Release(ctx, req)
+}
+
+// A release has freed one lock of a set, but its answer was lost. The hold repeats it while
+// the release of the other lock is still on its way. That refusal shows no loss.
+func TestRefusedRepeatOfAReleaseIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: &log}
+		w := newWitness(&answerLost{delay: func() { time.Sleep(time.Second) }}, l.ttl, l.names()...)
+		held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if code := report(t.Context(), l.release(w, held, true), "raftlock lock", true, &log); code != exitDone || log.Len() > 0 {
+			t.Errorf("exit code %d: %s", code, &log)
+		}
+	})
+}
+
+// answerLost is a client that loses the answer to the first release of a, and is slow to release b.
+type answerLost struct {
+	late
+	delay    func()
+	released atomic.Bool
+}
+
+func (a *answerLost) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	switch {
+	case req.LockID == "b":
+		a.delay()
+		return &client.ReleaseResult{Released: true}, nil
+	case a.released.Swap(true):
+		return nil, client.ErrLockNotFound
+	}
+	return nil, errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown)
 }

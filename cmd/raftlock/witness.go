@@ -27,13 +27,14 @@ type witness struct {
 	grants map[string]client.ReleaseRequest // for each grant that is not known to be released
 	kept   map[string]error                 // why the release of such a grant has failed
 	taken  map[string]bool                  // that release was refused before the end of the grant
+	unsure map[int64]bool                   // by token: a release has failed, but may have been applied
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
 	w := &witness{
 		Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1),
 		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{}, kept: map[string]error{},
-		taken: map[string]bool{},
+		taken: map[string]bool{}, unsure: map[int64]bool{},
 	}
 	for _, name := range locks {
 		w.locks[name] = 0
@@ -82,8 +83,14 @@ func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*cli
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.grants[req.LockID].Version == req.Version {
-		w.taken[req.LockID] = grantIsOver(err) && supervise.Now() < w.locks[req.LockID]
-		if w.kept[req.LockID] = err; err == nil {
+		failure := err
+		if errors.Is(err, client.ErrOutcomeUnknown) {
+			w.unsure[req.Version] = true
+		} else if w.unsure[req.Version] && grantIsOver(err) {
+			failure = nil // the earlier release may have freed the lock
+		}
+		w.taken[req.LockID] = grantIsOver(failure) && supervise.Now() < w.locks[req.LockID]
+		if w.kept[req.LockID] = failure; failure == nil {
 			delete(w.grants, req.LockID)
 		}
 	}

@@ -376,6 +376,18 @@ func (l *locking) say(format string, args ...any) {
 	fmt.Fprintf(l.log, "raftlock: "+format+"\n", args...)
 }
 
+// warn is say for the time after the command. The log may be a full pipe, and signals are
+// still caught. So a signal ends the wait for it.
+func (l *locking) warn(format string, args ...any) {
+	ctx, stop := signal.NotifyContext(context.Background(), heeded(endings()...)...)
+	go func() {
+		defer stop()
+		l.say(format, args...)
+	}()
+	<-ctx.Done()
+	stop()
+}
+
 // notAcquired is why there is no lock.
 func (l *locking) notAcquired(ctx context.Context, locks client.Client, err error) error {
 	e, _ := errors.AsType[*client.ClientError](err)
@@ -519,7 +531,7 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	}
 	// A hold that has expired does not tell how its release went, and a set tells only of one lock.
 	if err := w.whyNotReleased(); err != nil && !grantIsOver(err) && loud {
-		l.say("the lock %s could not be released: %s; it will be free within %v, plus any time without a leader", l.what(), reason(err), l.ttl)
+		l.warn("the lock %s could not be released: %s; it will be free within %v, plus any time without a leader", l.what(), reason(err), l.ttl)
 	}
 	return nil
 }

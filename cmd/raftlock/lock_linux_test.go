@@ -877,3 +877,36 @@ func TestFailedReleaseTellsThatAnOutageDelaysTheEnd(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
+
+// Standard error is a full pipe, as with 2>&1 | less. The warning about a failed release hangs.
+func TestSignalEndsAWarningThatNobodyReads(t *testing.T) {
+	t.Parallel()
+	way := newProxies(t, 1)
+	newFleet(t, 1, way)
+	unread, log, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = unread.Close(), log.Close() }()
+	size, err := unix.FcntlInt(log.Fd(), unix.F_GETPIPE_SZ, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := log.Write(make([]byte, size)); err != nil {
+		t.Fatal(err)
+	}
+	const script = "trap '' TERM; : >held; until test -e cut; do sleep 0.02; done; exit 5"
+	p := newProgram(t, way.endpoints(), []string{"lock", "a", "--ttl", "1h", "--", "sh", "-c", script})
+	p.Dir, p.Stderr = t.TempDir(), log
+	p.start()
+	eventually(t, "the command runs", func() bool { return exists(filepath.Join(p.Dir, "held")) })
+	way.cut()
+	touch(t, filepath.Join(p.Dir, "cut"))
+	eventually(t, "SIGTERM ends raftlock", func() bool {
+		_ = p.Process.Signal(unix.SIGTERM) // it may have ended
+		return p.ended()
+	})
+	if code := p.end(); code != 5 && code != -1 { // the next SIGTERM may come before the exit
+		t.Errorf("exit code %d", code)
+	}
+}

@@ -147,7 +147,7 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 func (o *once) succeeded(w *witness, unrecorded error) error {
 	counts := ", but the job counts as done"
 	if unrecorded != nil {
-		o.say("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(unrecorded))
+		o.warn("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(unrecorded))
 		counts = ""
 	}
 	if w.takenAway() {

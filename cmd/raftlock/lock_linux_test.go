@@ -910,3 +910,16 @@ func TestSignalEndsAWarningThatNobodyReads(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 }
+
+// The cluster answers and has a leader, but its refusal has the code of an outage.
+func TestHelpListsTheExitCodeOfAClusterThatGrantsNothingYet(t *testing.T) {
+	for _, detail := range []string{"recovery", "upgrade"} {
+		refusal := &client.ClientError{Op: "Acquire", Err: client.ErrUnavailable, Details: map[string]string{detail: "x"}}
+		err := (&locking{name: "a"}).notAcquired(t.Context(), nil, refusal)
+		code := report(t.Context(), err, "raftlock lock", true, io.Discard)
+		_, help, _ := strings.Cut(lockCommand().Long, helpOfCode(code)+"\n")
+		if more, _, _ := strings.Cut(help, "\n"); !strings.Contains(more, detail) {
+			t.Errorf("exit code %d, whose help does not name the %s", code, detail)
+		}
+	}
+}

@@ -69,7 +69,7 @@ type lease struct {
 	settle    sync.Once
 	outcome   error // of the release that settled it
 	settled   atomic.Bool
-	discarded atomic.Pointer[context.CancelFunc] // ends the call of discard; nil until that begins
+	discarded atomic.Pointer[context.CancelFunc] // ends the call of discard; nil unless that is under way
 
 	patient patientRenewals // of keep
 

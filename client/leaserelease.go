@@ -110,7 +110,9 @@ func (l *lease) discard(ctx context.Context, d time.Duration) {
 		if l.isLeftOver(err) && l.clock.Now().Sub(begun) < discardLimit {
 			failures++
 			l.clock.AfterFunc(pauseAfter(min(failures-1, 3)), release) // under a second
+			return
 		}
+		l.discarded.Store(nil) // a later release may bring better credentials
 	}
 	l.clock.AfterFunc(d, release)
 }

@@ -208,10 +208,12 @@ func TestFailedReleaseIsRepeatedWithItsOwnCredentials(t *testing.T) {
 		})
 		handle := acquired(t, c, "a", time.Hour)
 		rotated.Store(true)
-		down.Store(true)
-		is(t, "Release", handle.Release(context.WithValue(t.Context(), tenantKey{}, true)), client.ErrUnavailable)
-		down.Store(false)
-		time.Sleep(10 * time.Second)
+		for _, ctx := range []context.Context{t.Context(), context.WithValue(t.Context(), tenantKey{}, true)} { // the first is denied
+			down.Store(true)
+			is(t, "Release", handle.Release(ctx), client.ErrUnavailable)
+			down.Store(false)
+			time.Sleep(10 * time.Second)
+		}
 		isFree(t, s.Client(), "a")
 	})
 }

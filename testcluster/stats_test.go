@@ -1,8 +1,10 @@
 package testcluster_test
 
 import (
+	"fmt"
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -239,6 +241,26 @@ func TestStatsAfterAHungDiskHaveNoOldGrants(t *testing.T) {
 		}
 		if got := *status.LockStats; got != (client.LockManagerStats{}) {
 			t.Errorf("%+v, ten minutes after the last grant", got)
+		}
+	})
+}
+
+// Together, these grants have stood for longer than a time.Duration can tell.
+func TestAverageOfManyLongGrants(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{MaxTTL: 2 * year}))
+		cl := c.Client()
+		var locks []*client.Lock
+		for i := range 300 {
+			locks = append(locks, take(t, cl, &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "holder", TTL: 2 * year}))
+		}
+		time.Sleep(year)
+		for _, l := range locks {
+			give(t, cl, l)
+		}
+		if got := statsAt(t, c, 0).AverageHoldDuration; (got - year).Abs() > time.Second {
+			t.Errorf("the average is %v, want %v", got, year)
 		}
 	})
 }

@@ -221,7 +221,7 @@ func lockStats(r *replica.Replica) *client.LockManagerStats {
 		ExpiredLocksLastPeriod:   int32(min(last.Expired, 1<<31-1)),
 	}
 	if last.Ended > 0 {
-		stats.AverageHoldDuration = last.Held / time.Duration(last.Ended)
+		stats.AverageHoldDuration = time.Duration(last.Held/float64(last.Ended)) * time.Microsecond
 	}
 	return stats
 }

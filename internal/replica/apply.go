@@ -162,7 +162,7 @@ func (r *Replica) applyBatch(b *batch) {
 func (r *Replica) count(e *command.Entry, out *fsm.Outcome) {
 	r.stats.note(time.UnixMicro(e.Wall), r.now, Tally{
 		Granted: out.Granted, Ended: out.Ended, Expired: observe.Expired(out),
-		Held: time.Duration(out.HeldFor) * time.Microsecond,
+		Held: float64(out.HeldFor),
 	})
 	if w := r.cfg.Watchers; w != nil {
 		w.Record(r.table.Revision(), out.Changed)

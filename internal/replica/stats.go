@@ -19,7 +19,7 @@ type stats struct {
 // Tally is what became of grants.
 type Tally struct {
 	Granted, Ended, Expired int
-	Held                    time.Duration // by those that ended, together
+	Held                    float64 // by those that ended, together, in µs; a time.Duration would overflow
 }
 
 func (t *Tally) add(more Tally) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"sync"
 	"time"
 
@@ -66,7 +67,7 @@ func (o *operation) end(ok bool) {
 
 func (o *operation) observe(d time.Duration) {
 	o.durations.Observe(d)
-	o.Latency += d
+	o.Latency += min(d, math.MaxInt64-max(o.Latency, 0))
 	o.MaxLatency = max(o.MaxLatency, d)
 }
 
@@ -117,6 +118,9 @@ func (c *counters) GetAverageLatency(name string) time.Duration {
 	o := c.get(name)
 	if o.durations.Count == 0 {
 		return 0
+	}
+	if o.Latency == math.MaxInt64 {
+		return time.Duration(o.durations.Seconds / float64(o.durations.Count) * float64(time.Second))
 	}
 	return o.Latency / time.Duration(o.durations.Count)
 }

@@ -89,7 +89,7 @@ type OperationMetrics struct {
 	// Retries is how many attempts were repeats.
 	Retries uint64
 
-	// Latency is how long all calls took together.
+	// Latency is how long all calls took together. It stops at 292 years, the longest Duration.
 	Latency time.Duration
 
 	// MaxLatency is how long the slowest took.

@@ -1,6 +1,7 @@
 package prommetrics
 
 import (
+	"math"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -58,22 +59,27 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
+	var m metrics.Client
+	if source, ok := c.metrics.(metrics.ClientSource); ok {
+		m = source.Measured()
+		counter(c.lost, m.LocksLost)
+	}
 	for name, o := range s.Operations {
+		seconds := o.Latency.Seconds()
+		if o.Latency == math.MaxInt64 { // it has stopped there
+			seconds = max(seconds, m.Calls[name].Seconds)
+		}
 		name = strings.ToValidUTF8(name, "\uFFFD") // a label must be
 		counter(c.calls, o.Successes, name, "success")
 		counter(c.calls, o.Failures, name, "failure")
 		counter(c.retries, o.Retries, name)
-		out <- prometheus.MustNewConstSummary(c.latency, o.Requests, o.Latency.Seconds(), nil, name)
+		out <- prometheus.MustNewConstSummary(c.latency, o.Requests, seconds, nil, name)
 		gauge(c.slowest, o.MaxLatency.Seconds(), name)
 	}
 	counter(c.redirects, s.LeaderRedirects)
 	gauge(c.connections, float64(s.Connections))
-	if source, ok := c.metrics.(metrics.ClientSource); ok {
-		m := source.Measured()
-		counter(c.lost, m.LocksLost)
-		for name, h := range m.Calls {
-			out <- histogram(c.durations, &h, strings.ToValidUTF8(name, "\uFFFD"))
-		}
+	for name, h := range m.Calls {
+		out <- histogram(c.durations, &h, strings.ToValidUTF8(name, "\uFFFD"))
 	}
 }
 

@@ -2,6 +2,7 @@ package prommetrics_test
 
 import (
 	"fmt"
+	"math"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -132,4 +133,25 @@ func ExampleNew() {
 	// raftlock_client_leader_redirects_total
 	// raftlock_client_locks_lost_total
 	// raftlock_client_retries_total
+}
+
+// Together, these waits are longer than a time.Duration can tell.
+func TestManyLongWaits(t *testing.T) {
+	const day = 24 * time.Hour
+	m, end := counted()
+	defer end()
+	m.Reset()
+	for range 125_000 {
+		m.ObserveLatency("Acquire", day)
+	}
+	if got := m.GetAverageLatency("Acquire"); got != day {
+		t.Errorf("the average is %v, want %v", got, day)
+	}
+	if got := m.Snapshot().Operations["Acquire"].Latency; got != math.MaxInt64 {
+		t.Errorf("the sum is %v, want the longest duration", got)
+	}
+	line := `raftlock_client_call_seconds_sum{operation="Acquire"} 1.08e+10`
+	if got := scrape(t, prommetrics.New(m)); !strings.Contains(got, line+"\n") {
+		t.Errorf("no line %q in\n%s", line, got)
+	}
 }

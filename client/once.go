@@ -151,7 +151,7 @@ func (j *job) look(ctx context.Context) (*LockInfo, error) {
 
 // isDone reports whether a success is recorded and its period is not over. The TTL alone
 // cannot tell: it is paused while the cluster is down.
-func (j *job) isDone(record *LockInfo) bool { return isDoneAt(record, j.clock.Now()) }
+func (j *job) isDone(record *LockInfo) bool { return isDoneAt(record, j.clock.Date()) }
 
 func isDoneAt(record *LockInfo, at time.Time) bool {
 	until, err := time.Parse(time.RFC3339, record.Metadata[untilKey])
@@ -264,7 +264,7 @@ func (j *job) rest(start clock.Mark) time.Duration {
 // recordOnce makes one attempt. It may meet the late record of an earlier run, whose date would
 // end the period too early. It replaces that, unless another instance could run the job meanwhile.
 func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark) error {
-	end := j.clock.Now().Add(j.period - j.clock.Since(start) - dateSlack)
+	end := j.clock.Date().Add(j.period - j.clock.Since(start) - dateSlack)
 	late, err := j.acquireDone(ctx, start)
 	if err != nil || isDoneAt(late, end) {
 		return err
@@ -288,7 +288,7 @@ func (j *job) acquireDone(ctx context.Context, start clock.Mark) (*LockInfo, err
 	ttl := j.rest(start)
 	metadata := map[string]string{}
 	maps.Copy(metadata, j.options.req.Metadata)
-	metadata[untilKey] = j.clock.Now().Add(ttl).UTC().Format(untilLayout)
+	metadata[untilKey] = j.clock.Date().Add(ttl).UTC().Format(untilLayout)
 	res, err := j.client.Acquire(ctx, &AcquireRequest{LockID: j.done, ClientID: j.options.req.ClientID, TTL: ttl, Metadata: metadata})
 	if err == nil && res != nil && res.Acquired {
 		lock := cmp.Or(res.Lock, &Lock{})

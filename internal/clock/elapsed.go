@@ -36,6 +36,15 @@ func (c Clock) CountSleep(m Mark) (Mark, time.Duration) {
 	return Mark{at: m.at.Add(-slept), slept: m.slept + slept}, slept
 }
 
+// Date is what the wall clock shows. Unlike the Now of a warped clock, it goes on while the
+// machine sleeps. Use it for instants that other machines read.
+func (c Clock) Date() time.Time {
+	if c.warp != nil {
+		return c.Now().Add(c.slept())
+	}
+	return time.Now()
+}
+
 // SleepNoise is what two readings of slept differ by at most without a sleep.
 // In a synctest bubble, whose time has nothing to do with the machine's, a
 // sleep therefore counts as nothing.

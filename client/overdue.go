@@ -15,12 +15,11 @@ import (
 // The cluster does not count time without a leader. After an election, it ends the wait
 // too late for the caller, who must still be able to tell a held lock from an outage.
 func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*AcquireResult, error) {
-	deadline, ok := ctx.Deadline()
+	own := clock.Of(c)
+	left, ok := own.Left(ctx)
 	if !ok || ctx.Value(inTimeKey{}) == nil {
 		return c.Acquire(ctx, copyOf(want))
 	}
-	own := clock.Of(c)
-	left := deadline.Sub(own.Now())
 	short := left < 4*early && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
 	if short || ctx.Err() != nil {
 		return c.Acquire(ctx, copyOf(want))

@@ -25,14 +25,14 @@ const (
 func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
 	own := clock.Of(c)
 	if o.req.WaitTimeout == 0 {
-		l, err := o.takeBefore(ctx, c, own.Now())
+		l, err := o.takeBefore(ctx, c)
 		// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
 		for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err))) && ctx.Err() == nil {
 			if pause(ctx, own, holdPause); ctx.Err() != nil {
 				err = endedAfter(ctx, err)
 				break
 			}
-			l, err = o.takeBefore(ctx, c, own.Now())
+			l, err = o.takeBefore(ctx, c)
 		}
 		return l, o.explain(err, own.Now().Sub(begun))
 	}
@@ -43,15 +43,18 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
 	own := clock.Of(c)
 	within := o.req.WaitTimeout
+	caller := ctx
 	callers, _ := ctx.Deadline()
 	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
 	defer cancel()
 	ctx = context.WithValue(ctx, inTimeKey{}, true)
 	deadline, _ := ctx.Deadline() // the caller's may be earlier
+	left, _ := own.Left(ctx)
+	longest := min(within, own.Now().Add(left).Sub(begun))
 	k, unknown := newClaim(c, &o.req), false
 	for {
 		k.req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
-		if left := callers.Sub(own.Now()); left > 0 {
+		if left, _ := own.Left(caller); left > 0 {
 			k.req.WaitTimeout = min(k.req.WaitTimeout, shortOf(left))
 		}
 		l, err := k.acquire(ctx)
@@ -59,7 +62,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			return l, nil
 		}
 		// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
-		spent := missedGrant(err) || waitIsOver(err) && deadline.Sub(own.Now()) > 2*early
+		spent := missedGrant(err) || waitIsOver(err) && !endsSoon(ctx, own)
 		unknown = !spent && (unknown || errors.Is(err, ErrOutcomeUnknown))
 		k = o.claimAfter(ctx, k, err, spent)
 		if spent || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
@@ -75,7 +78,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if deadline.Equal(callers) {
 			err = atDeadline(ctx, own, err)
 		}
-		return nil, o.explain(err, min(within, deadline.Sub(begun)))
+		return nil, o.explain(err, longest)
 	}
 }
 
@@ -108,10 +111,9 @@ func stillUnknown(ctx context.Context, err error) error {
 }
 
 // takeBefore takes the lock in the time that ctx leaves.
-func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time.Time) (*lease, error) {
+func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient) (*lease, error) {
 	req := o.req
-	deadline, ok := ctx.Deadline()
-	left := deadline.Sub(now)
+	left, ok := clock.Of(c).Left(ctx)
 	if !req.Wait || !ok || left <= 0 || left >= longestWait {
 		return o.takeUnhurried(ctx, c)
 	}
@@ -127,14 +129,18 @@ func (o *holdOptions) takeBefore(ctx context.Context, c RaftLockClient, now time
 // for that deadline, and adds it to the error.
 func atDeadline(ctx context.Context, own clock.Clock, err error) error {
 	// The deadline stands still while the machine sleeps. If it is still far, take waits again.
-	deadline, _ := ctx.Deadline()
-	near := deadline.Sub(own.Now()) <= 2*early
 	e, ok := errors.AsType[*ClientError](err)
-	if !ok || !waitIsOver(err) || !near || wasEndedBy(ctx, err) {
+	if !ok || !waitIsOver(err) || !endsSoon(ctx, own) || wasEndedBy(ctx, err) {
 		return err
 	}
 	<-ctx.Done() // in a moment
 	return NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
+}
+
+// endsSoon reports whether the deadline of ctx is too near for another wait.
+func endsSoon(ctx context.Context, own clock.Clock) bool {
+	left, _ := own.Left(ctx)
+	return left <= 2*early
 }
 
 // takeUnhurried takes the lock with the longest wait that the cluster allows. The cluster

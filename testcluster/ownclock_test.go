@@ -2,6 +2,8 @@ package testcluster_test
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,4 +29,34 @@ func TestOnceAfterASuspend(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A test's deadlines are in package time, however far a machine's clock has moved from that.
+func TestDeadlineOnAMachineWhoseClockIsOff(t *testing.T) {
+	for _, name := range []string{"behind", "ahead"} {
+		t.Run(name, func(t *testing.T) {
+			eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+				if name == "behind" {
+					suspend(cl, time.Hour)
+				} else {
+					cl.SkewRate(500)
+					time.Sleep(time.Hour)
+				}
+				for _, opts := range [][]client.HoldOption{nil, {client.WithWait(time.Minute)}} {
+					try := func() error {
+						ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+						defer cancel()
+						return client.Do(ctx, cl, "a", func(context.Context, int64) error { return nil }, opts...)
+					}
+					take(t, other, &client.AcquireRequest{LockID: "a", ClientID: "other", TTL: 9 * time.Second})
+					if err := try(); !errors.Is(err, client.ErrLockHeld) || !strings.Contains(err.Error(), "within 5") {
+						t.Errorf("with %d options, the lock stays held: %v", len(opts), err)
+					}
+					if err := try(); err != nil {
+						t.Errorf("with %d options, the lock is free a second before the deadline: %v", len(opts), err)
+					}
+				}
+			})
+		})
+	}
 }

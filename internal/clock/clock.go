@@ -80,6 +80,21 @@ func (c Clock) WithTimeout(ctx context.Context, d time.Duration) (context.Contex
 	return context.WithTimeout(ctx, d)
 }
 
+// Left is how long it is until the deadline of ctx; false if there is none. A deadline is in
+// package time, so it must not be compared with the Now of a warped clock.
+func (c Clock) Left(ctx context.Context) (time.Duration, bool) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return 0, false
+	}
+	if c.warp != nil {
+		if due, own := ctx.Value(dueKey{c.warp, deadline}).(time.Time); own {
+			return due.Sub(c.Now()), true
+		}
+	}
+	return time.Until(deadline), true
+}
+
 // Timer is a time.Timer of a clock. It is used by value, and never zero.
 type Timer struct {
 	C <-chan time.Time // what the timer fires on; never closed

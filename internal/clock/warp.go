@@ -299,11 +299,12 @@ func (t *warpTimer) reset(d time.Duration) (active bool) {
 func (w *Warp) withTimeout(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	w.mu.Lock()
 	deadline := time.Now().Add(w.unscale(d)) // a guess, for those who ask
+	key, due := dueKey{w, deadline}, w.nowLocked().Add(d)
 	w.mu.Unlock()
 	if earlier, ok := parent.Deadline(); ok && earlier.Before(deadline) {
 		deadline = earlier
 	}
-	c := &timeoutContext{Context: parent, deadline: deadline, done: make(chan struct{})}
+	c := &timeoutContext{Context: context.WithValue(parent, key, due), deadline: deadline, done: make(chan struct{})}
 	if err := parent.Err(); err != nil {
 		c.end(err) // now, not a moment later
 	}
@@ -314,6 +315,12 @@ func (w *Warp) withTimeout(parent context.Context, d time.Duration) (context.Con
 		stop()
 		c.end(context.Canceled)
 	}
+}
+
+// dueKey finds the instant of a warped clock that a guessed deadline stands for.
+type dueKey struct {
+	warp     *Warp
+	deadline time.Time
 }
 
 // timeoutContext ends by a warped clock. The contexts of package context can

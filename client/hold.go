@@ -218,7 +218,7 @@ func (h *Held) Lock() *Lock {
 // from the same instant. It may be called again: after a success it returns nil,
 // after a failure it tries again. It works when ctx is done, too: then it takes
 // up to 5 s of its own. After a failure, it also keeps trying in the background,
-// until the client is closed or a day has passed. Otherwise the lock expires.
+// until it is denied, the client is closed, or a day has passed. Then the lock expires.
 //
 // Of a hold that was lost it returns why, around ErrLockLost, after giving back
 // what the cluster may still hold for it. Other errors: those of

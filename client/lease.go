@@ -70,6 +70,7 @@ type lease struct {
 	outcome   error // of the release that settled it
 	settled   atomic.Bool
 	discarded atomic.Pointer[context.CancelFunc] // ends the call of discard; nil unless that is under way
+	spare     atomic.Pointer[context.Context]    // of the newest discard that found another under way
 
 	patient patientRenewals // of keep
 

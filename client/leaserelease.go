@@ -93,14 +93,18 @@ func (l *lease) askToRelease(ctx context.Context) error {
 //
 // TTLs are paused during an outage, so the grant would outlast any. Then the next holder would
 // wait for it, which may be this process. So discard goes on until the release is settled.
-// It gives up when the client is closed, or after discardLimit.
-// It uses only the values of ctx: the credentials of the Acquire may have expired.
-func (l *lease) discard(ctx context.Context, d time.Duration) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+// It gives up when it is denied, when the client is closed, or after discardLimit.
+//
+// It uses only the values of caller: the credentials of the Acquire may have expired. One discard
+// runs at a time. If that gives up, the newest of the others takes over, with its own credentials.
+func (l *lease) discard(caller context.Context, d time.Duration) {
+	l.spare.Store(&caller) // first: the one under way may be giving up
+	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
 	if !l.discarded.CompareAndSwap(nil, &cancel) {
 		cancel()
 		return
 	}
+	l.spare.CompareAndSwap(&caller, nil)
 	begun, failures := l.clock.Now().Add(d), 0
 	var release func()
 	release = func() {
@@ -112,14 +116,21 @@ func (l *lease) discard(ctx context.Context, d time.Duration) {
 			l.clock.AfterFunc(pauseAfter(min(failures-1, 3)), release) // under a second
 			return
 		}
-		l.discarded.Store(nil) // a later release may bring better credentials
+		l.discarded.Store(nil)
+		if spare := l.spare.Swap(nil); spare != nil {
+			l.discard(*spare, 0)
+		}
 	}
 	l.clock.AfterFunc(d, release)
 }
 
 // discardAt plans a discard. A release that fails before then begins its own.
 func (l *lease) discardAt(end time.Time) {
-	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() { l.discard(l.caller, 0) })
+	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() {
+		if l.spare.Load() == nil { // a spare has newer credentials
+			l.discard(l.caller, 0)
+		}
+	})
 }
 
 // isLeftOver reports whether a release has failed with err, and another may succeed.

@@ -193,19 +193,24 @@ func TestReleaseDoesNotWaitForOneInTheBackground(t *testing.T) {
 	})
 }
 
+// dialWithCredentials is dialWithOutage. Once rotated is set, it denies calls without tenantKey.
+func (s *served) dialWithCredentials(down, rotated *atomic.Bool) client.Client {
+	return s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		switch {
+		case down.Load():
+			return status.Error(codes.Unavailable, "the network is down")
+		case rotated.Load() && ctx.Value(tenantKey{}) == nil:
+			return status.Error(codes.Unauthenticated, "the credentials have expired")
+		}
+		return invoke(ctx, method, req, reply, conn, opts...)
+	})
+}
+
 // A handle can outlive the credentials of its Acquire. Each of its calls brings new ones.
 func TestFailedReleaseIsRepeatedWithItsOwnCredentials(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
 		var down, rotated atomic.Bool
-		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			switch {
-			case down.Load():
-				return status.Error(codes.Unavailable, "the network is down")
-			case rotated.Load() && ctx.Value(tenantKey{}) == nil:
-				return status.Error(codes.Unauthenticated, "the credentials have expired")
-			}
-			return invoke(ctx, method, req, reply, conn, opts...)
-		})
+		c := s.dialWithCredentials(&down, &rotated)
 		handle := acquired(t, c, "a", time.Hour)
 		rotated.Store(true)
 		for _, ctx := range []context.Context{t.Context(), context.WithValue(t.Context(), tenantKey{}, true)} { // the first is denied
@@ -216,4 +221,26 @@ func TestFailedReleaseIsRepeatedWithItsOwnCredentials(t *testing.T) {
 		}
 		isFree(t, s.Client(), "a")
 	})
+}
+
+// Two releases fail in one outage. Only one of them has credentials that are still valid afterwards.
+func TestReleasesOfOneOutageAreRepeatedWithValidCredentials(t *testing.T) {
+	for _, valid := range [][]bool{{false, true}, {true, false}} {
+		serve(t, func(t *testing.T, s *served) {
+			var down, rotated atomic.Bool
+			handle := acquired(t, s.dialWithCredentials(&down, &rotated), "a", time.Hour)
+			down.Store(true)
+			for _, isValid := range valid {
+				ctx := t.Context()
+				if isValid {
+					ctx = context.WithValue(ctx, tenantKey{}, true)
+				}
+				is(t, "Release", handle.Release(ctx), client.ErrUnavailable)
+			}
+			rotated.Store(true)
+			down.Store(false)
+			time.Sleep(10 * time.Second)
+			isFree(t, s.Client(), "a")
+		})
+	}
 }

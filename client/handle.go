@@ -207,7 +207,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if h.IsHeld() {
 		return nil, h.heldError()
 	}
-	if old := h.won; old != nil && !old.settled.Load() {
+	if old := h.won; old != nil && !old.settled.Load() && ctx.Err() == nil {
 		if old.isLeftOver(old.releaseOnce(ctx)) { // or the next grant would wait for what is left of it
 			old.discard(ctx, holdPause)
 		}

@@ -244,3 +244,16 @@ func TestReleasesOfOneOutageAreRepeatedWithValidCredentials(t *testing.T) {
 		})
 	}
 }
+
+// The handle has lost its lock, and its holder has 36 s to stop. A call that does nothing must not take those.
+func TestAcquireWithAnEndedContextLeavesTheLastGrant(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		handle := acquired(t, c.Client(), "a", time.Hour)
+		time.Sleep(time.Hour - 30*time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		is(t, "Acquire", handle.Acquire(ctx, time.Hour, true), context.Canceled)
+		time.Sleep(10 * time.Second)
+		equal(t, "the holder", info(t, c.Client(), "a").OwnerID, "me")
+	})
+}

@@ -110,6 +110,8 @@ func explain(err error) error {
 		return nil
 	case errors.Is(err, context.Canceled):
 		return err
+	case errors.Is(err, client.ErrPermissionDenied), errors.Is(err, client.ErrRateLimit):
+		// A member has answered. An unknown outcome makes these ErrUnavailable, too.
 	case errors.Is(err, client.ErrUnavailable):
 		return &exit{exitNoCluster, fmt.Errorf("no member can be reached: %s; see --endpoints, and `raftlock serve` starts a member", reason(err))}
 	case errors.Is(err, client.ErrLeaderUnavailable):

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+)
+
+// A wait that loses its permission has an unknown outcome, so its error is ErrUnavailable too.
+func TestWaiterThatLosesItsPermissionReportsNoOutage(t *testing.T) {
+	t.Parallel()
+	changed := make(chan struct{})
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
+		Authorize: func(context.Context, access.Call) (access.Rights, error) {
+			select {
+			case <-changed:
+				return access.Rights{Identity: "billing"}, nil
+			default:
+				return access.Rights{Identity: "billing", Lock: []string{"*"}, Changed: changed}, nil
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	f := &fleet{t: t, members: []*embed.Member{m}}
+	held, err := client.Hold(t.Context(), f.client(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = held.Release(t.Context()) }()
+	p := f.raftlock("lock", "a", "--", "true").start()
+	eventually(t, "raftlock waits", func() bool { return f.waiters("a") == 1 })
+	close(changed)
+	if code := p.end(); code != exitFailed || !strings.HasPrefix(p.err.String(), "raftlock: permission denied") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}
+
+// A wait has lost its connection, and a limit refuses its repeat.
+func TestLimitAfterALostAttemptIsNoOutage(t *testing.T) {
+	refusal := errors.Join(client.ErrUnavailable, client.ErrRateLimit, client.ErrOutcomeUnknown)
+	err := (&locking{name: "a"}).notAcquired(t.Context(), nil, refusal)
+	if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitFailed {
+		t.Errorf("exit code %d: %v", code, err)
+	}
+}

@@ -291,7 +291,7 @@ func (h *lockHandle) Close(ctx context.Context) error {
 	}
 	ctx, cancel := l.clock.WithTimeout(ctx, releaseLimit)
 	defer cancel()
-	if err := l.release(ctx); !isRefusal(err) {
+	if err := l.release(ctx); !isRefusal(err) || !l.settled.Load() {
 		return err
 	}
 	return nil // the grant is over

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/raftlock/raftlock/pb"
@@ -59,6 +60,9 @@ func (l *lease) tryRelease(ctx context.Context) error {
 		if detailsOf(err)[detailOutcome] == outcomeNotProposed {
 			l.risks.Add(-1)
 		}
+		return err
+	case detailsOf(err)["version"] == strconv.FormatInt(l.version, 10): // the grant stands: the caller has another identity
+		l.risks.Add(-1)
 		return err
 	case l.risks.Load() > 1:
 		err = nil // another release came through, or the grant ended by itself
@@ -134,4 +138,6 @@ func (l *lease) discardAt(end time.Time) {
 }
 
 // isLeftOver reports whether a release has failed with err, and another may succeed.
-func (l *lease) isLeftOver(err error) bool { return !l.settled.Load() && !wouldRepeat(err) }
+func (l *lease) isLeftOver(err error) bool {
+	return !l.settled.Load() && !wouldRepeat(err) && !isRefusal(err)
+}

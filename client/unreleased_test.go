@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -256,4 +257,36 @@ func TestAcquireWithAnEndedContextLeavesTheLastGrant(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		equal(t, "the holder", info(t, c.Client(), "a").OwnerID, "me")
 	})
+}
+
+// Only the identity that took a lock can release it. A refusal of another one does not end the grant.
+func TestReleaseOfAnotherIdentitySettlesNothing(t *testing.T) {
+	for _, outage := range []bool{true, false} {
+		bubble(t, func(t *testing.T, cluster *testcluster.Cluster) {
+			var down atomic.Bool
+			c := cluster.Client()
+			m := newMachine(c)
+			m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+				if ctx.Value(tenantKey{}) != nil { // as a member passes it on
+					return c.Release(ctx, &client.ReleaseRequest{LockID: "a", ClientID: "another::me", Version: req.Version})
+				}
+				if down.Load() {
+					return nil, client.NewClientError("Release", unknown(nil), pb.ErrorCode_UNAVAILABLE, nil)
+				}
+				return c.Release(ctx, req)
+			})
+			handle := acquired(t, m, "a", time.Hour)
+			if down.Store(outage); outage {
+				is(t, "Release in the outage", handle.Release(t.Context()), client.ErrOutcomeUnknown)
+			}
+			another := context.WithValue(t.Context(), tenantKey{}, true)
+			is(t, "Release of another identity", handle.Release(another), client.ErrNotLockOwner)
+			is(t, "Close of another identity", handle.Close(another), client.ErrNotLockOwner)
+			if down.Store(false); !outage {
+				equal(t, "Release of the owner", handle.Release(t.Context()), nil)
+			}
+			time.Sleep(10 * time.Second)
+			isFree(t, c, "a")
+		})
+	}
 }

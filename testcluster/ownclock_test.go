@@ -60,3 +60,23 @@ func TestDeadlineOnAMachineWhoseClockIsOff(t *testing.T) {
 		})
 	}
 }
+
+// The time of WithWait stands still while the machine sleeps, so the wait goes on afterwards.
+func TestWaitGoesOnAfterASuspend(t *testing.T) {
+	for _, sleep := range []time.Duration{5 * time.Second, 10 * time.Second, time.Minute} {
+		t.Run(sleep.String(), func(t *testing.T) {
+			eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+				take(t, other, &client.AcquireRequest{LockID: "a", ClientID: "other", TTL: sleep + 8*time.Second})
+				done := make(chan error)
+				go func() {
+					done <- client.Do(t.Context(), cl, "a", func(context.Context, int64) error { return nil }, client.WithWait(10*time.Second))
+				}()
+				time.Sleep(time.Second)
+				suspend(cl, sleep)
+				if err := <-done; err != nil {
+					t.Errorf("the lock is free 2 s before the end of the wait: %v", err)
+				}
+			})
+		})
+	}
+}

@@ -297,14 +297,7 @@ func (t *warpTimer) reset(d time.Duration) (active bool) {
 
 // withTimeout is context.WithTimeout by this clock.
 func (w *Warp) withTimeout(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	w.mu.Lock()
-	deadline := time.Now().Add(w.unscale(d)) // a guess, for those who ask
-	key, due := dueKey{w, deadline}, w.nowLocked().Add(d)
-	w.mu.Unlock()
-	if earlier, ok := parent.Deadline(); ok && earlier.Before(deadline) {
-		deadline = earlier
-	}
-	c := &timeoutContext{Context: context.WithValue(parent, key, due), deadline: deadline, done: make(chan struct{})}
+	c := &timeoutContext{Context: parent, warp: w, due: w.now().Add(d), done: make(chan struct{})}
 	if err := parent.Err(); err != nil {
 		c.end(err) // now, not a moment later
 	}
@@ -317,6 +310,17 @@ func (w *Warp) withTimeout(parent context.Context, d time.Duration) (context.Con
 	}
 }
 
+// guess is when this clock will show due, in package time, if it goes on from now without a change.
+func (w *Warp) guess(due time.Time) time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	from := w.mu.real
+	if w.mu.paused {
+		from = time.Now()
+	}
+	return from.Add(w.unscale(due.Sub(w.mu.own)))
+}
+
 // dueKey finds the instant of a warped clock that a guessed deadline stands for.
 type dueKey struct {
 	warp     *Warp
@@ -327,8 +331,9 @@ type dueKey struct {
 // end by package time only.
 type timeoutContext struct {
 	context.Context
-	deadline time.Time
-	done     chan struct{} // closed with the end
+	warp *Warp
+	due  time.Time     // by the warped clock
+	done chan struct{} // closed with the end
 
 	mu struct {
 		sync.Mutex
@@ -336,8 +341,24 @@ type timeoutContext struct {
 	}
 }
 
-func (c *timeoutContext) Deadline() (time.Time, bool) { return c.deadline, true }
-func (c *timeoutContext) Done() <-chan struct{}       { return c.done }
+// Deadline moves when the clock changes its course. After a Wake, a fixed one would pass long
+// before the context ends, and gRPC would refuse every call until then.
+func (c *timeoutContext) Deadline() (time.Time, bool) {
+	deadline := c.warp.guess(c.due)
+	if earlier, ok := c.Context.Deadline(); ok && earlier.Before(deadline) {
+		return earlier, true
+	}
+	return deadline, true
+}
+
+func (c *timeoutContext) Value(key any) any {
+	if k, ok := key.(dueKey); ok && k.warp == c.warp && k.deadline.Equal(c.warp.guess(c.due)) {
+		return c.due
+	}
+	return c.Context.Value(key)
+}
+
+func (c *timeoutContext) Done() <-chan struct{} { return c.done }
 
 func (c *timeoutContext) Err() error {
 	c.mu.Lock()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -188,6 +189,7 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	if err := l.check(cmd); err != nil {
 		return err
 	}
+	l.clientID = cmp.Or(l.clientID, client.NewClientID("")) // see heldByAnother
 	path, err := find(l.command[0])
 	if err != nil {
 		return err
@@ -357,9 +359,7 @@ func (l *locking) options() []client.HoldOption {
 	case l.wait > 0:
 		opts = append(opts, client.WithWait(l.wait))
 	}
-	if l.clientID != "" {
-		opts = append(opts, client.WithClientID(l.clientID))
-	}
+	opts = append(opts, client.WithClientID(l.clientID))
 	return append(opts, l.share.options()...)
 }
 
@@ -418,18 +418,27 @@ func (l *locking) notAcquired(ctx context.Context, locks client.Client, err erro
 // timedOut tells a lock that was held from a cluster that is silent. The answer to a wait
 // may be just a little late, so it asks the cluster once more.
 func (l *locking) timedOut(ctx context.Context, locks client.Client, err error) error {
-	if l.wait > 0 && (errors.Is(err, client.ErrLockHeld) || l.answers(ctx, locks)) {
+	if l.wait > 0 && (errors.Is(err, client.ErrLockHeld) || l.heldByAnother(ctx, locks)) {
 		return &exit{exitNotAcquired, fmt.Errorf("did not get the lock %s within %v", l.what(), l.wait)}
 	}
-	return &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the cluster does not answer; `raftlock status` shows which members do", l.what())}
+	return &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the cluster did not answer in time; `raftlock status` shows which members answer", l.what())}
 }
 
-// answers reports whether the cluster answers a call. A refusal is an answer, too.
-func (l *locking) answers(ctx context.Context, locks client.Client) bool {
+// heldByAnother reports whether the cluster names another holder for one of the locks. An answer
+// alone is not enough: an outage may have ended just after the wait.
+func (l *locking) heldByAnother(ctx context.Context, locks client.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentAfter)
 	defer cancel()
-	_, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: l.name})
-	return !errors.Is(err, client.ErrTimeout) && !isOutage(err)
+	for _, name := range l.names() {
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+		if err != nil && !errors.Is(err, client.ErrLockNotFound) {
+			return false
+		}
+		if err == nil && info.OwnerID != "" && info.OwnerID != l.clientID {
+			return true
+		}
+	}
+	return false
 }
 
 func isOutage(err error) bool {

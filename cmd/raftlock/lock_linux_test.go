@@ -202,14 +202,14 @@ func TestHelpListsTheExitCodeOfARefusal(t *testing.T) {
 	}
 }
 
-// answering is a client whose look at a lock ends with err.
+// answering is a client whose look at a held lock ends with err.
 type answering struct {
 	client.Client
 	err error
 }
 
 func (a answering) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	return &client.LockInfo{}, a.err
+	return &client.LockInfo{OwnerID: "another"}, a.err
 }
 
 // The command's environment names the grant, and the lock shows whose it is.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +82,30 @@ func (a *awaySet) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 	return a.late.Renew(ctx, req)
 }
 
-func (a *awaySet) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+func (a *awaySet) GetLockInfo(_ context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	if req.LockID == "b" && time.Now().Before(a.free) {
+		return &client.LockInfo{OwnerID: "another"}, a.away()
+	}
 	return &client.LockInfo{}, a.away()
+}
+
+// The cluster was silent for all of --wait, and answers again just after it. Scripts skip
+// their job at 75, so that code needs another holder.
+func TestOutageThatEndsJustAfterTheWait(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	f.occupy("theirs")
+	own, err := client.Hold(t.Context(), f.client(), "own", client.WithClientID("me")) // as a grant whose answer was lost
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = own.Release(t.Context()) }()
+	for names, want := range map[string]int{"free": exitNoCluster, "own": exitNoCluster, "theirs": exitNotAcquired, "free theirs": exitNotAcquired} {
+		list := strings.Fields(names)
+		l := &locking{name: list[0], and: list[1:], wait: time.Second, clientID: "me"}
+		err := l.notAcquired(t.Context(), f.client(), client.ErrTimeout)
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != want {
+			t.Errorf("%s: exit code %d: %v", names, code, err)
+		}
+	}
 }

@@ -96,8 +96,8 @@ type Limits struct {
 	// CallsPerSecond bounds its calls at each member, with a burst of one second.
 	// Renewals, releases and cancels each have their own allowance of the same size.
 	CallsPerSecond int64 `json:"calls_per_second"`
-	// Connections bounds the connections on which it makes calls, at each member. It has
-	// no effect on a gRPC server of the host's own.
+	// Connections bounds the connections on which it makes calls, at each member. Renewals,
+	// releases and cancels may open as many more. It has no effect on a gRPC server of the host's own.
 	Connections int64 `json:"connections"`
 }
 

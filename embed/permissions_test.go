@@ -478,6 +478,20 @@ func TestConnectionsOfAnIdentityAreLimited(t *testing.T) {
 	eventually(t, "a closed connection makes room", func() bool { return ping(third) == codes.OK })
 }
 
+func TestReleasesMayOpenAsManyConnectionsAgain(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}}`)
+	var refused []bool
+	for range 3 {
+		req := &pb.ReleaseRequest{LockId: "a", ClientId: "web", Version: 1}
+		_, err := pb.NewRaftLockClient(g.conn("ada", "n1")).Release(t.Context(), req, grpc.WaitForReady(true))
+		refused = append(refused, status.Code(err) == codes.ResourceExhausted)
+	}
+	if want := []bool{false, false, true}; !slices.Equal(refused, want) {
+		t.Errorf("refused: %v, want %v", refused, want)
+	}
+}
+
 // The calls come at the same time, and to all members.
 func TestLimitsHoldForTheWholeCluster(t *testing.T) {
 	t.Parallel()

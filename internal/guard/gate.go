@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 
@@ -119,10 +120,15 @@ func (c *caller) check(rights *access.Rights) error {
 // charge counts the call, and its connection, against the limits of the identity.
 func (c *caller) charge(ctx context.Context, limits access.Limits) error {
 	accounts := &c.gate.accounts
-	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, limits.Connections) }) {
+	rule, _ := c.call.rule()
+	most := limits.Connections
+	if rule.kind != otherCalls { // a client with the last connection needs a second one to keep and free its locks
+		most += min(most, math.MaxInt64-most)
+	}
+	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {
 		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
 	}
-	if rule, _ := c.call.rule(); !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {
+	if !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {
 		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d calls per second at this member", c.identity, limits.CallsPerSecond)
 	}
 	return nil

@@ -430,15 +430,36 @@ func (l *locking) heldByAnother(ctx context.Context, locks client.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentAfter)
 	defer cancel()
 	for _, name := range l.names() {
-		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: l.share.limit != 0})
 		if err != nil && !errors.Is(err, client.ErrLockNotFound) {
 			return false
 		}
-		if err == nil && info.OwnerID != "" && info.OwnerID != l.clientID {
+		if err == nil && l.isKeptOut(info) {
 			return true
 		}
 	}
 	return false
+}
+
+// isKeptOut reports whether others leave no room in a lock. For a share, hidden holders do not count.
+func (l *locking) isKeptOut(info *client.LockInfo) bool {
+	if l.share.limit == 0 {
+		return l.isAnother(info.OwnerID)
+	}
+	taken, limit := int64(l.share.weight), l.share.limit
+	for _, h := range info.Holders {
+		if l.isAnother(h.ClientID) {
+			taken, limit = taken+int64(h.Weight), min(limit, h.Limit)
+		}
+	}
+	return taken > int64(limit) || slices.ContainsFunc(info.WaitersInfo, func(w *client.WaiterInfo) bool {
+		return l.isAnother(w.ClientID) && w.Priority >= l.priority
+	})
+}
+
+// isAnother reports whether the cluster names somebody else than this process.
+func (l *locking) isAnother(owner string) bool {
+	return owner != "" && owner != l.clientID
 }
 
 func isOutage(err error) bool {

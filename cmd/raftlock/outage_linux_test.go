@@ -109,3 +109,36 @@ func TestOutageThatEndsJustAfterTheWait(t *testing.T) {
 		}
 	}
 }
+
+// The same for a share. Other holders explain the wait only if they leave no room.
+func TestOutageDuringTheWaitForAShare(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	f.occupy("alone")
+	for name, share := range map[string]client.HoldOption{"readers": client.Shared(), "queue": client.Shared(), "pool": client.Permits(2, 3)} {
+		held, err := client.Hold(t.Context(), f.client(), name, share)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = held.Release(t.Context()) }()
+	}
+	f.raftlock("lock", "queue", "--", "true").start()
+	eventually(t, "a writer waits", func() bool { return f.waiters("queue") == 1 })
+	for _, c := range []struct {
+		name          string
+		weight, limit int32
+		want          int
+	}{
+		{"readers", 1, client.Unlimited, exitNoCluster},
+		{"pool", 1, 3, exitNoCluster},
+		{"pool", 2, 5, exitNotAcquired},
+		{"alone", 1, client.Unlimited, exitNotAcquired},
+		{"queue", 1, client.Unlimited, exitNotAcquired},
+	} {
+		l := &locking{name: c.name, wait: time.Second, share: sharing{weight: c.weight, limit: c.limit}}
+		err := l.notAcquired(t.Context(), f.client(), client.ErrTimeout)
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != c.want {
+			t.Errorf("%+v: exit code %d: %v", c, code, err)
+		}
+	}
+}

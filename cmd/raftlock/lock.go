@@ -459,6 +459,9 @@ func (l *locking) isKeptOut(info *client.LockInfo) bool {
 
 // isAnother reports whether the cluster names somebody else than this process.
 func (l *locking) isAnother(owner string) bool {
+	if _, id, _ := strings.Cut(owner, "::"); strings.Contains(id, "::") && id == l.clientID {
+		return false // a member with a policy shows the identity before such a ClientID
+	}
 	return owner != "" && owner != l.clientID
 }
 

@@ -142,3 +142,22 @@ func TestOutageDuringTheWaitForAShare(t *testing.T) {
 		}
 	}
 }
+
+// With a policy, a member shows the caller's identity before a ClientID that contains "::".
+func TestOwnGrantWithAnIdentityIsNoOtherHolder(t *testing.T) {
+	l := &locking{name: "a", wait: time.Second, clientID: "web::1"}
+	err := l.notAcquired(t.Context(), showing{owner: "billing::web::1"}, client.ErrTimeout)
+	if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitNoCluster {
+		t.Errorf("exit code %d: %v", code, err)
+	}
+}
+
+// showing is a client that shows one owner for each lock.
+type showing struct {
+	client.Client
+	owner string
+}
+
+func (s showing) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return &client.LockInfo{OwnerID: s.owner}, nil
+}

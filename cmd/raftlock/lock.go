@@ -73,6 +73,7 @@ and CONT. Exit codes:
   64   a flag or an argument is wrong
   69   no member can be reached, or there is no leader; with --wait, when that was over
        also: the cluster pauses after a recovery, or shared locks wait for an upgrade
+       also: no answer came within --wait; it may be too short, or raftlock was stopped
   70   the watchdog failed; COMMAND has not run, or was ended
   75   another holder has the lock: with --try, when --wait was over, or if the queue is full
   76   the lock was lost before raftlock saw COMMAND and its children end; they no longer run

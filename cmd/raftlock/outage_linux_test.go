@@ -161,3 +161,13 @@ type showing struct {
 func (s showing) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	return &client.LockInfo{OwnerID: s.owner}, nil
 }
+
+// A healthy cluster gives 69, too: if --wait is very short, or raftlock was stopped beyond it.
+func TestHelpSaysThatALateAnswerGives69(t *testing.T) {
+	l := &locking{name: "a", wait: time.Millisecond}
+	err := l.notAcquired(t.Context(), showing{}, client.ErrTimeout)
+	code := report(t.Context(), err, "raftlock lock", true, io.Discard)
+	if code != exitNoCluster || !strings.Contains(lockCommand().Long, "no answer came within --wait") {
+		t.Errorf("the help lacks the exit code %d for: %v", code, err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -147,7 +148,9 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 func (o *once) succeeded(w *witness, unrecorded error) error {
 	counts := ", but the job counts as done"
 	if unrecorded != nil {
-		o.warn("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, reason(unrecorded))
+		const outcome = "succeeded, but that could not be recorded, so it may run again: "
+		why := strings.TrimPrefix(reason(unrecorded), fmt.Sprintf("job %q %s", o.name, outcome)) // Once says it, too
+		o.warn("the job %s has %s%s", o.name, outcome, why)
 		counts = ""
 	}
 	if w.takenAway() {

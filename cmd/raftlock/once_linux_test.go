@@ -243,3 +243,13 @@ func TestLockThatIsForcedAfterTheLastRenewal(t *testing.T) {
 		t.Error("no success was recorded")
 	}
 }
+
+// The hold expires while Once tries to record. The error of Once has the warning's sentence, too.
+func TestOnceWarnsOnceOfAMissingRecord(t *testing.T) {
+	var log strings.Builder
+	o := &once{locking: locking{name: "job", log: &log}}
+	unrecorded := fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", o.name, client.ErrLockLost)
+	if err := o.succeeded(newWitness(nil, time.Second), unrecorded); err != nil || strings.Count(log.String(), "may run again") != 1 {
+		t.Errorf("%v: %s", err, &log)
+	}
+}

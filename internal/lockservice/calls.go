@@ -61,11 +61,10 @@ const (
 // their deadline pass together with the wait, and then begin again: they must be told
 // before that the time is over.
 func (s *Service) waitWithin(ctx context.Context, wait time.Duration) time.Duration {
-	deadline, ok := ctx.Deadline()
+	left, ok := s.clock.Left(ctx)
 	if !ok || isOurs(ctx) {
 		return wait
 	}
-	left := deadline.Sub(s.clock.Now())
 	left -= min(left/10, inTime)
 	if left <= 0 || left >= cmp.Or(wait, s.defaultWait()) {
 		return wait

@@ -287,3 +287,25 @@ func TestOtherClientsGetTheDefaultWait(t *testing.T) {
 		})
 	}
 }
+
+// A deadline is in package time, however far the clock of a test's member has moved from that.
+func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
+	for _, ppm := range []float64{-500, 500} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1)
+			c.SkewRate(0, ppm)
+			time.Sleep(20 * time.Minute)
+			cfg := at(c, 0)
+			cfg.Client = c.Node(0).Client()
+			d := openDesk(t, cfg)
+			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
+			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 5*time.Second)
+			defer cancel()
+			begun := time.Now()
+			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "other", Wait: true})
+			if took := time.Since(begun); answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || took.Round(time.Second) != 5*time.Second {
+				t.Errorf("at %v ppm, the wait ends after %v with %v, %v", ppm, took, answer.GetError().GetCode(), err)
+			}
+		})
+	}
+}

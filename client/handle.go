@@ -254,7 +254,11 @@ func (h *lockHandle) Renew(ctx context.Context, newTTL time.Duration) error {
 	case l == nil:
 		return notHeldError(op)
 	}
+	asked := l.clock.Mark()
 	err := l.renew(ctx, newTTL)
+	if err == nil && l.clock.SleptSince(asked) > 0 { // the lease has counted the sleep, and perhaps the answer too
+		err = l.renew(ctx, newTTL)
+	}
 	switch {
 	case errors.Is(err, errReleased):
 		return NewClientError(op, err, pb.ErrorCode_LOCK_NOT_HELD, nil)

@@ -80,3 +80,25 @@ func TestWaitGoesOnAfterASuspend(t *testing.T) {
 		})
 	}
 }
+
+// The answer to a renewal may allow for a suspend already. The handle must not count it again.
+func TestSuspendDuringARenewalCountsOnce(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		m := follower(c)
+		h, _ := client.NewLockHandle(c.Node(m).Client(), "a", "me")
+		if err := h.Acquire(t.Context(), 5*time.Second, false); err != nil {
+			t.Fatal(err)
+		}
+		c.Delay(c.Leader(), m, 20*time.Millisecond, 0)
+		time.AfterFunc(10*time.Millisecond, func() { c.Pause(m) })
+		time.AfterFunc(4*time.Second, func() { c.Wake(m) })
+		begun := time.Now()
+		if err := h.Renew(t.Context(), 9*time.Second); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(8*time.Second - time.Since(begun))
+		if !h.IsHeld() {
+			t.Error("the lock is lost 8 s after a renewal for 9 s")
+		}
+	})
+}

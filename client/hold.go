@@ -176,7 +176,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 			o.releaseInTime(ctx, set, begun)
 		}
 		set.giveUpClaims()
-		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || !hasExpired(set.loss()) {
+		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || errors.Is(err, ErrLockHeld) || !hasExpired(set.loss()) {
 			return nil, err
 		}
 		pause(ctx, set[0].clock, holdPause) // if the wait is over, takeAll fails with an empty set

@@ -105,8 +105,10 @@ func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, begun time.Time,
 	}
 	answered := errors.Is(err, ErrLockHeld) // the cluster has ended the wait, or has just named the holder
 	late := !errors.Is(err, context.Canceled) && (mayPass(err) || errors.Is(err, ErrTimeout))
+	// At the end of WithWait, an expiry changes nothing: no time is left to start over.
+	isOver := answered && o.req.WaitTimeout != 0 && !errors.Is(err, context.Canceled)
 	for _, l := range set {
-		if loss := l.loss(); loss != nil {
+		if loss := l.loss(); loss != nil && (!isOver || !hasExpired(loss)) {
 			late = late || errors.Is(loss, errExpired)
 			err = o.about(l.lockID).explain(loss, 0)
 		}

@@ -102,3 +102,17 @@ func TestSuspendDuringARenewalCountsOnce(t *testing.T) {
 		}
 	})
 }
+
+// "a" expires in a suspend, and the set learns that only when its wait for "b" is over.
+func TestSetWhoseWaitIsOverDoesNotStartOver(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		hold(t, c.Client(), "b", "other")
+		c.DelayDisk(0, 50*time.Millisecond, 0)
+		time.AfterFunc(time.Second, func() { c.Pause(0) })
+		time.AfterFunc(2*time.Minute, func() { c.Wake(0) })
+		_, err := client.Hold(t.Context(), c.Node(0).Client(), "b", client.And("a"), client.WithTTL(time.Minute), client.WithWait(10*time.Second))
+		if !errors.Is(err, client.ErrLockHeld) || !errors.Is(err, client.ErrTimeout) {
+			t.Errorf(`"b" was held all the time: %v`, err)
+		}
+	})
+}

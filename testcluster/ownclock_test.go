@@ -116,3 +116,24 @@ func TestSetWhoseWaitIsOverDoesNotStartOver(t *testing.T) {
 		}
 	})
 }
+
+// A paused machine makes no attempts, so it cannot use up its retries.
+func TestPauseUsesUpNoRetries(t *testing.T) {
+	for name, goOn := range map[string]func(*testcluster.Client){"Resume": (*testcluster.Client).Resume, "Wake": (*testcluster.Client).Wake} {
+		t.Run(name, func(t *testing.T) {
+			eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+				held := hold(t, other, "a", "other")
+				done := make(chan error)
+				go func() { done <- client.Do(t.Context(), cl, "a", func(context.Context, int64) error { return nil }) }()
+				time.Sleep(time.Second)
+				cl.Pause()
+				time.Sleep(2 * time.Minute)
+				goOn(cl)
+				give(t, other, held)
+				if err := <-done; err != nil {
+					t.Errorf("the cluster can be reached whenever the machine runs: %v", err)
+				}
+			})
+		})
+	}
+}

@@ -38,8 +38,10 @@ func (w *wire) dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // intercept loses answers. The mark that the client's own interceptors and handlers
-// left in the context says that the call was sent.
+// left in the context says that the call was sent. The client's timers go on during a
+// pause, so its attempts wait here. Otherwise they would use up its retries.
 func (w *wire) intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	w.machine.stand()
 	err := invoke(ctx, method, req, reply, conn, opts...)
 	if ctx.Err() == nil && w.machine.dropsAnswers() {
 		return status.Error(codes.Unavailable, "the connection broke before the answer")

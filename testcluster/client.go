@@ -183,12 +183,14 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 
 func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	p := &passage{client: c.Client, op: "Acquire", waits: req != nil && req.Wait}
+	begun := c.Clock().Now()
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.AcquireResult, error) {
 		if repeats == 0 || req == nil {
 			return cl.Acquire(ctx, req)
 		}
 		repeat := *req
 		repeat.Attempt = max(req.Attempt, 1) + int32(repeats)
+		repeat.WaitTimeout = restOf(req.WaitTimeout, begun, c.Clock().Now())
 		return cl.Acquire(ctx, &repeat)
 	})
 	if result == nil {
@@ -256,9 +258,15 @@ func (c inside) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest)
 }
 
 func (c inside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	p := &passage{client: c.Client, op: "GetLocks", reads: true}
+	p := &passage{client: c.Client, op: "GetLocks", reads: true, waits: req != nil && req.After != 0 && req.Wait > 0}
+	begun := c.Clock().Now()
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.GetLocksResult, error) {
-		return cl.GetLocks(ctx, withInstants(req, c.machine.warp.There))
+		ask := withInstants(req, c.machine.warp.There)
+		if p.waits && c.remote == nil {
+			ask = new(*ask)
+			ask.Wait = restOf(req.Wait, begun, c.Clock().Now())
+		}
+		return cl.GetLocks(ctx, ask)
 	})
 	if result == nil {
 		result = &client.GetLocksResult{}

@@ -137,3 +137,31 @@ func TestPauseUsesUpNoRetries(t *testing.T) {
 		})
 	}
 }
+
+// After a lost connection, a call asks only for the rest of its wait. Only the outage may add to it.
+func TestRepeatedWaitEndsOnTime(t *testing.T) {
+	const wait, outage = time.Minute, 7 * time.Second
+	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		hold(t, other, "a", "other")
+		interrupt := func(name string, want error, call func() error) {
+			time.AfterFunc(40*time.Second, cl.Cut)
+			time.AfterFunc(40*time.Second+outage, cl.Mend)
+			begun := time.Now()
+			if err, took := call(), time.Since(begun); !errors.Is(err, want) || took < wait || took > wait+outage {
+				t.Errorf("%s waits for %v, and ends after %v: %v", name, wait, took, err)
+			}
+		}
+		interrupt("Acquire", client.ErrTimeout, func() error {
+			_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Wait: true, WaitTimeout: wait})
+			return err
+		})
+		all, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		interrupt("GetLocks", nil, func() error {
+			_, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{After: all.Revision, Wait: wait})
+			return err
+		})
+	})
+}

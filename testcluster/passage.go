@@ -31,7 +31,7 @@ const (
 type passage struct {
 	client *Client
 	op     string
-	waits  bool // in a queue
+	waits  bool // in a queue, or for changes
 	reads  bool // it changes nothing
 
 	begun   time.Time // by the machine's clock
@@ -229,6 +229,14 @@ func (p *passage) pause(policy *client.RetryPolicy) time.Duration {
 		pause = min(pause, float64(claimWithin))
 	}
 	return time.Duration(pause)
+}
+
+// restOf is what is left of a wait. It is never zero: that has a meaning of its own.
+func restOf(wait time.Duration, begun, now time.Time) time.Duration {
+	if wait <= 0 {
+		return wait
+	}
+	return max(wait-now.Sub(begun), time.Nanosecond)
 }
 
 // unlessUnsure is the error of the last attempt: that this one was not proposed says

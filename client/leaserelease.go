@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/pb"
@@ -110,16 +111,24 @@ func (l *lease) discard(caller context.Context, d time.Duration) {
 	}
 	l.spare.CompareAndSwap(&caller, nil)
 	begun, failures := l.clock.Now().Add(d), 0
+	var patient atomic.Bool // a call without releaseLimit is under way
 	var release func()
 	release = func() {
 		call, stop := l.clock.WithTimeout(ctx, releaseLimit)
 		defer stop()
 		err := l.tryRelease(call)
 		if l.isLeftOver(err) && l.clock.Now().Sub(begun) < discardLimit {
+			if call.Err() != nil && patient.CompareAndSwap(false, true) {
+				l.clock.AfterFunc(holdPause, func() { // every call may take too long, as behind a slow proxy
+					defer patient.Store(false)
+					_ = l.tryRelease(ctx) // the others go on, and find the outcome in the lease
+				})
+			}
 			failures++
 			l.clock.AfterFunc(pauseAfter(min(failures-1, 3)), release) // under a second
 			return
 		}
+		cancel()
 		l.discarded.Store(nil)
 		if spare := l.spare.Swap(nil); spare != nil {
 			l.discard(*spare, 0)

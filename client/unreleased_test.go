@@ -290,3 +290,41 @@ func TestReleaseOfAnotherIdentitySettlesNothing(t *testing.T) {
 		})
 	}
 }
+
+// heldBack makes a client whose releases take 3 s longer, before or after the member has them. It counts them.
+func (s *served) heldBack(before bool, releases *atomic.Int32) client.Client {
+	return s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method != pb.RaftLock_Release_FullMethodName {
+			return invoke(ctx, method, req, reply, conn, opts...)
+		}
+		releases.Add(1)
+		var err error
+		if !before {
+			err = invoke(ctx, method, req, reply, conn, opts...)
+		}
+		select {
+		case <-time.After(3 * time.Second):
+		case <-ctx.Done():
+			return status.FromContextError(ctx.Err()).Err()
+		}
+		if before {
+			err = invoke(ctx, method, req, reply, conn, opts...)
+		}
+		return err
+	})
+}
+
+// The client divides the 5 s of a release among the members. Each part is too short for a slow proxy or link.
+func TestSlowReleaseComesToAnEnd(t *testing.T) {
+	for _, before := range []bool{true, false} {
+		serve(t, func(t *testing.T, s *served) {
+			var releases atomic.Int32
+			equal(t, "Do", client.Do(t.Context(), s.heldBack(before, &releases), "a", workFor(0), client.WithTTL(time.Hour)), nil)
+			time.Sleep(20 * time.Second)
+			isFree(t, s.Client(), "a")
+			releases.Store(0)
+			time.Sleep(time.Minute)
+			equal(t, "the further releases", releases.Load(), int32(0))
+		})
+	}
+}

@@ -131,13 +131,15 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	}
 	t.result <- errNotDone
 	<-finished
-	switch {
-	case err != nil:
+	if err != nil {
 		return s.notRun(err)
-	case !exited:
-		return o.ended(s, result, t)
-	case lost:
+	}
+	end := o.ended(s, result, t) // first: after a ^C, it ends this process
+	switch {
+	case result.Reason == supervise.ByItself && (lost || s.witness.takenAway()):
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what())}
+	case !exited:
+		return end
 	}
 	sig := <-told
 	return &exit{exitSignal + number(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name)}

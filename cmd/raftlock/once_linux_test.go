@@ -253,3 +253,18 @@ func TestOnceWarnsOnceOfAMissingRecord(t *testing.T) {
 		t.Errorf("%v: %s", err, &log)
 	}
 }
+
+// The command may have failed because another had the lock. As in lock, the loss is reported first.
+func TestOnceThatFailsUnderAForcedLock(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	dir := t.TempDir()
+	script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done; exit 3"
+	p := f.raftlock("once", "job", "--every", "1h", "--ttl", "1h", "--", "sh", "-c", script).start()
+	eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
+	f.ends("release job --force", 0, "")
+	touch(t, filepath.Join(dir, "go"))
+	if code := p.end(); code != exitLost || !strings.Contains(p.err.String(), "does not count as done") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
@@ -51,5 +52,30 @@ func TestLimitAfterALostAttemptIsNoOutage(t *testing.T) {
 	err := (&locking{name: "a"}).notAcquired(t.Context(), nil, refusal)
 	if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitFailed {
 		t.Errorf("exit code %d: %v", code, err)
+	}
+}
+
+// The job does not run until somebody acts. So the message must name the record, and the remedy.
+func TestOnceNamesTheRecordOfAnotherIdentity(t *testing.T) {
+	t.Parallel()
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
+		Authorize: func(context.Context, access.Call) (access.Rights, error) {
+			return access.Rights{Identity: "billing", Lock: []string{"*"}, Look: []string{"*"}}, nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	f := &fleet{t: t, members: []*embed.Member{m}}
+	outdated := map[string]string{"once_until": "2000-01-01T00:00:00.000Z"}
+	if _, err := f.client().Acquire(t.Context(), &client.AcquireRequest{LockID: "job:done", ClientID: "member", TTL: time.Hour, Metadata: outdated}); err != nil {
+		t.Fatal(err)
+	}
+	p := f.raftlock("once", "job", "--every", "1h", "--", "true")
+	code, said := p.run(), p.err.String()
+	if code != exitFailed || !strings.Contains(said, `"job:done"`) || !strings.Contains(said, "by force") || strings.Contains(said, "code:") {
+		t.Errorf("exit code %d: %s", code, said)
 	}
 }

@@ -116,9 +116,11 @@ func (l *lease) discard(caller context.Context, d time.Duration) {
 	release = func() {
 		call, stop := l.clock.WithTimeout(ctx, releaseLimit)
 		defer stop()
+		asked := l.clock.Now()
 		err := l.tryRelease(call)
 		if l.isLeftOver(err) && l.clock.Now().Sub(begun) < discardLimit {
-			if call.Err() != nil && patient.CompareAndSwap(false, true) {
+			slow := l.clock.Now().Sub(asked) >= releaseLimit/2 // the first member gets that part
+			if slow && patient.CompareAndSwap(false, true) {
 				l.clock.AfterFunc(holdPause, func() { // every call may take too long, as behind a slow proxy
 					defer patient.Store(false)
 					_ = l.tryRelease(ctx) // the others go on, and find the outcome in the lease

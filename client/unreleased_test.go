@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -327,4 +328,32 @@ func TestSlowReleaseComesToAnEnd(t *testing.T) {
 			equal(t, "the further releases", releases.Load(), int32(0))
 		})
 	}
+}
+
+// The last member gets the rest of the 5 s, and may not use it. With few retries, a slow release
+// then fails before its time is up.
+func TestSlowReleaseBesideAMemberWithoutALeader(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		noLeader := must[*status.Status](t)(status.New(codes.Unavailable, "no leader").WithDetails(&pb.ErrorDetail{Code: pb.ErrorCode_NO_LEADER}))
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method != pb.RaftLock_Release_FullMethodName {
+				return invoke(ctx, method, req, reply, conn, opts...)
+			}
+			if strings.HasSuffix(conn.Target(), addressOf(2)) {
+				return noLeader.Err()
+			}
+			select {
+			case <-time.After(3 * time.Second):
+				return invoke(ctx, method, req, reply, conn, opts...)
+			case <-ctx.Done():
+				return status.FromContextError(ctx.Err()).Err()
+			}
+		})
+		policy := client.DefaultRetryPolicy()
+		policy.MaxRetries = 1
+		c.SetRetryPolicy(policy)
+		equal(t, "Do", client.Do(t.Context(), c, "a", workFor(0), client.WithTTL(time.Hour)), nil)
+		time.Sleep(time.Minute)
+		isFree(t, s.Client(), "a")
+	})
 }

@@ -1,0 +1,198 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/supervise"
+)
+
+// How lock and once wait for their lock, and what they say if they do not get it.
+
+const (
+	// waitingAfter is when somebody at a terminal is told what is waited for.
+	waitingAfter = time.Second
+	// silentAfter is how long a cluster may take to show that it is there, when --wait is over.
+	silentAfter = 3 * time.Second
+)
+
+// acquire waits for the lock with take. After an error, the hold may still be releasing a part
+// of its set in the background. The exit would cut that off, so acquire releases it, too.
+func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
+	s.witness.reserve = l.grace + l.guard()
+	err := l.waitFor(s, take)
+	if err != nil {
+		s.witness.releaseAll()
+	}
+	return err
+}
+
+// waitFor calls take, and cancels it at a signal. It returns when take has. After an error,
+// take may have got the lock all the same.
+func (l *locking) waitFor(s *invocation, take func(context.Context) error) error {
+	interrupted := s.cmd.Context().Done() // by a signal that came before this command listened for any
+	select {
+	case <-interrupted:
+		return l.interrupted(nil, s)
+	default:
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- take(ctx) }()
+	told := time.NewTimer(waitingAfter)
+	defer told.Stop()
+	for {
+		var sig os.Signal
+		select {
+		case err := <-done:
+			if err == nil {
+				return nil
+			}
+			if err = l.notAcquired(s.cmd.Context(), s.witness, err); s.cmd.Context().Err() != nil {
+				return l.interrupted(nil, s) // the signal may have ended a question to the cluster
+			}
+			return err
+		case sig = <-s.signals:
+		case sig = <-s.terms:
+		case <-interrupted:
+		case <-told.C:
+			if isTerminal(l.log) {
+				go l.tellHolder(ctx, s.witness)
+			}
+			continue
+		}
+		cancel()
+		<-done
+		return l.interrupted(sig, s)
+	}
+}
+
+// interrupted is the end of a wait by a signal. sig is nil if only the program's context has told of it.
+func (l *locking) interrupted(sig os.Signal, s *invocation) error {
+	if sig == nil {
+		// A signal reaches the context and signals one after the other. Stop returns only
+		// when no signal is on its way.
+		flush := make(chan os.Signal, 1)
+		signal.Notify(flush, heeded(endings()...)...)
+		signal.Stop(flush)
+		select {
+		case sig = <-s.signals:
+		case sig = <-s.terms:
+		default:
+			sig = signalOf(s.cmd.Context())
+		}
+	}
+	return &exit{exitSignal + number(sig), fmt.Errorf("%v while waiting for the lock %s", sig, l.what())}
+}
+
+func (l *locking) options() []client.HoldOption {
+	opts := []client.HoldOption{client.WithTTL(l.ttl), client.WithPriority(l.priority), client.WithMetadata(l.metadata), client.And(l.and...)}
+	switch {
+	case l.try:
+		opts = append(opts, client.NoWait())
+	case l.wait > 0:
+		opts = append(opts, client.WithWait(l.wait))
+	}
+	opts = append(opts, client.WithClientID(l.clientID))
+	return append(opts, l.share.options()...)
+}
+
+// tellHolder tells who is waited for.
+func (l *locking) tellHolder(ctx context.Context, locks *witness) {
+	for _, name := range l.names() {
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+		if err == nil && info.OwnerID != "" && !locks.has(name) && !supervise.StopsAtAWrite() {
+			l.say("waiting for the lock %s, which %s has", name, info.OwnerID)
+		}
+	}
+}
+
+// notAcquired is why there is no lock.
+func (l *locking) notAcquired(ctx context.Context, locks client.Client, err error) error {
+	e, _ := errors.AsType[*client.ClientError](err)
+	switch {
+	case e != nil && (e.Details["upgrade"] != "" || e.Details["recovery"] != ""):
+		return &exit{exitNoCluster, err}
+	case errors.Is(err, client.ErrLockHeld) && !errors.Is(err, client.ErrTimeout):
+		holder := "another"
+		if e != nil && e.Details["owner_id"] != "" {
+			holder = e.Details["owner_id"]
+		}
+		return &exit{exitNotAcquired, fmt.Errorf("the lock %s is held by %s, and --try does not wait", l.what(), holder)}
+	case errors.Is(err, client.ErrTimeout) && !isOutage(err):
+		return l.timedOut(ctx, locks, err)
+	case errors.Is(err, client.ErrWaitQueueFull):
+		return &exit{exitNotAcquired, fmt.Errorf("too many wait for the lock %s already", l.what())}
+	case errors.Is(err, client.ErrNotWaiting):
+		return &exit{exitNotAcquired, fmt.Errorf("the wait for the lock %s was cancelled", l.what())}
+	case errors.Is(err, client.ErrLockLost):
+		return &exit{exitLost, fmt.Errorf("the lock %s was granted, and lost before the command could start", l.what())}
+	case e != nil && grantIsOver(err): // Once cannot release an old record, and says what to do
+		return errors.New(strings.Replace(err.Error(), e.Error(), reason(e), 1))
+	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
+		return misuse("the cluster refuses this: %s", reason(err))
+	}
+	return explain(err)
+}
+
+// timedOut tells a lock that was held from a cluster that is silent. The answer to a wait
+// may be just a little late, so it asks the cluster once more.
+func (l *locking) timedOut(ctx context.Context, locks client.Client, err error) error {
+	if l.wait > 0 && (errors.Is(err, client.ErrLockHeld) || l.heldByAnother(ctx, locks)) {
+		return &exit{exitNotAcquired, fmt.Errorf("did not get the lock %s within %v", l.what(), l.wait)}
+	}
+	return &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the cluster did not answer in time; `raftlock status` shows which members answer", l.what())}
+}
+
+// heldByAnother reports whether the cluster names another holder for one of the locks. An answer
+// alone is not enough: an outage may have ended just after the wait.
+func (l *locking) heldByAnother(ctx context.Context, locks client.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, silentAfter)
+	defer cancel()
+	for _, name := range l.names() {
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: l.share.limit != 0})
+		if err != nil && !errors.Is(err, client.ErrLockNotFound) {
+			return false
+		}
+		if err == nil && l.isKeptOut(info) {
+			return true
+		}
+	}
+	return false
+}
+
+// isKeptOut reports whether others leave no room in a lock. For a share, hidden holders do not count.
+func (l *locking) isKeptOut(info *client.LockInfo) bool {
+	if l.share.limit == 0 {
+		return l.isAnother(info.OwnerID)
+	}
+	taken, limit := int64(l.share.weight), l.share.limit
+	for _, h := range info.Holders {
+		if l.isAnother(h.ClientID) {
+			taken, limit = taken+int64(h.Weight), min(limit, h.Limit)
+		}
+	}
+	return taken > int64(limit) || slices.ContainsFunc(info.WaitersInfo, func(w *client.WaiterInfo) bool {
+		return l.isAnother(w.ClientID) && w.Priority >= l.priority
+	})
+}
+
+// isAnother reports whether the cluster names somebody else than this process.
+func (l *locking) isAnother(owner string) bool {
+	if _, id, _ := strings.Cut(owner, "::"); strings.Contains(id, "::") && id == l.clientID {
+		return false // a member with a policy shows the identity before such a ClientID
+	}
+	return owner != "" && owner != l.clientID
+}
+
+func isOutage(err error) bool {
+	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable)
+}

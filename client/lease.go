@@ -23,8 +23,6 @@ const (
 	longestWait = 24 * time.Hour
 	// releaseLimit bounds a release that no caller's context bounds.
 	releaseLimit = 5 * time.Second
-	// discardLimit bounds the repeats of a release. A client of another make may never say that it is closed.
-	discardLimit = 24 * time.Hour
 	// answerTime is the least time between a renewal at its interval and the local end.
 	answerTime = 50 * time.Millisecond
 )
@@ -69,8 +67,7 @@ type lease struct {
 	settle    sync.Once
 	outcome   error // of the release that settled it
 	settled   atomic.Bool
-	discarded atomic.Pointer[context.CancelFunc] // ends the call of discard; nil unless that is under way
-	spare     atomic.Pointer[context.Context]    // of the newest discard that found another under way
+	discards  discards
 
 	patient patientRenewals // of keep
 

@@ -1,0 +1,116 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Every release that this package repeats by itself is repeated here.
+
+// discardLimit bounds the repeats of a release. A client of another make may never say that it is closed.
+const discardLimit = 24 * time.Hour
+
+// discard releases the grant of a lease that has ended, in the background. It begins after d.
+//
+// TTLs are paused during an outage, so the grant would outlast any. Then the next holder would
+// wait for it, which may be this process. So discard goes on until the release is settled.
+// It gives up when it is denied, when the client is closed, or after discardLimit.
+//
+// It uses only the values of caller: the credentials of the Acquire may have expired.
+func (l *lease) discard(caller context.Context, d time.Duration) {
+	if ctx, ok := l.discards.begin(caller); ok {
+		r := &repeatedRelease{lease: l, ctx: ctx, until: l.clock.Now().Add(d + discardLimit)}
+		l.clock.AfterFunc(d, r.try)
+	}
+}
+
+// discardAt plans a discard. A release that fails before then begins its own.
+func (l *lease) discardAt(end time.Time) {
+	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() {
+		if !l.discards.hasSpare() { // a spare has newer credentials
+			l.discard(l.caller, 0)
+		}
+	})
+}
+
+// repeatedRelease is a discard that is under way.
+type repeatedRelease struct {
+	lease    *lease
+	ctx      context.Context // has the credentials; ends with the discard
+	until    time.Time
+	failures int
+	patient  atomic.Bool // a call without releaseLimit is under way
+}
+
+// try makes one call, and plans the next.
+func (r *repeatedRelease) try() {
+	l := r.lease
+	ctx, cancel := l.clock.WithTimeout(r.ctx, releaseLimit)
+	defer cancel()
+	asked := l.clock.Now()
+	if err := l.tryRelease(ctx); !l.isLeftOver(err) || !l.clock.Now().Before(r.until) {
+		if spare := l.discards.end(); spare != nil {
+			l.discard(spare, 0)
+		}
+		return
+	}
+	slow := l.clock.Now().Sub(asked) >= releaseLimit/2 // the first member gets that part
+	if slow && r.patient.CompareAndSwap(false, true) {
+		l.clock.AfterFunc(holdPause, r.tryPatiently)
+	}
+	r.failures++
+	l.clock.AfterFunc(pauseAfter(min(r.failures-1, 3)), r.try) // under a second
+}
+
+// tryPatiently makes one call without a limit, beside the others. Behind a slow proxy,
+// each of those may take too long.
+func (r *repeatedRelease) tryPatiently() {
+	defer r.patient.Store(false)
+	_ = r.lease.tryRelease(r.ctx) // try finds the outcome in the lease
+}
+
+// discards lets one discard of a lease run at a time. The newest of the others is the spare.
+// It takes over if the first gives up, since its credentials may be better.
+type discards struct {
+	mu     sync.Mutex
+	cancel context.CancelFunc // of the one under way; nil if there is none
+	spare  context.Context
+}
+
+// begin returns the context for a new discard. If one is under way, caller becomes the spare.
+func (d *discards) begin(caller context.Context) (ctx context.Context, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.cancel != nil {
+		d.spare = caller
+		return nil, false
+	}
+	ctx, d.cancel = context.WithCancel(context.WithoutCancel(caller))
+	return ctx, true
+}
+
+// end ends the discard that begin has allowed. It returns the spare, or nil.
+func (d *discards) end() (spare context.Context) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cancel()
+	spare, d.cancel, d.spare = d.spare, nil, nil
+	return spare
+}
+
+// stop cancels the calls of the discard under way, if there is one.
+func (d *discards) stop() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.cancel != nil {
+		d.cancel()
+	}
+}
+
+func (d *discards) hasSpare() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.spare != nil
+}

@@ -14,6 +14,10 @@ type AcquireRequest struct {
 
 	// TTL is how long the grant lasts unless it is renewed. Zero means the
 	// cluster's default (30 s). Out of bounds (100 ms to 31 days): ErrInvalidTTL.
+	//
+	// Without a RequestID, a call joins an earlier wait of its ClientID, even one that
+	// was cancelled shortly before. The grant then has the TTL and metadata of that
+	// wait, and may be shorter. Check Lock.ExpiresAt, or give the call a RequestID.
 	TTL time.Duration
 
 	// Wait says whether to join the queue when the lock is held.

@@ -109,6 +109,9 @@ type AdvancedClient interface {
 	// time-to-live; a plain Acquire of the same ClientID picks it up. Calling
 	// it again changes timeout and priority.
 	//
+	// If a plain Acquire of that ClientID waits already, the two share one wait. It keeps
+	// the TTL of the Acquire, and gets this timeout and priority. So the Acquire can time out early.
+	//
 	// Over the network, an attempt that the client gave up can arrive after the
 	// call has succeeded. It can queue the caller again, also after a CancelWait.
 	//

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"sync/atomic"
@@ -181,4 +182,61 @@ func (b *brokenSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*c
 		return b.halfSet.Acquire(ctx, req)
 	}
 	return nil, client.ErrLeaderUnavailable
+}
+
+// The members restart just as the command ends. The hold repeats its release in the background,
+// and the exit must not cut that off at once. The lock would stay for its TTL.
+func TestShortOutageAtTheEndFreesTheLock(t *testing.T) {
+	for name, run := range map[string]func(context.Context, *locking, *witness) error{
+		"lock": func(ctx context.Context, l *locking, w *witness) error {
+			held, err := client.Hold(ctx, w, l.name, l.options()...)
+			if err != nil {
+				return err
+			}
+			return l.release(w, held, false)
+		},
+		"once": func(ctx context.Context, l *locking, w *witness) error {
+			turns := make(chan *jobRun)
+			go func() { (<-turns).result <- errNotDone }()
+			if err := (&once{*l, time.Hour}).call(ctx, w, turns); !errors.Is(err, errNotDone) {
+				return err
+			}
+			return nil
+		},
+	} {
+		for outage, freed := range map[time.Duration]bool{3 * time.Second: true, time.Minute: false} {
+			t.Run(name+"/"+outage.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					l, begun := &locking{name: "a", ttl: time.Hour}, time.Now()
+					locks := &restarting{back: begun.Add(outage)}
+					err := run(t.Context(), l, newWitness(locks, l.ttl, l.name))
+					if took := time.Since(begun); err != nil || locks.released.Load() != freed || took > 5*time.Second {
+						t.Errorf("raftlock exits after %v, released: %v, error: %v", took, locks.released.Load(), err)
+					}
+					time.Sleep(2 * time.Minute) // for the hold's own release
+				})
+			})
+		}
+	}
+}
+
+// restarting is a client that grants the lock a for a job that is due. It cannot release it until back.
+type restarting struct {
+	halfSet
+	back time.Time
+}
+
+func (*restarting) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return nil, client.ErrLockNotFound
+}
+
+func (*restarting) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return nil, client.ErrLockNotFound
+}
+
+func (r *restarting) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if time.Now().Before(r.back) {
+		return nil, client.ErrUnavailable
+	}
+	return r.halfSet.Release(ctx, req)
 }

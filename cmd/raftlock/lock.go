@@ -161,6 +161,9 @@ func (l *locking) check(cmd *cobra.Command) error {
 // guard lies between SIGKILL and the end.
 func (l *locking) guard() time.Duration { return min(l.ttl/20, time.Second) }
 
+// releaseTime is how long the exit waits for a release.
+func (l *locking) releaseTime() time.Duration { return min(l.ttl, 5*time.Second) }
+
 // invocation is what a command under a lock needs.
 type invocation struct {
 	cmd     *cobra.Command
@@ -382,9 +385,10 @@ func (s *invocation) ending() (sig os.Signal) {
 // An expired hold is no loss either: the supervisor knows whether the command has ended in
 // time. loud is for a user who is told nothing else.
 func (l *locking) release(w *witness, held *client.Held, loud bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), min(l.ttl, 5*time.Second))
+	ctx, cancel := context.WithTimeout(context.Background(), l.releaseTime())
 	defer cancel()
 	err := held.Release(ctx)
+	w.awaitReleases(ctx)
 	if w.takenAway() || errors.Is(err, client.ErrLockLost) && grantIsOver(err) {
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 	}

@@ -104,12 +104,17 @@ func (o *once) runJob(s *invocation) error {
 }
 
 // call calls client.Once, and hands its turn to the goroutine that runs commands.
-func (o *once) call(ctx context.Context, locks client.RaftLockClient, turns chan<- *jobRun) error {
-	_, err := client.Once(ctx, locks, o.name, o.every, func(ctx context.Context, token int64) error {
+func (o *once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) error {
+	ran, err := client.Once(ctx, locks, o.name, o.every, func(ctx context.Context, token int64) error {
 		t := &jobRun{ctx, token, make(chan error)}
 		turns <- t
 		return <-t.result
 	}, o.options()...)
+	if ran {
+		ctx, cancel := context.WithTimeout(ctx, o.releaseTime())
+		defer cancel()
+		locks.awaitReleases(ctx)
+	}
 	return err
 }
 

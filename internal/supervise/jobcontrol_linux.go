@@ -180,7 +180,7 @@ func (s *supervisor) continueSuspended(table map[int]process) {
 // suspend stops this process, and the rest of its job if that is in the foreground.
 func (s *supervisor) suspend(table map[int]process, mine bool) {
 	if s.Notice != nil && mine {
-		left := s.termAt(s.end).Sub(Now()).Truncate(time.Second)
+		left := s.dueAt(s.end).Sub(Now()).Truncate(time.Second)
 		s.Notice(fmt.Sprintf("stopped, and renewing nothing; if it is not continued within %v, the lock is lost and the command ended", left))
 		if s.continued(table) {
 			return // the notice has taken its time, and no second SIGCONT would come

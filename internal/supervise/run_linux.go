@@ -33,7 +33,10 @@ func Run(spec Spec) (Result, error) {
 }
 
 // late reports whether a watchdog with this end would end the command at once.
-func (s Spec) late(end Instant) bool { return Now() >= end.Add(-s.Guard-s.Grace) }
+func (s Spec) late(end Instant) bool { return Now() >= s.dueAt(end) }
+
+// dueAt is when the watchdog sends SIGTERM for an end.
+func (s Spec) dueAt(end Instant) Instant { return end.Add(-s.Guard - s.Grace) }
 
 // supervisor is the state of Run, which one goroutine has.
 type supervisor struct {

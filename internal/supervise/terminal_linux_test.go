@@ -4,8 +4,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -63,4 +65,18 @@ func stopForTerminal(t *testing.T, command *exec.Cmd) (pid int) {
 		return err == nil && info.Code == cldStopped
 	})
 	return command.Process.Pid
+}
+
+// The watchdog ends a stopped command, and it is earlier than the supervisor. A user who
+// continues the job within the time of the notice must keep the lock.
+func TestNoticeNamesTheTimeOfTheWatchdog(t *testing.T) {
+	t.Parallel()
+	var notice string
+	s := &supervisor{end: Now().Add(time.Hour), child: &child{pid: 1}}
+	s.Spec = Spec{Grace: 10 * time.Minute, Guard: 20 * time.Minute, Notice: func(sentence string) { notice = sentence }}
+	s.suspend(map[int]process{1: {pid: 1, state: 'S'}}, true) // the command runs again, so this process does not stop
+	named, err := time.ParseDuration(regexp.MustCompile(`\d\w+`).FindString(notice))
+	if err != nil || named > 30*time.Minute {
+		t.Errorf("the watchdog acts in 30m, and the notice is %q", notice)
+	}
 }

@@ -27,8 +27,9 @@ After a success, COMMAND does not run again for --every, counted from its start.
 Choose that clearly shorter than the schedule: 20h for a nightly job, 50m for an
 hourly one. To run the job again sooner: raftlock release NAME:done --force
 
-COMMAND has succeeded if it exits with 0 and was not told to end. It runs at least
-once, not exactly once: if its machine dies right after it, it runs again.
+COMMAND has succeeded if it exits with 0, and neither it nor a process that it left
+running was told to end by a signal to raftlock. It runs at least once, not exactly
+once: if its machine dies right after it, it runs again.
 
 COMMAND runs under the lock NAME, as in raftlock lock. Exit codes:
 

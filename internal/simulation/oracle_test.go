@@ -371,9 +371,9 @@ func (o *simOracle) hiddenByDisk(k *simCall, token int64) bool {
 
 // hiddenByCut reports whether the leader's answer cannot reach the caller's member. The leader
 // cannot tell whether it has arrived, so it must not shorten the grant. The check goes on when
-// the cut is mended.
+// the cut is mended, and the member has heard of the leader. Until then it holds its Detach back.
 func (o *simOracle) hiddenByCut(k *simCall, leader *simMember) bool {
-	return k.m != leader && o.s.faults.cut(leader, k.m)
+	return k.m != leader && (o.s.faults.cut(leader, k.m) || k.m.r.Status().Lead == 0)
 }
 
 // hiddenByLeaderChange reports whether a grant is from an earlier term. Its answer or its Detach

@@ -20,10 +20,8 @@ const discardLimit = 24 * time.Hour
 //
 // It uses only the values of caller: the credentials of the Acquire may have expired.
 func (l *lease) discard(caller context.Context, d time.Duration) {
-	if ctx, ok := l.discards.begin(caller); ok {
-		r := &repeatedRelease{lease: l, ctx: ctx, until: l.clock.Now().Add(d + discardLimit)}
-		l.clock.AfterFunc(d, r.try)
-	}
+	r := &repeatedRelease{lease: l, caller: caller, until: l.clock.Now().Add(d + discardLimit)}
+	r.start(d)
 }
 
 // discardAt plans a discard. A release that fails before then begins its own.
@@ -35,13 +33,22 @@ func (l *lease) discardAt(end time.Time) {
 	})
 }
 
-// repeatedRelease is a discard that is under way.
+// repeatedRelease is one discard.
 type repeatedRelease struct {
 	lease    *lease
-	ctx      context.Context // has the credentials; ends with the discard
+	caller   context.Context // has the credentials
+	ctx      context.Context // has the values of caller; ends with the discard
 	until    time.Time
 	failures int
 	patient  atomic.Bool // a call without releaseLimit is under way
+}
+
+// start plans the first call. If another discard is under way, r becomes the spare instead.
+func (r *repeatedRelease) start(d time.Duration) {
+	if ctx, ok := r.lease.discards.begin(r); ok {
+		r.ctx = ctx
+		r.lease.clock.AfterFunc(d, r.try)
+	}
 }
 
 // try makes one call, and plans the next.
@@ -52,7 +59,7 @@ func (r *repeatedRelease) try() {
 	asked := l.clock.Now()
 	if err := l.tryRelease(ctx); !l.isLeftOver(err) || !l.clock.Now().Before(r.until) {
 		if spare := l.discards.end(); spare != nil {
-			l.discard(spare, 0)
+			spare.start(0)
 		}
 		return
 	}
@@ -76,23 +83,23 @@ func (r *repeatedRelease) tryPatiently() {
 type discards struct {
 	mu     sync.Mutex
 	cancel context.CancelFunc // of the one under way; nil if there is none
-	spare  context.Context
+	spare  *repeatedRelease
 }
 
-// begin returns the context for a new discard. If one is under way, caller becomes the spare.
-func (d *discards) begin(caller context.Context) (ctx context.Context, ok bool) {
+// begin returns the context for a new discard. If one is under way, r becomes the spare.
+func (d *discards) begin(r *repeatedRelease) (ctx context.Context, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.cancel != nil {
-		d.spare = caller
+		d.spare = r
 		return nil, false
 	}
-	ctx, d.cancel = context.WithCancel(context.WithoutCancel(caller))
+	ctx, d.cancel = context.WithCancel(context.WithoutCancel(r.caller))
 	return ctx, true
 }
 
 // end ends the discard that begin has allowed. It returns the spare, or nil.
-func (d *discards) end() (spare context.Context) {
+func (d *discards) end() (spare *repeatedRelease) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cancel()

@@ -357,3 +357,22 @@ func TestSlowReleaseBesideAMemberWithoutALeader(t *testing.T) {
 		isFree(t, s.Client(), "a")
 	})
 }
+
+// The second release takes over when the first gives up. It does not get another day.
+func TestTwoFailedReleasesAreRepeatedForOneDay(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		hold := must[*client.Held](t)(client.Hold(t.Context(), m, "a"))
+		m.onRelease(lostRelease)
+		for range 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			is(t, "Release", hold.Release(ctx), client.ErrOutcomeUnknown)
+			cancel()
+		}
+		time.Sleep(24*time.Hour + time.Minute)
+		_, _, before := m.calls()
+		time.Sleep(time.Minute)
+		_, _, after := m.calls()
+		equal(t, "the releases after a day", after-before, 0)
+	})
+}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"sync/atomic"
@@ -239,4 +240,45 @@ func (r *restarting) Release(ctx context.Context, req *client.ReleaseRequest) (*
 		return nil, client.ErrUnavailable
 	}
 	return r.halfSet.Release(ctx, req)
+}
+
+// After a slow failure, the hold has two releases under way. One frees the lock, and the
+// refusal of the other may arrive first. That is neither a loss nor a failed release.
+func TestRefusalThatOvertakesTheOwnRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &locking{name: "a", ttl: time.Hour}
+		w := newWitness(&overtaking{}, l.ttl, l.name)
+		held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.release(w, held, false); err != nil {
+			t.Errorf("nobody took the lock away: %v", err)
+		}
+		time.Sleep(time.Minute) // for the hold's other release
+		if err := w.whyNotReleased(); err != nil {
+			t.Errorf("the lock is free, but raftlock warns: %v", err)
+		}
+	})
+}
+
+// overtaking is a client whose third release frees the lock. Its answer is late.
+type overtaking struct {
+	halfSet
+	releases atomic.Int32
+}
+
+func (o *overtaking) Release(ctx context.Context, _ *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	switch o.releases.Add(1) {
+	case 1:
+		return nil, client.ErrUnavailable
+	case 2:
+		<-time.After(3 * time.Second)
+		return nil, client.ErrLeaderUnavailable
+	case 3:
+		<-ctx.Done()
+		<-time.After(10 * time.Millisecond)
+		return nil, fmt.Errorf("%w: %w", client.ErrUnavailable, client.ErrOutcomeUnknown)
+	}
+	return nil, client.ErrNotLockOwner
 }

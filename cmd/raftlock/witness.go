@@ -27,14 +27,14 @@ type witness struct {
 	grants map[string]client.ReleaseRequest // for each grant that is not known to be released
 	kept   map[string]error                 // why the release of such a grant has failed
 	taken  map[string]bool                  // that release was refused before the end of the grant
-	unsure map[int64]bool                   // by token: a release has failed, but may have been applied
+	risks  map[int64]int                    // by token: the releases that are under way, or may have been applied
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
 	w := &witness{
 		Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1),
 		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{}, kept: map[string]error{},
-		taken: map[string]bool{}, unsure: map[int64]bool{},
+		taken: map[string]bool{}, risks: map[int64]int{},
 	}
 	for _, name := range locks {
 		w.locks[name] = 0
@@ -79,15 +79,19 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 
 // Release implements client.RaftLockClient.
 func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	w.mu.Lock()
+	w.risks[req.Version]++
+	w.mu.Unlock()
 	res, err := w.Client.Release(ctx, req)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.grants[req.LockID].Version == req.Version {
 		failure := err
-		if errors.Is(err, client.ErrOutcomeUnknown) {
-			w.unsure[req.Version] = true
-		} else if w.unsure[req.Version] && grantIsOver(err) {
-			failure = nil // the earlier release may have freed the lock
+		if !errors.Is(err, client.ErrOutcomeUnknown) {
+			w.risks[req.Version]--
+			if w.risks[req.Version] > 0 && grantIsOver(err) {
+				failure = nil // another release may have freed the lock
+			}
 		}
 		w.taken[req.LockID] = grantIsOver(failure) && supervise.Now() < w.locks[req.LockID]
 		if w.kept[req.LockID] = failure; failure == nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -173,6 +174,35 @@ func TestOutageDuringASetFreesItsLocks(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // for the hold's own release
 	})
+}
+
+// An outage ends the wait for the second lock of a set, and lasts. raftlock frees the first
+// lock after a short one. After a long one, it says that the lock is still held.
+func TestLongerOutageDuringASet(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	for outage, freed := range map[time.Duration]bool{3 * time.Second: true, time.Minute: false} {
+		t.Run(outage.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: &log}, lockCommand()
+				cmd.SetContext(t.Context())
+				locks := &restartingSet{restarting{back: time.Now().Add(outage)}}
+				err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...)})
+				warned := strings.Contains(log.String(), "could not be released")
+				if err == nil || locks.released.Load() != freed || warned == freed {
+					t.Errorf("released: %v, error: %v, log: %q", locks.released.Load(), err, &log)
+				}
+				time.Sleep(2 * time.Minute) // for the hold's own release
+			})
+		})
+	}
+}
+
+// restartingSet grants the lock a just before its restart.
+type restartingSet struct{ restarting }
+
+func (r *restartingSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return new(brokenSet).Acquire(ctx, req)
 }
 
 // brokenSet is a halfSet that has no leader for its second lock.

@@ -222,7 +222,7 @@ func (l *locking) runLocked(s *invocation) error {
 	})
 	if err != nil {
 		if held != nil {
-			_ = l.release(s.witness, held, true) // nothing was done under it
+			_ = l.release(s.witness, held, false) // nothing was done under it, and acquire has warned
 		}
 		return err
 	}
@@ -392,11 +392,18 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 	if w.takenAway() || errors.Is(err, client.ErrLockLost) && grantIsOver(err) {
 		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what())}
 	}
-	// A hold that has expired does not tell how its release went, and a set tells only of one lock.
-	if err := w.whyNotReleased(); err != nil && !grantIsOver(err) && loud {
-		l.warn("the lock %s could not be released: %s; it will be free within %v, plus any time without a leader", l.what(), reason(err), l.ttl)
+	if loud {
+		l.warnIfKept(w)
 	}
 	return nil
+}
+
+// warnIfKept tells of a release that has failed. It asks the witness: a hold that has expired
+// does not tell how its release went, and a set tells only of one lock.
+func (l *locking) warnIfKept(w *witness) {
+	if err := w.whyNotReleased(); err != nil && !grantIsOver(err) {
+		l.warn("the lock %s could not be released: %s; it will be free within %v, plus any time without a leader", l.what(), reason(err), l.ttl)
+	}
 }
 
 // ended is how the command has ended.

@@ -29,9 +29,18 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 	s.witness.reserve = l.grace + l.guard()
 	err := l.waitFor(s, take)
 	if err != nil {
-		s.witness.releaseAll()
+		l.releaseRest(s.witness)
 	}
 	return err
+}
+
+// releaseRest releases the grants of a wait that has ended without a command.
+func (l *locking) releaseRest(w *witness) {
+	ctx, cancel := context.WithTimeout(context.Background(), l.releaseTime())
+	defer cancel()
+	w.releaseAll(ctx)
+	w.awaitReleases(ctx)
+	l.warnIfKept(w)
 }
 
 // waitFor calls take, and cancels it at a signal. It returns when take has. After an error,

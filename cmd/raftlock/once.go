@@ -92,7 +92,7 @@ func (o *once) runJob(s *invocation) error {
 	})
 	if t == nil {
 		if err == nil {
-			s.witness.releaseAll() // the job is done; at the end of --wait, Once releases in the background
+			o.releaseRest(s.witness) // the job is done; at the end of --wait, Once releases in the background
 		}
 		return err
 	}

@@ -126,13 +126,13 @@ func (w *witness) awaitReleases(ctx context.Context) {
 }
 
 // releaseAll releases the grants that are left. No command may run under them.
-func (w *witness) releaseAll() {
-	ctx, cancel := context.WithTimeout(context.Background(), silentAfter)
+func (w *witness) releaseAll(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, silentAfter)
 	defer cancel()
 	var calls sync.WaitGroup
 	w.mu.Lock()
 	for _, req := range w.grants {
-		calls.Go(func() { _, _ = w.Client.Release(ctx, &req) }) // otherwise it is over, or ends with its TTL
+		calls.Go(func() { _, _ = w.Release(ctx, &req) }) // whyNotReleased has the error
 	}
 	w.mu.Unlock()
 	calls.Wait()

@@ -218,13 +218,14 @@ func (b *brokenSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*c
 // The members restart just as the command ends. The hold repeats its release in the background,
 // and the exit must not cut that off at once. The lock would stay for its TTL.
 func TestShortOutageAtTheEndFreesTheLock(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
 	for name, run := range map[string]func(context.Context, *locking, *witness) error{
 		"lock": func(ctx context.Context, l *locking, w *witness) error {
 			held, err := client.Hold(ctx, w, l.name, l.options()...)
 			if err != nil {
 				return err
 			}
-			return l.release(w, held, false)
+			return l.release(w, held, true)
 		},
 		"once": func(ctx context.Context, l *locking, w *witness) error {
 			turns := make(chan *jobRun)
@@ -238,11 +239,15 @@ func TestShortOutageAtTheEndFreesTheLock(t *testing.T) {
 		for outage, freed := range map[time.Duration]bool{3 * time.Second: true, time.Minute: false} {
 			t.Run(name+"/"+outage.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					l, begun := &locking{name: "a", ttl: time.Hour}, time.Now()
+					var log strings.Builder
+					l, begun := &locking{name: "a", ttl: time.Hour, log: &log}, time.Now()
 					locks := &restarting{back: begun.Add(outage)}
 					err := run(t.Context(), l, newWitness(locks, l.ttl, l.name))
 					if took := time.Since(begun); err != nil || locks.released.Load() != freed || took > 5*time.Second {
 						t.Errorf("raftlock exits after %v, released: %v, error: %v", took, locks.released.Load(), err)
+					}
+					if strings.Contains(log.String(), "could not be released") == freed {
+						t.Errorf("released: %v, but the log is %q", freed, &log)
 					}
 					time.Sleep(2 * time.Minute) // for the hold's own release
 				})

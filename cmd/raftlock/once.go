@@ -115,6 +115,7 @@ func (o *once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 		ctx, cancel := context.WithTimeout(ctx, o.releaseTime())
 		defer cancel()
 		locks.awaitReleases(ctx)
+		o.warnIfKept(locks)
 	}
 	return err
 }

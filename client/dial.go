@@ -22,6 +22,9 @@ import (
 // Release and Renew share one stream to it: see Config.Stream. A client has about 16 000 calls
 // open at a member. If waits take all of these places, further acquires and reads wait too.
 //
+// Let no proxy or interceptor repeat calls. A copy of an Acquire that arrives after the
+// release takes the lock again, for one TTL.
+//
 // The first cluster that answers is the one that the client stays with: a member
 // of another one refuses its calls, and the error names both. To work with a new
 // cluster at the old addresses, call Dial again.

@@ -18,7 +18,7 @@ import (
 //
 // A client over the network finds the claim in the context, also behind wrappers. It leaves the
 // withdrawal to the claim, unless it is closed. Then handOver fails.
-// A client in process leaves it the withdrawal of a cancelled call: see Adopt.
+// A client in process leaves it the withdrawal of a cancelled or granted call: see Adopt.
 type claim struct {
 	client   RaftLockClient
 	req      AcquireRequest // each call gets a copy
@@ -119,10 +119,11 @@ func (k *claim) Adopt(request string, withdraw func()) bool {
 	if request != k.req.RequestID {
 		return false
 	}
-	if k.mu.over {
-		return k.mu.kept
+	if !k.mu.over {
+		k.mu.adopted = append(k.mu.adopted, withdraw)
+	} else if !k.mu.kept {
+		withdraw()
 	}
-	k.mu.adopted = append(k.mu.adopted, withdraw)
 	return true
 }
 

@@ -233,3 +233,33 @@ func TestWrapperGetsACopyOfTheMetadata(t *testing.T) {
 		equal(t, "the entries of the caller's map", len(shared), 1)
 	})
 }
+
+// Hold is cancelled while a wrapper holds a grant back, and the wrapper drops it. The call
+// itself has succeeded, or does so later. Only the claim knows that nobody has the grant.
+func TestGrantThatAWrapperDropsIsWithdrawn(t *testing.T) {
+	for name, clientOf := range map[string]func(*served) client.Client{
+		"network":     func(s *served) client.Client { return s.dial(0, 1, 2) },
+		"embedded":    func(s *served) client.Client { return s.Node(0).Client() },
+		"testcluster": func(s *served) client.Client { return s.Client() },
+	} {
+		for when, delay := range map[string]time.Duration{"before": 0, "after": 2 * time.Second} {
+			t.Run(name+" grants "+when+" the cancel", func(t *testing.T) {
+				serve(t, func(t *testing.T, s *served) {
+					c := clientOf(s)
+					m := newMachine(c)
+					m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+						time.AfterFunc(delay, func() { _, _ = c.Acquire(context.WithoutCancel(ctx), req) })
+						<-ctx.Done()
+						return nil, ctx.Err()
+					})
+					ctx, cancel := context.WithCancel(t.Context())
+					defer time.AfterFunc(time.Second, cancel).Stop()
+					_, err := client.Hold(ctx, m, "l", client.WithTTL(time.Hour))
+					is(t, "the error", err, context.Canceled)
+					time.Sleep(5 * time.Second)
+					isFree(t, s.Client(), "l")
+				})
+			})
+		}
+	}
+}

@@ -170,7 +170,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		err := client.NewClientError("Acquire", client.ErrNotWaiting, pb.ErrorCode_NOT_WAITING, nil)
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
-	result, err := c.acquire(ctx, req)
+	result, err := c.acquire(withdrawal.Relayed(ctx), req) // a withdrawal must not get past a cut line
 	outcome := withdrawal.Failed
 	if err == nil {
 		outcome = withdrawal.Granted

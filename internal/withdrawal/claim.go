@@ -5,13 +5,19 @@ import "context"
 // Claim is a caller that may send one request through several clients, as Hold does behind a
 // wrapper. A Tracker knows only the calls of one client. So the claim decides about the withdrawal.
 type Claim interface {
-	// Adopt takes over the withdrawal of a request. It calls withdraw later, unless it keeps the
-	// grant. It returns false if the request is not its own, or if it has given that up.
+	// Adopt takes over the withdrawal of a request. It calls withdraw when it gives the request up,
+	// or at once if it has done so. It returns false if the request is not its own.
 	Adopt(request string, withdraw func()) bool
 }
 
 // ClaimKey finds a Claim in the context of an Acquire.
 type ClaimKey struct{}
+
+// relayKey marks the context of a call that another client has passed on.
+type relayKey struct{}
+
+// Relayed returns the context for a client that passes a call on, and withdraws its grant itself.
+func Relayed(ctx context.Context) context.Context { return context.WithValue(ctx, relayKey{}, true) }
 
 // Finish is End for a call that may belong to a Claim. If a withdrawal is due, it calls withdraw:
 // at once, or when the claim gives up. withdraw must not block, and must have Done called.
@@ -21,6 +27,10 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 	}
 	if t.End(key, outcome) {
 		withdraw(key)
+	}
+	// A wrapper may still drop the grant. This comes after End: a granted call prevents withdrawals until then.
+	if outcome == Granted && ctx.Value(relayKey{}) == nil {
+		t.leaveToClaim(ctx, key, withdraw)
 	}
 }
 

@@ -317,3 +317,80 @@ func (o *overtaking) Release(ctx context.Context, _ *client.ReleaseRequest) (*cl
 	}
 	return nil, client.ErrNotLockOwner
 }
+
+// Somebody forces the first lock of a set while raftlock waits for the third. The second cannot be released.
+func TestLostPartOfASetDoesNotHideAKeptOne(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, cmd := &locking{name: "a", and: []string{"b", "c"}, ttl: time.Hour, log: &log}, lockCommand()
+		cmd.SetContext(t.Context())
+		locks := &forcedSet{}
+		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...)})
+		if !strings.Contains(log.String(), "could not be released") {
+			t.Errorf("the lock b is held, error: %v, log: %q", err, &log)
+		}
+		locks.back.Store(true)
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}
+
+// forcedSet is a client that grants the locks a and b. It refuses the release of a, and has no
+// leader for anything else until it is back.
+type forcedSet struct {
+	answering
+	back atomic.Bool
+}
+
+func (*forcedSet) Acquire(_ context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req.LockID == "c" {
+		return nil, client.ErrLeaderUnavailable
+	}
+	return &client.AcquireResult{Acquired: true, Lock: &client.Lock{Version: int64(req.LockID[0]), ExpiresAt: time.Now().Add(req.TTL)}}, nil
+}
+
+func (f *forcedSet) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req.LockID == "a" || f.back.Load() {
+		return nil, client.ErrNotLockOwner
+	}
+	return nil, client.ErrLeaderUnavailable
+}
+
+// A grant expires before the command starts, and its release is refused. The next wait ends in an outage.
+func TestGrantThatIsOverIsNotReleasedAgain(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, cmd := &locking{name: "a", ttl: time.Hour, wait: time.Minute, log: &log}, lockCommand()
+		cmd.SetContext(t.Context())
+		begun := time.Now()
+		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(&expired{}, l.ttl, l.name)})
+		if took := time.Since(begun); log.Len() > 0 || took > l.wait {
+			t.Errorf("raftlock holds nothing, and exits after %v, error: %v, log: %q", took, err, &log)
+		}
+	})
+}
+
+// expired is a client whose grant is over when it arrives. It refuses one release, and then has no leader.
+type expired struct {
+	answering
+	granted, refused atomic.Bool
+}
+
+func (e *expired) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+	if e.granted.Swap(true) {
+		return nil, client.ErrLeaderUnavailable
+	}
+	return &client.AcquireResult{Acquired: true, Lock: &client.Lock{Version: 7, ExpiresAt: time.Now()}}, nil
+}
+
+func (*expired) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return nil, client.ErrNotLockOwner
+}
+
+func (e *expired) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if e.refused.Swap(true) {
+		return nil, client.ErrLeaderUnavailable
+	}
+	return nil, client.ErrNotLockOwner
+}

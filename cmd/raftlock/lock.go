@@ -401,7 +401,7 @@ func (l *locking) release(w *witness, held *client.Held, loud bool) error {
 // warnIfKept tells of a release that has failed. It asks the witness: a hold that has expired
 // does not tell how its release went, and a set tells only of one lock.
 func (l *locking) warnIfKept(w *witness) {
-	if err := w.whyNotReleased(); err != nil && !grantIsOver(err) {
+	if err := w.whyNotReleased(); err != nil {
 		l.warn("the lock %s could not be released: %s; it will be free within %v, plus any time without a leader", l.what(), reason(err), l.ttl)
 	}
 }

@@ -24,7 +24,7 @@ type witness struct {
 	locks  map[string]supervise.Instant     // the end of each; 0 until it is granted
 	ends   chan supervise.Instant           // has the newest that was not taken; never closed
 	failed map[string]error                 // the last renewal of each lock; nil if it succeeded
-	grants map[string]client.ReleaseRequest // for each grant that is not known to be released
+	grants map[string]client.ReleaseRequest // for each grant that is not known to be over
 	kept   map[string]error                 // why the release of such a grant has failed
 	taken  map[string]bool                  // that release was refused before the end of the grant
 	risks  map[int64]int                    // by token: the releases that are under way, or may have been applied
@@ -94,8 +94,9 @@ func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*cli
 			}
 		}
 		w.taken[req.LockID] = grantIsOver(failure) && supervise.Now() < w.locks[req.LockID]
-		if w.kept[req.LockID] = failure; failure == nil {
+		if w.kept[req.LockID] = failure; failure == nil || grantIsOver(failure) {
 			delete(w.grants, req.LockID)
+			delete(w.kept, req.LockID)
 		}
 	}
 	return res, err
@@ -109,7 +110,7 @@ func (w *witness) takenAway() bool {
 	return slices.Contains(slices.Collect(maps.Values(w.taken)), true)
 }
 
-// whyNotReleased has the errors of the last release of each lock. It is nil if none failed.
+// whyNotReleased has the errors of the last release of each lock that may still be held, or nil.
 func (w *witness) whyNotReleased() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -394,3 +394,39 @@ func (e *expired) Release(context.Context, *client.ReleaseRequest) (*client.Rele
 	}
 	return nil, client.ErrNotLockOwner
 }
+
+// The release of a set's first lock waits for an election. That gets as much time as after a
+// command, and a signal that comes meanwhile counts.
+func TestElectionAfterAFailedWait(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(time.Second, cancel).Stop()
+		l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: io.Discard}, lockCommand()
+		cmd.SetContext(ctx)
+		locks := &electingSet{back: time.Now().Add(4 * time.Second)}
+		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...)})
+		if code := report(ctx, err, "raftlock lock", true, io.Discard); code != exitInterrupted {
+			t.Errorf("exit code %d: %v", code, err)
+		}
+		if !locks.released.Load() {
+			t.Error("raftlock exits, and the first lock is held")
+		}
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}
+
+// electingSet is a brokenSet whose releases wait until back.
+type electingSet struct {
+	brokenSet
+	back time.Time
+}
+
+func (e *electingSet) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	select {
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: %w", client.ErrTimeout, client.ErrLeaderUnavailable)
+	case <-time.After(time.Until(e.back)):
+		return e.halfSet.Release(ctx, req)
+	}
+}

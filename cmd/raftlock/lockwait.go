@@ -28,8 +28,13 @@ const (
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
 	s.witness.reserve = l.grace + l.guard()
 	err := l.waitFor(s, take)
-	if err != nil {
-		l.releaseRest(s.witness)
+	if err == nil {
+		return nil
+	}
+	signalled := s.cmd.Context().Err() != nil
+	l.releaseRest(s.witness)
+	if !signalled && s.cmd.Context().Err() != nil {
+		return l.interrupted(nil, s) // a ^C during the release must end a script, too
 	}
 	return err
 }

@@ -128,8 +128,6 @@ func (w *witness) awaitReleases(ctx context.Context) {
 
 // releaseAll releases the grants that are left. No command may run under them.
 func (w *witness) releaseAll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, silentAfter)
-	defer cancel()
 	var calls sync.WaitGroup
 	w.mu.Lock()
 	for _, req := range w.grants {

@@ -47,7 +47,6 @@ type fakeMember struct {
 	mu    sync.Mutex
 	calls []heard
 	conns []net.Conn // the clients' ends
-	dials int
 	pings int
 
 	onPing func(context.Context) (any, error) // nil for a member of an earlier build
@@ -239,7 +238,6 @@ func (f *fleet) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err == nil {
 		m.mu.Lock()
 		m.conns = append(m.conns, conn)
-		m.dials++
 		m.mu.Unlock()
 	}
 	return conn, err

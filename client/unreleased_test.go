@@ -19,12 +19,7 @@ import (
 
 // dialWithOutage makes a client whose calls are lost while down is set.
 func (s *served) dialWithOutage(down *atomic.Bool) client.Client {
-	return s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if down.Load() {
-			return status.Error(codes.Unavailable, "the network is down")
-		}
-		return invoke(ctx, method, req, reply, conn, opts...)
-	})
+	return s.dialWithCredentials(down, new(atomic.Bool))
 }
 
 // An outage ends after Acquire has given up the release of the last grant, and before its own last retry.

@@ -28,9 +28,8 @@ func (l *lease) release(ctx context.Context) (err error) {
 	return err
 }
 
-// releaseOnce makes one call, unless the release is settled.
+// releaseOnce makes one call for a lease that has ended, unless the release is settled.
 func (l *lease) releaseOnce(ctx context.Context) error {
-	l.end(errReleased)
 	if ctx.Err() != nil {
 		return endedError("Release", ctx)
 	}
@@ -43,7 +42,7 @@ func (l *lease) releaseOnce(ctx context.Context) error {
 	return l.tryRelease(ctx)
 }
 
-// tryRelease is releaseOnce for a lease that has ended. It waits for no other release.
+// tryRelease is releaseOnce without the wait for another release.
 func (l *lease) tryRelease(ctx context.Context) error {
 	if l.settled.Load() {
 		return l.outcome

@@ -31,12 +31,7 @@ func (f *fleet) ends(line string, code int, says string) (out string) {
 // holder is who has a lock, "" if nobody has.
 func (f *fleet) holder(lock string) (owner string, token int64) {
 	f.t.Helper()
-	info, err := f.client().GetLockInfo(f.t.Context(), &client.GetLockInfoRequest{LockID: lock})
-	if errors.Is(err, client.ErrLockNotFound) {
-		return "", 0
-	} else if err != nil {
-		f.t.Fatal(err)
-	}
+	info := f.info(lock)
 	return info.OwnerID, info.Version
 }
 

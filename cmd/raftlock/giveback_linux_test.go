@@ -49,6 +49,10 @@ func (*halfSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	return nil, client.ErrTimeout
 }
 
+func (*halfSet) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
+	return nil, client.ErrLockNotFound
+}
+
 func (h *halfSet) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	<-time.After(10 * time.Millisecond)
 	h.released.Store(req.LockID == "a" && req.ClientID != "" && req.Version == 7)
@@ -135,10 +139,6 @@ func TestJobThatIsDoneAtTheTimeoutFreesItsLock(t *testing.T) {
 type doneElsewhere struct {
 	halfSet
 	done bool
-}
-
-func (*doneElsewhere) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
-	return nil, client.ErrLockNotFound
 }
 
 func (d *doneElsewhere) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
@@ -260,10 +260,6 @@ func TestShortOutageAtTheEndFreesTheLock(t *testing.T) {
 type restarting struct {
 	halfSet
 	back time.Time
-}
-
-func (*restarting) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
-	return nil, client.ErrLockNotFound
 }
 
 func (*restarting) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {

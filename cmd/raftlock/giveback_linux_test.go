@@ -159,23 +159,6 @@ func (d *doneElsewhere) Release(ctx context.Context, req *client.ReleaseRequest)
 	return d.halfSet.Release(ctx, req)
 }
 
-// The cluster fails during the call for the second lock of a set, and is back a moment later.
-func TestOutageDuringASetFreesItsLocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour}, lockCommand()
-		cmd.SetContext(t.Context())
-		locks := &brokenSet{}
-		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...)})
-		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitNoCluster {
-			t.Errorf("exit code %d: %v", code, err)
-		}
-		if !locks.released.Load() {
-			t.Error("raftlock exits, and the first lock is held")
-		}
-		time.Sleep(time.Minute) // for the hold's own release
-	})
-}
-
 // An outage ends the wait for the second lock of a set, and lasts. raftlock frees the first
 // lock after a short one. After a long one, it says that the lock is still held.
 func TestLongerOutageDuringASet(t *testing.T) {
@@ -189,7 +172,8 @@ func TestLongerOutageDuringASet(t *testing.T) {
 				locks := &restartingSet{restarting{back: time.Now().Add(outage)}}
 				err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...)})
 				warned := strings.Contains(log.String(), "could not be released")
-				if err == nil || locks.released.Load() != freed || warned == freed {
+				code := report(t.Context(), err, "raftlock lock", true, io.Discard)
+				if code != exitNoCluster || locks.released.Load() != freed || warned == freed {
 					t.Errorf("released: %v, error: %v, log: %q", locks.released.Load(), err, &log)
 				}
 				time.Sleep(2 * time.Minute) // for the hold's own release

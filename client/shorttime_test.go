@@ -17,7 +17,7 @@ import (
 func hanging(t *testing.T, retries int) (c *remote, leader, other *fakeMember) {
 	f := newFleet(t)
 	leader, other = f.member(n1, nil), f.member(n2, nil)
-	leader.leader = n1
+	leader.leader, other.leader = n1, n1 // either may get the first call
 	c = f.client(fewRetries(retries), n1, n2)
 	if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 //
 // A client over the network finds the claim in the context, also behind wrappers. It leaves the
 // withdrawal to the claim, unless it is closed. Then handOver fails.
-// A client in process leaves it the withdrawal of a cancelled or granted call: see Adopt.
+// A client in process leaves it the withdrawal of any call that may have won something: see Adopt.
 type claim struct {
 	client   RaftLockClient
 	req      AcquireRequest // each call gets a copy

@@ -263,3 +263,44 @@ func TestGrantThatAWrapperDropsIsWithdrawn(t *testing.T) {
 		}
 	}
 }
+
+// A member forwards an Acquire, and the leader's answer is lost. Hold gives up behind a wrapper
+// that passes on no call whose context has ended. So the member hears nothing more of the request.
+func TestLostGrantBehindAWrapperIsWithdrawn(t *testing.T) {
+	for name, clientOn := range map[string]func(*served, int) client.Client{
+		"embedded":    func(s *served, i int) client.Client { return s.Node(i).Client() },
+		"testcluster": func(s *served, i int) client.Client { return s.ClientOn(i) },
+	} {
+		for how, want := range map[string]error{"fails": client.ErrOutcomeUnknown, "is cancelled": context.Canceled} {
+			t.Run(name+" "+how, func(t *testing.T) {
+				serve(t, func(t *testing.T, s *served) {
+					leader := s.Leader()
+					follower := (leader + 1) % 3
+					c := clientOn(s, follower)
+					c.SetRetryPolicy(client.RetryPolicy{})
+					ctx, cancel := context.WithCancel(t.Context())
+					defer cancel()
+					m := newMachine(c)
+					m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+						if ctx.Err() != nil {
+							return nil, ctx.Err()
+						}
+						res, err := c.Acquire(ctx, req)
+						if errors.Is(want, context.Canceled) {
+							cancel()
+							return nil, ctx.Err()
+						}
+						return res, err
+					})
+					time.Sleep(time.Second) // the follower connects to the leader
+					s.Cut(leader, follower)
+					_, err := client.Hold(ctx, m, "l", client.WithTTL(time.Hour))
+					is(t, "the error", err, want)
+					s.Heal()
+					time.Sleep(15 * time.Second)
+					isFree(t, s.Client(), "l")
+				})
+			})
+		}
+	}
+}

@@ -176,6 +176,8 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		outcome = withdrawal.Granted
 	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
 		outcome = withdrawal.Cancelled
+	} else if errors.Is(err, client.ErrOutcomeUnknown) {
+		outcome = withdrawal.Unsure
 	}
 	c.withdrawals.Finish(ctx, key, outcome, c.withdraw)
 	return result, err

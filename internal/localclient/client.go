@@ -123,6 +123,8 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		unsure := outcome == failure.OutcomeUnknown || req.Attempt > 1 // this call, or one that it repeats
 		if unsure && ctx.Err() != nil && !lostConnection(ctx) {
 			ended = withdrawal.Cancelled
+		} else if unsure {
+			ended = withdrawal.Unsure
 		}
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}

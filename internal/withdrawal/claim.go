@@ -28,8 +28,9 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 	if t.End(key, outcome) {
 		withdraw(key)
 	}
-	// A wrapper may still drop the grant. This comes after End: a granted call prevents withdrawals until then.
-	if outcome == Granted && ctx.Value(relayKey{}) == nil {
+	// A wrapper may still drop the grant, or the repeat that would withdraw it.
+	// This comes after End: a granted call prevents withdrawals until then.
+	if (outcome == Granted || outcome == Unsure) && ctx.Value(relayKey{}) == nil {
 		t.leaveToClaim(ctx, key, withdraw)
 	}
 }

@@ -25,6 +25,8 @@ type Outcome uint8
 const (
 	// Failed means that the call has no grant, and needs no withdrawal.
 	Failed Outcome = iota
+	// Unsure means that it may have left a wait or a grant, and that its caller may repeat it.
+	Unsure
 	// Cancelled means that its caller gave up, and that it may have left a wait or a grant.
 	Cancelled
 	// Granted means that its caller is told of a grant.

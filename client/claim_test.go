@@ -304,3 +304,22 @@ func TestLostGrantBehindAWrapperIsWithdrawn(t *testing.T) {
 		}
 	}
 }
+
+// A wrapper panics after its call has won the lock. The program may recover, and go on.
+func TestPanicAfterAGrantLeavesNoLock(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		for name, c := range map[string]client.Client{"network": s.dial(0, 1, 2), "embedded": s.Node(0).Client()} {
+			m := newMachine(c)
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				_, _ = c.Acquire(ctx, req)
+				panic("a bug")
+			})
+			func() {
+				defer func() { equal(t, "the panic", recover(), any("a bug")) }()
+				_, _ = client.Hold(t.Context(), m, name, client.WithTTL(time.Hour))
+			}()
+			time.Sleep(time.Second)
+			isFree(t, s.Client(), name)
+		}
+	})
+}

@@ -19,6 +19,18 @@ import (
 // A grant that is of no use ends the claim: a repeat could get that grant. It is also released
 // in the background. Our clients withdraw it, but other implementations may not.
 func (k *claim) acquire(ctx context.Context) (*lease, error) {
+	panicked := true
+	defer func() {
+		if panicked { // a wrapper has, and nobody else will end the claim
+			k.finish(withdrawal.Failed)
+		}
+	}()
+	l, err := k.call(ctx)
+	panicked = false
+	return l, err
+}
+
+func (k *claim) call(ctx context.Context) (*lease, error) {
 	c, want := k.client, &k.req
 	asLongAsCtx := want.Wait && want.WaitTimeout == 0
 	if asLongAsCtx {

@@ -171,6 +171,7 @@ type invocation struct {
 	witness *witness
 	signals chan os.Signal // all but SIGTERM, in their order
 	terms   chan os.Signal // SIGTERM, which must find room in a flood of others
+	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
 }
 
 // holding is a lock that is held: a *client.Held, or the lock of a job.
@@ -203,9 +204,10 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	defer signal.Stop(signals)
 	signal.Notify(terms, syscall.SIGTERM)
 	defer signal.Stop(terms)
+	s := &invocation{cmd: cmd, path: path, witness: newWitness(locks, l.ttl, l.names()...), signals: signals, terms: terms}
 	// Close may withdraw a grant. It runs before Stop, so that a second signal does not cut it off.
-	defer func() { err = errors.Join(err, locks.Close()) }()
-	return body(&invocation{cmd, path, newWitness(locks, l.ttl, l.names()...), signals, terms})
+	defer func() { err = l.orInterrupted(s, errors.Join(err, locks.Close())) }()
+	return body(s)
 }
 
 func (l *locking) names() []string { return append([]string{l.name}, l.and...) }

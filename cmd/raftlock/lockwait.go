@@ -31,12 +31,19 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 	if err == nil {
 		return nil
 	}
-	signalled := s.cmd.Context().Err() != nil
+	s.failed = s.cmd.Context().Err() == nil
 	l.releaseRest(s.witness)
-	if !signalled && s.cmd.Context().Err() != nil {
-		return l.interrupted(nil, s) // a ^C during the release must end a script, too
+	return l.orInterrupted(s, err)
+}
+
+// orInterrupted returns err, unless a signal has come since the wait failed. The cleanup
+// can take seconds, and a ^C in that time must end a script, too.
+func (l *locking) orInterrupted(s *invocation, err error) error {
+	if !s.failed || s.cmd.Context().Err() == nil {
+		return err
 	}
-	return err
+	s.failed = false
+	return l.interrupted(nil, s)
 }
 
 // releaseRest releases the grants of a wait that has ended without a command.

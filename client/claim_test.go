@@ -323,3 +323,22 @@ func TestPanicAfterAGrantLeavesNoLock(t *testing.T) {
 		}
 	})
 }
+
+// A gRPC interceptor panics at the answer, so the client never sees the grant.
+func TestPanicOfAnInterceptorAfterAGrantLeavesNoLock(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, req, reply, conn, opts...)
+			if method == pb.RaftLock_Acquire_FullMethodName {
+				panic("a bug")
+			}
+			return err
+		})
+		func() {
+			defer func() { equal(t, "the panic", recover(), any("a bug")) }()
+			_, _ = client.Hold(t.Context(), c, "l", client.WithTTL(time.Hour))
+		}()
+		time.Sleep(time.Second)
+		isFree(t, s.Client(), "l")
+	})
+}

@@ -46,6 +46,7 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 	call = &trackedCall{client: c, key: key, caller: ctx, claim: claimOf(ctx, req)}
 	if call.claim != nil {
 		call.sender = call.claim.begin(call)
+		call.outcome = withdrawal.Cancelled // it stays if an interceptor panics, perhaps after the grant
 	}
 	return call, true
 }
@@ -65,6 +66,7 @@ func (t *trackedCall) note(ctx context.Context, f *failure) {
 		t.outcome = withdrawal.Granted
 		return
 	}
+	t.outcome = withdrawal.Failed
 	cancelled := ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost)
 	if f.unknown() && (cancelled || f.closed || t.claim != nil) {
 		t.outcome = withdrawal.Cancelled

@@ -202,13 +202,13 @@ func (s leaseSet) handOver(accept func() error) error {
 }
 
 // giveUpClaims withdraws the grants that are not released yet. Close waits for a withdrawal,
-// but ends a release.
+// but ends a release. The calls are deferred, so that a wrapper's panic in one does not skip the others.
 func (s leaseSet) giveUpClaims() {
 	for _, l := range s {
 		if l.settled.Load() {
 			l.claim.finish(withdrawal.Granted)
 		} else {
-			l.claim.giveUp(l.caller)
+			defer l.claim.giveUp(l.caller)
 		}
 	}
 }

@@ -342,3 +342,24 @@ func TestPanicOfAnInterceptorAfterAGrantLeavesNoLock(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	})
 }
+
+// A wrapper panics at the last lock of a set, and at every call after that.
+func TestWrapperThatKeepsPanickingLeavesNoLockOfASet(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c, broken := s.dial(0, 1, 2), false
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if broken = broken || req.LockID == "c"; broken {
+				panic("a bug")
+			}
+			return c.Acquire(ctx, req)
+		})
+		func() {
+			defer func() { equal(t, "the panic", recover(), any("a bug")) }()
+			_, _ = client.Hold(t.Context(), m, "a", client.And("b", "c"), client.WithTTL(time.Hour))
+		}()
+		time.Sleep(time.Second)
+		isFree(t, s.Client(), "a")
+		isFree(t, s.Client(), "b")
+	})
+}

@@ -363,3 +363,28 @@ func TestWrapperThatKeepsPanickingLeavesNoLockOfASet(t *testing.T) {
 		isFree(t, s.Client(), "b")
 	})
 }
+
+// A wrapper sends a slow Acquire twice to an embedded member. Hold is cancelled just after the
+// first answer, and the wrapper drops that. The copy is still under way.
+func TestDroppedGrantIsWithdrawnWhileACopyIsUnderWay(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.Node(s.Leader()).Client()
+		for i := range 3 {
+			s.DelayDisk(i, 100*time.Millisecond, 0)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			second := *req
+			time.AfterFunc(50*time.Millisecond, func() { _, _ = c.Acquire(ctx, &second) })
+			_, _ = c.Acquire(ctx, req)
+			cancel()
+			return nil, ctx.Err()
+		})
+		_, err := client.Hold(ctx, m, "l", client.WithTTL(time.Hour))
+		is(t, "the error", err, context.Canceled)
+		time.Sleep(5 * time.Second)
+		isFree(t, s.Client(), "l")
+	})
+}

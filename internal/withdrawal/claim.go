@@ -29,7 +29,6 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 		withdraw(key)
 	}
 	// A wrapper may still drop the grant, or the repeat that would withdraw it.
-	// This comes after End: a granted call prevents withdrawals until then.
 	if (outcome == Granted || outcome == Unsure) && ctx.Value(relayKey{}) == nil {
 		t.leaveToClaim(ctx, key, withdraw)
 	}
@@ -38,7 +37,7 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 func (t *Tracker) leaveToClaim(ctx context.Context, key Key, withdraw func(Key)) bool {
 	claim, ok := ctx.Value(ClaimKey{}).(Claim)
 	return ok && claim.Adopt(key.Request, func() {
-		if t.Begin(key) && t.End(key, Cancelled) {
+		if t.Begin(key) && t.End(key, givenUp) {
 			withdraw(key)
 		}
 	})

@@ -31,6 +31,8 @@ const (
 	Cancelled
 	// Granted means that its caller is told of a grant.
 	Granted
+	// givenUp means that a Claim has given its request up. Nobody uses a grant that a call was told of.
+	givenUp
 )
 
 // Tracker knows the calls and withdrawals of one client that are under way. The zero
@@ -77,7 +79,7 @@ func (t *Tracker) End(key Key, outcome Outcome) (withdraw bool) {
 		return false
 	}
 	delete(t.calls, key)
-	if o.outcome != Cancelled {
+	if o.outcome != Cancelled && o.outcome != givenUp {
 		return false
 	}
 	t.withdrawals[key] = struct{}{}

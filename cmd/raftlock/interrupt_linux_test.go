@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"os"
+	"os/exec"
 	"os/signal"
 	"strings"
 	"testing"
@@ -31,6 +32,22 @@ func TestHandledInterruptKeepsItsExitCode(t *testing.T) {
 	t.Parallel()
 	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "trap 'exit 130' INT; kill -INT $PPID; while :; do sleep 0.1; done")
 	if code := p.run(); code != exitInterrupted {
+		t.Errorf("it ended with %v: %s", p.ProcessState, &p.err)
+	}
+}
+
+// A ^C reaches every process of the job. If dieOf starts a child, a second ^C can crash raftlock,
+// and bash goes on with its script. strace sends that signal to each process that tries to exit.
+func TestSecondInterruptDoesNotCrash(t *testing.T) {
+	t.Parallel()
+	strace := exec.Command("strace", "-o", os.DevNull, "true")
+	if err := strace.Run(); err != nil {
+		t.Skipf("strace does not work here: %v", err)
+	}
+	p := newProgram(t, "", nil)
+	p.Env = append(p.Env, asEnv+"=interrupted")
+	p.Path, p.Args = strace.Path, []string{"strace", "-f", "-o", os.DevNull, "-e", "inject=exit_group:error=EINTR:signal=SIGINT", p.Path}
+	if !diesOfInterrupt(p.start()) { // strace ends as its program does
 		t.Errorf("it ended with %v: %s", p.ProcessState, &p.err)
 	}
 }

@@ -449,7 +449,7 @@ func dieOf(sig syscall.Signal) {
 	}
 	signal.Reset(sig)
 	// If the signal does not end this process, there is the exit code.
-	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(sig) == nil && !signal.Ignored(sig) {
+	if raise(sig) == nil && !signal.Ignored(sig) {
 		<-time.After(deathPatience) // another thread may handle it, and the exit must not come first
 	}
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"syscall"
 )
@@ -20,3 +21,5 @@ func ofWindow() []os.Signal { return nil }
 func flushSignals() {}
 
 func interruptJob() {}
+
+func raise(syscall.Signal) error { return errors.ErrUnsupported }

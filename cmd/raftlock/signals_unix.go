@@ -50,3 +50,7 @@ func flushSignals() {
 
 // interruptJob sends SIGINT to this process's group.
 func interruptJob() { _ = unix.Kill(0, unix.SIGINT) } // it cannot fail: this process is in the group
+
+// raise sends a signal to this process. It avoids os.FindProcess, which on Linux starts a child
+// that shares our memory and handlers. A second ^C would reach that child, and crash this process.
+func raise(sig unix.Signal) error { return unix.Kill(os.Getpid(), sig) }

@@ -45,6 +45,9 @@ func (k *claim) call(ctx context.Context) (*lease, error) {
 	res, err := acquireInTime(claimed, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest
+		if errors.Is(err, ErrOutcomeUnknown) {
+			want.Attempt = 2 // so the table refuses an earlier attempt that arrives after the release
+		}
 		res, err = c.Acquire(claimed, copyOf(want))
 	}
 	if res == nil || !res.Acquired || res.Lock == nil {

@@ -233,3 +233,27 @@ func TestWithdrawalLeavesAHungMemberUnderAnyPolicy(t *testing.T) {
 		})
 	}
 }
+
+// Hold asks for a shorter wait if the cluster refuses its own. A proxy has held the first attempt
+// back meanwhile. It passes that on without headers and with a short timeout, so its wait is allowed.
+func TestLateAttemptIsRefusedAfterAShorterWait(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		var late func()
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method != pb.RaftLock_Acquire_FullMethodName || late != nil {
+				return invoke(ctx, method, req, reply, conn, opts...)
+			}
+			late = func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_ = invoke(ctx, method, req, new(pb.AcquireResponse), conn)
+			}
+			_ = invoke(ctx, pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), new(pb.PingResponse), conn) // so it counts as sent
+			return status.Error(codes.Unavailable, "the connection broke")
+		})
+		held := must[*client.Held](t)(client.Hold(t.Context(), c, "l", client.WithTTL(time.Hour)))
+		is(t, "the release", held.Release(t.Context()), nil)
+		late()
+		isFree(t, s.Client(), "l")
+	}, testcluster.WithLimits(raftlock.Limits{MaxWait: time.Minute}))
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
@@ -15,6 +16,13 @@ import (
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
+)
+
+const (
+	// withdrawLimit is how long a withdrawal is repeated, as by a client over the network.
+	withdrawLimit = 10 * time.Second
+	// withdrawPause is the pause before such a repeat.
+	withdrawPause = 100 * time.Millisecond
 )
 
 // Client is a client on a machine of its own: with a clock of its own (SkewRate),
@@ -202,12 +210,42 @@ func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	return result, err
 }
 
-// withdraw takes a call back behind its caller's back.
+// withdraw takes a call back behind its caller's back. As a client over the network does, it
+// repeats that whatever the retry policy says, and goes on after Close.
 func (c *Client) withdraw(key withdrawal.Key) {
 	c.cluster.behind(func() {
 		defer c.withdrawals.Done(key)
-		_, _ = c.CancelWait(context.Background(), &client.CancelWaitRequest{LockID: key.Lock, ClientID: key.Client, RequestID: key.Request})
+		req := &client.CancelWaitRequest{LockID: key.Lock, ClientID: key.Client, RequestID: key.Request}
+		sender, until := c.sibling(), c.Clock().Now().Add(withdrawLimit)
+		for {
+			_, err := sender.CancelWait(context.Background(), req)
+			if err == nil || errors.Is(err, client.ErrInvalidArgument) || !c.Clock().Now().Before(until) || !c.rest(withdrawPause) {
+				return
+			}
+		}
 	})
+}
+
+// sibling returns a new client on the same machine, which begins at the same member.
+func (c *Client) sibling() *Client {
+	other := &Client{cluster: c.cluster, machine: c.machine}
+	other.seen = c.cluster.watch.client(other)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	other.mu.member = c.mu.member
+	return other
+}
+
+// rest waits for d. It returns false if the test ends first.
+func (c *Client) rest(d time.Duration) bool {
+	timer := c.Clock().NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-c.cluster.over:
+		return false
+	}
 }
 
 func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {

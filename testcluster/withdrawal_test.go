@@ -1,0 +1,47 @@
+package testcluster_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// holdWithALostGrant lets a Hold wait, and grants it the lock "l" after fault.
+func holdWithALostGrant(ctx context.Context, t *testing.T, cl, other *testcluster.Client, fault func()) <-chan error {
+	t.Helper()
+	first := hold(t, other, "l", "first")
+	done := make(chan error, 1)
+	go func() {
+		_, err := client.Hold(ctx, cl, "l", client.WithTTL(time.Hour))
+		done <- err
+	}()
+	time.Sleep(time.Second)
+	fault()
+	give(t, other, first)
+	time.Sleep(10 * time.Millisecond)
+	return done
+}
+
+func wantWithdrawn(t *testing.T, other *testcluster.Client) {
+	t.Helper()
+	time.Sleep(10 * time.Second)
+	if owner := look(t, other, "l").OwnerID; owner != "" {
+		t.Errorf("the lock is still held by %s", owner)
+	}
+}
+
+func TestWithdrawalIsRepeatedWithoutRetries(t *testing.T) {
+	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		cl.SetRetryPolicy(noRetries())
+		ctx, cancel := context.WithCancel(t.Context())
+		done := holdWithALostGrant(ctx, t, cl, other, cl.Cut)
+		cancel()
+		<-done
+		time.Sleep(time.Second)
+		cl.Mend()
+		wantWithdrawn(t, other)
+	})
+}

@@ -76,7 +76,8 @@ func goes[T any](ctx context.Context, p *passage, call func(ctx context.Context,
 			return result, p.fail(err)
 		}
 		if p.client.isClosed() {
-			return call(ctx, local, 0)
+			result, err = call(ctx, local, 0)
+			return result, p.unlessUnsure(err)
 		}
 		p.last = m.warp.Clock().Now()
 		if p.unsure {

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -42,6 +43,18 @@ func TestWithdrawalIsRepeatedWithoutRetries(t *testing.T) {
 		<-done
 		time.Sleep(time.Second)
 		cl.Mend()
+		wantWithdrawn(t, other)
+	})
+}
+
+func TestCloseWithdrawsALostGrant(t *testing.T) {
+	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		done := holdWithALostGrant(t.Context(), t, cl, other, cl.DropAnswers)
+		cl.Mend()
+		_ = cl.Close()
+		if err := <-done; !errors.Is(err, client.ErrClientClosed) || !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("got %v, want ErrClientClosed and ErrOutcomeUnknown", err)
+		}
 		wantWithdrawn(t, other)
 	})
 }

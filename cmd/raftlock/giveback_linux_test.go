@@ -410,3 +410,45 @@ func (e *electingSet) Release(ctx context.Context, req *client.ReleaseRequest) (
 		return e.halfSet.Release(ctx, req)
 	}
 }
+
+// A signal comes together with the last answer of the wait, and a short outage follows.
+func TestSignalWithTheGrantBeforeAShortOutage(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: &log}, lockCommand()
+		cmd.SetContext(t.Context())
+		begun := time.Now()
+		locks := &justInTime{restarting: restarting{back: begun.Add(time.Second)}, signals: make(chan os.Signal, 1)}
+		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...), signals: locks.signals})
+		if took := time.Since(begun); log.Len() > 0 || took > 3*time.Second || locks.freed.Load() != 2 {
+			t.Errorf("exit after %v, error: %v, log: %q", took, err, &log)
+		}
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}
+
+// justInTime grants a set. The answer to its last renewal comes just after a signal.
+type justInTime struct {
+	restarting
+	signals chan os.Signal
+	freed   atomic.Int32
+}
+
+func (j *justInTime) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return j.halfSet.Acquire(ctx, &client.AcquireRequest{LockID: "a", TTL: req.TTL})
+}
+
+func (j *justInTime) Renew(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
+	j.signals <- unix.SIGHUP
+	<-ctx.Done()
+	return &client.RenewResult{Renewed: true}, nil
+}
+
+func (j *justInTime) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	res, err := j.restarting.Release(ctx, req)
+	if err == nil {
+		j.freed.Add(1)
+	}
+	return res, err
+}

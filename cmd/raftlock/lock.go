@@ -171,6 +171,7 @@ type invocation struct {
 	witness *witness
 	signals chan os.Signal // all but SIGTERM, in their order
 	terms   chan os.Signal // SIGTERM, which must find room in a flood of others
+	held    *client.Held   // the result of the wait of lock; nil for once
 	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
 }
 
@@ -217,26 +218,22 @@ func (l *locking) what() string { return strings.Join(l.names(), " or ") }
 
 // runLocked is the command lock.
 func (l *locking) runLocked(s *invocation) error {
-	var held *client.Held
 	err := l.acquire(s, func(ctx context.Context) (err error) {
-		held, err = client.Hold(ctx, s.witness, l.name, l.options()...)
+		s.held, err = client.Hold(ctx, s.witness, l.name, l.options()...)
 		return err
 	})
 	if err != nil {
-		if held != nil {
-			_ = l.release(s.witness, held, false) // nothing was done under it, and acquire has warned
-		}
 		return err
 	}
-	result, err := l.supervise(s, held)
-	loss := l.release(s.witness, held, result.Reason == supervise.ByItself)
+	result, err := l.supervise(s, s.held)
+	loss := l.release(s.witness, s.held, result.Reason == supervise.ByItself)
 	switch {
 	case err != nil:
 		return s.notRun(err)
 	case result.Reason == supervise.ByItself && loss != nil:
 		return loss
 	}
-	return l.ended(s, result, held)
+	return l.ended(s, result, s.held)
 }
 
 // supervise runs the command.

@@ -32,7 +32,11 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		return nil
 	}
 	s.failed = s.cmd.Context().Err() == nil
-	l.releaseRest(s.witness)
+	if s.held != nil { // it came together with a signal; only its own release is repeated in an outage
+		_ = l.release(s.witness, s.held, true) // nothing was done under it, so a loss does not matter
+	} else {
+		l.releaseRest(s.witness)
+	}
 	return l.orInterrupted(s, err)
 }
 

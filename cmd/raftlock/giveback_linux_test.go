@@ -452,3 +452,24 @@ func (j *justInTime) Release(ctx context.Context, req *client.ReleaseRequest) (*
 	}
 	return res, err
 }
+
+// A signal has come when the command of once ends, and there is a short outage.
+func TestSignalledJobOutlastsAShortOutage(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		o, locks := &once{locking{name: "a", ttl: time.Hour, log: &log}, time.Hour}, &restarting{back: time.Now().Add(time.Second)}
+		ctx, cancel := context.WithCancel(t.Context())
+		turns := make(chan *jobRun)
+		go func() {
+			turn := <-turns
+			cancel()
+			turn.result <- errNotDone
+		}()
+		err := o.call(ctx, newWitness(locks, o.ttl, o.name), turns)
+		if !locks.released.Load() || log.Len() > 0 {
+			t.Errorf("released: %v, error: %v, log: %q", locks.released.Load(), err, &log)
+		}
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}

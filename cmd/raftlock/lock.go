@@ -171,7 +171,7 @@ type invocation struct {
 	witness *witness
 	signals chan os.Signal // all but SIGTERM, in their order
 	terms   chan os.Signal // SIGTERM, which must find room in a flood of others
-	held    *client.Held   // the result of the wait of lock; nil for once
+	undo    func()         // releases what the wait has won, if no command runs; nil unless it has won
 	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
 }
 
@@ -218,22 +218,25 @@ func (l *locking) what() string { return strings.Join(l.names(), " or ") }
 
 // runLocked is the command lock.
 func (l *locking) runLocked(s *invocation) error {
+	var held *client.Held
 	err := l.acquire(s, func(ctx context.Context) (err error) {
-		s.held, err = client.Hold(ctx, s.witness, l.name, l.options()...)
+		if held, err = client.Hold(ctx, s.witness, l.name, l.options()...); err == nil {
+			s.undo = func() { _ = l.release(s.witness, held, true) } // nothing was done under it, so a loss does not matter
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	result, err := l.supervise(s, s.held)
-	loss := l.release(s.witness, s.held, result.Reason == supervise.ByItself)
+	result, err := l.supervise(s, held)
+	loss := l.release(s.witness, held, result.Reason == supervise.ByItself)
 	switch {
 	case err != nil:
 		return s.notRun(err)
 	case result.Reason == supervise.ByItself && loss != nil:
 		return loss
 	}
-	return l.ended(s, result, s.held)
+	return l.ended(s, result, held)
 }
 
 // supervise runs the command.

@@ -32,8 +32,8 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		return nil
 	}
 	s.failed = s.cmd.Context().Err() == nil
-	if s.held != nil { // it came together with a signal; only its own release is repeated in an outage
-		_ = l.release(s.witness, s.held, true) // nothing was done under it, so a loss does not matter
+	if s.undo != nil { // the lock came together with a signal; only its own release is repeated in an outage
+		s.undo()
 	} else {
 		l.releaseRest(s.witness)
 	}

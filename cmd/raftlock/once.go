@@ -85,21 +85,18 @@ func (o *once) runJob(s *invocation) error {
 		go func() { finished <- o.call(ctx, s.witness, turns) }()
 		select {
 		case t = <-turns:
+			s.undo = func() { t.result <- errNotDone; <-finished }
 			return nil
 		case err := <-finished:
 			return err
 		}
 	})
-	if t == nil {
-		if err == nil {
-			o.releaseRest(s.witness) // the job is done; at the end of --wait, Once releases in the background
-		}
+	if err != nil {
 		return err
 	}
-	if err != nil { // a signal came together with the lock
-		t.result <- errNotDone
-		<-finished
-		return err
+	if t == nil {
+		o.releaseRest(s.witness) // the job is done; at the end of --wait, Once releases in the background
+		return nil
 	}
 	return o.runTurn(s, t, told, finished, cancel)
 }
@@ -112,7 +109,7 @@ func (o *once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 		return <-t.result
 	}, o.options()...)
 	if ran {
-		ctx, cancel := context.WithTimeout(ctx, o.releaseTime())
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.releaseTime())
 		defer cancel()
 		locks.awaitReleases(ctx)
 		o.warnIfKept(locks)

@@ -78,6 +78,8 @@ func (x *exchange) outcome() *failure {
 		return nil
 	case x.refusal != nil && x.unsure && x.unnamed && x.mayChange(x.refusal.code):
 		return x.refusal.as(outcomeUnknown)
+	case x.refusal != nil && x.unsure && x.refusal.details[detailOutcome] == outcomeNotProposed: // that is true only of the repeat
+		return x.refusal.as(outcomeUnknown)
 	}
 	return x.refusal
 }

@@ -257,3 +257,26 @@ func TestLateAttemptIsRefusedAfterAShorterWait(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	}, testcluster.WithLimits(raftlock.Limits{MaxWait: time.Minute}))
 }
+
+// The first attempt has got the lock. The repeat meets a new leader with a smaller MaxTTL,
+// as when the limits are changed by a rolling restart. That leader does not ask the table.
+func TestRepeatThatIsRefusedForItsTTLIsWithdrawn(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			ask, ok := req.(*pb.AcquireRequest)
+			if ok && ask.GetAttempt() > 1 {
+				ask.Ttl.Seconds *= 2 // this stands for the smaller limit
+			}
+			err := invoke(ctx, method, req, reply, conn, opts...)
+			if ok && ask.GetAttempt() == 1 {
+				return status.Error(codes.Unavailable, "the connection broke")
+			}
+			return err
+		})
+		_, err := client.Hold(t.Context(), c, "l", client.WithTTL(time.Hour))
+		is(t, "Hold", err, client.ErrInvalidTTL)
+		time.Sleep(5 * time.Second)
+		isFree(t, s.Client(), "l")
+		is(t, "Hold", err, client.ErrOutcomeUnknown)
+	}, testcluster.WithLimits(raftlock.Limits{MaxTTL: time.Hour}))
+}

@@ -362,16 +362,16 @@ func (s *invocation) notRun(err error) error {
 	case ok:
 		return &exit{exitNotExecutable, fmt.Errorf("%s cannot be executed: %w", path.Path, path.Err)}
 	}
-	if sig := s.ending(); sig != nil { // a ^C, or systemd's SIGTERM, also ends a watchdog that is still starting
+	if sig := s.ending(); sig != nil { // a signal for the whole job also ends a watchdog that is still starting
 		return &exit{exitSignal + number(sig), fmt.Errorf("%v before the command had started", sig)}
 	}
 	return &exit{exitOwnFault, err}
 }
 
-// ending returns a signal of endings that was not passed on, or nil.
+// ending returns a signal that was not passed on and would have ended the command, or nil.
 func (s *invocation) ending() (sig os.Signal) {
 	flushSignals()
-	for !slices.Contains(endings(), sig) {
+	for !slices.Contains(append(endings(), userSignals()...), sig) {
 		select {
 		case sig = <-s.signals:
 		case sig = <-s.terms:

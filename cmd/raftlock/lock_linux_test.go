@@ -383,23 +383,25 @@ func TestLockPassesOnSignalsInOrder(t *testing.T) {
 	}
 }
 
-// A ^C or systemd's SIGTERM can also reach a watchdog that does not ignore it yet. That is no failure.
+// A signal for the whole job can also reach a watchdog that does not ignore it yet. That is no failure.
 func TestSignalThatAlsoEndsTheStartingWatchdog(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)
-	for _, line := range []string{"lock a -- true", "once a --every 1h -- true"} {
+	for line, sig := range map[string]unix.Signal{
+		"lock a -- true": unix.SIGTERM, "once a --every 1h -- true": unix.SIGTERM, "lock a --try -- true": unix.SIGUSR1,
+	} {
 		slow := filepath.Join(t.TempDir(), "slow")
 		p := f.raftlock(strings.Fields(line)...)
 		p.Env = append(p.Env, slowEnv+"="+slow)
 		p.start()
 		eventually(t, "the watchdog starts", func() bool { return pidIn(slow) != 0 })
-		send(t, p.Process.Pid, unix.SIGTERM)
+		send(t, p.Process.Pid, sig)
 		eventually(t, "raftlock has got the signal", func() bool {
 			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
 			return bytes.Contains(status, []byte("ShdPnd:\t0000000000000000"))
 		})
-		send(t, pidIn(slow), unix.SIGTERM)
-		if code := p.end(); code != 143 || f.owner("a") != "" {
+		send(t, pidIn(slow), unix.SIGTERM) // SIGUSR1 ends it only during the fork
+		if code := p.end(); code != exitSignal+int(sig) || f.owner("a") != "" {
 			t.Errorf("%s: exit code %d, holder %q: %s", line, code, f.owner("a"), &p.err)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 func endings() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }
 
+func userSignals() []os.Signal { return nil }
+
 func passedOn() []os.Signal { return nil }
 
 func letCommandAskForTerminal() {}

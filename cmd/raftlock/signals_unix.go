@@ -17,9 +17,12 @@ func endings() []os.Signal {
 	return []os.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM}
 }
 
-// passedOn are the other signals that the supervisor of a command takes.
+// userSignals do not end the wait for a lock. But they end a command that has not started yet.
+func userSignals() []os.Signal { return []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} }
+
+// passedOn are the signals besides endings that the supervisor of a command takes.
 func passedOn() []os.Signal {
-	signals := []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGCONT}
+	signals := append(userSignals(), unix.SIGCONT)
 	if supervise.Ignores(os.Getpid(), unix.SIGTSTP) { // as in bash's $(...), where nobody would continue a stopped process
 		return signals
 	}

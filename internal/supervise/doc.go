@@ -80,8 +80,10 @@
 //
 // Other limits:
 //
-//   - A pager in the same pipeline can stop the supervisor. So can SIGTSTP and SIGCONT within
-//     a millisecond. After stty tostop, so can any other process of the job that writes to the terminal.
+//   - A pager in the same pipeline can stop the supervisor. After stty tostop, so can any other
+//     process of the job that writes to the terminal.
+//   - Go can swap a SIGTSTP and a SIGCONT that come within milliseconds. The command then stays
+//     stopped, and may keep the lock. Send another SIGCONT.
 //   - A SIGSTOP may be undone in the two seconds after the command has asked for the terminal.
 //   - While the command has the terminal, a script misses ^\, and a ^C that the command catches.
 //     A SIGTSTP that stops only a child of the command is undone.

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -126,13 +127,15 @@ func (p *endpoints) snapshot() []*endpoint {
 	return slices.Clone(p.mu.list)
 }
 
-// settle waits until one of the list is connected, or all have failed to.
+// settle waits until one of the list is connected, or all have failed to. A connection that
+// breaks just after its handshake is idle again, and gRPC leaves it so. settle starts it anew
+// after a pause, so that it does not flood a member that ends every connection.
 func (p *endpoints) settle(ctx context.Context, list []*endpoint, l lane) {
 	ctx, cancel := p.clock.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		var watched sync.WaitGroup
-		round, stop := context.WithCancel(ctx)
+		round, stop := p.clock.WithTimeout(ctx, wakeInterval)
 		waiting := false
 		for _, e := range list {
 			state := e.conn(l).GetState()
@@ -143,7 +146,9 @@ func (p *endpoints) settle(ctx context.Context, list []*endpoint, l lane) {
 			if state == connectivity.Idle || state == connectivity.Connecting {
 				waiting = true
 				watched.Go(func() {
-					e.conn(l).WaitForStateChange(round, state)
+					if !e.conn(l).WaitForStateChange(round, state) && errors.Is(round.Err(), context.DeadlineExceeded) {
+						e.conn(l).Connect()
+					}
 					stop()
 				})
 			}

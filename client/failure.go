@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"strings"
 	"sync/atomic"
@@ -182,6 +183,9 @@ func failureOf(d *pb.ErrorDetail, inAnswer bool) *failure {
 // something in between, or from a server of another kind.
 func failureOfStatus(err error, sent *atomic.Bool) *failure {
 	st := status.Convert(err)
+	if st.Code() == codes.Unknown && errors.Is(err, io.EOF) { // the connection broke while gRPC sent the call again
+		st = status.New(codes.Unavailable, err.Error())
+	}
 	for _, d := range st.Details() {
 		if detail, ok := d.(*pb.ErrorDetail); ok && detail.GetCode() != pb.ErrorCode_OK {
 			return failureOf(detail, false)

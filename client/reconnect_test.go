@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
 )
 
 // A connection breaks just after its handshake. gRPC then makes no new one by itself.
@@ -48,3 +49,42 @@ type briefConn struct {
 }
 
 func (c briefConn) Read(b []byte) (int, error) { return c.first.Read(b) }
+
+// A member turns a call away, and gRPC sends it again by itself. Then that connection breaks.
+// gRPC returns a bare io.EOF for this. It is an outage like any other.
+func TestConnectionThatBreaksDuringTheRepeatOfGRPC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const goAway = "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00" // no call was taken
+		f := newFleet(t)
+		cutter := &cuttingRepeat{member: f.member(n1, nil)}
+		var dials atomic.Int32
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := f.dial(ctx, address)
+			if err == nil && dials.Add(1) <= int32(lanes) {
+				later, say := io.Pipe()
+				time.AfterFunc(time.Millisecond, func() { _, _ = io.WriteString(say, goAway); _ = say.Close() })
+				conn = briefConn{conn, io.MultiReader(strings.NewReader(emptySettings), later)}
+			}
+			return conn, err
+		}
+		options := []grpc.DialOption{grpc.WithContextDialer(dial), grpc.WithStatsHandler(cutter)}
+		c := f.client(func(cfg *Config) { cfg.DialOptions = options }, n1)
+		if _, err := c.Release(t.Context(), &ReleaseRequest{LockID: "a", ClientID: "me", Version: 7}); err != nil {
+			t.Errorf("the member is up: %v", err)
+		}
+	})
+}
+
+// cuttingRepeat cuts a member's connections between the header and the message of the second attempt.
+type cuttingRepeat struct {
+	connTagger
+	member  *fakeMember
+	headers atomic.Int32
+}
+
+func (c *cuttingRepeat) HandleRPC(_ context.Context, event stats.RPCStats) {
+	if _, ok := event.(*stats.OutHeader); ok && c.headers.Add(1) == 2 {
+		c.member.cut()
+		time.Sleep(time.Millisecond) // until gRPC has noticed
+	}
+}

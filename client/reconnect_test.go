@@ -56,7 +56,11 @@ func TestConnectionThatBreaksDuringTheRepeatOfGRPC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const goAway = "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00" // no call was taken
 		f := newFleet(t)
-		cutter := &cuttingRepeat{member: f.member(n1, nil)}
+		member := f.member(n1, nil)
+		cutter := &cuttingRepeat{cut: func() {
+			member.cut()
+			time.Sleep(time.Millisecond) // until gRPC has noticed
+		}}
 		var dials atomic.Int32
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := f.dial(ctx, address)
@@ -78,13 +82,12 @@ func TestConnectionThatBreaksDuringTheRepeatOfGRPC(t *testing.T) {
 // cuttingRepeat cuts a member's connections between the header and the message of the second attempt.
 type cuttingRepeat struct {
 	connTagger
-	member  *fakeMember
+	cut     func()
 	headers atomic.Int32
 }
 
 func (c *cuttingRepeat) HandleRPC(_ context.Context, event stats.RPCStats) {
 	if _, ok := event.(*stats.OutHeader); ok && c.headers.Add(1) == 2 {
-		c.member.cut()
-		time.Sleep(time.Millisecond) // until gRPC has noticed
+		c.cut()
 	}
 }

@@ -27,14 +27,14 @@ type witness struct {
 	grants map[string]client.ReleaseRequest // for each grant that is not known to be over
 	kept   map[string]error                 // why the release of such a grant has failed
 	taken  map[string]bool                  // that release was refused before the end of the grant
-	risks  map[int64]int                    // by token: the releases that are under way, or may have been applied
+	risks  map[client.ReleaseRequest]int    // how many such releases are under way, or may have been applied
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
 	w := &witness{
 		Client: c, ttl: ttl, locks: map[string]supervise.Instant{}, ends: make(chan supervise.Instant, 1),
 		failed: map[string]error{}, grants: map[string]client.ReleaseRequest{}, kept: map[string]error{},
-		taken: map[string]bool{}, risks: map[int64]int{},
+		taken: map[string]bool{}, risks: map[client.ReleaseRequest]int{},
 	}
 	for _, name := range locks {
 		w.locks[name] = 0
@@ -80,7 +80,7 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 // Release implements client.RaftLockClient.
 func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	w.mu.Lock()
-	w.risks[req.Version]++
+	w.risks[*req]++
 	w.mu.Unlock()
 	res, err := w.Client.Release(ctx, req)
 	w.mu.Lock()
@@ -88,8 +88,8 @@ func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*cli
 	if w.grants[req.LockID].Version == req.Version {
 		failure := err
 		if !errors.Is(err, client.ErrOutcomeUnknown) {
-			w.risks[req.Version]--
-			if w.risks[req.Version] > 0 && grantIsOver(err) {
+			w.risks[*req]--
+			if w.risks[*req] > 0 && grantIsOver(err) {
 				failure = nil // another release may have freed the lock
 			}
 		}

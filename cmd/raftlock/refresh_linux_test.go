@@ -223,6 +223,7 @@ func (s *slowAtFirst) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 // The hold expires after the command has ended, and then the cluster is back. Its answer to
 // the release counts: it may tell that the lock was taken away.
 func TestReleaseOfAnExpiredHoldIsHeard(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
 	for name, c := range map[string]struct {
 		answer error
 		code   int
@@ -267,6 +268,7 @@ func (b *backAtTheRelease) Release(context.Context, *client.ReleaseRequest) (*cl
 // One lock of a set was taken away while the command ran. The failed release of another lock
 // must not hide that.
 func TestRefusedReleaseOfASetIsHeard(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
 	for _, taken := range []string{"a", "b"} {
 		l := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: io.Discard}
 		w := newWitness(halfHeard{taken: taken}, l.ttl, l.names()...)

@@ -110,7 +110,7 @@ func openClient(cfg *Config) (*Member, error) {
 
 func dialMembers(cfg *Config, own *certificates) (*remote, error) {
 	r := &remote{name: cfg.Name, log: own.log.With("instance", cfg.Name), ready: make(chan struct{}), done: make(chan struct{})}
-	r.transport = peerwire.NewDialer(own.peer, r.log)
+	r.transport = peerwire.NewDialer(own.peer, peerChecks[cfg.PeerCheck], r.log)
 	r.locator = locate.New(locate.Config{
 		Name: cfg.Name, ClusterName: cmp.Or(cfg.ClusterName, "raftlock"), Members: maps.Clone(cfg.InitialCluster), Dial: r.transport.Dial,
 	})

@@ -177,3 +177,23 @@ func TestClientSaysWhyItCannotStart(t *testing.T) {
 		}
 	}
 }
+
+// The member has the certificate of another, which is valid for the same host.
+func TestClientInstanceChecksTheNameOfAMember(t *testing.T) {
+	t.Parallel()
+	ca, s := certtest.NewCA(t, "ca"), newService(t, "n1")
+	member, web := s.config("n1"), s.config("web")
+	member.PeerTLSFiles = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: "n3"}))
+	web.PeerTLSFiles, web.PeerCheck = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: "web"})), embed.PeerCheckName
+	member.ClientTLSFiles, web.ClientTLSFiles = member.PeerTLSFiles, web.PeerTLSFiles
+	awaitReady(t, "n1", openMember(t, member))
+	locks := openMember(t, web).Client()
+	locks.SetRetryPolicy(client.RetryPolicy{InitialBackoff: time.Millisecond})
+	eventually(t, "a call names the fault", func() bool {
+		_, err := locks.Health(t.Context(), &client.HealthRequest{})
+		if err == nil {
+			t.Fatal("the instance has used the member")
+		}
+		return strings.Contains(err.Error(), "does not name the member")
+	})
+}

@@ -93,7 +93,7 @@ func (l *Locator) missing() []string {
 func (l *Locator) ask(ctx context.Context, name string, missing []string) (string, error) {
 	question := bootstrap.Hello{Target: name, Client: &bootstrap.ClientHello{Name: l.cfg.Name, Missing: missing}}
 	question.ClusterName = l.cfg.ClusterName
-	answer, err := l.exchange(ctx, l.cfg.Members[name], &question)
+	answer, err := l.exchange(ctx, name, &question)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("ask member %s for its client address: %w", name, err)
@@ -112,19 +112,25 @@ func (l *Locator) ask(ctx context.Context, name string, missing []string) (strin
 	return answer.ClientAddress, nil
 }
 
-func (l *Locator) exchange(ctx context.Context, addr string, question *bootstrap.Hello) (bootstrap.Hello, error) {
+func (l *Locator) exchange(ctx context.Context, name string, question *bootstrap.Hello) (bootstrap.Hello, error) {
 	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
 	defer cancel()
 	b, err := question.Encode()
 	if err != nil {
 		return bootstrap.Hello{}, err
 	}
+	addr := l.cfg.Members[name]
 	stream, err := l.cfg.Dial(ctx, addr)
 	if err != nil {
 		return bootstrap.Hello{}, err
 	}
 	defer func() { _ = stream.Close() }() // the answer is here, or the error that matters
 	defer context.AfterFunc(ctx, func() { _ = stream.Close() })()
+	if certified, ok := stream.(interface{ SpeaksFor(name, addr string) error }); ok {
+		if err := certified.SpeaksFor(name, addr); err != nil {
+			return bootstrap.Hello{}, err
+		}
+	}
 	if err := stream.Send(b); err != nil {
 		return bootstrap.Hello{}, err
 	}

@@ -109,8 +109,8 @@ func New(cfg Config) (*Transport, error) {
 }
 
 // NewDialer returns a transport that only dials. Serve must not be called.
-func NewDialer(source *certs.Source, logger *slog.Logger) *Transport {
-	return build(Config{TLS: source, Logger: logger}, defaultLimits)
+func NewDialer(source *certs.Source, check Check, logger *slog.Logger) *Transport {
+	return build(Config{TLS: source, Check: check, Logger: logger}, defaultLimits)
 }
 
 func newTransport(cfg Config, limits limits) (*Transport, error) {

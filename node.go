@@ -122,6 +122,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
+		ElectionTimeout: network.ElectionTimeout,
 	})
 	if err := found.CheckNames(boot); err != nil && !n.peers.AnyAnswer(found.IsBehind) {
 		n.life.End(err)

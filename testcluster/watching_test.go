@@ -435,3 +435,25 @@ func TestClientOfAClosedMember(t *testing.T) {
 		c.Restart(0)
 	})
 }
+
+// Between two leaders, a member knows of none.
+func TestLookThatWaitsOutlivesItsLeader(t *testing.T) {
+	for name, change := range map[string]func(c *testcluster.Cluster){
+		"hand-over": func(c *testcluster.Cluster) { c.TransferLeadership((c.Leader() + 2) % 3) },
+		"crash":     func(c *testcluster.Cluster) { c.CrashLeader() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				cl := c.ClientOn(follower(c))
+				hold(t, cl, "other", "one")
+				before := revisionAt(t, cl)
+				answer := askForChanges(t, cl, "a", before, time.Minute)
+				time.Sleep(6 * time.Second) // this time is not without a leader
+				c.Delay(testcluster.Everyone, testcluster.Everyone, time.Millisecond, 0)
+				change(c)
+				hold(t, cl, "a", "one")
+				wantList(t, <-answer, before, "a=one")
+			})
+		})
+	}
+}

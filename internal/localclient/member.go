@@ -24,6 +24,8 @@ type Config struct {
 	Watchers       *watchlog.Log
 	Tick           time.Duration
 	RequestTimeout time.Duration
+	// ElectionTimeout is the shortest one.
+	ElectionTimeout time.Duration
 	// Leader returns the leader's name and its address for clients. It must not block.
 	Leader func() (name, clientAddress string)
 	// AskPeer returns what Report returns at another member.

@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/watchlog"
-	"github.com/raftlock/raftlock/pb"
 )
 
 // awaitChanges is GetLocks with After. Each answer comes from a linearizable read, also the
@@ -61,32 +60,42 @@ func changesOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 	return listingOf(ctx, op, req, rep, nil)
 }
 
+// electionPatience is for how many election timeouts a call that waits for changes may lack a
+// leader. That is enough for an election, also after a split vote.
+const electionPatience = 5
+
 // sleep waits for a change, at most for d. A member without a leader hears of no change, and
-// must not let its caller believe that there is none.
+// must not let its caller believe that there is none. So sleep fails if no election helps.
 func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struct{}, d time.Duration) error {
 	m := c.member
 	timer := m.life.Clock.NewTimer(d)
 	defer timer.Stop()
-	for view := m.loop.Leader(); view.Lead != 0; view = m.loop.Leader() {
+	patience := min(electionPatience*m.cfg.ElectionTimeout, m.loop.Patience())
+	limit := m.life.Clock.NewTimer(patience)
+	defer limit.Stop()
+	var noLeader <-chan time.Time // nil while there is a leader
+	for {
+		view := m.loop.Leader()
+		if view.Lead != 0 {
+			noLeader = nil
+		} else if noLeader == nil {
+			limit.Reset(patience)
+			noLeader = limit.C
+		}
 		select {
 		case <-view.Outdated():
 		case <-changed:
 			return nil
 		case <-timer.C:
 			return nil
+		case <-noLeader:
+			return ErrorOf(op, failure.NoLeader.Because("this member has lost its leader while the call waited for changes"), nil)
 		case <-m.life.Ctx.Done():
 			return ErrorOf(op, failure.MemberGone, nil)
 		case <-ctx.Done():
 			return ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
 		}
 	}
-	if m.life.Ctx.Err() != nil {
-		return ErrorOf(op, failure.MemberGone, nil)
-	}
-	return ErrorOf(op, &failure.Failure{
-		Code: pb.ErrorCode_NO_LEADER, Reason: "this member has lost its leader while the call waited for changes",
-		Details: map[string]string{"outcome": failure.OutcomeNotProposed},
-	}, nil)
 }
 
 // beyondNames reports whether a filter has more than a LockIDPattern.

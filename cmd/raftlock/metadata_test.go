@@ -1,7 +1,9 @@
 package main
 
 import (
+	"io"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -33,6 +35,20 @@ func TestMetadataIsTakenAsGiven(t *testing.T) {
 					t.Errorf("%s --metadata %q gives %q", cmd.Name(), arg, got)
 				}
 			}
+		}
+	}
+}
+
+// Whoever holds a lock chooses its metadata. That must not forge lines, or steer the terminal.
+func TestControlCharactersInMetadataAreQuoted(t *testing.T) {
+	lock := lockView{Lock: "a", Held: true, Owner: "web-1", Metadata: map[string]string{
+		"line": "x\npayroll is free", "\x1b[2J": "\u009b2J", "plain": `say "grüß dich"`,
+	}}
+	const want = `"\x1b[2J"="\u009b2J" line="x\npayroll is free" plain=say "grüß dich"` + "\n"
+	for name, show := range map[string]func(io.Writer, lockView) error{"get": new(getting).print, "watch": new(watching).print} {
+		var out strings.Builder
+		if err := show(&out, lock); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%s prints %q, with the error %v; want %q in it", name, out.String(), err, want)
 		}
 	}
 }

@@ -6,9 +6,11 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
+	"unicode"
 
 	"github.com/raftlock/raftlock/client"
 )
@@ -128,9 +130,17 @@ func clockTime(t *time.Time) string {
 func pairs(m map[string]string) string {
 	var list []string
 	for _, key := range slices.Sorted(maps.Keys(m)) {
-		list = append(list, key+"="+m[key])
+		list = append(list, harmless(key)+"="+harmless(m[key]))
 	}
 	return strings.Join(list, " ")
+}
+
+// harmless quotes a text that has control characters. They could forge lines, or steer the terminal.
+func harmless(text string) string {
+	if strings.ContainsFunc(text, unicode.IsControl) {
+		return strconv.Quote(text)
+	}
+	return text
 }
 
 // orDash is what stands in a column that has nothing to say.

@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -355,4 +356,17 @@ func losingAnswers(t *testing.T, c *testcluster.Cluster, way string) (cl client.
 		return machine, machine.DropAnswers, machine.Mend
 	}
 	return c.Node(there).Client(), cut, c.Heal
+}
+
+// A read changes nothing, so its outcome is never unknown.
+func TestReadThatIsGivenUpWasNotApplied(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		c.Delay(testcluster.Everyone, testcluster.Everyone, 2*tick, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), tick)
+		defer cancel()
+		_, err := cl.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"})
+		if !errors.Is(err, client.ErrTimeout) || errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("the read ended with %v", err)
+		}
+	})
 }

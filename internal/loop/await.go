@@ -88,7 +88,7 @@ func answeredBefore(ctx context.Context, c *replica.Call) bool {
 
 // giveUp leaves a call whose context has ended.
 func (l *Loop) giveUp(ctx context.Context, c *replica.Call) *failure.Failure {
-	if !c.Cancel() {
+	if !c.Cancel() || c.Read != 0 { // a read leaves nothing behind
 		return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed)
 	}
 	how := frame.Cancelled

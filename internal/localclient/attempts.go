@@ -208,18 +208,23 @@ func (m *Member) countSuspends(rep *replica.Reply, from time.Time, before time.D
 	return slept > 0
 }
 
-// read makes a linearizable read, which may always be repeated. After a suspend it reads again,
-// but only once: many suspends must not starve it.
+// read makes a linearizable read, which may be repeated until the request timeout ends. After a
+// suspend it begins anew, but only once: many suspends must not starve it.
 func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
 	if c.closed.Load() {
 		return replica.Reply{}, ErrorOf(op, clientClosed, nil)
 	}
 	m, policy := c.member, c.policy.Load()
 	before, second := m.loop.Slept(), false
+	begun, limit := m.life.Clock.Now(), m.cfg.RequestTimeout
 	for tries := 0; ; {
 		a := m.loop.NewCall(m.loop.Patience())
 		a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters = kind, about.LockID, about.Version, about.IncludeWaiters
 		sent := m.life.Clock.Now()
+		if tries > 0 {
+			a.Spent = sent.Sub(begun)
+			a.Patience = min(a.Patience, limit-a.Spent)
+		}
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil {
 			rep := a.Reply
@@ -228,7 +233,7 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 			if !m.countSuspends(&rep, sent, before) || second {
 				return rep, nil
 			}
-			before, second, tries = m.loop.Slept(), true, 0
+			before, second, tries, begun = m.loop.Slept(), true, 0, m.life.Clock.Now()
 			continue
 		}
 		if m.life.Ctx.Err() != nil {
@@ -237,7 +242,11 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 		if ctxErr != nil || !mayRepeatRead(kind, f) || tries >= policy.MaxRetries || !slices.Contains(policy.RetryableErrors, f.Code) {
 			return replica.Reply{}, ErrorOf(op, f, ctxErr)
 		}
-		if err := m.life.Pause(ctx, backoff(policy, tries)); err != nil {
+		pause := backoff(policy, tries)
+		if m.life.Clock.Now().Sub(begun) >= limit-pause {
+			return replica.Reply{}, ErrorOf(op, f, nil)
+		}
+		if err := m.life.Pause(ctx, pause); err != nil {
 			return replica.Reply{}, ErrorOf(op, f, err)
 		}
 		tries++

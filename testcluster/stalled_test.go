@@ -36,3 +36,23 @@ func TestRepeatedReadEndsWithTheRequestTimeout(t *testing.T) {
 		within(t, "the read", time.Since(begun), requestTimeout, requestTimeout+2*tick)
 	})
 }
+
+// The claim of a forwarded wait is given back, or times out. Neither costs a retry.
+func TestWaitOutlivesALeaderThatDoesNotServe(t *testing.T) {
+	for name, after := range map[string]time.Duration{"not proposed": 0, "not committed": 2 * tick} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
+				cl := c.Node(c.Leader()).Client()
+				first := hold(t, cl, "a", "first")
+				cl.SetRetryPolicy(noRetries())
+				wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
+				old, _ := stallNextLeader(t, c, after)
+				time.Sleep(35 * time.Second)
+				c.MendDisk(old)
+				stillWaits(t, wait)
+				give(t, c.Client(), first)
+				granted(t, wait, time.Second)
+			})
+		})
+	}
+}

@@ -51,7 +51,14 @@ type endpoint struct {
 	pinger *pinger // for the attempts that wait; nil without any
 }
 
-func (e *endpoint) conn(l lane) *grpc.ClientConn { return e.conns[l] }
+// conn returns the connection for a lane's calls. A member that is out of files may keep one
+// connection of a client, and refuse the other. A holder must still reach it.
+func (e *endpoint) conn(l lane) *grpc.ClientConn {
+	if l == laneUrgent && e.conns[l].GetState() == connectivity.TransientFailure && e.ready(laneCalls) {
+		return e.conns[laneCalls]
+	}
+	return e.conns[l]
+}
 
 // trust ends all suspicion.
 func (e *endpoint) trust() {
@@ -66,7 +73,7 @@ func (e *endpoint) connect() {
 	}
 }
 
-func (e *endpoint) ready(l lane) bool { return e.conns[l].GetState() == connectivity.Ready }
+func (e *endpoint) ready(l lane) bool { return e.conn(l).GetState() == connectivity.Ready }
 
 func (e *endpoint) close() {
 	var closing sync.WaitGroup

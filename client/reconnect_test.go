@@ -91,3 +91,53 @@ func (c *cuttingRepeat) HandleRPC(_ context.Context, event stats.RPCStats) {
 		c.cut()
 	}
 }
+
+// A member that runs out of files closes connections that have made no call, and takes no new
+// ones. A holder then has only the connection over which it took the lock.
+func TestHolderWhoseSecondConnectionIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		member := f.member(n1, nil)
+		full, fill := context.WithCancel(t.Context())
+		defer fill()
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			if full.Err() != nil {
+				return nil, io.EOF
+			}
+			conn, err := f.dial(ctx, address)
+			if err != nil {
+				return nil, err
+			}
+			return acquiringConn{conn, context.AfterFunc(full, func() { _ = conn.Close() })}, nil
+		}
+		c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1)
+		err := Do(t.Context(), c, acquiredLock, func(context.Context, int64) error {
+			fill()
+			time.Sleep(time.Minute)
+			return nil
+		}, WithTTL(10*time.Second))
+		if err != nil {
+			t.Errorf("the member is up: %v", err)
+		}
+		member.mu.Lock()
+		defer member.mu.Unlock()
+		if last := member.calls[len(member.calls)-1].method; last != "Release" {
+			t.Errorf("the last call is %s, want Release", last)
+		}
+	})
+}
+
+const acquiredLock = "the lock of the holder"
+
+// acquiringConn calls spare when it carries a call for acquiredLock.
+type acquiringConn struct {
+	net.Conn
+	spare func() bool
+}
+
+func (c acquiringConn) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), acquiredLock) {
+		c.spare()
+	}
+	return c.Conn.Write(b)
+}

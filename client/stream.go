@@ -61,7 +61,8 @@ func (p *endpoints) offerStream(ctx context.Context, e *endpoint) {
 	}
 	e.streamOpened = now
 	ctx = metadata.AppendToOutgoingContext(ctx, clusterHeader, p.mu.cluster)
-	e.stream.Store(callstream.Open(ctx, e.conn(laneUrgent), func(cluster, leader string) error {
+	conn := e.conns[laneUrgent] // never the other one: the stream would stay there
+	e.stream.Store(callstream.Open(ctx, conn, func(cluster, leader string) error {
 		if why := p.heard(e, cluster, leader); why != "" {
 			return errors.New(why)
 		}

@@ -9,11 +9,11 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// stallNextLeader hands over in a cluster of two. The disk of the old leader hangs some time
-// after the election. Two ticks let raft's no-op be committed, but not the term's first entry.
-func stallNextLeader(t *testing.T, c *testcluster.Cluster, after time.Duration) (old, next int) {
+// stallNextLeader hands over in a cluster of two. The disk of the old leader hangs two ticks
+// after the election. That lets raft's no-op be committed, but not the term's first entry.
+func stallNextLeader(t *testing.T, c *testcluster.Cluster) (next int) {
 	t.Helper()
-	old = c.Leader()
+	old := c.Leader()
 	next = 1 - old
 	c.Delay(testcluster.Everyone, testcluster.Everyone, tick, 0)
 	node := c.Node(old)
@@ -21,15 +21,15 @@ func stallNextLeader(t *testing.T, c *testcluster.Cluster, after time.Duration) 
 	for !c.Node(next).IsLeader() {
 		time.Sleep(time.Millisecond)
 	}
-	time.Sleep(after)
+	time.Sleep(2 * tick)
 	c.HangDisk(old)
-	return old, next
+	return next
 }
 
 func TestRepeatedReadEndsWithTheRequestTimeout(t *testing.T) {
 	const requestTimeout = 30 * time.Second
 	bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
-		_, next := stallNextLeader(t, c, 2*tick)
+		next := stallNextLeader(t, c)
 		begun := time.Now()
 		_, err := c.Node(next).Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
 		wantError(t, err, client.ErrTimeout, pb.ErrorCode_TIMEOUT, "outcome", "not_proposed")
@@ -37,22 +37,18 @@ func TestRepeatedReadEndsWithTheRequestTimeout(t *testing.T) {
 	})
 }
 
-// The claim of a forwarded wait is given back, or times out. Neither costs a retry.
-func TestWaitOutlivesALeaderThatDoesNotServe(t *testing.T) {
-	for name, after := range map[string]time.Duration{"not proposed": 0, "not committed": 2 * tick} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
-				cl := c.Node(c.Leader()).Client()
-				first := hold(t, cl, "a", "first")
-				cl.SetRetryPolicy(noRetries())
-				wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
-				old, _ := stallNextLeader(t, c, after)
-				time.Sleep(35 * time.Second)
-				c.MendDisk(old)
-				stillWaits(t, wait)
-				give(t, c.Client(), first)
-				granted(t, wait, time.Second)
-			})
-		})
-	}
+// The member hears its leader, and its streams stay up. So it seems to serve.
+func TestRemoteWaitLeavesAMemberThatItsLeaderDoesNotHear(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, mute := c.Leader(), follower(c)
+		first := hold(t, c.Client(), "a", "first")
+		wait := waiting(t.Context(), remote(t, c, nil, mute, leader), client.AcquireRequest{LockID: "a", ClientID: "me"})
+		c.Delay(mute, leader, time.Hour, 0)
+		time.Sleep(5 * time.Second)
+		give(t, c.Client(), first)
+		granted(t, wait, time.Minute)
+		c.Heal()
+		c.Crash(mute) // this drops its delayed frames
+		c.Restart(mute)
+	}, testcluster.WithGRPC())
 }

@@ -70,7 +70,7 @@ type repeats struct {
 	tries    int
 	unsure   bool // an attempt may have been applied
 	queued   bool // an attempt has stood in the lock's queue
-	cutOff   bool // the last attempt came to claim that place, and its leader was lost or stalled
+	cutOff   bool // the last attempt came to claim that place, and its leader was lost
 }
 
 // newAttempt makes the next attempt. A repeat gets only the rest of the request timeout. A wait
@@ -105,7 +105,7 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 		}
 		r.begun = r.begun.Add(-a.Spent) // it may have waited for the first start
 	}
-	r.cutOff = r.queued && leaderFailed(f)
+	r.cutOff = r.queued && f.Code == pb.ErrorCode_UNAVAILABLE && f.Outcome() == failure.OutcomeUnknown
 	switch {
 	case f.Outcome() == failure.OutcomeUnknown:
 		// Only now may another attempt find the traces of an earlier one.
@@ -118,15 +118,6 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 		f = f.AtClosing()
 	}
 	return f
-}
-
-// leaderFailed reports whether the leader was lost, or has let the time of an attempt pass.
-// The failure may be a copy from another member.
-func leaderFailed(f *failure.Failure) bool {
-	if f.Outcome() == failure.OutcomeUnknown {
-		return f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_TIMEOUT
-	}
-	return f.Message == failure.NotProposed.Message
 }
 
 // again reports whether the call may be made again. One whose wait was

@@ -196,9 +196,9 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 				return status.FromContextError(ctx.Err()).Err()
 			}
 		}
-		return e.conn(l).Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
+		return e.conns[l].Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
 	}
-	if x.passes {
+	if x.passes || e.borrows(x.lane) {
 		err = c.passWaits(ctx, sent, call)
 	} else {
 		err = call(ctx, x.lane)
@@ -225,8 +225,8 @@ func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, call func(con
 		}
 	})
 	defer crowded.Stop()
-	if err := call(first, laneCalls); err == nil || first.Err() == nil || ctx.Err() != nil {
-		return err
+	if err := call(first, laneCalls); err == nil || first.Err() == nil || ctx.Err() != nil || sent.Load() {
+		return err // if it was sent after all, the exchange must count its repeat
 	}
 	return call(ctx, laneUrgent)
 }

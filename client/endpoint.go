@@ -51,10 +51,15 @@ type endpoint struct {
 	pinger *pinger // for the attempts that wait; nil without any
 }
 
-// conn returns the connection for a lane's calls. A member that is out of files may keep one
-// connection of a client, and refuse the other. A holder must still reach it.
+// borrows reports whether a lane's calls use the other connection. A member that is out of files
+// may keep one connection of a client, and refuse the other. A holder must still reach it.
+func (e *endpoint) borrows(l lane) bool {
+	return l == laneUrgent && e.conns[l].GetState() == connectivity.TransientFailure && e.ready(laneCalls)
+}
+
+// conn returns the connection that a lane's calls try first.
 func (e *endpoint) conn(l lane) *grpc.ClientConn {
-	if l == laneUrgent && e.conns[l].GetState() == connectivity.TransientFailure && e.ready(laneCalls) {
+	if e.borrows(l) {
 		return e.conns[laneCalls]
 	}
 	return e.conns[l]

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/stats"
+	"google.golang.org/protobuf/proto"
 )
 
 // A connection breaks just after its handshake. gRPC then makes no new one by itself.
@@ -140,4 +141,51 @@ func (c acquiringConn) Write(b []byte) (int, error) {
 		c.spare()
 	}
 	return c.Conn.Write(b)
+}
+
+// Waits have all places of one connection, and the other is refused for a moment. A release
+// must not stay behind the waits.
+func TestReleasePassesWaitsAfterARefusedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places = 4
+		f := newFleet(t)
+		member := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method == "Acquire" {
+				<-ctx.Done()
+			}
+			return yes(ctx, method, req)
+		})
+		member.server.Stop()
+		member.start(grpc.MaxConcurrentStreams(places))
+		outage, begin := context.WithCancel(t.Context())
+		defer begin()
+		var refuses atomic.Bool
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			if refuses.Load() {
+				return nil, errRefused
+			}
+			conn, err := f.dial(ctx, address)
+			if err != nil || outage.Err() != nil {
+				return conn, err
+			}
+			return acquiringConn{conn, context.AfterFunc(outage, func() { _ = conn.Close() })}, nil
+		}
+		c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1)
+		for range places {
+			go func() {
+				_, _ = c.Acquire(t.Context(), &AcquireRequest{LockID: acquiredLock, ClientID: "waiter", Wait: true})
+			}()
+		}
+		synctest.Wait()
+		refuses.Store(true)
+		begin()
+		synctest.Wait()
+		time.AfterFunc(50*time.Millisecond, func() { refuses.Store(false) })
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Release(ctx, &ReleaseRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Errorf("the member takes connections again: %v", err)
+		}
+	})
 }

@@ -198,9 +198,12 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 		}
 		return e.conns[l].Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
 	}
-	if x.passes || e.borrows(x.lane) {
+	switch {
+	case x.passes && e.onlyUrgent():
+		err = call(ctx, laneUrgent)
+	case x.passes || e.borrows(x.lane):
 		err = c.passWaits(ctx, sent, call)
-	} else {
+	default:
 		err = call(ctx, x.lane)
 	}
 	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))

@@ -65,6 +65,12 @@ func (e *endpoint) conn(l lane) *grpc.ClientConn {
 	return e.conns[l]
 }
 
+// onlyUrgent reports whether the member has kept only the urgent connection. It can still
+// grant locks, over the stream.
+func (e *endpoint) onlyUrgent() bool {
+	return e.conns[laneCalls].GetState() == connectivity.TransientFailure && e.ready(laneUrgent)
+}
+
 // trust ends all suspicion.
 func (e *endpoint) trust() {
 	e.suspectUntil.Store(0)

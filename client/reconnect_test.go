@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -188,4 +189,57 @@ func TestReleasePassesWaitsAfterARefusedConnection(t *testing.T) {
 			t.Errorf("the member takes connections again: %v", err)
 		}
 	})
+}
+
+// A client that uses the stream may have made no call on its other connection. A full member
+// then closes that one, and still grants locks.
+func TestCrowdOfWithdrawalsWithoutTheFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		member := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			time.Sleep(time.Millisecond) // so that the withdrawals are a crowd
+			return yes(ctx, method, req)
+		})
+		c := withOnlyTheUrgentConnection(t, f)
+		ended, end := context.WithCancel(t.Context())
+		end()
+		const crowd = 3 * urgentWithdrawals
+		for i := range crowd { // a repeat whose context has ended is only withdrawn
+			_, _ = c.Acquire(ended, &AcquireRequest{LockID: "l", ClientID: "me", RequestID: strconv.Itoa(i), Attempt: 2})
+		}
+		time.Sleep(withdrawLimit)
+		if got := len(member.heardOf("CancelWait")); got != crowd {
+			t.Errorf("%d of %d calls were withdrawn", got, crowd)
+		}
+	})
+}
+
+func TestEndOfAGrantIsReadWithoutTheFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		c := withOnlyTheUrgentConnection(t, f)
+		sent := time.Now().Add(-time.Hour)
+		lock := &Lock{LockID: "l", OwnerID: "me", Version: 7, ExpiresAt: sent.Add(grantedTTL)}
+		c.confirm(t.Context(), lock, true, sent, time.Hour)
+		if left := time.Until(lock.ExpiresAt); left != grantedTTL {
+			t.Errorf("after a wait of an hour, the grant has %v left, want %v", left, grantedTTL)
+		}
+	})
+}
+
+// withOnlyTheUrgentConnection returns a client of n1 whose other connection is refused.
+func withOnlyTheUrgentConnection(t *testing.T, f *fleet) *remote {
+	t.Helper()
+	var dials atomic.Int32
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		if dials.Add(1) > 1 {
+			return nil, io.EOF
+		}
+		return f.dial(ctx, address)
+	}
+	c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1)
+	c.endpoints.snapshot()[0].conns[laneUrgent].Connect()
+	synctest.Wait()
+	return c
 }

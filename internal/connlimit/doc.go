@@ -9,8 +9,8 @@
 //     are for the log, the other members and the host;
 //   - MaxOpen connections are open already, since each takes memory.
 //
-// Before that, it closes connections that have made no call, so that whoever only connects
-// cannot keep others out: see Conn.Group.
+// Before that, it closes connections that have made no call, so that a few hosts that only
+// connect cannot keep others out: see Conn.Group. Many hosts can, since each may keep 16.
 //
 // An accept that fails, for want of memory for example, does not end the server either:
 // see Retry.

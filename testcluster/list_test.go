@@ -254,3 +254,27 @@ func TestFreedLocksAreListedForAMinute(t *testing.T) {
 		}
 	})
 }
+
+// Four listings wait for a leader, and keep their places meanwhile. The others must not be told
+// that the member is overloaded: a remote client would not ask another member.
+func TestListingsLeaveAMemberWithoutALeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, lost := c.Leader(), follower(c)
+		c.Cut(lost, testcluster.Everyone) // it takes the calls, and loses its leader while they wait
+		var listings sync.WaitGroup
+		for range 20 {
+			local, dialed := c.Node(lost).Client(), remote(t, c, nil, lost, leader)
+			listings.Go(func() {
+				if _, err := local.GetLocks(t.Context(), &client.GetLocksRequest{}); !errors.Is(err, client.ErrLeaderUnavailable) {
+					t.Errorf("in process: %v, want NO_LEADER", err)
+				}
+			})
+			listings.Go(func() {
+				if _, err := dialed.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
+					t.Errorf("over the network: %v", err)
+				}
+			})
+		}
+		listings.Wait()
+	}, testcluster.WithGRPC())
+}

@@ -316,6 +316,9 @@ func (c *localClient) beginListing(ctx context.Context, op string) error {
 	case m.listings <- struct{}{}:
 		return nil
 	case <-limit.C:
+		if m.loop.Leader().Lead == 0 { // the others only wait for a leader, and another member may have one
+			return ErrorOf(op, failure.NoLeader.Because(m.loop.WhyNotRunning()), nil)
+		}
 		return ErrorOf(op, failure.Overloaded, nil)
 	case <-m.life.Ctx.Done():
 		return ErrorOf(op, failure.MemberGone, nil)

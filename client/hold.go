@@ -179,7 +179,9 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || errors.Is(err, ErrLockHeld) || !hasExpired(set.loss()) {
 			return nil, err
 		}
-		pause(ctx, set[0].clock, holdPause) // if the wait is over, takeAll fails with an empty set
+		own := set[0].clock
+		left := o.req.WaitTimeout - own.Now().Sub(begun)
+		pause(ctx, own, min(holdPause, left)) // if the wait is over, takeAll fails with an empty set
 	}
 }
 

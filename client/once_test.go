@@ -389,17 +389,20 @@ func TestOnceMeetsARecordThatNobodyHeardOf(t *testing.T) {
 	})
 }
 
-// The cluster stops answering right after the grant.
+// The cluster stops answering right after the grant. With the short TTL, the lock expires meanwhile.
 func TestOnceThatDoesNotRunEndsInTime(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(&secondLookHangs{RaftLockClient: c.Client()})
-		m.onRelease(lostRelease)
-		begun := time.Now()
-		_, err := client.Once(t.Context(), m, "job", period, never(t), client.WithWait(2*time.Second))
-		is(t, "the error", err, client.ErrTimeout)
-		equal(t, "the time it took", time.Since(begun), 2500*time.Millisecond)
-		m.mendAndDrain()
-	})
+	for _, ttl := range []time.Duration{time.Minute, time.Second} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			late := &lateOnce{RaftLockClient: &secondLookHangs{RaftLockClient: c.Client()}}
+			m := newMachine(late)
+			late.then = m.cut
+			begun := time.Now()
+			_, err := client.Once(t.Context(), m, "job", period, never(t), client.WithWait(2*time.Second), client.WithTTL(ttl))
+			is(t, "the error", err, client.ErrTimeout)
+			equal(t, "the time it took", time.Since(begun), 2500*time.Millisecond)
+			m.mendAndDrain()
+		})
+	}
 }
 
 // lateRecord is the record of an earlier run, with a quarter of its period left.

@@ -127,7 +127,7 @@ func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (
 		answer.LockInfo = s.lockInfo(info)
 		return err
 	})
-	if full := s.unread.admit(ctx, answer); full != nil && req.GetIncludeWaiters() {
+	if full := s.unread.admit(ctx); full != nil && req.GetIncludeWaiters() {
 		return nil, full
 	}
 	answer.Error, err = settle(err)
@@ -173,7 +173,7 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 		answer.Revision, answer.Since = result.Revision, result.Since
 		return nil
 	})
-	if full := s.unread.admit(ctx, answer); full != nil {
+	if full := s.unread.admit(ctx); full != nil {
 		return nil, full
 	}
 	return answer, err

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -42,7 +41,7 @@ func openDesk(tb testing.TB, cfg lockservice.Config, options ...grpc.DialOption)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		if err := d.server.Serve(connlimit.New(d.listener, nil)); err != nil {
+		if err := d.server.Serve(d.listener); err != nil {
 			tb.Errorf("serve: %v", err)
 		}
 	}()

@@ -3,9 +3,10 @@ package lockservice_test
 import (
 	"context"
 	"io"
-	"runtime/debug"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -21,10 +22,8 @@ import (
 type longList struct{ fake }
 
 func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	return &client.GetLocksResult{Locks: []*client.LockInfo{{LockID: longName}}}, nil
+	return &client.GetLocksResult{Locks: []*client.LockInfo{{LockID: strings.Repeat("x", 1<<20)}}}, nil
 }
-
-var longName = strings.Repeat("x", 1<<20)
 
 // Who asks for listings and does not read them cannot fill the memory. When he has gone,
 // others are served again.
@@ -49,8 +48,10 @@ func leaveListingsUnread(t *testing.T, options ...grpc.CallOption) {
 	t.Helper()
 	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
+	// These calls have no deadline. The server would keep a timer for each. Even a stopped
+	// timer can keep the closed connection and its listings from the collector for a while.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(patience, cancel).Stop()
 	var streams []grpc.ClientStream
 	for range 100 {
 		stream, err := hostile.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.RaftLock_GetLocks_FullMethodName, options...)
@@ -80,10 +81,11 @@ func leaveListingsUnread(t *testing.T, options ...grpc.CallOption) {
 		t.Fatalf("a listing ends with %v, want a refusal", code)
 	}
 	must(t, d.rpc.Ping, &pb.PingRequest{})
-	// An idle member collects its garbage only every two minutes.
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	if err := hostile.Close(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "listings are served", func() bool { return list() == codes.OK })
+	eventually(t, "listings are served", func() bool {
+		runtime.GC()
+		return list() == codes.OK
+	})
 }

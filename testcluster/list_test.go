@@ -278,3 +278,28 @@ func TestListingsLeaveAMemberWithoutALeader(t *testing.T) {
 		listings.Wait()
 	}, testcluster.WithGRPC())
 }
+
+// The leader returns just before the listings that wait give up. The first four are not through yet.
+func TestListingsAreNoOverloadAtTheEndOfAnOutage(t *testing.T) {
+	for outage := 4800 * time.Millisecond; outage < 5*time.Second; outage += 25 * time.Millisecond { // elections vary
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			cl := remote(t, c, nil, 0)
+			hold(t, cl, "a", "me")
+			for i := range 3 {
+				c.DelayDisk(i, 30*time.Millisecond, 0)
+			}
+			apart(c)
+			var listings sync.WaitGroup
+			for range 8 {
+				listings.Go(func() {
+					if _, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
+						t.Errorf("after an outage of %v: %v", outage, err)
+					}
+				})
+			}
+			time.Sleep(outage)
+			c.Heal()
+			listings.Wait()
+		}, testcluster.WithGRPC())
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
@@ -310,20 +311,32 @@ const maxListings = 4
 // beginListing waits for a place among the listings.
 func (c *localClient) beginListing(ctx context.Context, op string) error {
 	m := c.member
+	view := m.loop.Leader()
 	limit := m.life.Clock.NewTimer(m.loop.Patience())
 	defer limit.Stop()
 	select {
 	case m.listings <- struct{}{}:
 		return nil
 	case <-limit.C:
-		if m.loop.Leader().Lead == 0 { // the others only wait for a leader, and another member may have one
-			return ErrorOf(op, failure.NoLeader.Because(m.loop.WhyNotRunning()), nil)
-		}
-		return ErrorOf(op, failure.Overloaded, nil)
+		return ErrorOf(op, m.whyNoPlace(view), nil)
 	case <-m.life.Ctx.Done():
 		return ErrorOf(op, failure.MemberGone, nil)
 	case <-ctx.Done():
 		return ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+	}
+}
+
+// whyNoPlace is the failure of a listing that has waited in vain since a view. If the other
+// listings have waited for a leader, that is no overload: a repeat or another member may help.
+func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
+	if m.loop.Leader().Lead == 0 {
+		return failure.NoLeader.Because(m.loop.WhyNotRunning())
+	}
+	select {
+	case <-since.Outdated():
+		return failure.NotProposed
+	default:
+		return failure.Overloaded
 	}
 }
 

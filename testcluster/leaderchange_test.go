@@ -370,3 +370,20 @@ func TestReadThatIsGivenUpWasNotApplied(t *testing.T) {
 		}
 	})
 }
+
+// Errors such as NO_LEADER are made once for the whole process. Their details must not be.
+func TestDetailsOfAnErrorBelongToItsCaller(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leaderlessFor(c, time.Second)
+		for i := range 2 {
+			cl := c.Node(i).Client()
+			cl.SetRetryPolicy(noRetries())
+			_, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
+			details := wantError(t, err, client.ErrLeaderUnavailable, pb.ErrorCode_NO_LEADER).Details
+			if note, found := details["note"]; found {
+				t.Errorf("member %d shows the note %q of another error", i, note)
+			}
+			details["note"] = "for my log"
+		}
+	})
+}

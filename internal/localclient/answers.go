@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"time"
 
@@ -59,7 +60,7 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 	if cause != nil {
 		err = fmt.Errorf("%w: %w", err, cause)
 	}
-	return client.NewClientError(op, err, f.Code, f.Details)
+	return client.NewClientError(op, err, f.Code, maps.Clone(f.Details)) // many calls share f
 }
 
 // closedMember is why a call fails at a member that has ended. Its clients are closed with

@@ -303,3 +303,26 @@ func TestListingsAreNoOverloadAtTheEndOfAnOutage(t *testing.T) {
 		}, testcluster.WithGRPC())
 	}
 }
+
+// A client in process lets calls that are under way run on after its Close.
+func TestLookThatWaitsOutlivesItsClient(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Node(follower(c)).Client()
+		hold(t, cl, "a", "me")
+		before, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var look sync.WaitGroup
+		look.Go(func() {
+			res, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{After: before.Revision, Wait: time.Minute})
+			if err != nil || len(res.Locks) != 1 {
+				t.Errorf("%+v, %v; want the new lock", res, err)
+			}
+		})
+		time.Sleep(time.Second)
+		_ = cl.Close() // always nil
+		hold(t, c.Client(), "b", "me")
+		look.Wait()
+	})
+}

@@ -34,7 +34,7 @@ func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.G
 		if err != nil || res.Since == 0 || res.TotalMatching > 0 || left <= 0 {
 			return res, err
 		}
-		quietUntil = res.Revision
+		quietUntil, c = res.Revision, c.runningOn()
 		if err := c.sleep(ctx, op, watch.Next(quietUntil), left); err != nil {
 			return &client.GetLocksResult{}, err
 		}

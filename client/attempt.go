@@ -216,8 +216,8 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 // crowdedAfter is how long a call that passes waits looks for a place on its connection.
 const crowdedAfter = 100 * time.Millisecond
 
-// passWaits makes a call on the urgent lane if it finds no place on its own. A member takes
-// only so many calls on a connection, and waits can keep all places for hours. The urgent
+// passWaits makes a call on the urgent lane if it finds no place on the other one. A member
+// takes only so many calls on a connection, and waits can keep all places for hours. The urgent
 // lane is not the first choice: thousands of answers with metadata would delay renewals.
 func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, call func(context.Context, lane) error) error {
 	first, giveUp := context.WithCancel(ctx)

@@ -24,7 +24,7 @@ type Config struct {
 	Watchers       *watchlog.Log
 	Tick           time.Duration
 	RequestTimeout time.Duration
-	// ElectionTimeout is the shortest one.
+	// ElectionTimeout is the shortest silence of a leader that starts an election.
 	ElectionTimeout time.Duration
 	// Leader returns the leader's name and its address for clients. It must not block.
 	Leader func() (name, clientAddress string)

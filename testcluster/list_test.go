@@ -326,3 +326,27 @@ func TestLookThatWaitsOutlivesItsClient(t *testing.T) {
 		look.Wait()
 	})
 }
+
+// The retry policy also holds for listings that wait for a place.
+func TestListingsOutliveAnOutageAsOtherReadsDo(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "a", "me")
+		apart(c)
+		var listings sync.WaitGroup
+		for range 5 {
+			listings.Go(func() {
+				if _, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
+					t.Error(err)
+				}
+			})
+			listings.Go(func() {
+				if _, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a", IncludeWaiters: true}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(8 * time.Second)
+		c.Heal()
+		listings.Wait()
+	})
+}

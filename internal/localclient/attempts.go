@@ -210,6 +210,7 @@ func (m *Member) countSuspends(rep *replica.Reply, from time.Time, before time.D
 
 // read makes a linearizable read, which may be repeated until the request timeout ends. After a
 // suspend it begins anew, but only once: many suspends must not starve it.
+// A listing that succeeds keeps its place: the caller must call endListing.
 func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (replica.Reply, error) {
 	if c.closed.Load() {
 		return replica.Reply{}, ErrorOf(op, clientClosed, nil)
@@ -218,20 +219,13 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 	before, second := m.loop.Slept(), false
 	begun, limit := m.life.Clock.Now(), m.cfg.RequestTimeout
 	for tries := 0; ; {
-		a := m.loop.NewCall(m.loop.Patience())
-		a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters = kind, about.LockID, about.Version, about.IncludeWaiters
-		sent := m.life.Clock.Now()
-		if tries > 0 {
-			a.Spent = sent.Sub(begun)
-			a.Patience = min(a.Patience, limit-a.Spent)
-		}
-		f, ctxErr := m.loop.Await(ctx, a)
+		rep, f, ctxErr := m.readOnce(ctx, kind, about, m.life.Clock.Now().Sub(begun))
 		if f == nil {
-			rep := a.Reply
-			rep.At = sent
-			m.loop.Recycle(a)
-			if !m.countSuspends(&rep, sent, before) || second {
+			if !m.countSuspends(&rep, rep.At, before) || second {
 				return rep, nil
+			}
+			if isListing(kind, about) {
+				m.endListing()
 			}
 			before, second, tries, begun = m.loop.Slept(), true, 0, m.life.Clock.Now()
 			continue
@@ -251,6 +245,37 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 		}
 		tries++
 	}
+}
+
+// isListing reports whether a read needs a place among the listings.
+func isListing(kind replica.ReadKind, about *client.GetLockInfoRequest) bool {
+	return kind == replica.ReadTable || about.IncludeWaiters
+}
+
+// readOnce makes one attempt of a read, which has spent some of its request timeout.
+// A listing waits for its place first, and gives it back if the attempt fails.
+func (m *Member) readOnce(ctx context.Context, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (replica.Reply, *failure.Failure, error) {
+	patience := func() time.Duration { return min(m.loop.Patience(), m.cfg.RequestTimeout-spent) }
+	if isListing(kind, about) {
+		begun := m.life.Clock.Now()
+		if f, err := m.beginListing(ctx, patience()); f != nil {
+			return replica.Reply{}, f, err
+		}
+		spent += m.life.Clock.Now().Sub(begun)
+	}
+	a := m.loop.NewCall(patience())
+	a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters, a.Spent = kind, about.LockID, about.Version, about.IncludeWaiters, spent
+	sent := m.life.Clock.Now()
+	if f, err := m.loop.Await(ctx, a); f != nil {
+		if isListing(kind, about) {
+			m.endListing()
+		}
+		return replica.Reply{}, f, err
+	}
+	rep := a.Reply
+	rep.At = sent
+	m.loop.Recycle(a)
+	return rep, nil, nil
 }
 
 // mayRepeatRead reports whether a read may be repeated after a failure. The end of a grant is not

@@ -257,15 +257,12 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
 		return nil, ErrorOf(op, f, nil)
 	}
-	if req.IncludeWaiters {
-		if err := c.beginListing(ctx, op); err != nil {
-			return nil, err
-		}
-		defer c.endListing()
-	}
 	rep, err := c.read(ctx, op, replica.ReadLock, req)
 	if err != nil {
 		return nil, err
+	}
+	if req.IncludeWaiters {
+		defer c.member.endListing()
 	}
 	if !rep.Found {
 		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
@@ -293,14 +290,11 @@ func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest)
 
 // list reads the table, and lets scan make a listing of it.
 func (c *localClient) list(ctx context.Context, op string, scan func(*replica.Reply) (*client.GetLocksResult, error)) (*client.GetLocksResult, error) {
-	if err := c.beginListing(ctx, op); err != nil {
-		return &client.GetLocksResult{}, err
-	}
-	defer c.endListing()
 	rep, err := c.read(ctx, op, replica.ReadTable, &client.GetLockInfoRequest{})
 	if err != nil {
 		return &client.GetLocksResult{}, err
 	}
+	defer c.member.endListing()
 	return scan(&rep)
 }
 
@@ -308,21 +302,20 @@ func (c *localClient) list(ctx context.Context, op string, scan func(*replica.Re
 // keeps a copy of the table: thousands at once would leave the loop without time.
 const maxListings = 4
 
-// beginListing waits for a place among the listings.
-func (c *localClient) beginListing(ctx context.Context, op string) error {
-	m := c.member
+// beginListing waits for a place among the listings. Its results are those of loop.Await.
+func (m *Member) beginListing(ctx context.Context, patience time.Duration) (*failure.Failure, error) {
 	view := m.loop.Leader()
-	limit := m.life.Clock.NewTimer(m.loop.Patience())
+	limit := m.life.Clock.NewTimer(patience)
 	defer limit.Stop()
 	select {
 	case m.listings <- struct{}{}:
-		return nil
+		return nil, nil
 	case <-limit.C:
-		return ErrorOf(op, m.whyNoPlace(view), nil)
+		return m.whyNoPlace(view), nil
 	case <-m.life.Ctx.Done():
-		return ErrorOf(op, failure.MemberGone, nil)
+		return failure.MemberGone, nil
 	case <-ctx.Done():
-		return ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+		return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err()
 	}
 }
 
@@ -340,4 +333,4 @@ func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
 	}
 }
 
-func (c *localClient) endListing() { <-c.member.listings }
+func (m *Member) endListing() { <-m.listings }

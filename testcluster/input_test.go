@@ -329,6 +329,9 @@ func TestTableLimits(t *testing.T) {
 		res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "c", ClientID: "me"})
 		ce := wantError(t, err, client.ErrRateLimit, pb.ErrorCode_RATE_LIMITED, "outcome", "not_acquired")
 		wantDetail(t, res.Error, ce)
+		if !strings.Contains(err.Error(), "no room for another lock") {
+			t.Errorf("the error gives no reason: %v", err)
+		}
 		enqueued, err := cl.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "c", ClientID: "me"})
 		ce = wantError(t, err, client.ErrRateLimit, pb.ErrorCode_RATE_LIMITED, "outcome", "not_acquired")
 		wantDetail(t, enqueued.Error, ce)
@@ -394,6 +397,9 @@ func TestOverloadSparesHolders(t *testing.T) {
 		res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "more", ClientID: "me"})
 		ce := wantError(t, err, client.ErrRateLimit, pb.ErrorCode_RATE_LIMITED, "outcome", "not_proposed")
 		wantDetail(t, res.Error, ce)
+		if !strings.Contains(err.Error(), "too many calls") {
+			t.Errorf("the error gives no reason: %v", err)
+		}
 		_, err = cl.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "more", ClientID: "me"})
 		wantError(t, err, client.ErrRateLimit, pb.ErrorCode_RATE_LIMITED, "outcome", "not_proposed")
 		_, err = cl.GetLocks(t.Context(), &client.GetLocksRequest{})

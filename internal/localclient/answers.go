@@ -48,10 +48,7 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 		}
 		err = fmt.Errorf("%w: %w", err, client.ErrOutcomeUnknown)
 	}
-	if f.Details[failure.DetailUpgrade] != "" {
-		err = fmt.Errorf("%w: %s", err, f.Message)
-	}
-	if f.Details["recovery"] != "" {
+	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Details[failure.DetailUpgrade] != "" || f.Details["recovery"] != "" {
 		err = fmt.Errorf("%w: %s", err, f.Message)
 	}
 	if f.Reason != "" {
@@ -108,6 +105,7 @@ func failureIn(rep *replica.Reply) *failure.Failure {
 			f.Details["owner_id"], f.Details["version"] = res.Lock.Owner, version
 		}
 	case pb.ErrorCode_RATE_LIMITED:
+		f.Message = "no room for another lock or waiter"
 		f.Details[failure.DetailOutcome] = failure.OutcomeNotAcquired
 		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
 	}

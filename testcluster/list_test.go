@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -348,5 +349,36 @@ func TestListingsOutliveAnOutageAsOtherReadsDo(t *testing.T) {
 		time.Sleep(8 * time.Second)
 		c.Heal()
 		listings.Wait()
+	})
+}
+
+// A listing that waits for its place is under way, too. One that begins after Close does not wait.
+func TestListingThatWaitsForAPlaceOutlivesItsClient(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Node(follower(c)).Client()
+		hold(t, cl, "a", "me")
+		apart(c)
+		time.Sleep(time.Second)
+		var calls sync.WaitGroup
+		for range 5 { // four have places
+			calls.Go(func() {
+				if _, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{}); err != nil {
+					t.Errorf("a listing under way: %v", err)
+				}
+			})
+		}
+		synctest.Wait()
+		calls.Go(func() {
+			if _, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a", IncludeWaiters: true}); err != nil {
+				t.Errorf("a look under way: %v", err)
+			}
+		})
+		synctest.Wait()
+		_ = cl.Close() // always nil
+		if _, err := cl.GetLocks(limit(t, time.Second), &client.GetLocksRequest{}); !errors.Is(err, client.ErrClientClosed) {
+			t.Errorf("a later listing: %v", err)
+		}
+		c.Heal()
+		calls.Wait()
 	})
 }

@@ -183,3 +183,16 @@ func TestIdleClusterWritesNothing(t *testing.T) {
 	}, everyBeat())
 	t.Logf("%v without work took %v", idle, time.Since(begun))
 }
+
+// A client in process lets calls that are under way run on after its Close.
+func TestStatusOfAllMembersOutlivesItsClient(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Node(c.Leader()).Client()
+		c.Pause(follower(c)) // the call waits for its report
+		time.AfterFunc(tick, func() { _ = cl.Close() })
+		status, err := cl.GetStatus(t.Context(), &client.GetStatusRequest{IncludeMembers: true})
+		if err != nil || len(status.Members) != 3 {
+			t.Errorf("%+v, %v; want all members", status, err)
+		}
+	})
+}

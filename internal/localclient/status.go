@@ -58,6 +58,7 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 		if members = c.member.members(ctx, roster); ctx.Err() != nil {
 			return nil, ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
 		}
+		c = c.runningOn()
 	}
 	return lookFor(ctx, c, op, func(r *replica.Replica) *client.ClusterStatus {
 		status := &client.ClusterStatus{

@@ -2,8 +2,12 @@ package lockservice
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/runtime/protoiface"
@@ -30,11 +34,56 @@ func decoder(receive func(any) error) func(any) error {
 		if len(got.b) > maxMessage {
 			return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", len(got.b), maxMessage))
 		}
-		if proto.Unmarshal(got.b, message) != nil {
+		if unmarshal(got.b, message) != nil {
 			return badField("request", "is not a valid protobuf message, or has a string that is not UTF-8")
 		}
 		return nil
 	}
+}
+
+// strictCodec decodes the requests of streams with unmarshal.
+type strictCodec struct{ encoding.CodecV2 }
+
+// Unmarshal implements encoding.CodecV2.
+func (c strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	message, ok := v.(proto.Message)
+	if _, unary := v.(*envelope); unary || !ok {
+		return c.CodecV2.Unmarshal(data, v)
+	}
+	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer whole.Free()
+	return unmarshal(whole.ReadOnlyData(), message)
+}
+
+// unmarshal is proto.Unmarshal, but refuses groups, which proto3 does not have. Protobuf skips
+// nested groups by recursion. So 16 kB could leave 1 MiB of stack to a call that waits.
+func unmarshal(b []byte, message proto.Message) error {
+	if !isProto3(b, message.ProtoReflect().Descriptor()) {
+		return errors.New("the request is not a valid proto3 message")
+	}
+	return proto.Unmarshal(b, message)
+}
+
+// isProto3 reports whether all fields are whole, and none is a group. No request contains its
+// own type, so the recursion is shallow.
+func isProto3(b []byte, message protoreflect.MessageDescriptor) bool {
+	for len(b) > 0 {
+		number, kind, tag := protowire.ConsumeTag(b)
+		if tag < 0 || kind == protowire.StartGroupType {
+			return false
+		}
+		size := protowire.ConsumeFieldValue(number, kind, b[tag:])
+		if size < 0 {
+			return false
+		}
+		if field := message.Fields().ByNumber(number); kind == protowire.BytesType && field != nil && field.Message() != nil {
+			if inner, _ := protowire.ConsumeBytes(b[tag:]); !isProto3(inner, field.Message()) {
+				return false
+			}
+		}
+		b = b[tag+size:]
+	}
+	return true
 }
 
 // envelope is a message that is its bytes, whatever they are.

@@ -49,7 +49,7 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 		grpc.ConnectionTimeout(opening),
 		grpc.StaticStreamWindowSize(window),
 		grpc.StaticConnWindowSize(4 * window),
-		grpc.ForceServerCodecV2(s.unread),
+		grpc.ForceServerCodecV2(strictCodec{s.unread}),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: ping, Timeout: pingPatience}),

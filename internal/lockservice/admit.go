@@ -3,8 +3,10 @@ package lockservice
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/guard"
@@ -81,6 +83,10 @@ func (s *Service) wrapStream(name string, handle grpc.StreamHandler) grpc.Stream
 	}
 }
 
+// maxQuestion is how large a request on a stream of reflection or health may be. Reflection
+// takes quadratic time for a symbol, and nothing can stop it: 8 MiB would take minutes.
+const maxQuestion = 1 << 10
+
 // admittedStream counts each request after the first as another call.
 type admittedStream struct {
 	grpc.ServerStream
@@ -94,6 +100,9 @@ func (s *admittedStream) Context() context.Context { return s.ctx }
 func (s *admittedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
+	}
+	if request, ok := m.(proto.Message); ok && proto.Size(request) > maxQuestion {
+		return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", proto.Size(request), maxQuestion))
 	}
 	if s.received {
 		return s.again()

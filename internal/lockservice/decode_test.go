@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -204,4 +205,20 @@ func FuzzService(f *testing.F) {
 		}
 		must(t, d.rpc.GetStatus, &pb.GetStatusRequest{}) // it serves
 	})
+}
+
+// Reflection takes quadratic time for a symbol, and goes on when its caller has left.
+func TestLongSymbolIsRefused(t *testing.T) {
+	d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+	stream, err := reflectionpb.NewServerReflectionClient(d.conn).ServerReflectionInfo(within(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	symbol := &reflectionpb.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: strings.Repeat(".", 10_000)}
+	if err := stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: symbol}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := stream.Recv(); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("got %v, want INVALID_ARGUMENT", err)
+	}
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -143,7 +145,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, (deadline.Sub(c.clock.Now())+age)/2)
 	}
-	alien, err := c.invoke(ctx, x, e, message, sent)
+	alien, err := c.invoke(ctx, x, s, e, message, sent)
 	x.took = c.clock.Now().Sub(x.sent)
 
 	if alien != "" {
@@ -177,7 +179,7 @@ func (c *remote) ranOut(ctx context.Context) bool {
 
 // invoke gets the answer of an attempt: of the one on the stream, or else by a unary call.
 // alien says why the answer must not be believed, as heard does.
-func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message proto.Message, sent *atomic.Bool) (alien string, err error) {
+func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint, message proto.Message, sent *atomic.Bool) (alien string, err error) {
 	proto.Reset(x.answer)
 	if t := x.streamed; t != nil {
 		x.streamed, x.sent = nil, t.sent
@@ -200,8 +202,10 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 	}
 	switch {
 	case x.passes && e.onlyUrgent():
-		err = call(ctx, laneUrgent)
-	case x.passes || e.borrows(x.lane):
+		err = c.borrow(ctx, x, s, e, func(ctx context.Context) error { return call(ctx, laneUrgent) })
+	case e.borrows(x.lane):
+		err = c.borrow(ctx, x, s, e, func(ctx context.Context) error { return c.passWaits(ctx, sent, call) })
+	case x.passes:
 		err = c.passWaits(ctx, sent, call)
 	default:
 		err = call(ctx, x.lane)
@@ -211,6 +215,30 @@ func (c *remote) invoke(ctx context.Context, x *exchange, e *endpoint, message p
 		c.endpoints.offerStream(c.life, e)
 	}
 	return alien, err
+}
+
+// borrow makes a call on the other connection, because its own is refused. The other one may be
+// silently dead. So a call that will be repeated ends if it is overdue and its own is up again.
+func (c *remote) borrow(ctx context.Context, x *exchange, s *course, e *endpoint, call func(context.Context) error) error {
+	if withdraws := x.places != nil; !withdraws && !x.leavesSilence(s) {
+		return call(ctx)
+	}
+	borrowed, leave := context.WithCancel(ctx)
+	defer leave()
+	own := e.conns[x.lane]
+	overdue := c.clock.AfterFunc(suspectAfter, func() {
+		state := own.GetState()
+		for state != connectivity.Ready && own.WaitForStateChange(borrowed, state) {
+			state = own.GetState()
+		}
+		leave()
+	})
+	defer overdue.Stop()
+	err := call(borrowed)
+	if status.Code(err) == codes.Canceled && borrowed.Err() != nil && ctx.Err() == nil {
+		return status.Error(codes.Unavailable, "one of its two connections does not answer")
+	}
+	return err
 }
 
 // crowdedAfter is how long a call that passes waits looks for a place on its connection.

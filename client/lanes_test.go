@@ -1,0 +1,114 @@
+package client
+
+import (
+	"context"
+	"net"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// One connection is silently dead, and the other is refused for a moment. A withdrawal must not
+// spend its whole time on the dead one.
+func TestWithdrawalsLeaveADeadBorrowedConnection(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		dead, refused lane
+		calls         int
+	}{
+		{"one", laneCalls, laneUrgent, 1},
+		{"crowd", laneUrgent, laneCalls, 3 * urgentWithdrawals},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t)
+				member := f.member(n1, nil)
+				w := newTwoWires(f)
+				w.conns[c.dead].dead.Store(true)
+				w.refuseFor(c.refused, 50*time.Millisecond)
+				ended, end := context.WithCancel(t.Context())
+				end()
+				for i := range c.calls { // a repeat whose context has ended is only withdrawn
+					_, _ = w.client.Acquire(ended, &AcquireRequest{LockID: "l", ClientID: "me", RequestID: strconv.Itoa(i), Attempt: 2})
+				}
+				_ = w.client.Close()
+				// The first of a crowd borrow nothing: the dead connection is their own.
+				want := max(1, c.calls-urgentWithdrawals)
+				if got := len(member.heardOf("CancelWait")); got < want {
+					t.Errorf("%d calls were withdrawn, want at least %d", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestReleaseLeavesADeadBorrowedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.conns[laneCalls].dead.Store(true)
+		w.refuseFor(laneUrgent, 50*time.Millisecond)
+		ctx, cancel := context.WithTimeout(t.Context(), releaseLimit)
+		defer cancel()
+		if _, err := w.client.Release(ctx, &ReleaseRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Errorf("the member takes connections again: %v", err)
+		}
+	})
+}
+
+// twoWires is a client of n1 whose connections a test can break one by one.
+type twoWires struct {
+	client  *remote
+	conns   [lanes]*mortalConn // the first ones
+	refuses atomic.Bool
+}
+
+func newTwoWires(f *fleet) *twoWires {
+	w := new(twoWires)
+	var latest atomic.Pointer[mortalConn]
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		if w.refuses.Load() {
+			return nil, errRefused
+		}
+		conn, err := f.dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		mortal := &mortalConn{Conn: conn}
+		latest.Store(mortal)
+		return mortal, nil
+	}
+	w.client = f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1)
+	for l, conn := range w.client.endpoints.snapshot()[0].conns {
+		conn.Connect()
+		synctest.Wait()
+		w.conns[l] = latest.Load()
+	}
+	return w
+}
+
+// refuseFor closes a connection, and refuses new ones for a while.
+func (w *twoWires) refuseFor(l lane, d time.Duration) {
+	w.refuses.Store(true)
+	time.AfterFunc(d, func() { w.refuses.Store(false) })
+	_ = w.conns[l].Close()
+	synctest.Wait()
+}
+
+// mortalConn drops what is written to it once it is dead.
+type mortalConn struct {
+	net.Conn
+	dead atomic.Bool
+}
+
+func (c *mortalConn) Write(b []byte) (int, error) {
+	if c.dead.Load() {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}

@@ -390,9 +390,9 @@ func (p *endpoints) leader() string {
 	return p.mu.leader
 }
 
-// connected reports whether any endpoint is connected.
-func (p *endpoints) connected() bool {
-	return slices.ContainsFunc(p.snapshot(), func(e *endpoint) bool { return e.ready(laneCalls) })
+// connected reports whether any endpoint is connected for a lane's calls.
+func (p *endpoints) connected(l lane) bool {
+	return slices.ContainsFunc(p.snapshot(), func(e *endpoint) bool { return e.ready(l) })
 }
 
 // close closes all connections, also those that are in use.

@@ -61,11 +61,33 @@ func TestReleaseLeavesADeadBorrowedConnection(t *testing.T) {
 	})
 }
 
+// The member has granted a lock over the stream. The other connection is closed, and a new one
+// gets no answer.
+func TestEndOfAGrantIsReadWhileTheFirstConnectionStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.stalls.Store(true)
+		_ = w.conns[laneCalls].Close()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		sent := time.Now().Add(-time.Hour)
+		lock := &Lock{LockID: "l", OwnerID: "me", Version: 7, ExpiresAt: sent.Add(grantedTTL)}
+		w.client.confirm(ctx, lock, true, sent, time.Hour)
+		if ctx.Err() != nil || !lock.ExpiresAt.After(time.Now()) {
+			t.Errorf("the grant has %v left, and the caller's context says %v", time.Until(lock.ExpiresAt), ctx.Err())
+		}
+	})
+}
+
 // twoWires is a client of n1 whose connections a test can break one by one.
 type twoWires struct {
 	client  *remote
 	conns   [lanes]*mortalConn // the first ones
 	refuses atomic.Bool
+	stalls  atomic.Bool // a dial gets no answer
 }
 
 func newTwoWires(f *fleet) *twoWires {
@@ -74,6 +96,9 @@ func newTwoWires(f *fleet) *twoWires {
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		if w.refuses.Load() {
 			return nil, errRefused
+		}
+		if w.stalls.Load() {
+			address = blackhole
 		}
 		conn, err := f.dial(ctx, address)
 		if err != nil {

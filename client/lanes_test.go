@@ -82,6 +82,20 @@ func TestEndOfAGrantIsReadWhileTheFirstConnectionStalls(t *testing.T) {
 	})
 }
 
+// A client that uses the stream may never need its other connection again.
+func TestIsConnectedWithoutTheFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		_ = w.conns[laneCalls].Close()
+		synctest.Wait()
+		if !w.client.IsConnected() {
+			t.Error("a connection stands, but IsConnected is false")
+		}
+	})
+}
+
 // twoWires is a client of n1 whose connections a test can break one by one.
 type twoWires struct {
 	client  *remote

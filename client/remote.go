@@ -156,4 +156,6 @@ func (c *remote) GetLeaderAddress() string { return c.endpoints.leader() }
 
 // IsConnected reports whether a connection stands. Before the first call none
 // does.
-func (c *remote) IsConnected() bool { return c.life.Err() == nil && c.endpoints.connected(laneCalls) }
+func (c *remote) IsConnected() bool {
+	return c.life.Err() == nil && (c.endpoints.connected(laneCalls) || c.endpoints.connected(laneUrgent))
+}

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -25,7 +23,6 @@ type exchange struct {
 	insists    bool     // a policy with repeats allows it any number of them
 	hurries    bool     // after an unknown outcome, its first repeat has no pause
 	unnamed    bool     // it names no request or grant, so a late attempt can succeed after a refusal
-	passes     bool     // it must not stand behind waits: see passWaits
 	fault      *failure // what keeps it from being sent, nil if nothing does
 
 	wait    bool          // it may wait in a queue
@@ -189,8 +186,8 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 	}
 	var header, trailer metadata.MD
 	x.sent = c.clock.Now()
-	call := func(ctx context.Context, l lane) error {
-		if l == laneUrgent && x.places != nil {
+	err = c.send(ctx, x, s, e, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
+		if conn == e.conns[laneUrgent] && x.places != nil {
 			select {
 			case x.places <- struct{}{}:
 				defer func() { <-x.places }()
@@ -198,68 +195,13 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 				return status.FromContextError(ctx.Err()).Err()
 			}
 		}
-		return e.conns[l].Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
-	}
-	switch {
-	case x.passes && e.onlyUrgent():
-		err = c.borrow(ctx, x, s, e, func(ctx context.Context) error { return call(ctx, laneUrgent) })
-	case e.borrows(x.lane):
-		err = c.borrow(ctx, x, s, e, func(ctx context.Context) error { return c.passWaits(ctx, sent, call) })
-	case x.passes:
-		err = c.passWaits(ctx, sent, call)
-	default:
-		err = call(ctx, x.lane)
-	}
+		return conn.Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
+	})
 	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))
 	if err == nil && alien == "" && x.lock != "" && c.mayStream(ctx) {
 		c.endpoints.offerStream(c.life, e)
 	}
 	return alien, err
-}
-
-// borrow makes a call on the other connection, because its own is refused. The other one may be
-// silently dead. So a call that will be repeated ends if it is overdue and its own is up again.
-func (c *remote) borrow(ctx context.Context, x *exchange, s *course, e *endpoint, call func(context.Context) error) error {
-	if withdraws := x.places != nil; !withdraws && !x.leavesSilence(s) {
-		return call(ctx)
-	}
-	borrowed, leave := context.WithCancel(ctx)
-	defer leave()
-	own := e.conns[x.lane]
-	overdue := c.clock.AfterFunc(suspectAfter, func() {
-		state := own.GetState()
-		for state != connectivity.Ready && own.WaitForStateChange(borrowed, state) {
-			state = own.GetState()
-		}
-		leave()
-	})
-	defer overdue.Stop()
-	err := call(borrowed)
-	if status.Code(err) == codes.Canceled && borrowed.Err() != nil && ctx.Err() == nil {
-		return status.Error(codes.Unavailable, "one of its two connections does not answer")
-	}
-	return err
-}
-
-// crowdedAfter is how long a call that passes waits looks for a place on its connection.
-const crowdedAfter = 100 * time.Millisecond
-
-// passWaits makes a call on the urgent lane if it finds no place on the other one. A member
-// takes only so many calls on a connection, and waits can keep all places for hours. The urgent
-// lane is not the first choice: thousands of answers with metadata would delay renewals.
-func (c *remote) passWaits(ctx context.Context, sent *atomic.Bool, call func(context.Context, lane) error) error {
-	first, giveUp := context.WithCancel(ctx)
-	defer giveUp()
-	crowded := c.clock.AfterFunc(crowdedAfter, func() {
-		if !sent.Load() {
-			giveUp()
-		}
-	})
-	defer crowded.Stop()
-	if err := call(first, laneCalls); err == nil || first.Err() == nil || ctx.Err() != nil || sent.Load() {
-		return err // if it was sent after all, the exchange must count its repeat
-	}
-	return call(ctx, laneUrgent)
 }
 
 // takeAnswer notes whether the answer is a refusal. It returns one that is not final.

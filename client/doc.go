@@ -107,6 +107,7 @@
 //	withdrawal.go  taking back a call that was cancelled
 //	endpoints.go   where the cluster may be met: the order of trying, the leader, the pinned cluster
 //	endpoint.go    one address and the connections to it
+//	lanes.go       which of the two connections a call uses
 //	hosts.go       the addresses behind the configured names
 //	wiretap.go     what gRPC tells beside its results
 //	counters.go    Metrics, counted

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
@@ -17,22 +16,11 @@ import (
 	"github.com/raftlock/raftlock/internal/callstream"
 )
 
-// A lane is one of an endpoint's connections. What keeps a holder's lock, or
-// gives one up, must not stand behind thousands of waiting calls, nor be cut off
-// with them.
-type lane int
-
-const (
-	laneCalls  lane = iota // everything else
-	laneUrgent             // Renew, Release, CancelWait; but see urgentWithdrawals
-	lanes
-)
-
 // endpoint is one address of a member, and the connections to it.
 type endpoint struct {
 	name  string // host:port as configured or as a member told it
 	addr  string // what is dialled: name, or one of several addresses behind it
-	conns [lanes]*grpc.ClientConn
+	conns [connsPerEndpoint]*grpc.ClientConn
 
 	// users counts the attempts that go over it; retired says that it is to be
 	// closed when there are none. Both belong to the pool's mutex.
@@ -51,26 +39,6 @@ type endpoint struct {
 	pinger *pinger // for the attempts that wait; nil without any
 }
 
-// borrows reports whether a lane's calls use the other connection. A member that is out of files
-// may keep one connection of a client, and refuse the other. A holder must still reach it.
-func (e *endpoint) borrows(l lane) bool {
-	return l == laneUrgent && e.conns[l].GetState() == connectivity.TransientFailure && e.ready(laneCalls)
-}
-
-// conn returns the connection that a lane's calls try first.
-func (e *endpoint) conn(l lane) *grpc.ClientConn {
-	if e.borrows(l) {
-		return e.conns[laneCalls]
-	}
-	return e.conns[l]
-}
-
-// onlyUrgent reports whether the member has kept only the urgent connection. It can still
-// grant locks, over the stream.
-func (e *endpoint) onlyUrgent() bool {
-	return e.conns[laneCalls].GetState() == connectivity.TransientFailure && e.ready(laneUrgent)
-}
-
 // trust ends all suspicion.
 func (e *endpoint) trust() {
 	e.suspectUntil.Store(0)
@@ -83,8 +51,6 @@ func (e *endpoint) connect() {
 		conn.Connect()
 	}
 }
-
-func (e *endpoint) ready(l lane) bool { return e.conn(l).GetState() == connectivity.Ready }
 
 func (e *endpoint) close() {
 	var closing sync.WaitGroup

@@ -130,38 +130,44 @@ func (p *endpoints) snapshot() []*endpoint {
 // settle waits until one of the list is connected, or all have failed to. A connection that
 // breaks just after its handshake is idle again, and gRPC leaves it so. settle starts it anew
 // after a pause, so that it does not flood a member that ends every connection.
+// If a spare is up, settle waits only for ownPatience.
 func (p *endpoints) settle(ctx context.Context, list []*endpoint, l lane) {
 	ctx, cancel := p.clock.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
-	for ctx.Err() == nil {
-		var watched sync.WaitGroup
-		round, stop := p.clock.WithTimeout(ctx, wakeInterval)
-		waiting := false
-		for _, e := range list {
-			state := e.conn(l).GetState()
-			if state == connectivity.Ready {
-				waiting = false
-				break
-			}
-			if state == connectivity.Idle || state == connectivity.Connecting {
-				waiting = true
-				watched.Go(func() {
-					if !e.conn(l).WaitForStateChange(round, state) && errors.Is(round.Err(), context.DeadlineExceeded) {
-						e.conn(l).Connect()
-					}
-					stop()
-				})
-			}
-		}
-		if waiting {
-			<-round.Done()
-		}
-		stop()
-		watched.Wait()
-		if !waiting {
+	begun := p.clock.Now()
+	borrows := func(e *endpoint) bool { return e.borrows(l) }
+	for ctx.Err() == nil && p.awaitChange(ctx, list, l) {
+		if p.clock.Now().Sub(begun) >= ownPatience && slices.ContainsFunc(list, borrows) {
 			return
 		}
 	}
+}
+
+// awaitChange is one round of settle. It reports false, at once, if there is nothing to wait for.
+func (p *endpoints) awaitChange(ctx context.Context, list []*endpoint, l lane) (waited bool) {
+	var watched sync.WaitGroup
+	defer watched.Wait()
+	round, stop := p.clock.WithTimeout(ctx, wakeInterval)
+	defer stop()
+	for _, e := range list {
+		state := e.conn(l).GetState()
+		if state == connectivity.Ready {
+			return false
+		}
+		if state == connectivity.Idle || state == connectivity.Connecting {
+			waited = true
+			watched.Go(func() {
+				if !e.conn(l).WaitForStateChange(round, state) && errors.Is(round.Err(), context.DeadlineExceeded) {
+					e.conn(l).Connect()
+				}
+				stop()
+			})
+		}
+	}
+	if waited {
+		<-round.Done()
+	}
+	return waited
 }
 
 // rank sorts the list: who is connected before who is not, the leader first
@@ -171,12 +177,14 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 	now := p.since()
 	ranks := make(map[*endpoint]standing, len(list))
 	for _, e := range list {
-		s := standing{rank: 1}
-		switch e.conn(l).GetState() {
-		case connectivity.Ready:
+		s := standing{rank: 2}
+		switch state := e.conn(l).GetState(); {
+		case state == connectivity.Ready:
 			s.rank = 0
-		case connectivity.TransientFailure, connectivity.Shutdown:
-			s.rank = 2
+		case e.borrows(l):
+			s.rank = 1
+		case state == connectivity.TransientFailure, state == connectivity.Shutdown:
+			s.rank = 3
 		}
 		if e.name != leader {
 			s.follower = 1
@@ -390,9 +398,9 @@ func (p *endpoints) leader() string {
 	return p.mu.leader
 }
 
-// connected reports whether any endpoint is connected for a lane's calls.
-func (p *endpoints) connected(l lane) bool {
-	return slices.ContainsFunc(p.snapshot(), func(e *endpoint) bool { return e.ready(l) })
+// connected reports whether any connection is up.
+func (p *endpoints) connected() bool {
+	return slices.ContainsFunc(p.snapshot(), func(e *endpoint) bool { return e.ready(laneCalls) || e.ready(laneUrgent) })
 }
 
 // close closes all connections, also those that are in use.

@@ -245,11 +245,7 @@ func (c *remote) targets(ctx context.Context, x *exchange, s *course) []*endpoin
 	if x.streamed != nil {
 		return c.endpoints.beginningWith(x.streamed.at, x.lane)
 	}
-	l := x.lane
-	if x.passes && !c.endpoints.connected(laneCalls) && c.endpoints.connected(laneUrgent) {
-		l = laneUrgent // a new connection may stall, and this call can do without it
-	}
-	return c.endpoints.choose(ctx, l, x.itself, s.tries > 0)
+	return c.endpoints.choose(ctx, x.lane, x.itself, s.tries > 0)
 }
 
 // age is how long the attempt on the stream has taken so far; 0 without one.

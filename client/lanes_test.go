@@ -82,6 +82,43 @@ func TestEndOfAGrantIsReadWhileTheFirstConnectionStalls(t *testing.T) {
 	})
 }
 
+// The connection for renewals is closed, and a new one gets no answer.
+func TestRenewalBorrowsWhileItsOwnConnectionStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		member := f.member(n1, nil)
+		w := newTwoWires(f)
+		w.stalls.Store(true)
+		_ = w.conns[laneUrgent].Close()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Errorf("the first connection works: %v", err)
+		}
+		if got := len(member.heardOf("Renew")); got != 1 {
+			t.Errorf("the member heard %d renewals", got)
+		}
+	})
+}
+
+// Both connections were lost, but only one has noticed. Its successor is up after a round trip.
+func TestRenewalPrefersANewConnectionToADeadSpare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.conns[laneCalls].dead.Store(true)
+		_ = w.conns[laneUrgent].Close()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // A client that uses the stream may never need its other connection again.
 func TestIsConnectedWithoutTheFirstConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -99,7 +136,7 @@ func TestIsConnectedWithoutTheFirstConnection(t *testing.T) {
 // twoWires is a client of n1 whose connections a test can break one by one.
 type twoWires struct {
 	client  *remote
-	conns   [lanes]*mortalConn // the first ones
+	conns   [connsPerEndpoint]*mortalConn // the first ones
 	refuses atomic.Bool
 	stalls  atomic.Bool // a dial gets no answer
 }

@@ -100,7 +100,7 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 	}
 	answer := new(pb.GetLockInfoResponse)
 	read := askLockInfo(&GetLockInfoRequest{LockID: lock.LockID, Version: lock.Version}, answer)
-	read.quiet, read.passes = true, true
+	read.quiet, read.lane = true, lanePassing
 	read.insists = remaining > 0 && took > remaining/3 // too little seems left to outlast an outage
 	f := c.run(ctx, read)
 	info := answer.GetLockInfo()

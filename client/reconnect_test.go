@@ -26,7 +26,7 @@ func TestConnectionThatBreaksAfterItsHandshake(t *testing.T) {
 			var dials atomic.Int32
 			dial := func(ctx context.Context, address string) (net.Conn, error) {
 				conn, err := f.dial(ctx, address)
-				if err == nil && dials.Add(1) <= int32(lanes) {
+				if err == nil && dials.Add(1) <= connsPerEndpoint {
 					conn = briefConn{conn, strings.NewReader(emptySettings)}
 				}
 				return conn, err
@@ -66,7 +66,7 @@ func TestConnectionThatBreaksDuringTheRepeatOfGRPC(t *testing.T) {
 		var dials atomic.Int32
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := f.dial(ctx, address)
-			if err == nil && dials.Add(1) <= int32(lanes) {
+			if err == nil && dials.Add(1) <= connsPerEndpoint {
 				later, say := io.Pipe()
 				time.AfterFunc(time.Millisecond, func() { _, _ = io.WriteString(say, goAway); _ = say.Close() })
 				conn = briefConn{conn, io.MultiReader(strings.NewReader(emptySettings), later)}

@@ -156,6 +156,4 @@ func (c *remote) GetLeaderAddress() string { return c.endpoints.leader() }
 
 // IsConnected reports whether a connection stands. Before the first call none
 // does.
-func (c *remote) IsConnected() bool {
-	return c.life.Err() == nil && (c.endpoints.connected(laneCalls) || c.endpoints.connected(laneUrgent))
-}
+func (c *remote) IsConnected() bool { return c.life.Err() == nil && c.endpoints.connected() }

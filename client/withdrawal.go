@@ -125,11 +125,11 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 	for failures := 0; ctx.Err() == nil; failures++ {
 		l := laneUrgent
 		if c.withdrawals.Withdrawals() > urgentWithdrawals {
-			l = laneCalls
+			l = lanePassing
 		}
 		f := c.conduct(ctx, c.afterlife, &exchange{
 			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
-			passes: l == laneCalls, places: c.withdrawing, policy: &policy,
+			places: c.withdrawing, policy: &policy,
 			ask: always(message), answer: new(pb.CancelWaitResponse),
 		})
 		if f == nil || f.final || wouldRepeat(f.err("CancelWait")) {

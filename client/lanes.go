@@ -1,0 +1,127 @@
+package client
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+)
+
+// A lane says which of an endpoint's two connections a call uses. What keeps a holder's
+// lock, or gives one up, must not stand behind thousands of waiting calls, nor be cut off
+// with them.
+//
+// A member that is out of files may keep one connection of a client, and refuse the other
+// or leave it unanswered. A holder must still reach it. So while a call's own connection
+// is down, the call borrows the other one, its spare. Only laneCalls has no spare.
+type lane int
+
+const (
+	laneCalls   lane = iota // everything else, on the first connection
+	laneUrgent              // Renew, Release, CancelWait, on the second; but see urgentWithdrawals
+	lanePassing             // on the first, but not behind waits: see passWaits
+
+	connsPerEndpoint = 2
+)
+
+// ownPatience is how long a call with a spare waits for its own connection, or for a place on it.
+const ownPatience = 100 * time.Millisecond
+
+// connsOf returns the connection of a lane, and its spare if that is up.
+func (e *endpoint) connsOf(l lane) (own, spare *grpc.ClientConn) {
+	own, spare = e.conns[laneCalls], e.conns[laneUrgent]
+	if l == laneUrgent {
+		own, spare = spare, own
+	}
+	if l == laneCalls || spare.GetState() != connectivity.Ready {
+		return own, nil
+	}
+	return own, spare
+}
+
+// conn returns the connection that a lane's calls count on: the spare only if their own is refused.
+func (e *endpoint) conn(l lane) *grpc.ClientConn {
+	own, spare := e.connsOf(l)
+	if spare != nil && own.GetState() == connectivity.TransientFailure {
+		return spare
+	}
+	return own
+}
+
+func (e *endpoint) ready(l lane) bool { return e.conn(l).GetState() == connectivity.Ready }
+
+// borrows reports whether a lane's own connection is down, and its spare is up.
+func (e *endpoint) borrows(l lane) bool {
+	own, spare := e.connsOf(l)
+	return spare != nil && own.GetState() != connectivity.Ready
+}
+
+// An invoker makes an attempt's call on a connection.
+type invoker func(context.Context, *grpc.ClientConn) error
+
+// send makes an attempt's call on its own connection, or on its spare.
+func (c *remote) send(ctx context.Context, x *exchange, s *course, e *endpoint, sent *atomic.Bool, call invoker) error {
+	on := func(ctx context.Context, conn *grpc.ClientConn) error {
+		if conn == e.conns[laneCalls] && x.lane != laneCalls {
+			return c.passWaits(ctx, e, sent, call)
+		}
+		return call(ctx, conn)
+	}
+	if e.borrows(x.lane) { // a new connection is better than a spare, which may be silently dead
+		e.connect()
+		c.endpoints.settle(ctx, []*endpoint{e}, x.lane)
+	}
+	own, spare := e.connsOf(x.lane)
+	if spare == nil || own.GetState() == connectivity.Ready {
+		return on(ctx, own)
+	}
+	if withdraws := x.places != nil; !withdraws && !x.leavesSilence(s) { // it would not be repeated
+		return on(ctx, spare)
+	}
+	borrowed, leave := c.untilUp(ctx, own)
+	defer leave()
+	err := on(borrowed, spare)
+	if status.Code(err) == codes.Canceled && borrowed.Err() != nil && ctx.Err() == nil {
+		return status.Error(codes.Unavailable, "one of its two connections does not answer")
+	}
+	return err
+}
+
+// untilUp returns the context of a call on a spare. It ends when the call is overdue, and
+// its own connection is up again.
+func (c *remote) untilUp(ctx context.Context, own *grpc.ClientConn) (context.Context, func()) {
+	borrowed, leave := context.WithCancel(ctx)
+	overdue := c.clock.AfterFunc(suspectAfter, func() {
+		state := own.GetState()
+		for state != connectivity.Ready && own.WaitForStateChange(borrowed, state) {
+			state = own.GetState()
+		}
+		leave()
+	})
+	return borrowed, func() {
+		overdue.Stop()
+		leave()
+	}
+}
+
+// passWaits makes a call on the urgent connection if it finds no place on the other one. A member
+// takes only so many calls on a connection, and waits can keep all places for hours. The urgent
+// one is not the first choice: thousands of answers with metadata would delay renewals.
+func (c *remote) passWaits(ctx context.Context, e *endpoint, sent *atomic.Bool, call invoker) error {
+	first, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	crowded := c.clock.AfterFunc(ownPatience, func() {
+		if !sent.Load() {
+			giveUp()
+		}
+	})
+	defer crowded.Stop()
+	if err := call(first, e.conns[laneCalls]); err == nil || first.Err() == nil || ctx.Err() != nil || sent.Load() {
+		return err // if it was sent after all, the exchange must count its repeat
+	}
+	return call(ctx, e.conns[laneUrgent])
+}

@@ -14,8 +14,19 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// maxMessage is how large a request may be.
-const maxMessage = 4 << 20
+const (
+	// maxMessage is how large a request may be.
+	maxMessage = 4 << 20
+	// maxFields is how many fields a request may have, with those of its parts. An Acquire with
+	// full metadata has about 110. A map of 4 MiB would take a second, and nothing can stop that.
+	maxFields = 8192
+)
+
+// Why a request is refused. Each text follows the word "request".
+var (
+	errNotProto3     = errors.New("is not a valid protobuf message, or has a string that is not UTF-8")
+	errTooManyFields = fmt.Errorf("has more than %d fields", maxFields)
+)
 
 // decoder is gRPC's decoder of a request, made to answer a broken one with
 // INVALID_ARGUMENT. gRPC itself would answer INTERNAL, before a handler could say
@@ -34,8 +45,8 @@ func decoder(receive func(any) error) func(any) error {
 		if len(got.b) > maxMessage {
 			return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", len(got.b), maxMessage))
 		}
-		if unmarshal(got.b, message) != nil {
-			return badField("request", "is not a valid protobuf message, or has a string that is not UTF-8")
+		if err := unmarshal(got.b, message); err != nil {
+			return badField("request", err.Error())
 		}
 		return nil
 	}
@@ -52,38 +63,49 @@ func (c strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer whole.Free()
-	return unmarshal(whole.ReadOnlyData(), message)
-}
-
-// unmarshal is proto.Unmarshal, but refuses groups, which proto3 does not have. Protobuf skips
-// nested groups by recursion. So 16 kB could leave 1 MiB of stack to a call that waits.
-func unmarshal(b []byte, message proto.Message) error {
-	if !isProto3(b, message.ProtoReflect().Descriptor()) {
-		return errors.New("the request is not a valid proto3 message")
+	if err := unmarshal(whole.ReadOnlyData(), message); err != nil {
+		return fmt.Errorf("the request %w", err)
 	}
-	return proto.Unmarshal(b, message)
+	return nil
 }
 
-// isProto3 reports whether all fields are whole, and none is a group. No request contains its
-// own type, so the recursion is shallow.
-func isProto3(b []byte, message protoreflect.MessageDescriptor) bool {
+// unmarshal is proto.Unmarshal, but refuses too many fields. It also refuses groups, which proto3
+// does not have. Protobuf skips nested groups by recursion. So 16 kB could leave 1 MiB of stack
+// to a call that waits.
+func unmarshal(b []byte, message proto.Message) error {
+	if err := checkFields(b, message.ProtoReflect().Descriptor(), new(int)); err != nil {
+		return err
+	}
+	if proto.Unmarshal(b, message) != nil {
+		return errNotProto3
+	}
+	return nil
+}
+
+// checkFields checks that all fields are whole, and none is a group. It counts them in seen.
+// No request contains its own type, so the recursion is shallow.
+func checkFields(b []byte, message protoreflect.MessageDescriptor, seen *int) error {
 	for len(b) > 0 {
+		if *seen++; *seen > maxFields {
+			return errTooManyFields
+		}
 		number, kind, tag := protowire.ConsumeTag(b)
 		if tag < 0 || kind == protowire.StartGroupType {
-			return false
+			return errNotProto3
 		}
 		size := protowire.ConsumeFieldValue(number, kind, b[tag:])
 		if size < 0 {
-			return false
+			return errNotProto3
 		}
 		if field := message.Fields().ByNumber(number); kind == protowire.BytesType && field != nil && field.Message() != nil {
-			if inner, _ := protowire.ConsumeBytes(b[tag:]); !isProto3(inner, field.Message()) {
-				return false
+			inner, _ := protowire.ConsumeBytes(b[tag:])
+			if err := checkFields(inner, field.Message(), seen); err != nil {
+				return err
 			}
 		}
 		b = b[tag+size:]
 	}
-	return true
+	return nil
 }
 
 // envelope is a message that is its bytes, whatever they are.

@@ -188,7 +188,7 @@ const maxQuoted = 64
 
 // Quoted is value in Go's quotes, at most maxQuoted bytes of it.
 func Quoted(value string) string {
-	q := strconv.QuoteToASCII(value)
+	q := strconv.QuoteToASCII(value[:min(len(value), maxQuoted)]) // a caller may send megabytes
 	if len(q) <= maxQuoted {
 		return q
 	}

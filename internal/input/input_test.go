@@ -62,3 +62,14 @@ func FuzzQuoted(f *testing.F) {
 		}
 	})
 }
+
+// A caller chooses the value, and it may have megabytes.
+func TestQuotedCopiesOnlyTheStartOfAValue(t *testing.T) {
+	allocations := func(size int) float64 {
+		value := strings.Repeat("\x01", size)
+		return testing.AllocsPerRun(5, func() { Quoted(value) })
+	}
+	if short, long := allocations(100), allocations(1<<20); long > short {
+		t.Errorf("a long value takes %v allocations, a short one %v", long, short)
+	}
+}

@@ -58,3 +58,36 @@ func TestCloseWithdrawsALostGrant(t *testing.T) {
 		wantWithdrawn(t, other)
 	})
 }
+
+// Between two leaders, a member knows of none. Its withdrawals must outlast that.
+func TestMemberThatIsClosedDuringAHandOverLeavesNoGrant(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		old := c.Leader()
+		successor, own := (old+1)%3, (old+2)%3
+		member, other := c.Node(own), c.ClientOn(old)
+		ctx, cancel := context.WithCancel(t.Context())
+		first := hold(t, other, "l", "first")
+		wait := waiting(ctx, member.Client(), client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", TTL: time.Hour})
+		time.Sleep(time.Second)
+		c.Cut(old, own) // the member does not hear of its grant
+		give(t, other, first)
+		c.Delay(old, successor, 20*time.Millisecond, 0)
+		c.Delay(own, successor, 20*time.Millisecond, 0)
+		closed := make(chan error)
+		go func() {
+			for name, _ := member.Leader(); name != ""; name, _ = member.Leader() {
+				time.Sleep(time.Millisecond)
+			}
+			cancel()
+			<-wait
+			closed <- member.Close()
+		}()
+		c.TransferLeadership(successor)
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
+		c.Crash(own) // it only takes the closed member away
+		c.Heal()
+		wantWithdrawn(t, other)
+	})
+}

@@ -89,11 +89,11 @@ func (m *Member) withdraw(key withdrawal.Key) {
 }
 
 // AwaitWithdrawals waits up to limit for the withdrawals that are under way: the member's end
-// would leave their grants held. It does not wait without a leader.
+// would leave their grants held. It also waits without a leader: the next one may be near.
 func (m *Member) AwaitWithdrawals(limit time.Duration) {
 	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, limit)
 	defer cancel()
-	for ctx.Err() == nil && m.withdrawals.Withdrawals() > 0 && m.loop.Leader().Lead != 0 {
+	for ctx.Err() == nil && m.withdrawals.Withdrawals() > 0 {
 		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
 	}
 }

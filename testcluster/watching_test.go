@@ -457,3 +457,18 @@ func TestLookThatWaitsOutlivesItsLeader(t *testing.T) {
 		})
 	}
 }
+
+// A follower whose disk hangs still knows its leader, but applies no change.
+func TestLookThatWaitsAtAHungDiskFails(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		hung := follower(c)
+		cl := c.ClientOn(hung)
+		hold(t, cl, "other", "one")
+		answer := askForChanges(t, cl, "a", revisionAt(t, cl), time.Minute)
+		c.HangDisk(hung)
+		hold(t, c.Client(), "a", "one")
+		got := <-answer
+		wantError(t, got.err, client.ErrUnavailable, pb.ErrorCode_UNAVAILABLE)
+		within(t, "the failure", got.took, 0, 2*time.Second)
+	})
+}

@@ -66,6 +66,7 @@ const electionPatience = 5
 
 // sleep waits for a change, at most for d. A member without a leader hears of no change, and
 // must not let its caller believe that there is none. So sleep fails if no election helps.
+// The same holds for a member whose disk hangs.
 func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struct{}, d time.Duration) error {
 	m := c.member
 	timer := m.life.Clock.NewTimer(d)
@@ -73,14 +74,14 @@ func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struc
 	patience := min(electionPatience*m.cfg.ElectionTimeout, m.loop.Patience())
 	limit := m.life.Clock.NewTimer(patience)
 	defer limit.Stop()
-	var noLeader <-chan time.Time // nil while there is a leader
+	var cutOff <-chan time.Time // nil while changes can arrive
 	for {
 		view := m.loop.Leader()
-		if view.Lead != 0 {
-			noLeader = nil
-		} else if noLeader == nil {
+		if view.Lead != 0 && !view.DiskHangs {
+			cutOff = nil
+		} else if cutOff == nil {
 			limit.Reset(patience)
-			noLeader = limit.C
+			cutOff = limit.C
 		}
 		select {
 		case <-view.Outdated():
@@ -88,7 +89,10 @@ func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struc
 			return nil
 		case <-timer.C:
 			return nil
-		case <-noLeader:
+		case <-cutOff:
+			if view.DiskHangs {
+				return ErrorOf(op, failure.DiskHangs.Because(failure.DiskHangs.Message), nil)
+			}
 			return ErrorOf(op, failure.NoLeader.Because("this member has lost its leader while the call waited for changes"), nil)
 		case <-m.life.Ctx.Done():
 			return ErrorOf(op, failure.MemberGone, nil)

@@ -69,11 +69,12 @@ type Loop struct {
 	electionTimeout time.Duration
 }
 
-// View is who leads, as of the last turn.
+// View is who leads, and whether the disk hangs, as of the last turn.
 type View struct {
-	Lead    uint64        // the leader's id in raft; 0 if none is known
-	Leads   bool          // it is this member
-	changed chan struct{} // closed when there is a newer view
+	Lead      uint64        // the leader's id in raft; 0 if none is known
+	Leads     bool          // it is this member
+	DiskHangs bool          // this member applies no entries
+	changed   chan struct{} // closed when there is a newer view
 
 	term                 uint64
 	serving, handingOver bool
@@ -315,7 +316,10 @@ func (l *Loop) takeSnapshot(s *replica.TakenSnapshot) {
 // publish tells other goroutines who leads, if that has changed.
 func (l *Loop) publish(st *replica.Status) {
 	old := l.view.Load()
-	view := View{Lead: st.Lead, Leads: st.Leads(), changed: old.changed, term: st.Term, serving: st.Serving, handingOver: st.HandingOver}
+	view := View{
+		Lead: st.Lead, Leads: st.Leads(), DiskHangs: st.DiskHangs, changed: old.changed,
+		term: st.Term, serving: st.Serving, handingOver: st.HandingOver,
+	}
 	if view == *old {
 		return
 	}

@@ -470,5 +470,8 @@ func TestLookThatWaitsAtAHungDiskFails(t *testing.T) {
 		got := <-answer
 		wantError(t, got.err, client.ErrUnavailable, pb.ErrorCode_UNAVAILABLE)
 		within(t, "the failure", got.took, 0, 2*time.Second)
+		if _, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"}); !strings.Contains(fmt.Sprint(err), "disk") {
+			t.Errorf("another read does not say why it fails: %v", err)
+		}
 	})
 }

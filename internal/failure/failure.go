@@ -56,6 +56,8 @@ func ended(outcome, message string) *Failure {
 	return f
 }
 
+const diskHangs = "the disk of this member does not answer: ask another member"
+
 // The failures that do not depend on the call. They are shared, and never changed.
 var (
 	NoLeader     = New(pb.ErrorCode_NO_LEADER, OutcomeNotProposed, "no leader is known")
@@ -64,7 +66,7 @@ var (
 	TimedOut     = New(pb.ErrorCode_TIMEOUT, OutcomeUnknown, "no answer within the request time-out")
 	ReadTimedOut = New(pb.ErrorCode_TIMEOUT, OutcomeNotProposed, "no answer within the request time-out")
 	LeaderLost   = New(pb.ErrorCode_UNAVAILABLE, OutcomeUnknown, "the leader was lost before it answered")
-	DiskHangs    = New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the disk of this member does not answer: ask another member")
+	DiskHangs    = New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, diskHangs).Because(diskHangs)
 	MemberClosed = ended(OutcomeUnknown, "the member was closed before the call was answered")
 	MemberGone   = ended(OutcomeNotProposed, "the member is closed")
 

@@ -91,7 +91,7 @@ func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struc
 			return nil
 		case <-cutOff:
 			if view.DiskHangs {
-				return ErrorOf(op, failure.DiskHangs.Because(failure.DiskHangs.Message), nil)
+				return ErrorOf(op, failure.DiskHangs, nil)
 			}
 			return ErrorOf(op, failure.NoLeader.Because("this member has lost its leader while the call waited for changes"), nil)
 		case <-m.life.Ctx.Done():

@@ -222,3 +222,13 @@ func TestLongSymbolIsRefused(t *testing.T) {
 		t.Errorf("got %v, want INVALID_ARGUMENT", err)
 	}
 }
+
+// An answer that nobody reads is kept, so it must not repeat all of a long header.
+func TestRefusalRepeatsOnlyTheStartOfAClusterID(t *testing.T) {
+	d := openDesk(t, at(testcluster.New(t, 1), 0))
+	ctx := metadata.AppendToOutgoingContext(within(t), lockservice.ClusterHeader, strings.Repeat("x", 10_000))
+	_, err := d.rpc.GetStatus(ctx, &pb.GetStatusRequest{})
+	if size := len(status.Convert(err).Message()); status.Code(err) != codes.Unavailable || size > 200 {
+		t.Errorf("got %v with a message of %d bytes", status.Code(err), size)
+	}
+}

@@ -176,7 +176,7 @@ func (s *Service) checkCluster(ctx context.Context) error {
 	if len(wanted) == 0 || wanted[0] == "" || wanted[0] == own {
 		return nil
 	}
-	why := fmt.Sprintf("this member belongs to cluster %q; the call is for cluster %q", own, wanted[0])
+	why := fmt.Sprintf("this member belongs to cluster %q; the call is for cluster %.80q", own, wanted[0])
 	if own == "" {
 		why = "this member does not belong to a cluster yet"
 	}

@@ -81,7 +81,7 @@ func (p *endpoints) choose(ctx context.Context, l lane, itself, again bool) []*e
 		e.connect()
 	}
 	if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.ready(l) }) {
-		p.settle(ctx, list, l)
+		p.settle(ctx, list, l, 0) // the attempt waits for its own connection
 	}
 	leader := p.leader()
 	if itself {
@@ -130,24 +130,26 @@ func (p *endpoints) snapshot() []*endpoint {
 // settle waits until one of the list is connected, or all have failed to. A connection that
 // breaks just after its handshake is idle again, and gRPC leaves it so. settle starts it anew
 // after a pause, so that it does not flood a member that ends every connection.
-// If a spare is up, settle waits only for ownPatience.
-func (p *endpoints) settle(ctx context.Context, list []*endpoint, l lane) {
+// After patience, a spare that is up counts as connected.
+func (p *endpoints) settle(ctx context.Context, list []*endpoint, l lane, patience time.Duration) {
 	ctx, cancel := p.clock.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
-	begun := p.clock.Now()
-	borrows := func(e *endpoint) bool { return e.borrows(l) }
-	for ctx.Err() == nil && p.awaitChange(ctx, list, l) {
-		if p.clock.Now().Sub(begun) >= ownPatience && slices.ContainsFunc(list, borrows) {
+	for begun := p.clock.Now(); ctx.Err() == nil; {
+		round := wakeInterval
+		if slices.ContainsFunc(list, func(e *endpoint) bool { return e.borrows(l) }) {
+			round = min(round, patience-p.clock.Now().Sub(begun))
+		}
+		if round <= 0 || !p.awaitChange(ctx, list, l, round) {
 			return
 		}
 	}
 }
 
 // awaitChange is one round of settle. It reports false, at once, if there is nothing to wait for.
-func (p *endpoints) awaitChange(ctx context.Context, list []*endpoint, l lane) (waited bool) {
+func (p *endpoints) awaitChange(ctx context.Context, list []*endpoint, l lane, limit time.Duration) (waited bool) {
 	var watched sync.WaitGroup
 	defer watched.Wait()
-	round, stop := p.clock.WithTimeout(ctx, wakeInterval)
+	round, stop := p.clock.WithTimeout(ctx, limit)
 	defer stop()
 	for _, e := range list {
 		state := e.conn(l).GetState()

@@ -63,29 +63,47 @@ func (e *endpoint) borrows(l lane) bool {
 // An invoker makes an attempt's call on a connection.
 type invoker func(context.Context, *grpc.ClientConn) error
 
+// pick returns the connection for a call, and whether that is its spare. A new connection is
+// better than a spare, which may be silently dead. So pick waits up to patience for it, but
+// leaves the call most of its time.
+func (c *remote) pick(ctx context.Context, e *endpoint, l lane, patience time.Duration) (_ *grpc.ClientConn, borrowed bool) {
+	if l != laneCalls && !e.ready(l) {
+		if left, ok := c.clock.Left(ctx); ok {
+			patience = min(patience, left/4)
+		}
+		e.connect()
+		c.endpoints.settle(ctx, []*endpoint{e}, l, patience)
+	}
+	own, spare := e.connsOf(l)
+	if spare == nil || own.GetState() == connectivity.Ready {
+		return own, false
+	}
+	return spare, true
+}
+
 // send makes an attempt's call on its own connection, or on its spare.
 func (c *remote) send(ctx context.Context, x *exchange, s *course, e *endpoint, sent *atomic.Bool, call invoker) error {
-	on := func(ctx context.Context, conn *grpc.ClientConn) error {
+	withdraws := x.places != nil
+	mayLeave := withdraws || x.leavesSilence(s) && (s.insists || s.tries < s.policy.MaxRetries)
+	patience := ownPatience
+	if !mayLeave { // a dead spare would take all its time
+		patience = suspectAfter
+	}
+	conn, borrowed := c.pick(ctx, e, x.lane, patience)
+	on := func(ctx context.Context) error {
 		if conn == e.conns[laneCalls] && x.lane != laneCalls {
 			return c.passWaits(ctx, e, sent, call)
 		}
 		return call(ctx, conn)
 	}
-	if e.borrows(x.lane) { // a new connection is better than a spare, which may be silently dead
-		e.connect()
-		c.endpoints.settle(ctx, []*endpoint{e}, x.lane)
+	if !borrowed || !mayLeave {
+		return on(ctx)
 	}
-	own, spare := e.connsOf(x.lane)
-	if spare == nil || own.GetState() == connectivity.Ready {
-		return on(ctx, own)
-	}
-	if withdraws := x.places != nil; !withdraws && !x.leavesSilence(s) { // it would not be repeated
-		return on(ctx, spare)
-	}
-	borrowed, leave := c.untilUp(ctx, own)
+	own, _ := e.connsOf(x.lane)
+	loan, leave := c.untilUp(ctx, own)
 	defer leave()
-	err := on(borrowed, spare)
-	if status.Code(err) == codes.Canceled && borrowed.Err() != nil && ctx.Err() == nil {
+	err := on(loan)
+	if status.Code(err) == codes.Canceled && loan.Err() != nil && ctx.Err() == nil {
 		return status.Error(codes.Unavailable, "one of its two connections does not answer")
 	}
 	return err
@@ -115,6 +133,7 @@ func (c *remote) passWaits(ctx context.Context, e *endpoint, sent *atomic.Bool, 
 	first, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	crowded := c.clock.AfterFunc(ownPatience, func() {
+		e.conns[laneUrgent].WaitForStateChange(first, connectivity.Connecting) // that may stall
 		if !sent.Load() {
 			giveUp()
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 // One connection is silently dead, and the other is refused for a moment. A withdrawal must not
@@ -119,6 +120,118 @@ func TestRenewalPrefersANewConnectionToADeadSpare(t *testing.T) {
 	})
 }
 
+// The attempts of a holder with a short TTL have less time than ownPatience.
+func TestShortRenewalBorrowsInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.stalls.Store(true)
+		_ = w.conns[laneUrgent].Close()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), ownPatience/2)
+		defer cancel()
+		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Errorf("the first connection works: %v", err)
+		}
+	})
+}
+
+// A CancelWait does not leave a silent connection. So it must not take a spare too soon.
+func TestCancelWaitPrefersASlowNewConnectionToADeadSpare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.slow.Store(true)
+		w.conns[laneCalls].dead.Store(true)
+		_ = w.conns[laneUrgent].Close()
+		synctest.Wait()
+		if _, err := w.client.CancelWait(t.Context(), &CancelWaitRequest{LockID: "l", ClientID: "me", RequestID: "r"}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Otherwise waits would leave a member that serves, or stay at another one that hangs.
+func TestPingBorrowsWhileItsOwnConnectionStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.stalls.Store(true)
+		_ = w.conns[laneUrgent].Close()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), pingPatience)
+		defer cancel()
+		if !w.client.serves(ctx, w.client.endpoints.snapshot()[0]) {
+			t.Error("the first connection works, but the member counts as silent")
+		}
+	})
+}
+
+// A patient renewal has its endpoint, and begins while both connections are down.
+func TestRenewalTakesASpareThatComesUpLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		e := w.client.endpoints.snapshot()[0]
+		w.stalls.Store(true)
+		_, _ = w.conns[laneCalls].Close(), w.conns[laneUrgent].Close()
+		synctest.Wait()
+		e.conns[laneUrgent].Connect()
+		synctest.Wait()
+		w.stalls.Store(false)
+		w.slow.Store(true)
+		ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), onlyKey{}, e), 3*time.Second)
+		defer cancel()
+		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRenewalWaitsAtAFullSpareWhileItsOwnConnectionStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			time.Sleep(500 * time.Millisecond)
+			return yes(ctx, method, req)
+		}).start(grpc.MaxConcurrentStreams(1))
+		w := newTwoWires(f)
+		w.stalls.Store(true)
+		_ = w.conns[laneUrgent].Close()
+		go func() { _, _ = w.client.Acquire(t.Context(), acquireReq()) }() // it takes the only place
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// No repeat would follow it.
+func TestLastAttemptStaysOnASlowSpare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var calls atomic.Int32
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if int(calls.Add(1)) <= DefaultRetryPolicy().MaxRetries {
+				return nil, noLeader()
+			}
+			time.Sleep(5 * time.Second)
+			return yes(ctx, method, req)
+		})
+		w := newTwoWires(f)
+		w.refuseFor(laneUrgent, 1200*time.Millisecond)
+		if _, err := w.client.Release(t.Context(), &ReleaseRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // A client that uses the stream may never need its other connection again.
 func TestIsConnectedWithoutTheFirstConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -139,6 +252,7 @@ type twoWires struct {
 	conns   [connsPerEndpoint]*mortalConn // the first ones
 	refuses atomic.Bool
 	stalls  atomic.Bool // a dial gets no answer
+	slow    atomic.Bool // a dial takes longer than ownPatience
 }
 
 func newTwoWires(f *fleet) *twoWires {
@@ -147,6 +261,9 @@ func newTwoWires(f *fleet) *twoWires {
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		if w.refuses.Load() {
 			return nil, errRefused
+		}
+		if w.slow.Load() {
+			pause(ctx, w.client.clock, 3*ownPatience)
 		}
 		if w.stalls.Load() {
 			address = blackhole

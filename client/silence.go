@@ -244,7 +244,8 @@ func (c *remote) ping(ctx context.Context, e *endpoint) (answered, leader bool) 
 	defer c.endpoints.done(e)
 	var header, trailer metadata.MD
 	answer := new(pb.PingResponse)
-	err := e.conn(laneUrgent).Invoke(c.endpoints.addressed(ctx), pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), answer,
+	conn, _ := c.pick(ctx, e, laneUrgent, ownPatience)
+	err := conn.Invoke(c.endpoints.addressed(ctx), pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), answer,
 		grpc.Header(&header), grpc.Trailer(&trailer))
 	switch status.Code(err) {
 	case codes.Unavailable, codes.Canceled, codes.DeadlineExceeded:

@@ -339,7 +339,10 @@ func (s *course) note(x *exchange, e *endpoint, f *failure) {
 	if s.begun.IsZero() {
 		s.begun = x.sent
 	}
-	if s.attempt < math.MaxInt32 {
+	// An attempt that a limit has refused does not count. The table remembers the refusal
+	// of a repeat, and would refuse all further ones even when there is room.
+	limited := f.code == pb.ErrorCode_RATE_LIMITED && !f.unknown()
+	if !limited && s.attempt < math.MaxInt32 {
 		s.attempt++
 	}
 	if !f.unknown() {

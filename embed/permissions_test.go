@@ -19,7 +19,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -523,4 +525,29 @@ func TestLimitsHoldForTheWholeCluster(t *testing.T) {
 	g.take(bob, "a", "first")
 	g.enqueue(bob, "a", "second")
 	wantError(t, "a second wait", errorOf(bob.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "third"})), client.ErrRateLimit)
+}
+
+// The table remembers the refusal of a repeat. So a retry after a clear refusal must not look like one.
+func TestRetryAtALimitGetsTheRoomThatIsFreed(t *testing.T) {
+	t.Parallel()
+	var attempts atomic.Int32
+	var makeRoom atomic.Pointer[func()]
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"locks": 1}}}`, func(cfg *embed.Config) {
+		byPolicy := cfg.Authorize
+		cfg.Authorize = func(ctx context.Context, call access.Call) (access.Rights, error) {
+			if call.Lock == "second" && attempts.Add(1) == 3 {
+				(*makeRoom.Load())()
+			}
+			return byPolicy(ctx, call)
+		}
+	})
+	ada := g.dial("ada", "n1")
+	first := g.take(ada, "first", "web")
+	makeRoom.Store(new(func() {
+		if _, err := ada.Release(t.Context(), &client.ReleaseRequest{LockID: "first", ClientID: "web", Version: first.Version}); err != nil {
+			t.Error(err)
+		}
+	}))
+	ada.SetRetryPolicy(client.RetryPolicy{MaxRetries: 5, RetryableErrors: []pb.ErrorCode{pb.ErrorCode_RATE_LIMITED}})
+	g.take(ada, "second", "web")
 }

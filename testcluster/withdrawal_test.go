@@ -91,3 +91,38 @@ func TestMemberThatIsClosedDuringAHandOverLeavesNoGrant(t *testing.T) {
 		wantWithdrawn(t, other)
 	})
 }
+
+// A plain call is not withdrawn. Its follower must stay until it has heard of the grant.
+func TestFollowerThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
+	for name, queued := range map[string]bool{"free lock": false, "from the queue": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				leader, own := c.Leader(), follower(c)
+				member, other := c.Node(own), c.ClientOn(leader)
+				c.Delay(leader, own, 20*time.Millisecond, 0) // the grant is on its way for so long
+				var first *client.Lock
+				if queued {
+					first = hold(t, other, "l", "first")
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				wait := waiting(ctx, member.Client(), client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+				if queued {
+					time.Sleep(time.Second)
+					give(t, other, first)
+				}
+				cancel()
+				if o := <-wait; !errors.Is(o.err, client.ErrOutcomeUnknown) {
+					t.Fatalf("got %v, want ErrOutcomeUnknown", o.err)
+				}
+				if err := member.Close(); err != nil {
+					t.Error(err)
+				}
+				c.Crash(own) // it only takes the closed member away
+				time.Sleep(3 * time.Second)
+				if info := look(t, other, "l"); info.OwnerID != "" {
+					t.Errorf("the lock is still held by %q", info.OwnerID)
+				}
+			})
+		})
+	}
+}

@@ -127,6 +127,9 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		} else if unsure {
 			ended = withdrawal.Unsure
 		}
+		if ended == withdrawal.Cancelled && cmd.Request == "" {
+			c.member.plainLeft.Store(new(c.member.life.Clock.Now()))
+		}
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
 	defer c.member.loop.Recycle(a)

@@ -3,6 +3,7 @@ package localclient
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -47,6 +48,7 @@ type Member struct {
 	listings chan struct{} // has a token for each listing that is being made
 
 	withdrawals withdrawal.Tracker
+	plainLeft   atomic.Pointer[time.Time] // when the last plain Acquire was cancelled that may have a grant
 
 	surveying sync.Mutex
 	survey    *survey // the last one
@@ -93,7 +95,23 @@ func (m *Member) withdraw(key withdrawal.Key) {
 func (m *Member) AwaitWithdrawals(limit time.Duration) {
 	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, limit)
 	defer cancel()
+	m.awaitUnheard(ctx)
 	for ctx.Err() == nil && m.withdrawals.Withdrawals() > 0 {
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
+}
+
+// awaitUnheard waits until the grants of cancelled plain calls are known to be unheard. Such a call
+// has no withdrawal: only this member can tell the leader, when the answer has come.
+func (m *Member) awaitUnheard(ctx context.Context) {
+	if left := m.plainLeft.Load(); left == nil || m.life.Clock.Now().Sub(*left) > m.cfg.RequestTimeout {
+		return
+	}
+	_ = m.CatchUp(ctx, "Close") // it only lets the answers arrive that are on their way
+	for ctx.Err() == nil {
+		if open, err := loop.Look(ctx, m.loop, (*replica.Replica).HasUnheard); err != nil || !open {
+			return
+		}
 		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
 	}
 }

@@ -274,6 +274,11 @@ func (r *Replica) Unheard(res *command.Result) {
 	r.Submit(c)
 }
 
+// HasUnheard reports whether a request of Unheard is under way, or an answer that may cause one.
+func (r *Replica) HasUnheard() bool {
+	return r.intake.load[laneUnheard].calls > 0 || len(r.forwards.left) > 0
+}
+
 // unheardPatience is how long a request of Unheard may wait to be proposed. Nobody repeats it,
 // so it must outlast the calls before it.
 func (r *Replica) unheardPatience() time.Duration { return HoldLimit + r.requestTimeout }

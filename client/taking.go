@@ -284,6 +284,8 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 		text += ": shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
 	case details["recovery"] != "":
 		text += ": the cluster was recovered, and grants nothing for another " + details["recovery"]
+	case errors.Is(err, ErrRateLimit): // also if it was repeated until the deadline
+		text += ": " + reasonOf(err)
 	case late && details[detailOutcome] == outcomeNotAcquired:
 		text += ": held by another client"
 	case late && errors.Is(err, ErrLeaderUnavailable):

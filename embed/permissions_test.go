@@ -551,3 +551,22 @@ func TestRetryAtALimitGetsTheRoomThatIsFreed(t *testing.T) {
 	ada.SetRetryPolicy(client.RetryPolicy{MaxRetries: 5, RetryableErrors: []pb.ErrorCode{pb.ErrorCode_RATE_LIMITED}})
 	g.take(ada, "second", "web")
 }
+
+// The lock is free and the member has answered, so the error must name the limit.
+func TestHoldThatRetriesUntilItsDeadlineNamesTheLimit(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"locks": 1}}}`)
+	ada := g.dial("ada", "n1")
+	g.take(ada, "first", "web")
+	ada.SetRetryPolicy(client.RetryPolicy{
+		MaxRetries: 1, InitialBackoff: time.Hour, MaxBackoff: time.Hour, RetryableErrors: []pb.ErrorCode{pb.ErrorCode_RATE_LIMITED},
+	})
+	var err error
+	eventually(t, "a refusal arrives before the deadline", func() bool {
+		_, err = client.Hold(t.Context(), ada, "free", client.WithWait(time.Second))
+		return errors.Is(err, client.ErrRateLimit)
+	})
+	if !strings.Contains(err.Error(), "has reached its limit of 1 locks") {
+		t.Errorf("the error does not name the limit: %v", err)
+	}
+}

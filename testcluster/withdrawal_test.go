@@ -126,3 +126,40 @@ func TestFollowerThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
 		})
 	}
 }
+
+// The leader must stay until its disk has written the grant. A single member has no hand-over to wait for.
+func TestLeaderThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
+	for name, queued := range map[string]bool{"free lock": false, "from the queue": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+				member := c.Node(0)
+				cl := member.Client()
+				ctx, cancel := context.WithCancel(t.Context())
+				var first *client.Lock
+				if queued {
+					first = hold(t, cl, "l", "first")
+				}
+				c.DelayDisk(0, 20*time.Millisecond, 0)
+				wait := waiting(ctx, cl, client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+				if queued {
+					time.Sleep(50 * time.Millisecond)
+					go func() { _, _ = cl.Release(t.Context(), releaseOf(first)) }() // the last look shows its outcome
+					time.Sleep(time.Millisecond)
+				}
+				cancel()
+				if o := <-wait; !errors.Is(o.err, client.ErrOutcomeUnknown) {
+					t.Fatalf("got %v, want ErrOutcomeUnknown", o.err)
+				}
+				if err := member.Close(); err != nil {
+					t.Error(err)
+				}
+				c.Crash(0) // it only takes the closed member away
+				c.Restart(0)
+				time.Sleep(3 * time.Second)
+				if info := look(t, c.Client(), "l"); info.OwnerID != "" {
+					t.Errorf("the lock is still held by %q", info.OwnerID)
+				}
+			})
+		})
+	}
+}

@@ -276,7 +276,7 @@ func (r *Replica) Unheard(res *command.Result) {
 
 // HasUnheard reports whether a request of Unheard is under way, or an answer that may cause one.
 func (r *Replica) HasUnheard() bool {
-	return r.intake.load[laneUnheard].calls > 0 || len(r.forwards.left) > 0
+	return r.intake.load[laneUnheard].calls > 0 || len(r.forwards.left) > 0 || r.proposals.hasLeft()
 }
 
 // unheardPatience is how long a request of Unheard may wait to be proposed. Nobody repeats it,

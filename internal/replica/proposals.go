@@ -97,6 +97,14 @@ func (p *proposals) firstBeyond(index uint64) bool {
 	})
 }
 
+// hasLeft reports whether a caller has left, and its command or its departure is not applied yet.
+func (p *proposals) hasLeft() bool {
+	left := func(c *Call) bool { return c.stage == stageProposed && (c.leaving != 0 || c.lane == laneNone) }
+	return len(p.departures) > 0 || slices.ContainsFunc(p.flight, func(b *batch) bool {
+		return slices.ContainsFunc(b.calls, left)
+	})
+}
+
 // fillsBatch reports whether the calls that wait are a full batch, by number or bytes.
 func (p *proposals) fillsBatch() bool {
 	if p.waiting() >= maxBatchCommands {

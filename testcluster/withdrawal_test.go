@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -162,4 +163,31 @@ func TestLeaderThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
 			})
 		})
 	}
+}
+
+// To a member, a remote call that is cancelled is a lost connection.
+func TestFollowerThatIsClosedLeavesNoGrantOfARemoteCallerWhoHasGone(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, own := c.Leader(), follower(c)
+		member, other := c.Node(own), c.ClientOn(leader)
+		c.Delay(leader, own, 20*time.Millisecond, 0)
+		first := hold(t, other, "l", "first")
+		ctx, cancel := context.WithCancel(t.Context())
+		wait := waiting(ctx, remote(t, c, nil, own), client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+		time.Sleep(time.Second)
+		give(t, other, first)
+		cancel()
+		if o := <-wait; !errors.Is(o.err, context.Canceled) {
+			t.Fatalf("got %v, want context.Canceled", o.err)
+		}
+		synctest.Wait() // the call has ended at the member, too
+		if err := member.Close(); err != nil {
+			t.Error(err)
+		}
+		c.Crash(own) // it only takes the closed member away
+		time.Sleep(3 * time.Second)
+		if info := look(t, other, "l"); info.OwnerID != "" {
+			t.Errorf("the lock is still held by %q", info.OwnerID)
+		}
+	}, testcluster.WithGRPC())
 }

@@ -127,8 +127,8 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		} else if unsure {
 			ended = withdrawal.Unsure
 		}
-		if ended == withdrawal.Cancelled && cmd.Request == "" {
-			c.member.plainLeft.Store(new(c.member.life.Clock.Now()))
+		if unsure && leftWithoutWithdrawal(ctx, &cmd) {
+			c.member.noteLeft()
 		}
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
@@ -152,6 +152,11 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 	}
 	ended = withdrawal.Granted
 	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep), Remaining: time.Duration(max(told, rep.Remaining))}, nil
+}
+
+// leftWithoutWithdrawal reports whether the caller of an Acquire has gone, and this member does not withdraw it.
+func leftWithoutWithdrawal(ctx context.Context, cmd *command.Command) bool {
+	return ctx.Err() != nil && cmd.Request == "" || lostConnection(ctx)
 }
 
 func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {

@@ -48,7 +48,7 @@ type Member struct {
 	listings chan struct{} // has a token for each listing that is being made
 
 	withdrawals withdrawal.Tracker
-	plainLeft   atomic.Pointer[time.Time] // when the last plain Acquire was cancelled that may have a grant
+	lastLeft    atomic.Pointer[time.Time] // see noteLeft
 
 	surveying sync.Mutex
 	survey    *survey // the last one
@@ -101,10 +101,14 @@ func (m *Member) AwaitWithdrawals(limit time.Duration) {
 	}
 }
 
-// awaitUnheard waits until the grants of cancelled plain calls are known to be unheard. Such a call
-// has no withdrawal: only this member can tell the leader, when the answer has come.
+// noteLeft notes an Acquire that may have a grant, and has no withdrawal. It is a plain call that
+// was cancelled, or its connection was lost.
+func (m *Member) noteLeft() { m.lastLeft.Store(new(m.life.Clock.Now())) }
+
+// awaitUnheard waits until the grants of the calls of noteLeft are known to be unheard. Only this
+// member can tell the leader, when the answer has come.
 func (m *Member) awaitUnheard(ctx context.Context) {
-	if left := m.plainLeft.Load(); left == nil || m.life.Clock.Now().Sub(*left) > m.cfg.RequestTimeout {
+	if left := m.lastLeft.Load(); left == nil || m.life.Clock.Now().Sub(*left) > m.cfg.RequestTimeout {
 		return
 	}
 	_ = m.CatchUp(ctx, "Close") // it only lets the answers arrive that are on their way

@@ -47,6 +47,31 @@ func TestWithdrawalsLeaveADeadBorrowedConnection(t *testing.T) {
 	}
 }
 
+// The connection for withdrawals is silently dead, and Close does not wait for a repeat.
+func TestCloseWithdrawsOverTheOtherConnection(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			member := f.member(n1, silent)
+			w := newTwoWires(f)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go func() { _, _ = w.client.Acquire(ctx, acquireReq()) }()
+			synctest.Wait()
+			w.conns[laneUrgent].dead.Store(true)
+			if cancelled {
+				cancel()
+				time.Sleep(time.Second)
+			}
+			begun := time.Now()
+			_ = w.client.Close()
+			if got, took := len(member.heardOf("CancelWait")), time.Since(begun); got != 1 || took >= closeGrace {
+				t.Errorf("cancelled before: %v; Close took %v, and the member heard %d withdrawals", cancelled, took, got)
+			}
+		})
+	}
+}
+
 func TestReleaseLeavesADeadBorrowedConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)

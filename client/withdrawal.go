@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -116,25 +117,44 @@ func (t *trackedCall) end(outcome withdrawal.Outcome) {
 }
 
 // withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
-// It uses the default policy: the client's may leave timeouts and repeats to a caller, and here is none.
+//
+// Close does not wait until a silent connection has used up an attempt. So halfway through
+// closeGrace, a copy goes over the other connection. A crowd uses that one already.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
+	var other sync.WaitGroup
+	defer other.Wait()
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
 	defer context.AfterFunc(c.afterlife, cancel)()
-	policy := DefaultRetryPolicy()
+	other.Go(func() {
+		select {
+		case <-ctx.Done():
+		case <-c.life.Done():
+			pause(ctx, c.clock, closeGrace/2)
+		}
+		if ctx.Err() == nil && c.withdrawals.Withdrawals() <= urgentWithdrawals && c.cancelWait(ctx, lanePassing, message) == nil {
+			cancel()
+		}
+	})
 	for failures := 0; ctx.Err() == nil; failures++ {
 		l := laneUrgent
 		if c.withdrawals.Withdrawals() > urgentWithdrawals {
 			l = lanePassing
 		}
-		f := c.conduct(ctx, c.afterlife, &exchange{
-			op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
-			places: c.withdrawing, policy: &policy,
-			ask: always(message), answer: new(pb.CancelWaitResponse),
-		})
-		if f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
+		if f := c.cancelWait(ctx, l, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
 		pause(ctx, c.clock, pauseAfter(failures))
 	}
+}
+
+// cancelWait makes one call of a withdrawal. It uses the default policy: the client's may
+// leave timeouts and repeats to a caller, and here is none.
+func (c *remote) cancelWait(ctx context.Context, l lane, message *pb.CancelWaitRequest) *failure {
+	policy := DefaultRetryPolicy()
+	return c.conduct(ctx, c.afterlife, &exchange{
+		op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
+		places: c.withdrawing, policy: &policy,
+		ask: always(message), answer: new(pb.CancelWaitResponse),
+	})
 }

@@ -35,7 +35,9 @@ type Requests struct {
 	//	           most once for a call. It is like the end of a unary call: it withdraws nothing.
 	//
 	// `within` is the time until the caller's deadline, or 0 if it has none.
-	Items         []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
+	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
+	// Counts the client's messages on this stream from 1, as in Replies.
+	Number        uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,6 +79,13 @@ func (x *Requests) GetItems() []byte {
 	return nil
 }
 
+func (x *Requests) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 // Replies answers calls, in any order.
 type Replies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -98,7 +107,11 @@ type Replies struct {
 	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
 	// The member ends the stream. It has not made the calls that have no reply by now, and
 	// never will. If a stream ends without this, their outcome is unknown.
-	Last          bool `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	Last bool `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	// Counts the member's messages on this stream from 1. It is 0 if the sender does not count.
+	// End the stream at any other number than the next. Tags are used again, so a message that
+	// a proxy has doubled could grant the lock of another call.
+	Number        uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,18 +174,27 @@ func (x *Replies) GetLast() bool {
 	return false
 }
 
+func (x *Replies) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 var File_pb_stream_proto protoreflect.FileDescriptor
 
 const file_pb_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x0fpb/stream.proto\x12\braftlock\" \n" +
+	"\x0fpb/stream.proto\x12\braftlock\"8\n" +
 	"\bRequests\x12\x14\n" +
-	"\x05items\x18\x01 \x01(\fR\x05items\"e\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"}\n" +
 	"\aReplies\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x12\n" +
-	"\x04last\x18\x04 \x01(\bR\x04last2:\n" +
+	"\x04last\x18\x04 \x01(\bR\x04last\x12\x16\n" +
+	"\x06number\x18\x05 \x01(\x04R\x06number2:\n" +
 	"\x05Calls\x121\n" +
 	"\x04Open\x12\x12.raftlock.Requests\x1a\x11.raftlock.Replies(\x010\x01B!Z\x1fgithub.com/raftlock/raftlock/pbb\x06proto3"
 

@@ -172,10 +172,14 @@ func (x *session) close() {
 }
 
 func (x *session) read() error {
+	var received counter
 	for {
 		frame, err := x.wire.Recv()
 		if err != nil {
 			return err
+		}
+		if err := received.check(frame.GetNumber()); err != nil {
+			return violation{err}
 		}
 		if size := len(frame.GetItems()); size == 0 || size > maxFrame {
 			return violation{fmt.Errorf("a message has %d bytes of items", size)}
@@ -288,9 +292,10 @@ func (x *session) write() error {
 		x.end(status.Error(codes.ResourceExhausted, "the client does not read its replies"))
 	})
 	defer limit.Stop()
+	var sent counter
 	frames, bytes, last := [][]byte{nil}, 0, false
 	for {
-		err := x.send(frames, last, limit)
+		err := x.send(frames, last, &sent, limit)
 		x.countUnsent(-bytes)
 		if err != nil || last {
 			return err
@@ -311,12 +316,12 @@ func (x *session) queued() int {
 	return x.mu.out.bytes
 }
 
-func (x *session) send(frames [][]byte, last bool, limit clock.Timer) error {
+func (x *session) send(frames [][]byte, last bool, sent *counter, limit clock.Timer) error {
 	defer limit.Stop()
 	cluster, leader := x.handler.Headers()
 	for i, items := range frames {
 		limit.Reset(sendLimit)
-		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: last && i == len(frames)-1}
+		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: last && i == len(frames)-1, Number: sent.next()}
 		if err := x.wire.Send(frame); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package callstream
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -172,6 +173,46 @@ func TestEndsOfAStream(t *testing.T) {
 			} else {
 				l.wantUnknown(c)
 			}
+		})
+	}
+}
+
+// doubling is a proxy that passes on the first request, or the first grant, again and again.
+type doubling struct {
+	pb.Calls_OpenServer
+	requests bool
+	first    *pb.Requests
+	grant    *pb.Replies
+}
+
+func (d *doubling) Recv() (*pb.Requests, error) {
+	frame, err := d.Calls_OpenServer.Recv()
+	if d.first = cmp.Or(d.first, frame); d.requests && err == nil {
+		frame = d.first
+	}
+	return frame, err
+}
+
+func (d *doubling) Send(frame *pb.Replies) error {
+	if !d.requests && len(frame.GetItems()) > 0 {
+		d.grant = cmp.Or(d.grant, frame)
+		frame = d.grant
+	}
+	return d.Calls_OpenServer.Send(frame)
+}
+
+// The next call has the same tag. It must not get the grant of the first.
+func TestDoubledMessageDoesNotAnswerTheNextCall(t *testing.T) {
+	for name, requests := range map[string]bool{"request": true, "reply": false} {
+		t.Run(name, func(t *testing.T) {
+			withLink(t, func(t *testing.T, l *link) {
+				l.serve = func(wire pb.Calls_OpenServer) error {
+					return l.server.Serve(&doubling{Calls_OpenServer: wire, requests: requests}, l, l.leave)
+				}
+				s := l.open()
+				l.want(l.start(s, quickAcquire), Granted)
+				l.wantUnknown(l.start(s, quickAcquire))
+			})
 		})
 	}
 }

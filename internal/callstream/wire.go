@@ -50,6 +50,7 @@ func (s *Stream) shut() {
 
 // write sends what the callers queue. They never send themselves: that can block.
 func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
+	var sent counter
 	for {
 		select {
 		case <-s.wake:
@@ -61,7 +62,7 @@ func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
 		frames, taken := s.takeBatch()
 		s.pacer.sends(taken)
 		for _, items := range frames {
-			if err := wire.Send(&pb.Requests{Items: items}); err != nil {
+			if err := wire.Send(&pb.Requests{Items: items, Number: sent.next()}); err != nil {
 				return err
 			}
 		}
@@ -85,10 +86,14 @@ func (s *Stream) takeBatch() (frames [][]byte, taken *batch) {
 func (s *Stream) read(wire pb.Calls_OpenClient) error {
 	var replies []Reply
 	var calls []*Call
+	received := counter(1) // the greeting
 	for {
 		frame, err := wire.Recv()
 		if err != nil {
 			return errors.New(status.Convert(err).Message())
+		}
+		if err := received.check(frame.GetNumber()); err != nil {
+			return err
 		}
 		if err := s.heard(frame.GetCluster(), frame.GetLeader()); err != nil {
 			return err
@@ -146,4 +151,21 @@ func (s *Stream) end(broken error) {
 	s.open.Store(false)
 	s.mu.out, s.mu.slots = outbox{}, [2][]slot{}
 	s.mu.sweeper.Stop()
+}
+
+// counter numbers the messages of one direction. Tags are used again, so a message that a
+// proxy has doubled could otherwise grant the lock of another call.
+type counter uint64
+
+func (c *counter) next() uint64 {
+	*c++
+	return uint64(*c)
+}
+
+// check takes the number of a message that has arrived. It is 0 if the sender does not count.
+func (c *counter) check(number uint64) error {
+	if want := c.next(); number != 0 && number != want {
+		return fmt.Errorf("message %d arrived instead of message %d; look for a proxy that repeats or drops messages", number, want)
+	}
+	return nil
 }

@@ -81,7 +81,7 @@ func (p *endpoints) choose(ctx context.Context, l lane, itself, again bool) []*e
 		e.connect()
 	}
 	if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.ready(l) }) {
-		p.settle(ctx, list, l, 0) // the attempt waits for its own connection
+		p.settle(ctx, list, l, 0) // a spare is enough here: pick waits for a better one
 	}
 	leader := p.leader()
 	if itself {

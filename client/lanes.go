@@ -23,12 +23,13 @@ type lane int
 const (
 	laneCalls   lane = iota // everything else, on the first connection
 	laneUrgent              // Renew, Release, CancelWait, on the second; but see urgentWithdrawals
-	lanePassing             // on the first, but not behind waits: see passWaits
+	lanePassing             // uses the first connection while that has room: see passWaits
 
 	connsPerEndpoint = 2
 )
 
-// ownPatience is how long a call with a spare waits for its own connection, or for a place on it.
+// ownPatience is how long a call waits for its own connection, or for a place on it, before
+// it takes its spare. send waits longer if the call cannot be repeated.
 const ownPatience = 100 * time.Millisecond
 
 // connsOf returns the connection of a lane, and its spare if that is up.
@@ -43,7 +44,8 @@ func (e *endpoint) connsOf(l lane) (own, spare *grpc.ClientConn) {
 	return own, spare
 }
 
-// conn returns the connection that a lane's calls count on: the spare only if their own is refused.
+// conn returns the connection by which an endpoint is ranked and waited for. That is the
+// spare only if the lane's own connection is refused.
 func (e *endpoint) conn(l lane) *grpc.ClientConn {
 	own, spare := e.connsOf(l)
 	if spare != nil && own.GetState() == connectivity.TransientFailure {
@@ -54,7 +56,7 @@ func (e *endpoint) conn(l lane) *grpc.ClientConn {
 
 func (e *endpoint) ready(l lane) bool { return e.conn(l).GetState() == connectivity.Ready }
 
-// borrows reports whether a lane's own connection is down, and its spare is up.
+// borrows reports whether a lane's own connection is not ready, and its spare is.
 func (e *endpoint) borrows(l lane) bool {
 	own, spare := e.connsOf(l)
 	return spare != nil && own.GetState() != connectivity.Ready
@@ -63,10 +65,10 @@ func (e *endpoint) borrows(l lane) bool {
 // An invoker makes an attempt's call on a connection.
 type invoker func(context.Context, *grpc.ClientConn) error
 
-// pick returns the connection for a call, and whether that is its spare. A new connection is
+// pick returns the connection for a call: its own, or its spare. A new connection is
 // better than a spare, which may be silently dead. So pick waits up to patience for it, but
 // leaves the call most of its time.
-func (c *remote) pick(ctx context.Context, e *endpoint, l lane, patience time.Duration) (_ *grpc.ClientConn, borrowed bool) {
+func (c *remote) pick(ctx context.Context, e *endpoint, l lane, patience time.Duration) *grpc.ClientConn {
 	if l != laneCalls && !e.ready(l) {
 		if left, ok := c.clock.Left(ctx); ok {
 			patience = min(patience, left/4)
@@ -76,9 +78,9 @@ func (c *remote) pick(ctx context.Context, e *endpoint, l lane, patience time.Du
 	}
 	own, spare := e.connsOf(l)
 	if spare == nil || own.GetState() == connectivity.Ready {
-		return own, false
+		return own
 	}
-	return spare, true
+	return spare
 }
 
 // send makes an attempt's call on its own connection, or on its spare.
@@ -86,20 +88,20 @@ func (c *remote) send(ctx context.Context, x *exchange, s *course, e *endpoint, 
 	withdraws := x.places != nil
 	mayLeave := withdraws || x.leavesSilence(s) && (s.insists || s.tries < s.policy.MaxRetries)
 	patience := ownPatience
-	if !mayLeave { // a dead spare would take all its time
+	if !mayLeave { // the call would hang on a dead spare until its deadline
 		patience = suspectAfter
 	}
-	conn, borrowed := c.pick(ctx, e, x.lane, patience)
+	conn := c.pick(ctx, e, x.lane, patience)
 	on := func(ctx context.Context) error {
 		if conn == e.conns[laneCalls] && x.lane != laneCalls {
 			return c.passWaits(ctx, e, sent, call)
 		}
 		return call(ctx, conn)
 	}
-	if !borrowed || !mayLeave {
+	own, _ := e.connsOf(x.lane)
+	if conn == own || !mayLeave {
 		return on(ctx)
 	}
-	own, _ := e.connsOf(x.lane)
 	loan, leave := c.untilUp(ctx, own)
 	defer leave()
 	err := on(loan)
@@ -133,7 +135,7 @@ func (c *remote) passWaits(ctx context.Context, e *endpoint, sent *atomic.Bool, 
 	first, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	crowded := c.clock.AfterFunc(ownPatience, func() {
-		e.conns[laneUrgent].WaitForStateChange(first, connectivity.Connecting) // that may stall
+		e.conns[laneUrgent].WaitForStateChange(first, connectivity.Connecting) // a new connection may stall
 		if !sent.Load() {
 			giveUp()
 		}

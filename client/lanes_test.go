@@ -108,26 +108,6 @@ func TestEndOfAGrantIsReadWhileTheFirstConnectionStalls(t *testing.T) {
 	})
 }
 
-// The connection for renewals is closed, and a new one gets no answer.
-func TestRenewalBorrowsWhileItsOwnConnectionStalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		member := f.member(n1, nil)
-		w := newTwoWires(f)
-		w.stalls.Store(true)
-		_ = w.conns[laneUrgent].Close()
-		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		defer cancel()
-		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
-			t.Errorf("the first connection works: %v", err)
-		}
-		if got := len(member.heardOf("Renew")); got != 1 {
-			t.Errorf("the member heard %d renewals", got)
-		}
-	})
-}
-
 // Both connections were lost, but only one has noticed. Its successor is up after a round trip.
 func TestRenewalPrefersANewConnectionToADeadSpare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -145,6 +125,7 @@ func TestRenewalPrefersANewConnectionToADeadSpare(t *testing.T) {
 	})
 }
 
+// The connection for renewals is closed, and a new one gets no answer.
 // The attempts of a holder with a short TTL have less time than ownPatience.
 func TestShortRenewalBorrowsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

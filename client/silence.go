@@ -244,7 +244,7 @@ func (c *remote) ping(ctx context.Context, e *endpoint) (answered, leader bool) 
 	defer c.endpoints.done(e)
 	var header, trailer metadata.MD
 	answer := new(pb.PingResponse)
-	conn, _ := c.pick(ctx, e, laneUrgent, ownPatience)
+	conn := c.pick(ctx, e, laneUrgent, ownPatience)
 	err := conn.Invoke(c.endpoints.addressed(ctx), pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), answer,
 		grpc.Header(&header), grpc.Trailer(&trailer))
 	switch status.Code(err) {

@@ -27,9 +27,9 @@ func holdWithALostGrant(ctx context.Context, t *testing.T, cl, other *testcluste
 	return done
 }
 
-func wantWithdrawn(t *testing.T, other *testcluster.Client) {
+func wantFreeAfter(t *testing.T, other client.Client, d time.Duration) {
 	t.Helper()
-	time.Sleep(10 * time.Second)
+	time.Sleep(d)
 	if owner := look(t, other, "l").OwnerID; owner != "" {
 		t.Errorf("the lock is still held by %s", owner)
 	}
@@ -44,7 +44,7 @@ func TestWithdrawalIsRepeatedWithoutRetries(t *testing.T) {
 		<-done
 		time.Sleep(time.Second)
 		cl.Mend()
-		wantWithdrawn(t, other)
+		wantFreeAfter(t, other, 10*time.Second)
 	})
 }
 
@@ -56,7 +56,7 @@ func TestCloseWithdrawsALostGrant(t *testing.T) {
 		if err := <-done; !errors.Is(err, client.ErrClientClosed) || !errors.Is(err, client.ErrOutcomeUnknown) {
 			t.Errorf("got %v, want ErrClientClosed and ErrOutcomeUnknown", err)
 		}
-		wantWithdrawn(t, other)
+		wantFreeAfter(t, other, 10*time.Second)
 	})
 }
 
@@ -89,7 +89,7 @@ func TestMemberThatIsClosedDuringAHandOverLeavesNoGrant(t *testing.T) {
 		}
 		c.Crash(own) // it only takes the closed member away
 		c.Heal()
-		wantWithdrawn(t, other)
+		wantFreeAfter(t, other, 10*time.Second)
 	})
 }
 
@@ -119,10 +119,7 @@ func TestFollowerThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
 					t.Error(err)
 				}
 				c.Crash(own) // it only takes the closed member away
-				time.Sleep(3 * time.Second)
-				if info := look(t, other, "l"); info.OwnerID != "" {
-					t.Errorf("the lock is still held by %q", info.OwnerID)
-				}
+				wantFreeAfter(t, other, 3*time.Second)
 			})
 		})
 	}
@@ -156,10 +153,7 @@ func TestLeaderThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
 				}
 				c.Crash(0) // it only takes the closed member away
 				c.Restart(0)
-				time.Sleep(3 * time.Second)
-				if info := look(t, c.Client(), "l"); info.OwnerID != "" {
-					t.Errorf("the lock is still held by %q", info.OwnerID)
-				}
+				wantFreeAfter(t, c.Client(), 3*time.Second)
 			})
 		})
 	}
@@ -185,9 +179,6 @@ func TestFollowerThatIsClosedLeavesNoGrantOfARemoteCallerWhoHasGone(t *testing.T
 			t.Error(err)
 		}
 		c.Crash(own) // it only takes the closed member away
-		time.Sleep(3 * time.Second)
-		if info := look(t, other, "l"); info.OwnerID != "" {
-			t.Errorf("the lock is still held by %q", info.OwnerID)
-		}
+		wantFreeAfter(t, other, 3*time.Second)
 	}, testcluster.WithGRPC())
 }

@@ -105,8 +105,8 @@ func (m *Member) AwaitWithdrawals(limit time.Duration) {
 // was cancelled, or its connection was lost.
 func (m *Member) noteLeft() { m.lastLeft.Store(new(m.life.Clock.Now())) }
 
-// awaitUnheard waits until the grants of the calls of noteLeft are known to be unheard. Only this
-// member can tell the leader, when the answer has come.
+// awaitUnheard waits until the leader knows of each grant whose caller has left. Only this
+// member can tell it, and only after the answer has come.
 func (m *Member) awaitUnheard(ctx context.Context) {
 	if left := m.lastLeft.Load(); left == nil || m.life.Clock.Now().Sub(*left) > m.cfg.RequestTimeout {
 		return

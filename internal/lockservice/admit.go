@@ -83,9 +83,9 @@ func (s *Service) wrapStream(name string, handle grpc.StreamHandler) grpc.Stream
 	}
 }
 
-// maxQuestion is how large a request on a stream of reflection or health may be. Reflection
+// maxStreamRequest is how large a request on a stream of reflection or health may be. Reflection
 // takes quadratic time for a symbol, and nothing can stop it: 8 MiB would take minutes.
-const maxQuestion = 1 << 10
+const maxStreamRequest = 1 << 10
 
 // admittedStream counts each request after the first as another call.
 type admittedStream struct {
@@ -101,8 +101,8 @@ func (s *admittedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	if request, ok := m.(proto.Message); ok && proto.Size(request) > maxQuestion {
-		return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", proto.Size(request), maxQuestion))
+	if request, ok := m.(proto.Message); ok && proto.Size(request) > maxStreamRequest {
+		return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", proto.Size(request), maxStreamRequest))
 	}
 	if s.received {
 		return s.again()

@@ -18,7 +18,7 @@ const (
 	// maxMessage is how large a request may be.
 	maxMessage = 4 << 20
 	// maxFields is how many fields a request may have, with those of its parts. An Acquire with
-	// full metadata has about 110. A map of 4 MiB would take a second, and nothing can stop that.
+	// full metadata has about 110. Decoding a map of 4 MiB takes a second, and cannot be stopped.
 	maxFields = 8192
 )
 

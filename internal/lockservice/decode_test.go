@@ -1,15 +1,18 @@
 package lockservice_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
@@ -230,5 +233,47 @@ func TestRefusalRepeatsOnlyTheStartOfAClusterID(t *testing.T) {
 	_, err := d.rpc.GetStatus(ctx, &pb.GetStatusRequest{})
 	if size := len(status.Convert(err).Message()); status.Code(err) != codes.Unavailable || size > 200 {
 		t.Errorf("got %v with a message of %d bytes", status.Code(err), size)
+	}
+}
+
+// Protobuf skips nested groups by recursion. That leaves 1 MiB of stack to a call that waits.
+func TestNestedGroupsAreRefused(t *testing.T) {
+	groups := slices.Concat(
+		bytes.Repeat(protowire.AppendTag(nil, 15, protowire.StartGroupType), 7000),
+		bytes.Repeat(protowire.AppendTag(nil, 15, protowire.EndGroupType), 7000),
+	)
+	d := openDesk(t, at(testcluster.New(t, 1), 0))
+	for where, more := range map[string][]byte{
+		"the request":  groups,
+		"its TTL":      field(3, string(groups)),
+		"its metadata": field(7, string(field(1, "key"))+string(groups)),
+	} {
+		_, err := send(within(t), d, "Acquire", slices.Concat(field(1, "a"), field(2, "one"), more))
+		if status.Code(err) != codes.InvalidArgument {
+			t.Errorf("groups in %s: got %v, want INVALID_ARGUMENT", where, err)
+		}
+	}
+
+	stream, err := d.conn.NewStream(within(t), &grpc.StreamDesc{ServerStreams: true}, healthpb.Health_Watch_FullMethodName, grpc.ForceCodecV2(raw{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := stream.SendMsg(groups); err != nil {
+		t.Fatal(err)
+	}
+	if stream.RecvMsg(new([]byte)) == nil {
+		t.Error("a stream has accepted groups")
+	}
+}
+
+// Nothing can stop the decoding of a request. It goes on when the caller has left.
+func TestRequestWithTooManyFieldsIsRefused(t *testing.T) {
+	d := openDesk(t, at(testcluster.New(t, 1), 0))
+	entries := bytes.Repeat(field(7, string(field(1, "key"))), 10_000)
+	for method, request := range map[string][]byte{"Acquire": entries, "GetLocks": field(1, string(entries))} {
+		_, err := send(within(t), d, method, request)
+		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "fields") {
+			t.Errorf("%s: got %v, want INVALID_ARGUMENT for its fields", method, err)
+		}
 	}
 }

@@ -274,7 +274,7 @@ func (r *Replica) Unheard(res *command.Result) {
 	r.Submit(c)
 }
 
-// HasUnheard reports whether a request of Unheard is under way, or an answer that may cause one.
+// HasUnheard reports whether a caller has left, and the table may not know it yet.
 func (r *Replica) HasUnheard() bool {
 	return r.intake.load[laneUnheard].calls > 0 || len(r.forwards.left) > 0 || r.proposals.hasLeft()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -181,4 +182,33 @@ func TestFollowerThatIsClosedLeavesNoGrantOfARemoteCallerWhoHasGone(t *testing.T
 		c.Crash(own) // it only takes the closed member away
 		wantFreeAfter(t, other, 3*time.Second)
 	}, testcluster.WithGRPC())
+}
+
+// A follower reads the end of a grant that has waited. Its caller may be lost during that read.
+func TestFollowerThatIsClosedLeavesNoGrantOfACallerLostAtTheLastStep(t *testing.T) {
+	for range 5 { // Close races with the member's message to the leader
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			leader, own := c.Leader(), follower(c)
+			member, other := c.Node(own), c.ClientOn(leader)
+			c.Delay(own, leader, 20*time.Millisecond, 0) // the read takes so long
+			first := hold(t, other, "l", "first")
+			ctx, lose := context.WithCancelCause(t.Context())
+			wait := waiting(ctx, member.Client(), client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+			time.Sleep(time.Second)
+			give(t, other, first)
+			time.Sleep(10 * time.Millisecond)
+			lose(callctx.ErrConnectionLost)
+			if o := <-wait; !errors.Is(o.err, client.ErrOutcomeUnknown) {
+				t.Fatalf("got %v, want ErrOutcomeUnknown", o.err)
+			}
+			if err := member.Close(); err != nil {
+				t.Error(err)
+			}
+			c.Crash(own) // it only takes the closed member away
+			time.Sleep(3 * time.Second)
+			if info := look(t, other, "l"); info.OwnerID != "" {
+				t.Errorf("the lock is still held by %q", info.OwnerID)
+			}
+		})
+	}
 }

@@ -145,8 +145,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		if !lostConnection(ctx) {
 			ended = withdrawal.Cancelled
 		}
-		res := rep.Result
-		c.member.loop.Do(func(r *replica.Replica) { r.Unheard(&res) })
+		c.member.reportUnheard(rep.Result)
 		err := ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeUnknown), ctx.Err())
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}

@@ -101,9 +101,15 @@ func (m *Member) AwaitWithdrawals(limit time.Duration) {
 	}
 }
 
-// noteLeft notes an Acquire that may have a grant, and has no withdrawal. It is a plain call that
-// was cancelled, or its connection was lost.
+// noteLeft notes an Acquire that may have a grant, and may have no withdrawal. It was
+// cancelled, or its connection was lost.
 func (m *Member) noteLeft() { m.lastLeft.Store(new(m.life.Clock.Now())) }
+
+// reportUnheard tells the leader that nobody will hear of a grant. Close waits for that.
+func (m *Member) reportUnheard(res command.Result) {
+	m.loop.Do(func(r *replica.Replica) { r.Unheard(&res) })
+	m.noteLeft()
+}
 
 // awaitUnheard waits until the leader knows of each grant whose caller has left. Only this
 // member can tell it, and only after the answer has come.

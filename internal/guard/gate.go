@@ -62,23 +62,36 @@ func callerOf(ctx context.Context) (*caller, error) {
 // Admit decides about a call. It returns the context to make it with, or a
 // *client.ClientError around ErrPermissionDenied or ErrRateLimit.
 func (g *Gate) Admit(ctx context.Context, call Call) (context.Context, error) {
+	c, err := g.count(ctx, call)
+	if err == nil && !g.AdmitsAll() {
+		err = c.check(c.latest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return context.WithValue(ctx, callerKey{}, c), nil
+}
+
+// Count is Admit for a call that is not made, because its request could not be read. It
+// checks no permission: the lock is not known.
+func (g *Gate) Count(ctx context.Context, call Call) error {
+	_, err := g.count(ctx, call)
+	return err
+}
+
+// count finds out who calls, and counts the call against the limits of that identity.
+func (g *Gate) count(ctx context.Context, call Call) (*caller, error) {
 	c := &caller{gate: g, call: call}
 	if g.AdmitsAll() {
 		connlimit.Of(ctx).Claim(func() (func(), bool) { return func() {}, true })
-		return context.WithValue(ctx, callerKey{}, c), nil
+		return c, nil
 	}
 	rights, err := c.ask(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c.identity, c.latest = rights.Identity, rights
-	if err := c.charge(ctx, rights.Limits); err != nil {
-		return nil, err
-	}
-	if err := c.check(rights); err != nil {
-		return nil, err
-	}
-	return context.WithValue(ctx, callerKey{}, c), nil
+	return c, c.charge(ctx, rights.Limits)
 }
 
 // ask asks Authorize for the caller's rights.

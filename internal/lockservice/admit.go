@@ -12,7 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/guard"
 )
 
-// admit asks the gate about a call. request is nil if the call has none, or a broken one.
+// admit asks the gate about a call. request is nil if the call has none.
 // known is false for a caller that must learn nothing about the cluster.
 func (s *Service) admit(ctx context.Context, method string, request any) (_ context.Context, known bool, err error) {
 	ctx, err = s.gate.Admit(ctx, guard.CallOf(ctx, method, request))
@@ -46,9 +46,9 @@ func (s *Service) serve(ctx context.Context, name string, known *bool, run runne
 		return outer(ctx, request, info, admitted)
 	})
 	if broken != nil { // it counts as a call, and an unknown caller is told nothing about it
-		var refused error
-		if _, *known, refused = s.admit(ctx, name, nil); !*known {
-			err = refused
+		refused := s.gate.Count(ctx, guard.CallOf(ctx, name, nil))
+		if *known = !errors.Is(refused, guard.ErrUnknownCaller); !*known {
+			err = statusOf(s.detailOf(refused))
 		}
 	}
 	return answer, err

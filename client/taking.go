@@ -275,7 +275,7 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	details := detailsOf(err)
 	late := errors.Is(err, ErrTimeout) && !errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	if late {
-		text += fmt.Sprintf(" within %v", within.Round(time.Millisecond))
+		text += fmt.Sprintf(" within %v", max(within, 0).Round(time.Millisecond)) // the deadline may have passed before the call
 	}
 	switch owner := details["owner_id"]; {
 	case owner != "" && (late || errors.Is(err, ErrLockHeld)):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/callctx"
@@ -119,33 +120,38 @@ func (t *trackedCall) end(outcome withdrawal.Outcome) {
 // withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
 //
 // Close does not wait until a silent connection has used up an attempt. So halfway through
-// closeGrace, a copy goes over the other connection. A crowd uses that one already.
+// closeGrace, a copy goes over the other connection.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	var other sync.WaitGroup
 	defer other.Wait()
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
 	defer cancel()
 	defer context.AfterFunc(c.afterlife, cancel)()
+	var crowded atomic.Bool // at the latest call
 	other.Go(func() {
 		select {
 		case <-ctx.Done():
 		case <-c.life.Done():
 			pause(ctx, c.clock, closeGrace/2)
 		}
-		if ctx.Err() == nil && c.withdrawals.Withdrawals() <= urgentWithdrawals && c.cancelWait(ctx, lanePassing, message) == nil {
+		if ctx.Err() == nil && c.cancelWait(ctx, withdrawalLane(!crowded.Load()), message) == nil {
 			cancel()
 		}
 	})
 	for failures := 0; ctx.Err() == nil; failures++ {
-		l := laneUrgent
-		if c.withdrawals.Withdrawals() > urgentWithdrawals {
-			l = lanePassing
-		}
-		if f := c.cancelWait(ctx, l, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
+		crowded.Store(c.withdrawals.Withdrawals() > urgentWithdrawals)
+		if f := c.cancelWait(ctx, withdrawalLane(crowded.Load()), message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
 		pause(ctx, c.clock, pauseAfter(failures))
 	}
+}
+
+func withdrawalLane(crowded bool) lane {
+	if crowded {
+		return lanePassing
+	}
+	return laneUrgent
 }
 
 // cancelWait makes one call of a withdrawal. It uses the default policy: the client's may

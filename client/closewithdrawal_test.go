@@ -1,0 +1,54 @@
+package client
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// A crowd of withdrawals uses the first connection. Here that one is silently dead.
+func TestCloseWithdrawsACrowdOverTheOtherConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const crowd = 3 * urgentWithdrawals
+		f := newFleet(t)
+		var crowded sync.WaitGroup
+		crowded.Add(1)
+		member := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			crowded.Wait()
+			return yes(ctx, method, req)
+		})
+		w := newTwoWires(f)
+		w.conns[laneCalls].dead.Store(true)
+		startWithdrawals(t, w.client, crowd)
+		crowded.Done()
+		_ = w.client.Close()
+		if got := withdrawnAt(member); got != crowd {
+			t.Errorf("%d of %d calls were withdrawn", got, crowd)
+		}
+	})
+}
+
+// startWithdrawals makes repeats whose context has ended. These are only withdrawn.
+func startWithdrawals(t *testing.T, c *remote, calls int) {
+	ended, end := context.WithCancel(t.Context())
+	end()
+	for i := range calls {
+		_, _ = c.Acquire(ended, &AcquireRequest{LockID: "l", ClientID: "me", RequestID: strconv.Itoa(i), Attempt: 2})
+		synctest.Wait()
+	}
+}
+
+// withdrawnAt counts the requests whose withdrawal a member has heard.
+func withdrawnAt(m *fakeMember) int {
+	requests := map[string]bool{}
+	for _, req := range m.heardOf("CancelWait") {
+		requests[req.(*pb.CancelWaitRequest).GetRequestId()] = true
+	}
+	return len(requests)
+}

@@ -24,6 +24,7 @@ type remote struct {
 
 	withdrawals withdrawal.Tracker
 	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
+	copying     chan struct{} // likewise for their copies at Close: a silent member may keep all of those tokens
 
 	// life ends with the client, and with it every call; afterlife, a bounded
 	// time later, ends the withdrawals of those calls. busy ends with the last of both, after Close.
@@ -50,6 +51,7 @@ const (
 func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
 	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared(), gone: make(chan struct{})}
 	c.withdrawing = make(chan struct{}, urgentWithdrawals)
+	c.copying = make(chan struct{}, urgentWithdrawals)
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.afterlife, c.endAfterlife = context.WithCancel(context.Background())
 	c.busy, c.endBusy = context.WithCancel(context.Background())

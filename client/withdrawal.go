@@ -120,7 +120,7 @@ func (t *trackedCall) end(outcome withdrawal.Outcome) {
 // withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
 //
 // Close does not wait until a silent connection has used up an attempt. So halfway through
-// closeGrace, a copy goes over the other connection.
+// closeGrace, a copy goes over the other connection, and then to other members.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	var other sync.WaitGroup
 	defer other.Wait()
@@ -134,13 +134,15 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 		case <-c.life.Done():
 			pause(ctx, c.clock, closeGrace/2)
 		}
-		if ctx.Err() == nil && c.cancelWait(ctx, withdrawalLane(!crowded.Load()), message) == nil {
+		rest, stop := c.clock.WithTimeout(ctx, closeGrace/2) // a silent member gets only its share of that
+		defer stop()
+		if rest.Err() == nil && c.cancelWait(rest, withdrawalLane(!crowded.Load()), c.copying, message) == nil {
 			cancel()
 		}
 	})
 	for failures := 0; ctx.Err() == nil; failures++ {
 		crowded.Store(c.withdrawals.Withdrawals() > urgentWithdrawals)
-		if f := c.cancelWait(ctx, withdrawalLane(crowded.Load()), message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
+		if f := c.cancelWait(ctx, withdrawalLane(crowded.Load()), c.withdrawing, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
 		pause(ctx, c.clock, pauseAfter(failures))
@@ -156,11 +158,11 @@ func withdrawalLane(crowded bool) lane {
 
 // cancelWait makes one call of a withdrawal. It uses the default policy: the client's may
 // leave timeouts and repeats to a caller, and here is none.
-func (c *remote) cancelWait(ctx context.Context, l lane, message *pb.CancelWaitRequest) *failure {
+func (c *remote) cancelWait(ctx context.Context, l lane, places chan struct{}, message *pb.CancelWaitRequest) *failure {
 	policy := DefaultRetryPolicy()
 	return c.conduct(ctx, c.afterlife, &exchange{
 		op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
-		places: c.withdrawing, policy: &policy,
+		places: places, policy: &policy,
 		ask: always(message), answer: new(pb.CancelWaitResponse),
 	})
 }

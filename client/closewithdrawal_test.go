@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -55,6 +56,32 @@ func TestCloseWithdrawsAtAnotherMember(t *testing.T) {
 			}
 		})
 	}
+}
+
+// lingering is a wrapper that keeps the answer of an Acquire until Close has returned.
+type lingering struct{ RaftLockClient }
+
+func (l lingering) Acquire(ctx context.Context, r *AcquireRequest) (*AcquireResult, error) {
+	res, err := l.RaftLockClient.Acquire(ctx, r)
+	time.Sleep(2 * closeGrace)
+	return res, err
+}
+
+// The withdrawal begins only halfway through closeGrace. Its copy must not wait for another half.
+func TestCloseWithdrawsOverTheOtherConnectionBehindASlowWrapper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		member := f.member(n1, nil)
+		w := newTwoWires(f)
+		go func() { _, _ = Hold(t.Context(), lingering{w.client}, "l", NoWait()) }()
+		synctest.Wait()
+		w.conns[laneUrgent].dead.Store(true)
+		_ = w.client.Close()
+		time.Sleep(time.Minute)
+		if len(member.heardOf("CancelWait")) == 0 {
+			t.Error("the grant was not withdrawn")
+		}
+	})
 }
 
 // startWithdrawals makes repeats whose context has ended. These are only withdrawn.

@@ -36,7 +36,8 @@ type remote struct {
 		closed  bool
 		running int // calls and withdrawals
 	}
-	gone chan struct{} // closed when the first Close returns
+	halfway chan struct{} // closed when half of closeGrace is over
+	gone    chan struct{} // closed when the first Close returns
 }
 
 var _ Client = (*remote)(nil)
@@ -49,7 +50,7 @@ const (
 )
 
 func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
-	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared(), gone: make(chan struct{})}
+	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared(), halfway: make(chan struct{}), gone: make(chan struct{})}
 	c.withdrawing = make(chan struct{}, urgentWithdrawals)
 	c.copying = make(chan struct{}, urgentWithdrawals)
 	c.life, c.endLife = context.WithCancel(context.Background())
@@ -120,7 +121,9 @@ func (c *remote) Close() error {
 	}
 	defer close(c.gone)
 	c.endLife()
-	pause(c.busy, c.clock, closeGrace)
+	pause(c.busy, c.clock, closeGrace/2)
+	close(c.halfway)
+	pause(c.busy, c.clock, closeGrace/2)
 	c.endAfterlife()
 	closing, closed := context.WithCancel(context.Background())
 	go func() { // gRPC may take seconds for a connection whose other side reads nothing

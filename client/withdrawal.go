@@ -128,11 +128,11 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 	defer cancel()
 	defer context.AfterFunc(c.afterlife, cancel)()
 	var crowded atomic.Bool // at the latest call
+	crowded.Store(c.withdrawals.Withdrawals() > urgentWithdrawals)
 	other.Go(func() {
 		select {
 		case <-ctx.Done():
-		case <-c.life.Done():
-			pause(ctx, c.clock, closeGrace/2)
+		case <-c.halfway:
 		}
 		rest, stop := c.clock.WithTimeout(ctx, closeGrace/2) // a silent member gets only its share of that
 		defer stop()
@@ -141,11 +141,11 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 		}
 	})
 	for failures := 0; ctx.Err() == nil; failures++ {
-		crowded.Store(c.withdrawals.Withdrawals() > urgentWithdrawals)
 		if f := c.cancelWait(ctx, withdrawalLane(crowded.Load()), c.withdrawing, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
 		pause(ctx, c.clock, pauseAfter(failures))
+		crowded.Store(c.withdrawals.Withdrawals() > urgentWithdrawals)
 	}
 }
 

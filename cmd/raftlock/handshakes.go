@@ -13,7 +13,7 @@ import (
 // tlsListener bounds the processor time and the memory of handshakes, as the client port does.
 // It makes them itself, because net/http does not say when one is over.
 type tlsListener struct {
-	net.Listener
+	*connlimit.Listener
 	config *tls.Config
 	turns  *connlimit.Turns
 	memory *connmem.Budget
@@ -66,4 +66,11 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	case <-l.open.Done():
 		return nil, context.Cause(l.open)
 	}
+}
+
+// Close also closes the sockets below TLS. Closing TLS itself would wait for each client that
+// does not read: for 5 s, or without end if that client has asked for new keys.
+func (l *tlsListener) Close() error {
+	defer l.CloseConns()
+	return l.Listener.Close()
 }

@@ -14,8 +14,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/testport"
 )
 
@@ -97,4 +100,43 @@ func TestLargeChainsAtTheHTTPPortAreBounded(t *testing.T) {
 	noError(t, err)
 	hangUp()
 	eventually(t, "there is room again", func() bool { _, err := get(large); return err == nil })
+}
+
+// pipePort accepts the connections that are sent to it.
+type pipePort struct {
+	net.Listener
+	conns chan net.Conn
+}
+
+func (p pipePort) Close() error {
+	close(p.conns)
+	return nil
+}
+
+func (p pipePort) Accept() (net.Conn, error) {
+	if conn, ok := <-p.conns; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+// TLS writes to a connection when it closes it. That must not delay the end of the member.
+func TestHTTPSClosesWithoutWaitingForAClientThatDoesNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, log := certtest.NewCA(t, "ca"), slog.New(slog.DiscardHandler)
+		port := pipePort{conns: make(chan net.Conn)}
+		server := newHTTPServer(http.NotFoundHandler(), log)
+		l := listenTLS(connlimit.NewSide(port, log), ca.OneSided(t, "n1"), log)
+		go func() { _ = server.Serve(l) }() // it ends when it is closed
+		near, far := net.Pipe()
+		defer near.Close()
+		port.conns <- far
+		noError(t, tls.Client(near, &tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1"}).Handshake())
+		synctest.Wait()
+		begun := time.Now()
+		noError(t, server.Close())
+		if took := time.Since(begun); took > 0 {
+			t.Errorf("Close has waited %v", took)
+		}
+	})
 }

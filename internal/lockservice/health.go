@@ -64,7 +64,8 @@ func (s *Service) addProblem(health *client.HealthStatus) {
 // 200 when it serves, otherwise 503, and the reason as text.
 func (s *Service) HealthHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		found := s.look(r.Context())
+		// net/http also cancels the request of a probe that has only closed its sending half.
+		found := s.look(context.WithoutCancel(r.Context()))
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")
 		if found.Status != client.HealthStatusServing {

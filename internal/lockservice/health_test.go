@@ -3,6 +3,8 @@ package lockservice_test
 import (
 	"context"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -179,4 +181,20 @@ func TestReflection(t *testing.T) {
 	if _, err := stream.Recv(); err != io.EOF {
 		t.Errorf("the stream ends with %v", err)
 	}
+}
+
+// net/http cancels a request when its sender closes the sending half, as nc does. The sender
+// still reads the answer.
+func TestHealthHandlerAnswersAProbeThatHasClosedItsHalf(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1)
+		d := openDesk(t, at(c, c.Leader()))
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		answer := httptest.NewRecorder()
+		d.service.HealthHandler().ServeHTTP(answer, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		if answer.Code != http.StatusOK {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
 }

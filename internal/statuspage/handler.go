@@ -67,7 +67,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
 		_, _ = io.WriteString(w, h.page) // it fails when the viewer is gone
 	case format == "json":
-		h.view(w, r, caller, sendJSON)
+		// net/http also cancels the request of a caller that has only closed its sending half.
+		// Each read has a time limit of its own.
+		h.view(w, r.WithContext(context.WithoutCancel(r.Context())), caller, sendJSON)
 	case format == "events":
 		h.view(w, r, caller, h.sendEvents)
 	default:

@@ -127,3 +127,15 @@ func TestHeadOfTheStreamEnds(t *testing.T) {
 		}
 	})
 }
+
+// net/http cancels a request when its sender closes the sending half, as nc does. The sender
+// still reads the answer.
+func TestJSONIsRightForACallerThatHasClosedItsHalf(t *testing.T) {
+	withLock(t, Config{}, func(t *testing.T, page http.Handler, _ int64) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if got := ask(ctx, page, "GET", "?format=json", "").Body.String(); !strings.HasPrefix(got, `{"state":"ok"`) {
+			t.Errorf("the answer is %s", got)
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -62,10 +63,7 @@ func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err
 // operator's browser.
 func onlyLocalNames(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host, _, err := net.SplitHostPort(r.Host)
-		if err != nil {
-			host = r.Host
-		}
+		host := (&url.URL{Host: r.Host}).Hostname()
 		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
 			http.Error(w, "without TLS, this port answers only for localhost: use that name, or start the member with --insecure", http.StatusForbidden)
 			return

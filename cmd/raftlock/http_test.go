@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"regexp"
 	"strings"
@@ -145,6 +146,19 @@ func TestEveryAlertIsTestedAndExplained(t *testing.T) {
 	for _, name := range regexp.MustCompile(`raftlock_\w+`).FindAllString(rules, -1) {
 		if !regexp.MustCompile("`" + strings.TrimSuffix(name, "_bucket") + "[`{]").MatchString(page) {
 			t.Errorf("an alert uses %s, which is no documented metric", name)
+		}
+	}
+}
+
+// A request for port 80 names no port.
+func TestLoopbackNamesNeedNoPort(t *testing.T) {
+	for host, want := range map[string]int{
+		"localhost": http.StatusNotFound, "127.0.0.1": http.StatusNotFound, "[::1]": http.StatusNotFound, "[::2]": http.StatusForbidden,
+	} {
+		answer := httptest.NewRecorder()
+		onlyLocalNames(http.NotFoundHandler()).ServeHTTP(answer, &http.Request{Host: host})
+		if answer.Code != want {
+			t.Errorf("%s gets status %d, want %d", host, answer.Code, want)
 		}
 	}
 }

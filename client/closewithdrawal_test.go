@@ -59,11 +59,14 @@ func TestCloseWithdrawsAtAnotherMember(t *testing.T) {
 }
 
 // lingering is a wrapper that keeps the answer of an Acquire until Close has returned.
-type lingering struct{ RaftLockClient }
+type lingering struct {
+	RaftLockClient
+	closed <-chan struct{}
+}
 
 func (l lingering) Acquire(ctx context.Context, r *AcquireRequest) (*AcquireResult, error) {
 	res, err := l.RaftLockClient.Acquire(ctx, r)
-	time.Sleep(2 * closeGrace)
+	<-l.closed
 	return res, err
 }
 
@@ -73,7 +76,7 @@ func TestCloseWithdrawsOverTheOtherConnectionBehindASlowWrapper(t *testing.T) {
 		f := newFleet(t)
 		member := f.member(n1, nil)
 		w := newTwoWires(f)
-		go func() { _, _ = Hold(t.Context(), lingering{w.client}, "l", NoWait()) }()
+		go func() { _, _ = Hold(t.Context(), lingering{w.client, w.client.gone}, "l", NoWait()) }()
 		synctest.Wait()
 		w.conns[laneUrgent].dead.Store(true)
 		_ = w.client.Close()

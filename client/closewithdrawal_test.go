@@ -58,6 +58,32 @@ func TestCloseWithdrawsAtAnotherMember(t *testing.T) {
 	}
 }
 
+// The first member is silent, and the other one answers late. Close has no time for many round trips.
+func TestCloseWithdrawsACrowdWhoseAnswersAreLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const crowd = 400
+		f := newFleet(t)
+		f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+			return nil, unanswered(ctx)
+		})
+		other := f.member(n2, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			time.Sleep(200 * time.Millisecond)
+			return yes(ctx, method, req)
+		})
+		c := f.client(nil, n1, n2)
+		for _, e := range c.endpoints.snapshot() {
+			e.connect()
+		}
+		synctest.Wait()
+		startWithdrawals(t, c, crowd)
+		_ = c.Close()
+		time.Sleep(time.Second)
+		if got := withdrawnAt(other); got != crowd {
+			t.Errorf("%d of %d calls were withdrawn", got, crowd)
+		}
+	})
+}
+
 // lingering is a wrapper that keeps the answer of an Acquire until Close has returned.
 type lingering struct {
 	RaftLockClient

@@ -52,7 +52,7 @@ const (
 func newRemote(cfg Config, lookup lookupFunc) (*remote, error) {
 	c := &remote{cfg: cfg, clock: clock.Clock{}.Shared(), halfway: make(chan struct{}), gone: make(chan struct{})}
 	c.withdrawing = make(chan struct{}, urgentWithdrawals)
-	c.copying = make(chan struct{}, urgentWithdrawals)
+	c.copying = make(chan struct{}, urgentCopies)
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.afterlife, c.endAfterlife = context.WithCancel(context.Background())
 	c.busy, c.endBusy = context.WithCancel(context.Background())

@@ -21,6 +21,10 @@ const withdrawLimit = 10 * time.Second
 // can be one for each acquire, and a member closes a connection that has too many calls.
 const urgentWithdrawals = 64
 
+// urgentCopies is the same for their copies at Close. No renewal is left to protect then,
+// and there is time for only a few round trips.
+const urgentCopies = 1024
+
 // trackedCall is an Acquire from its beginning to its end. One with a RequestID is
 // withdrawn behind its caller's back if it was cancelled without an answer: its wait,
 // or the grant that won the race. Package withdrawal decides when.

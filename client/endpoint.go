@@ -35,8 +35,8 @@ type endpoint struct {
 	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
 	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
 
-	pingMu sync.Mutex
-	pinger *pinger // for the attempts that wait; nil without any
+	pingMu  sync.Mutex
+	pingers [connsPerEndpoint]*pinger // for the attempts that wait; nil without any
 }
 
 // trust ends all suspicion.

@@ -92,23 +92,25 @@ func (c *remote) send(ctx context.Context, x *exchange, s *course, e *endpoint, 
 		patience = suspectAfter
 	}
 	conn := c.pick(ctx, e, x.lane, patience)
-	on := func(ctx context.Context) error {
-		if conn == e.conns[laneCalls] && x.lane != laneCalls {
-			return c.passWaits(ctx, e, sent, call)
-		}
-		return call(ctx, conn)
-	}
 	own, _ := e.connsOf(x.lane)
 	if conn == own || !mayLeave {
-		return on(ctx)
+		return c.sendOn(ctx, e, conn, x.lane, sent, call)
 	}
 	loan, leave := c.untilUp(ctx, own)
 	defer leave()
-	err := on(loan)
+	err := c.sendOn(loan, e, conn, x.lane, sent, call)
 	if status.Code(err) == codes.Canceled && loan.Err() != nil && ctx.Err() == nil {
 		return status.Error(codes.Unavailable, "one of its two connections does not answer")
 	}
 	return err
+}
+
+// sendOn makes a call on the connection that pick has returned. Only laneCalls stands behind waits.
+func (c *remote) sendOn(ctx context.Context, e *endpoint, conn *grpc.ClientConn, l lane, sent *atomic.Bool, call invoker) error {
+	if conn == e.conns[laneCalls] && l != laneCalls {
+		return c.passWaits(ctx, e, sent, call)
+	}
+	return call(ctx, conn)
 }
 
 // untilUp returns the context of a call on a spare. It ends when the call is overdue, and

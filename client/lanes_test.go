@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -170,7 +171,7 @@ func TestPingBorrowsWhileItsOwnConnectionStalls(t *testing.T) {
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), pingPatience)
 		defer cancel()
-		if !w.client.serves(ctx, w.client.endpoints.snapshot()[0]) {
+		if !w.client.serves(ctx, w.client.endpoints.snapshot()[0], laneUrgent) {
 			t.Error("the first connection works, but the member counts as silent")
 		}
 	})
@@ -252,6 +253,49 @@ func TestIsConnectedWithoutTheFirstConnection(t *testing.T) {
 	})
 }
 
+// Calls leave a connection that is silently dead. The calls on the other one stay.
+func TestCallsLeaveADeadFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			time.Sleep(5 * time.Second)
+			return yes(ctx, method, req)
+		})
+		other := f.member(n2, nil)
+		w := newTwoWires(f, n2)
+		w.conns[laneCalls].dead.Store(true)
+		var calls sync.WaitGroup
+		calls.Go(func() { _, _ = w.client.Renew(t.Context(), &RenewRequest{LockID: "l", ClientID: "me", Version: 7}) })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*(pingInterval+pingPatience))
+		defer cancel()
+		if _, err := w.client.Acquire(ctx, waitReq(time.Hour)); err != nil {
+			t.Error(err)
+		}
+		calls.Wait()
+		if len(other.heardOf("Renew")) > 0 {
+			t.Error("the renewal has left a connection that works")
+		}
+	})
+}
+
+// A crowd's connection may be only slow. It would be as slow to the next member.
+func TestCrowdStaysOnASlowFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, waits)
+		other := f.member(n2, waits)
+		w := newTwoWires(f, n2)
+		w.conns[laneCalls].dead.Store(true)
+		for range maxAhead + 1 {
+			go func() { _, _ = w.client.Acquire(t.Context(), waitReq(time.Hour)) }()
+		}
+		time.Sleep(10 * time.Second)
+		if n := len(other.acquires()); n > 0 {
+			t.Errorf("%d waits have left", n)
+		}
+	})
+}
+
 // twoWires is a client of n1 whose connections a test can break one by one.
 type twoWires struct {
 	client  *remote
@@ -261,7 +305,7 @@ type twoWires struct {
 	slow    atomic.Bool // a dial takes longer than ownPatience
 }
 
-func newTwoWires(f *fleet) *twoWires {
+func newTwoWires(f *fleet, others ...string) *twoWires {
 	w := new(twoWires)
 	var latest atomic.Pointer[mortalConn]
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
@@ -282,7 +326,7 @@ func newTwoWires(f *fleet) *twoWires {
 		latest.Store(mortal)
 		return mortal, nil
 	}
-	w.client = f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1)
+	w.client = f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, append([]string{n1}, others...)...)
 	for l, conn := range w.client.endpoints.snapshot()[0].conns {
 		conn.Connect()
 		synctest.Wait()

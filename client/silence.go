@@ -20,6 +20,8 @@ import (
 // member is pinged every second while calls wait there, once for all of them. If it
 // does not answer, or is cut off from its cluster, and another member serves, the calls
 // claim their places there. Most calls that only wait for an answer leave in the same way.
+//
+// One connection may die while the other works. So each has pings of its own.
 
 const (
 	pingInterval = time.Second
@@ -28,6 +30,9 @@ const (
 	// maxLeaves is how often a call without a place in a queue leaves a silent member. The call
 	// may be the cause itself: on a slow link, the pings queue behind its large answer.
 	maxLeaves = 2
+	// maxAhead is how many calls may be on the first connection while pings use it. Behind a
+	// crowd, a ping is late at every member, and the crowd would move on for ever.
+	maxAhead = 64
 )
 
 // silence is why an attempt that waited has left its member.
@@ -60,10 +65,19 @@ func (x *exchange) leavesSilence(s *course) bool {
 	return repeatable && s.leaves < maxLeaves && s.policy.MaxRetries > 0 && s.policy.repeats(pb.ErrorCode_UNAVAILABLE)
 }
 
-// pinger is for the attempts that wait at one endpoint. Its context ends when the
+// waitsOn returns the connection on which the next attempt waits for its answer.
+func (x *exchange) waitsOn() lane {
+	if x.streamed != nil || x.lane == laneUrgent {
+		return laneUrgent
+	}
+	return laneCalls
+}
+
+// pinger is for the attempts that wait on one connection. Its context ends when the
 // last of them has gone, or with a silence. If the last got no answer, the member is
 // still checked: otherwise short waits would never find out that it hangs.
 type pinger struct {
+	conn   lane
 	waits  list.List       // their contexts, the oldest first
 	first  clock.Timer     // most waits are over before it fires
 	latest context.Context // of the latest wait that is left; its values may be the credentials for a ping
@@ -73,14 +87,14 @@ type pinger struct {
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
 // the member falls silent. It has waited for age already. The caller must call leave.
-func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) (_ context.Context, leave func()) {
+func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, age time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
-	p := e.pinger
+	p := e.pingers[conn]
 	if p == nil {
-		p = new(pinger)
+		p = &pinger{conn: conn}
 		p.ctx, p.end = context.WithCancelCause(context.Background())
-		e.pinger = p
+		e.pingers[conn] = p
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
 	wait := p.waits.PushBack(ctx)
@@ -106,8 +120,8 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, age time.Duration) 
 func (e *endpoint) endPings(p *pinger, cause error) {
 	p.first.Stop()
 	p.end(cause)
-	if e.pinger == p {
-		e.pinger = nil
+	if e.pingers[p.conn] == p {
+		e.pingers[p.conn] = nil
 	}
 }
 
@@ -133,6 +147,16 @@ func (e *endpoint) pingContext(p *pinger) (_ context.Context, done func()) {
 	}
 }
 
+// pingLane returns the lane of a pinger's next ping.
+func (e *endpoint) pingLane(p *pinger) lane {
+	e.pingMu.Lock()
+	defer e.pingMu.Unlock()
+	if p.conn == laneCalls && p.waits.Len() <= maxAhead {
+		return lanePassing
+	}
+	return laneUrgent
+}
+
 // keepPinging pings a member until nobody waits there.
 func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	if c.begin() != nil {
@@ -143,7 +167,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)
 		ctx, done := e.pingContext(p)
-		better := c.betterThan(ctx, e, &alone)
+		better := c.betterThan(ctx, e, e.pingLane(p), &alone)
 		done()
 		if better != nil {
 			c.endpoints.foundSilent(e)
@@ -164,14 +188,14 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 // whole cluster may be slow; when it has no leader, there may be an election. So the
 // waits leave only for a member that serves: others may have fallen silent, too. alone
 // counts the answers without a leader: a new one is not heard of everywhere at once.
-func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpoint {
+func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int) *endpoint {
 	ctx, cancel := c.clock.WithTimeout(ctx, 2*pingPatience)
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer cancel()
 	here := make(chan bool, 1)
 	pings.Go(func() {
-		if answered, leader := c.ping(ctx, e); answered {
+		if answered, leader := c.ping(ctx, e, l); answered {
 			here <- leader
 		}
 	})
@@ -198,7 +222,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 			continue
 		}
 		pings.Go(func() {
-			if c.awaitServing(ctx, other) {
+			if c.awaitServing(ctx, other, l) {
 				elsewhere <- other
 			}
 		})
@@ -209,7 +233,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 	case <-ctx.Done():
 		return nil
 	case other := <-elsewhere:
-		if len(here) > 0 || !silent && c.serves(ctx, e) { // the election may have ended for both
+		if len(here) > 0 || !silent && c.serves(ctx, e, l) { // the election may have ended for both
 			return nil
 		}
 		return other
@@ -218,9 +242,9 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, alone *int) *endpo
 
 // awaitServing pings a member until it serves. False means that ctx has ended. One ping is
 // not enough during an election: the new leader keeps a waiter's turn for only 2 s.
-func (c *remote) awaitServing(ctx context.Context, e *endpoint) bool {
+func (c *remote) awaitServing(ctx context.Context, e *endpoint, l lane) bool {
 	for ctx.Err() == nil {
-		if c.serves(ctx, e) {
+		if c.serves(ctx, e, l) {
 			return true
 		}
 		pause(ctx, c.clock, pingInterval/2)
@@ -229,24 +253,25 @@ func (c *remote) awaitServing(ctx context.Context, e *endpoint) bool {
 }
 
 // serves reports whether a member answers a ping, and has a leader.
-func (c *remote) serves(ctx context.Context, e *endpoint) bool {
-	answered, leader := c.ping(ctx, e)
+func (c *remote) serves(ctx context.Context, e *endpoint, l lane) bool {
+	answered, leader := c.ping(ctx, e, l)
 	return answered && leader
 }
 
 // ping reports whether a member answers, be it with an error, and whether it has a
-// leader. One of an earlier build does not know the call, and counts as having one. The
-// ping goes where thousands of waits are not in its way.
-func (c *remote) ping(ctx context.Context, e *endpoint) (answered, leader bool) {
+// leader. One of an earlier build does not know the call, and counts as having one.
+func (c *remote) ping(ctx context.Context, e *endpoint, l lane) (answered, leader bool) {
 	if !c.endpoints.use(e) {
 		return false, false
 	}
 	defer c.endpoints.done(e)
 	var header, trailer metadata.MD
 	answer := new(pb.PingResponse)
-	conn := c.pick(ctx, e, laneUrgent, ownPatience)
-	err := conn.Invoke(c.endpoints.addressed(ctx), pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), answer,
-		grpc.Header(&header), grpc.Trailer(&trailer))
+	ctx, sent := withMark(ctx)
+	err := c.sendOn(ctx, e, c.pick(ctx, e, l, ownPatience), l, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
+		return conn.Invoke(c.endpoints.addressed(ctx), pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), answer,
+			grpc.Header(&header), grpc.Trailer(&trailer))
+	})
 	switch status.Code(err) {
 	case codes.Unavailable, codes.Canceled, codes.DeadlineExceeded:
 		return false, false

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -514,4 +515,32 @@ func TestWaitEndsAtADenialAfterALostAnswer(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The table remembers that a limit has refused a repeat. So a call is a repeat only after an
+// attempt that may have been applied.
+func TestOnlyUnknownOutcomesCountAsAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var calls atomic.Int32
+		member := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			switch calls.Add(1) {
+			case 1, 3:
+				return nil, noLeader()
+			case 2:
+				return nil, status.Error(codes.Unavailable, "the answer is lost")
+			}
+			return yes(ctx, method, req)
+		})
+		if _, err := f.client(nil, n1).Acquire(t.Context(), acquireReq()); err != nil {
+			t.Fatal(err)
+		}
+		var got []int32
+		for _, req := range member.acquires() {
+			got = append(got, req.Attempt)
+		}
+		if want := []int32{1, 1, 2, 2}; !slices.Equal(got, want) {
+			t.Errorf("the attempts are numbered %v, want %v", got, want)
+		}
+	})
 }

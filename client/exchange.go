@@ -339,14 +339,13 @@ func (s *course) note(x *exchange, e *endpoint, f *failure) {
 	if s.begun.IsZero() {
 		s.begun = x.sent
 	}
-	// An attempt that a limit has refused does not count. The table remembers the refusal
-	// of a repeat, and would refuse all further ones even when there is room.
-	limited := f.code == pb.ErrorCode_RATE_LIMITED && !f.unknown()
-	if !limited && s.attempt < math.MaxInt32 {
-		s.attempt++
-	}
+	// Only an attempt that may have been applied counts. The table remembers that a limit has
+	// refused a repeat, and would refuse all further ones even when there is room.
 	if !f.unknown() {
 		return
+	}
+	if s.attempt < math.MaxInt32 {
+		s.attempt++
 	}
 	s.unsure = true
 	if x.wait && (x.took >= settled || f.serves != nil) {

@@ -169,8 +169,8 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 // just handed the leadership serves for an election time-out before it hands it on.
 // Errors: ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
 //
-// If that member is paused or fails just as it takes over, there is an election, now or
-// when it goes on. So the leader may change although the call returns ErrChangeRefused.
+// If that member is slow, is paused or fails just as it takes over, there is an election, now
+// or when it goes on. So the leader may change although the call returns ErrChangeRefused.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	const op = "TransferLeadership"
 	if why := membership.BadName(name); why != "" {

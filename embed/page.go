@@ -38,6 +38,7 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // callers on this machine that ask for localhost or a loopback address, unless Insecure is
 // set. If clients must use TLS or show a certificate, so must the page's callers: see
 // StatusTLS. Authorize decides what they see.
+// A caller that is over its calls per second gets 429.
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
@@ -51,7 +52,7 @@ func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 			err = caller.MaySeeCounts(r.Context())
 		}
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusForbidden)
+			statuspage.Refuse(w, err)
 			return
 		}
 		next.ServeHTTP(w, r)

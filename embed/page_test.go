@@ -169,3 +169,19 @@ func TestPageDoesNotCheckJunkInAChainAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestCallerOverItsRateGetsTooManyRequests(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"auditor": {"look": ["*"], "limits": {"calls_per_second": 1}}}`)
+	m, auditor := g.members["n1"], connectionOf(t, g.ca, "auditor")
+	for name, handler := range map[string]http.Handler{"page": m.StatusHandler(), "metrics": m.ProtectMetrics(http.NotFoundHandler())} {
+		var answer *httptest.ResponseRecorder
+		eventually(t, "the caller is refused", func() bool {
+			answer = visit(handler, here, auditor, "")
+			return answer.Code != http.StatusOK && strings.Contains(answer.Body.String(), "calls per second")
+		})
+		if answer.Code != http.StatusTooManyRequests {
+			t.Errorf("%s: status %d: %s", name, answer.Code, answer.Body)
+		}
+	}
+}

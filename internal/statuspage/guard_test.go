@@ -63,3 +63,27 @@ func TestStreamEndsWhenItsViewerIsNoLongerKnown(t *testing.T) {
 		}
 	})
 }
+
+// limitedPage is the page of a member for a caller that may make one call per second.
+func limitedPage(t *testing.T) http.Handler {
+	locks := testcluster.New(t, 1).Node(0).Client()
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
+	}, nil)
+	viewer, err := guard.NewRemote(t.Context(), gate, locks, guard.Call{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(Config{AllowRelease: true, ClientOf: func(*http.Request) (overview.Source, error) { return viewer, nil }})
+}
+
+func TestReleaseOverTheRateGetsTooManyRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page := limitedPage(t)
+		for _, want := range []int{http.StatusConflict, http.StatusTooManyRequests} {
+			if answer := ask(t.Context(), page, "POST", "", "lock=free&holder=web-1&token=1"); answer.Code != want {
+				t.Errorf("status %d, want %d: %s", answer.Code, want, answer.Body)
+			}
+		}
+	})
+}

@@ -48,13 +48,23 @@ func New(cfg Config) http.Handler {
 	return http.NewCrossOriginProtection().Handler(h)
 }
 
+// Refuse answers a request whose sender was not admitted: with 429 if it is over a limit,
+// otherwise with 403.
+func Refuse(w http.ResponseWriter, why error) {
+	code := http.StatusForbidden
+	if errors.Is(why, client.ErrRateLimit) {
+		code = http.StatusTooManyRequests
+	}
+	http.Error(w, why.Error(), code)
+}
+
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Security-Policy", h.policy)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
 	caller, err := h.cfg.ClientOf(r)
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusForbidden)
+		Refuse(w, err)
 		return
 	}
 	switch format := r.URL.Query().Get("format"); {
@@ -152,6 +162,8 @@ func release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
 		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone
 	case errors.Is(err, client.ErrOutcomeUnknown):
 		http.Error(w, fmt.Sprintf("%q may or may not be released: %v", grant.LockID, err), http.StatusServiceUnavailable)
+	case errors.Is(err, client.ErrRateLimit):
+		http.Error(w, fmt.Sprintf("%q was not released: %v", grant.LockID, err), http.StatusTooManyRequests)
 	default:
 		http.Error(w, fmt.Sprintf("%q was not released: %v", grant.LockID, err), http.StatusConflict)
 	}

@@ -38,6 +38,8 @@ type Cluster struct {
 
 	// StatusError says why all of the above is missing.
 	StatusError string `json:"status_error,omitempty"`
+	// RateLimited says that a limit caused StatusError. The cluster may be well.
+	RateLimited bool `json:"-"`
 }
 
 // Member is one member of the cluster; see client.MemberStatus.

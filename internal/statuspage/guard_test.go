@@ -87,3 +87,13 @@ func TestReleaseOverTheRateGetsTooManyRequests(t *testing.T) {
 		}
 	})
 }
+
+// The cluster is well. A monitor that reads the state must not raise an alarm.
+func TestJSONOverTheRateDoesNotSayDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page := limitedPage(t)
+		if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != http.StatusTooManyRequests {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}

@@ -110,6 +110,10 @@ func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Sou
 
 func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
 	view := overview.Read(r.Context(), from, r.URL.Query().Get("search"))
+	if view.RateLimited {
+		http.Error(w, view.StatusError, http.StatusTooManyRequests)
+		return
+	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = write(w, "", view, "\n") // it fails when the viewer is gone
 }

@@ -64,13 +64,16 @@ func TestStreamEndsWhenItsViewerIsNoLongerKnown(t *testing.T) {
 	})
 }
 
+func gateOfOneCallPerSecond() *guard.Gate {
+	return guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
+	}, nil)
+}
+
 // limitedPage is the page of a member for a caller that may make one call per second.
 func limitedPage(t *testing.T) http.Handler {
 	locks := testcluster.New(t, 1).Node(0).Client()
-	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
-		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
-	}, nil)
-	viewer, err := guard.NewRemote(t.Context(), gate, locks, guard.Call{})
+	viewer, err := guard.NewRemote(t.Context(), gateOfOneCallPerSecond(), locks, guard.Call{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,6 +97,22 @@ func TestJSONOverTheRateDoesNotSayDown(t *testing.T) {
 		page := limitedPage(t)
 		if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != http.StatusTooManyRequests {
 			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}
+
+// The page would take the end of its stream for a member that does not answer.
+func TestStreamOutlastsARateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Node(0).Client()
+		gate := gateOfOneCallPerSecond()
+		page := New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
+			return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if answer := ask(ctx, page, "GET", "?format=events", ""); ctx.Err() == nil {
+			t.Errorf("the stream has ended: %s", answer.Body)
 		}
 	})
 }

@@ -129,7 +129,7 @@ func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overvi
 		if write(w, "data: ", view, "\n\n") != nil {
 			return
 		}
-		if view.StatusError != "" {
+		if view.StatusError != "" && !view.RateLimited {
 			if _, err := h.cfg.ClientOf(r); err != nil {
 				return
 			}

@@ -49,7 +49,7 @@ func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := m.clientOf(r)
 		if err == nil {
-			err = caller.MaySeeCounts(r.Context())
+			err = caller.MaySeeCounts()
 		}
 		if err != nil {
 			statuspage.Refuse(w, err)

@@ -185,3 +185,12 @@ func TestCallerOverItsRateGetsTooManyRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestScrapeCountsAsOneCall(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"prometheus": {"look": ["*"], "limits": {"calls_per_second": 1}}}`)
+	metrics := g.members["n1"].ProtectMetrics(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	if answer := visit(metrics, here, connectionOf(t, g.ca, "prometheus"), ""); answer.Code != http.StatusOK {
+		t.Errorf("the first scrape gets status %d: %s", answer.Code, answer.Body)
+	}
+}

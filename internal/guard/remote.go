@@ -14,13 +14,17 @@ type Remote struct {
 	gate  *Gate
 	locks Client
 	who   Call
+	first *caller // as NewRemote has admitted it
 }
 
 // NewRemote returns the client of a caller. who has its address and its certificate.
 // The error is that of Admit, for a caller that is not known.
 func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (Remote, error) {
-	r := Remote{gate, NewClient(locks), who}
-	_, err := r.admit(ctx, pb.RaftLock_GetStatus_FullMethodName, "")
+	r := Remote{gate: gate, locks: NewClient(locks), who: who}
+	ctx, err := r.admit(ctx, pb.RaftLock_GetStatus_FullMethodName, "")
+	if err == nil {
+		r.first, err = callerOf(ctx)
+	}
 	return r, err
 }
 
@@ -46,14 +50,11 @@ func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call f
 }
 
 // MaySeeCounts returns an error unless the caller may see the counts over all locks.
-func (r Remote) MaySeeCounts(ctx context.Context) error {
-	ctx, err := r.admit(ctx, pb.RaftLock_GetStatus_FullMethodName, "")
-	if err != nil {
-		return err
-	}
-	c, err := callerOf(ctx)
-	if err != nil || c.identity == "" || c.latest.Administer || seesAll(c.latest) {
-		return err
+// It uses the rights that NewRemote has found, and does not count as another call.
+func (r Remote) MaySeeCounts() error {
+	c := r.first
+	if c.identity == "" || c.latest.Administer || seesAll(c.latest) {
+		return nil
 	}
 	return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"look\" for all locks", c.identity)
 }

@@ -160,7 +160,8 @@ func release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
 	grant := &client.ReleaseRequest{
 		LockID: r.PostFormValue("lock"), ClientID: r.PostFormValue("holder"), Version: token, Force: true, Reason: r.PostFormValue("reason"),
 	}
-	switch _, err := caller.Release(r.Context(), grant); {
+	// The caller may have closed only its sending half. The member's request timeout bounds the call.
+	switch _, err := caller.Release(context.WithoutCancel(r.Context()), grant); {
 	case err == nil:
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone

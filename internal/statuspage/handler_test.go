@@ -139,3 +139,13 @@ func TestJSONIsRightForACallerThatHasClosedItsHalf(t *testing.T) {
 		}
 	})
 }
+
+func TestReleaseWorksForACallerThatHasClosedItsHalf(t *testing.T) {
+	withLock(t, Config{AllowRelease: true}, func(t *testing.T, page http.Handler, token int64) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if answer := ask(ctx, page, "POST", "", fmt.Sprint("lock=invoices&holder=web-1&token=", token)); answer.Code != http.StatusOK {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -20,6 +21,9 @@ import (
 
 // maxScrapes bounds the scrapes that run at a time: each one reads all waiters.
 const maxScrapes = 8
+
+// scrapeLimit is how long a scrape may take to read the metrics.
+const scrapeLimit = 30 * time.Second
 
 // headerLimit is how long a client may take for its TLS handshake, and for the headers of a request.
 const headerLimit = 5 * time.Second
@@ -48,7 +52,7 @@ func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err
 	)
 	mux := http.NewServeMux()
 	mux.Handle("/{$}", m.StatusHandler())
-	mux.Handle("/metrics", m.ProtectMetrics(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})))
+	mux.Handle("/metrics", m.ProtectMetrics(metricsHandler(registry)))
 	mux.Handle("/health", m.HealthHandler())
 	var handler http.Handler = mux
 	secure := m.StatusTLS()
@@ -56,6 +60,17 @@ func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err
 		handler = onlyLocalNames(mux)
 	}
 	return listenHTTP("--listen-http", s.http, secure, handler, log)
+}
+
+// metricsHandler frees a scrape's place before it sends the answer. So scrapers that do not
+// read cannot keep others out.
+func metricsHandler(from prometheus.Gatherer) http.Handler {
+	limited := promhttp.HandlerFor(from, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})
+	buffered := http.TimeoutHandler(limited, scrapeLimit, "the metrics could not be read in time\n")
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// net/http also cancels the request of a scraper that has only closed its sending half.
+		buffered.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
+	})
 }
 
 // onlyLocalNames refuses requests for other host names than the loopback's. Otherwise

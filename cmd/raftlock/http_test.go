@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"io"
 	"log/slog"
@@ -14,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
@@ -125,6 +128,29 @@ func TestHTTPEndsASlowBodyButNoStream(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestScrapersThatDoNotReadBlockNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "large", Help: strings.Repeat("a", 20_000)}))
+		metrics := metricsHandler(registry)
+		for range maxScrapes {
+			near, far := net.Pipe()
+			defer near.Close()
+			_ = newHTTPServer(metrics, slog.New(slog.DiscardHandler)).Serve(&oneConn{conn: far}) // it returns after the connection is accepted
+			_, err := io.WriteString(near, "GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+			noError(t, err)
+		}
+		synctest.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel() // as for a scraper that has closed its sending half
+		answer := httptest.NewRecorder()
+		metrics.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		if answer.Code != http.StatusOK || !strings.Contains(answer.Body.String(), "\nlarge 0") {
+			t.Errorf("status %d: %.200s", answer.Code, answer.Body)
+		}
+	})
 }
 
 func TestEveryAlertIsTestedAndExplained(t *testing.T) {

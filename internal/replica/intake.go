@@ -30,6 +30,10 @@ type load struct{ calls, bytes int }
 // maxPendingBytes bounds the commands of a lane: each may carry 10 kB of metadata.
 const maxPendingBytes = 64 << 20
 
+// minWithdrawals is the room for withdrawals under a smaller Limits.Pending. A caller repeats
+// a refused one for only a few seconds. Then its grant stays for the TTL.
+const minWithdrawals = 4096
+
 // add counts a call in, or out with a sign of -1.
 func (l *load) add(c *Call, sign int) {
 	l.calls += sign
@@ -77,6 +81,9 @@ func (in *intake) admit(c *Call, limits *Limits) bool {
 	limit := limits.Pending
 	if c.lane == laneUnheard || c.lane == laneEnds {
 		limit = max(limit, limits.Locks) // one for each grant: nobody repeats a refused one
+	}
+	if c.Cmd.Kind == command.Withdraw {
+		limit = max(limit, minWithdrawals)
 	}
 	load := &in.load[c.lane]
 	if load.full(limit) {

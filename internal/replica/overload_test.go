@@ -524,3 +524,20 @@ func TestClaimsThatLeaveBuildNoBacklog(t *testing.T) {
 		t.Errorf("%d departures are kept", got)
 	}
 }
+
+// Many callers give up in an overload. A refused withdrawal could leave a grant behind.
+func TestWithdrawalsHaveRoomUnderASmallLimit(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	n.limits.Pending = 4
+	l.elect(n)
+	for _, m := range l.nodes {
+		m.diskHung = true
+	}
+	for i := range minWithdrawals + 1 {
+		call := l.submit(n, command.Command{Kind: command.Withdraw, Lock: "a", Client: "me", Request: fmt.Sprint(i)})
+		if _, refused := repliedTo(call); refused != (i == minWithdrawals) {
+			t.Fatalf("withdrawal %d is refused: %v", i+1, refused)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -78,11 +79,17 @@ func (x *exchange) waitsOn() lane {
 // still checked: otherwise short waits would never find out that it hangs.
 type pinger struct {
 	conn   lane
-	waits  list.List       // their contexts, the oldest first
+	waits  list.List       // of *waitingAttempt, the oldest first
 	first  clock.Timer     // most waits are over before it fires
 	latest context.Context // of the latest wait that is left; its values may be the credentials for a ping
 	ctx    context.Context
 	end    context.CancelCauseFunc
+}
+
+// waitingAttempt is an attempt that a pinger is for.
+type waitingAttempt struct {
+	ctx      context.Context
+	arriving atomic.Bool // its answer has begun to arrive
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
@@ -97,9 +104,10 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, age time
 		e.pingers[conn] = p
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
-	wait := p.waits.PushBack(ctx)
+	attempt := &waitingAttempt{ctx: ctx}
+	wait := p.waits.PushBack(attempt)
 	p.latest = ctx
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, arrivingKey{}, &attempt.arriving))
 	stop := context.AfterFunc(p.ctx, func() { cancel(context.Cause(p.ctx)) })
 	return ctx, func() {
 		answered := !c.ranOut(ctx)
@@ -109,7 +117,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, age time
 		defer e.pingMu.Unlock()
 		p.waits.Remove(wait)
 		if left := p.waits.Back(); left != nil {
-			p.latest, _ = left.Value.(context.Context) // this one may have failed for lack of credentials
+			p.latest = left.Value.(*waitingAttempt).ctx // this one may have failed for lack of credentials
 		} else if answered || c.life.Err() != nil {
 			e.endPings(p, nil)
 		}
@@ -147,14 +155,20 @@ func (e *endpoint) pingContext(p *pinger) (_ context.Context, done func()) {
 	}
 }
 
-// pingLane returns the lane of a pinger's next ping.
+// pingLane returns the lane of a pinger's next ping. A ping must not stand behind a crowd,
+// or behind a large answer.
 func (e *endpoint) pingLane(p *pinger) lane {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
-	if p.conn == laneCalls && p.waits.Len() <= maxAhead {
-		return lanePassing
+	if p.conn != laneCalls || p.waits.Len() > maxAhead {
+		return laneUrgent
 	}
-	return laneUrgent
+	for wait := p.waits.Front(); wait != nil; wait = wait.Next() {
+		if wait.Value.(*waitingAttempt).arriving.Load() {
+			return laneUrgent
+		}
+	}
+	return lanePassing
 }
 
 // keepPinging pings a member until nobody waits there.
@@ -167,8 +181,12 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)
 		ctx, done := e.pingContext(p)
-		better := c.betterThan(ctx, e, e.pingLane(p), &alone)
+		l := e.pingLane(p)
+		better := c.betterThan(ctx, e, l, &alone)
 		done()
+		if l == lanePassing && e.pingLane(p) != l {
+			better = nil // something has got ahead of the ping; the next one decides
+		}
 		if better != nil {
 			c.endpoints.foundSilent(e)
 			e.pingMu.Lock()

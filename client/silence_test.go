@@ -356,9 +356,43 @@ func listOverSlowLinks(t *testing.T, req *GetLocksRequest) {
 	})
 }
 
+// Each connection has its own queue, as with a socket's send buffer. A ping must not stand
+// behind a large answer: the member would seem silent, and all calls would leave it.
+func TestCallsStayBesideALargeAnswer(t *testing.T) {
+	for _, begins := range []time.Duration{0, 2*pingInterval - time.Millisecond} { // then a ping is on its way
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			page := &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: strings.Repeat("x", 3<<20)}}}
+			lists := func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				if method != "GetLocks" {
+					return waits(ctx, method, req)
+				}
+				time.Sleep(begins)
+				return page, nil
+			}
+			f.member(n1, lists)
+			other := f.member(n2, lists)
+			c := f.client(f.wrapping(func(conn net.Conn, _ string) net.Conn {
+				return (&slowLink{delay: 20 * time.Millisecond}).carry(conn)
+			}), n1, n2)
+			c.endpoints.choose(t.Context(), laneCalls, false, false)
+			time.Sleep(time.Second) // all are connected, and the first comes first
+			go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+			if _, err := c.GetLocks(t.Context(), &GetLocksRequest{Limit: 1}); err != nil {
+				t.Fatal(err)
+			}
+			if lists, waits := len(other.heardOf("GetLocks")), len(other.acquires()); lists+waits > 0 {
+				t.Errorf("the answer began after %v: %d listings and %d waits have left", begins, lists, waits)
+			}
+		})
+	}
+}
+
 // slowLink is the way from a member to the client. It carries 500 kB a second, in one queue
 // for all connections.
 type slowLink struct {
+	delay time.Duration // after the queue
+
 	mu   sync.Mutex
 	free time.Time // when the queue is empty
 }
@@ -368,7 +402,7 @@ func (l *slowLink) arrival(n int) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.free = time.Now().Add(max(time.Until(l.free), 0) + time.Duration(n)*2*time.Microsecond)
-	return l.free
+	return l.free.Add(l.delay)
 }
 
 // carry returns a connection that reads over the link.

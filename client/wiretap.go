@@ -32,12 +32,20 @@ func withMark(ctx context.Context) (context.Context, *atomic.Bool) {
 	return context.WithValue(ctx, sentKey{}, sent), sent
 }
 
+// arrivingKey finds an *atomic.Bool in the context of an attempt. It is set when the
+// answer begins to arrive.
+type arrivingKey struct{}
+
 func (w *wiretap) HandleRPC(ctx context.Context, event stats.RPCStats) {
-	if _, ok := event.(*stats.OutHeader); !ok {
-		return
+	var mark any
+	switch event.(type) {
+	case *stats.OutHeader:
+		mark = ctx.Value(sentKey{})
+	case *stats.InHeader:
+		mark = ctx.Value(arrivingKey{})
 	}
-	if sent, ok := ctx.Value(sentKey{}).(*atomic.Bool); ok {
-		sent.Store(true)
+	if mark, ok := mark.(*atomic.Bool); ok {
+		mark.Store(true)
 	}
 }
 

@@ -117,7 +117,8 @@ type answerer interface{ GetError() *pb.ErrorDetail }
 // answered; the answer may be a refusal. others is how many endpoints the pass has left.
 func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
 	message, limit := x.ask(s.attempt, c.left(ctx, x, s)), c.share(ctx, x, s, others)
-	if size := proto.Size(message); size > c.cfg.MaxMessageSize {
+	size := proto.Size(message)
+	if size > c.cfg.MaxMessageSize {
 		return tooLarge(size, c.cfg.MaxMessageSize)
 	}
 	if x.streamed == nil { // otherwise it uses the endpoint already
@@ -134,7 +135,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 	}
 	if x.leavesSilence(s) {
 		var leave func()
-		ctx, leave = c.waitingAt(ctx, e, x.waitsOn(), age)
+		ctx, leave = c.waitingAt(ctx, e, x.waitsOn(), size, age)
 		defer leave()
 	}
 	ctx, sent := withMark(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -280,20 +281,28 @@ func TestCallsLeaveADeadFirstConnection(t *testing.T) {
 
 // A crowd's connection may be only slow. It would be as slow to the next member.
 func TestCrowdStaysOnASlowFirstConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.member(n1, waits)
-		other := f.member(n2, waits)
-		w := newTwoWires(f, n2)
-		w.conns[laneCalls].dead.Store(true)
-		for range maxAhead + 1 {
-			go func() { _, _ = w.client.Acquire(t.Context(), waitReq(time.Hour)) }()
-		}
-		time.Sleep(10 * time.Second)
-		if n := len(other.acquires()); n > 0 {
-			t.Errorf("%d waits have left", n)
-		}
-	})
+	large := map[string]string{}
+	for i := range 32 {
+		large[strconv.Itoa(i)] = strings.Repeat("x", 256)
+	}
+	for calls, metadata := range map[int]map[string]string{maxAhead + 1: nil, maxAhead / 4: large} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			f.member(n1, waits)
+			other := f.member(n2, waits)
+			w := newTwoWires(f, n2)
+			w.conns[laneCalls].dead.Store(true)
+			req := waitReq(time.Hour)
+			req.Metadata = metadata
+			for range calls {
+				go func() { _, _ = w.client.Acquire(t.Context(), req) }()
+			}
+			time.Sleep(10 * time.Second)
+			if n := len(other.acquires()); n > 0 {
+				t.Errorf("%d of %d waits have left", n, calls)
+			}
+		})
+	}
 }
 
 // twoWires is a client of n1 whose connections a test can break one by one.

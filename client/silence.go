@@ -31,8 +31,9 @@ const (
 	// maxLeaves is how often a call without a place in a queue leaves a silent member. The call
 	// may be the cause itself: on a slow link, the pings queue behind its large answer.
 	maxLeaves = 2
-	// maxAhead is how many calls may be on the first connection while pings use it. Behind a
-	// crowd, a ping is late at every member, and the crowd would move on for ever.
+	// maxAhead is how many calls may be on the first connection while pings use it. A large one
+	// counts once for each KiB. Behind a crowd, a ping is late at every member, and the crowd
+	// would move on for ever.
 	maxAhead = 64
 )
 
@@ -89,12 +90,13 @@ type pinger struct {
 // waitingAttempt is an attempt that a pinger is for.
 type waitingAttempt struct {
 	ctx      context.Context
+	size     int         // of its request
 	arriving atomic.Bool // its answer has begun to arrive
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
 // the member falls silent. It has waited for age already. The caller must call leave.
-func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, age time.Duration) (_ context.Context, leave func()) {
+func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, age time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pingers[conn]
@@ -104,7 +106,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, age time
 		e.pingers[conn] = p
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
-	attempt := &waitingAttempt{ctx: ctx}
+	attempt := &waitingAttempt{ctx: ctx, size: size}
 	wait := p.waits.PushBack(attempt)
 	p.latest = ctx
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, arrivingKey{}, &attempt.arriving))
@@ -160,11 +162,12 @@ func (e *endpoint) pingContext(p *pinger) (_ context.Context, done func()) {
 func (e *endpoint) pingLane(p *pinger) lane {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
-	if p.conn != laneCalls || p.waits.Len() > maxAhead {
+	if p.conn != laneCalls {
 		return laneUrgent
 	}
-	for wait := p.waits.Front(); wait != nil; wait = wait.Next() {
-		if wait.Value.(*waitingAttempt).arriving.Load() {
+	for wait, ahead := p.waits.Front(), 0; wait != nil; wait = wait.Next() {
+		attempt := wait.Value.(*waitingAttempt)
+		if ahead += 1 + attempt.size>>10; ahead > maxAhead || attempt.arriving.Load() {
 			return laneUrgent
 		}
 	}

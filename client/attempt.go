@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -113,6 +114,13 @@ const (
 // answerer is a message that can refuse.
 type answerer interface{ GetError() *pb.ErrorDetail }
 
+// errDeclined and declined say that the stream has not made a call. The unary call that follows
+// is an attempt of its own: it may wait on the other connection, and needs the pings there.
+var (
+	errDeclined = errors.New("the stream has declined the call")
+	declined    = failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "%v", errDeclined)
+)
+
 // attempt makes one attempt over one endpoint. It returns nil when the cluster has
 // answered; the answer may be a refusal. others is how many endpoints the pass has left.
 func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
@@ -146,6 +154,9 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 	alien, err := c.invoke(ctx, x, s, e, message, sent)
 	x.took = c.clock.Now().Sub(x.sent)
 
+	if errors.Is(err, errDeclined) {
+		return declined
+	}
 	if alien != "" {
 		return failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "%s", alien)
 	}
@@ -184,6 +195,7 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 		if made, err := t.await(ctx, x, sent); made {
 			return "", err
 		}
+		return "", errDeclined
 	}
 	var header, trailer metadata.MD
 	x.sent = c.clock.Now()

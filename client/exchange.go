@@ -210,11 +210,12 @@ func (c *remote) repeats(s *course, f *failure) bool {
 	return again
 }
 
-// try makes an attempt. It makes another if a repeat has got the length of its wait wrong.
+// try makes an attempt. It makes another if the stream has declined the call, or if a repeat
+// has got the length of its wait wrong.
 func (c *remote) try(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
 	for {
 		f := c.attempt(ctx, x, s, e, others)
-		if !s.dropsGuess(x, f) && !(f == nil && c.cutShort(x, s)) {
+		if f != declined && !s.dropsGuess(x, f) && !(f == nil && c.cutShort(x, s)) {
 			return f
 		}
 	}

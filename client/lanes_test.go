@@ -13,6 +13,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 // One connection is silently dead, and the other is refused for a moment. A withdrawal must not
@@ -277,6 +279,44 @@ func TestCallsLeaveADeadFirstConnection(t *testing.T) {
 			t.Error("the renewal has left a connection that works")
 		}
 	})
+}
+
+// A call that the stream declines goes on over the first connection. Its pings must follow it.
+func TestDeclinedCallLeavesADeadFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		member := &fakeMember{script: yes, cluster: "c1"}
+		server := grpc.NewServer(grpc.UnaryInterceptor(member.answer))
+		pb.RegisterRaftLockServer(server, pb.UnimplementedRaftLockServer{})
+		pb.RegisterCallsServer(server, declining{})
+		f.serve(n1, server)
+		f.member(n2, nil)
+		w := newTwoWires(f, n2)
+		w.client.cfg.Stream = StreamOn
+		if _, err := w.client.Acquire(t.Context(), acquireReq()); err != nil { // the answer opens the stream
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		w.conns[laneCalls].dead.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*(pingInterval+pingPatience))
+		defer cancel()
+		if _, err := w.client.Acquire(ctx, waitReq(time.Hour)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// declining accepts a stream, and declines its first call.
+type declining struct{ pb.UnimplementedCallsServer }
+
+func (declining) Open(wire pb.Calls_OpenServer) error {
+	if err := wire.Send(&pb.Replies{}); err != nil {
+		return err
+	}
+	if _, err := wire.Recv(); err != nil {
+		return err
+	}
+	return wire.Send(&pb.Replies{Last: true})
 }
 
 // A crowd's connection may be only slow. It would be as slow to the next member.

@@ -95,7 +95,7 @@ type Limits struct {
 	// 1 million; and 64 MiB of commands of each of the three kinds. As many
 	// calls of GetLocks may wait for changes. The calls that share a waiter, beyond two
 	// for each, have the same limits; more fail with client.ErrWaitQueueFull.
-	// Withdrawals of cancelled calls have at least 4 096 places.
+	// Withdrawals of cancelled calls have their own places, too: at least 4 096.
 	Pending int
 }
 

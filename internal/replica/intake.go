@@ -14,13 +14,14 @@ type intake struct {
 type lane uint8
 
 const (
-	laneNormal  lane = iota // acquires, enqueues, listings
-	laneAgain               // repeated acquires, which may claim a wait or a grant; withdrawals, cancels; single reads
-	laneUrgent              // renewals, releases
-	laneChanges             // changes of the members, and the reads of the index before them
-	laneUnheard             // requests to end grants whose callers have gone
-	laneEnds                // reads of the ends of new grants; the rounds of reads of other members
-	laneNone                // the replica's own calls; no limit
+	laneNormal      lane = iota // acquires, enqueues, listings
+	laneAgain                   // repeated acquires, which may claim a wait or a grant; cancels; single reads
+	laneWithdrawals             // withdrawals; they may have more places than claims, and must not take theirs
+	laneUrgent                  // renewals, releases
+	laneChanges                 // changes of the members, and the reads of the index before them
+	laneUnheard                 // requests to end grants whose callers have gone
+	laneEnds                    // reads of the ends of new grants; the rounds of reads of other members
+	laneNone                    // the replica's own calls; no limit
 	lanes
 )
 
@@ -49,7 +50,9 @@ func laneOf(c *Call) lane {
 			return laneAgain
 		}
 		return laneNormal
-	case command.Withdraw, command.Cancel, command.Abandon:
+	case command.Withdraw:
+		return laneWithdrawals
+	case command.Cancel, command.Abandon:
 		return laneAgain // thousands come at once when callers give up, and wait behind acquires
 	case command.Release, command.Renew:
 		return laneUrgent
@@ -82,7 +85,7 @@ func (in *intake) admit(c *Call, limits *Limits) bool {
 	if c.lane == laneUnheard || c.lane == laneEnds {
 		limit = max(limit, limits.Locks) // one for each grant: nobody repeats a refused one
 	}
-	if c.Cmd.Kind == command.Withdraw {
+	if c.lane == laneWithdrawals {
 		limit = max(limit, minWithdrawals)
 	}
 	load := &in.load[c.lane]

@@ -541,3 +541,30 @@ func TestWithdrawalsHaveRoomUnderASmallLimit(t *testing.T) {
 		}
 	}
 }
+
+// A waiter whose claims are refused loses its place. A refused withdrawal can leave a grant behind.
+func TestWithdrawalsAndRepeatsLeaveEachOtherTheirPlaces(t *testing.T) {
+	withdrawal := command.Command{Kind: command.Withdraw, Lock: "a", Client: "me", Request: "r"}
+	repeat := command.Command{Kind: command.Acquire, Lock: "b", Client: "me", Attempt: 2}
+	for name, c := range map[string]struct {
+		pending     int
+		crowd, last command.Command
+	}{
+		"a repeat after withdrawals": {4, withdrawal, repeat},
+		"a withdrawal after repeats": {minWithdrawals, repeat, withdrawal},
+	} {
+		l := newHarness(t, 3)
+		n := l.nodes[0]
+		n.limits.Pending = c.pending
+		l.elect(n)
+		for _, m := range l.nodes {
+			m.diskHung = true
+		}
+		for range c.pending {
+			l.submit(n, c.crowd)
+		}
+		if _, refused := repliedTo(l.submit(n, c.last)); refused {
+			t.Errorf("%s is refused", name)
+		}
+	}
+}

@@ -226,7 +226,7 @@ func TestRepeatThatFindsItsWaiterCrowdedHasAnUnknownOutcome(t *testing.T) {
 	}, testcluster.WithLimits(raftlock.Limits{Pending: 1}))
 }
 
-// Waits do not count in Limits.Pending, so more can be cancelled at once than be withdrawn.
+// Waits do not count in Limits.Pending, so more than that can be cancelled at once.
 func TestManyWaitsThatAreCancelledTogetherEnd(t *testing.T) {
 	const pending = 4
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
@@ -314,4 +314,28 @@ func TestLimitsHoldRightAfterARestart(t *testing.T) {
 			t.Errorf("a second lock: got %v, want ErrRateLimit", err)
 		}
 	})
+}
+
+// The leader grants the lock to many waiters, and crashes before their member hears of it.
+// Only their withdrawals can end these grants.
+func TestMemberWithdrawsMoreCallsThanASmallLimit(t *testing.T) {
+	const pending, waits = 4, 20
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, at := c.Leader(), follower(c)
+		first := hold(t, c.ClientOn(leader), "a", "first")
+		cl := c.Node(at).Client() // ClientOn would withdraw by itself
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for i := range waits {
+			waiting(ctx, cl, client.AcquireRequest{LockID: "a", ClientID: "gone", RequestID: fmt.Sprint(i), Limit: waits, TTL: longTTL})
+		}
+		c.Cut(leader, at)
+		give(t, c.ClientOn(leader), first)
+		c.Crash(leader)
+		cancel()
+		time.Sleep(time.Minute)
+		if left := look(t, cl, "a").HolderCount; left > 0 {
+			t.Errorf("%d cancelled calls still hold the lock", left)
+		}
+	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
 }

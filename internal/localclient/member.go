@@ -81,7 +81,7 @@ func (m *Member) withdraw(key withdrawal.Key) {
 	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request}
 	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
-	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Pending && m.life.Go("withdraw a call", func() {
+	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {
 		defer m.withdrawals.Done(key)
 		m.repeatWithdrawal(&cmd)
 	})

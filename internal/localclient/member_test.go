@@ -73,12 +73,13 @@ func TestWithdrawalsAreBounded(t *testing.T) {
 			synctest.Wait()
 			return m.withdrawals.Withdrawals()
 		}
-		for i := range 10 {
+		bound := m.cfg.Limits.Withdrawals()
+		for i := range bound + 7 {
 			key := withdrawal.Key{Lock: "a", Client: "me", Request: fmt.Sprint(i)}
 			m.withdrawals.Begin(key)
 			m.withdrawals.Finish(t.Context(), key, withdrawal.Cancelled, m.withdraw)
 		}
-		if n := underWay(); n != 3 {
+		if n := underWay(); n != bound {
 			t.Errorf("%d are under way", n)
 		}
 		close(busy)

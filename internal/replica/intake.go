@@ -35,6 +35,9 @@ const maxPendingBytes = 64 << 20
 // a refused one for only a few seconds. Then its grant stays for the TTL.
 const minWithdrawals = 4096
 
+// Withdrawals is how many withdrawals may be under way.
+func (l *Limits) Withdrawals() int { return max(l.Pending, minWithdrawals) }
+
 // add counts a call in, or out with a sign of -1.
 func (l *load) add(c *Call, sign int) {
 	l.calls += sign
@@ -86,7 +89,7 @@ func (in *intake) admit(c *Call, limits *Limits) bool {
 		limit = max(limit, limits.Locks) // one for each grant: nobody repeats a refused one
 	}
 	if c.lane == laneWithdrawals {
-		limit = max(limit, minWithdrawals)
+		limit = limits.Withdrawals()
 	}
 	load := &in.load[c.lane]
 	if load.full(limit) {

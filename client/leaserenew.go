@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
@@ -131,7 +132,7 @@ func (l *lease) keep(ttl time.Duration) {
 		switch {
 		case l.mu.over != nil:
 		case err != nil: // an attempt that timed out has paused enough
-			l.mu.renewal.Set(pauseWithin(l.leftLocked(), interval) - l.clock.Since(begun))
+			l.mu.renewal.Set(spread(pauseWithin(l.leftLocked(), interval), err) - l.clock.Since(begun))
 		default:
 			l.patient.end()
 			interval = renewalDue(l.leftLocked(), ttl/3, ttl)
@@ -185,4 +186,13 @@ func retryPause(interval time.Duration) time.Duration {
 // than that pause may be left.
 func pauseWithin(left, interval time.Duration) time.Duration {
 	return min(retryPause(interval), max(left, answerTime)/2)
+}
+
+// spread shortens the pause after a refusal for overload at random, by up to half. Otherwise
+// the renewals that were refused together would come back together, and be refused again.
+func spread(pause time.Duration, failed error) time.Duration {
+	if !errors.Is(failed, ErrRateLimit) {
+		return pause
+	}
+	return pause - rand.N(pause/2+1)
 }

@@ -179,7 +179,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 			r.mu.Unlock()
 			return
 		default: // an attempt that timed out has paused enough
-			wait = r.pause(interval) - r.clock.Now().Sub(begun)
+			wait = spread(r.pause(interval), err) - r.clock.Now().Sub(begun)
 		}
 	}
 }

@@ -339,3 +339,48 @@ func TestMemberWithdrawsMoreCallsThanASmallLimit(t *testing.T) {
 		}
 	}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
 }
+
+// Locks that were taken together are renewed together. If the refused renewals also came back
+// together, only Limits.Pending of them would pass each time.
+func TestRefusedRenewalsDoNotReturnTogether(t *testing.T) {
+	const pending, holders, ttl = 4, 150, 30 * time.Second
+	for _, byRenewer := range []bool{false, true} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			cl := c.ClientOn(c.Leader())
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			for i := range holders {
+				if byRenewer {
+					keepByRenewer(ctx, t, cl, fmt.Sprint(i), ttl)
+				} else if _, err := client.Hold(ctx, cl, fmt.Sprint(i), client.WithTTL(ttl)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for i := range 3 {
+				c.DelayDisk(i, tick/10, 0)
+			}
+			time.Sleep(ttl + time.Second)
+			held, err := cl.GetLocks(ctx, &client.GetLocksRequest{Filter: &client.LockFilter{OnlyHeld: true}})
+			if err != nil || len(held.Locks) != holders {
+				t.Errorf("with an AutoRenewer: %t; %d of %d locks are still held: %v", byRenewer, len(held.Locks), holders, err)
+			}
+		}, testcluster.WithLimits(raftlock.Limits{Pending: pending}))
+	}
+}
+
+// keepByRenewer takes a lock with a handle, and has it renewed until ctx ends.
+func keepByRenewer(ctx context.Context, t *testing.T, cl client.Client, lock string, ttl time.Duration) {
+	t.Helper()
+	handle, err := client.NewLockHandle(cl, lock, "me")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := handle.Acquire(ctx, ttl, false); err != nil {
+		t.Fatal(err)
+	}
+	renewer, err := client.NewAutoRenewer(handle, ttl/3, ttl)
+	if err != nil {
+		t.Fatal(err)
+	}
+	renewer.Start(ctx)
+}

@@ -3,8 +3,10 @@
 package connlimit
 
 import (
+	"errors"
 	"math"
 	"net"
+	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -15,21 +17,41 @@ import (
 // free number. So if no client keeps a high one, the high ones stay free for
 // others, whatever else the process has open. Files are tight in the last quarter of
 // those that clients may take.
-func filesRunLow(c net.Conn) (limit uint64, tight, low bool) {
+func filesRunLow(c net.Conn, listening net.Addr) (limit uint64, tight, low bool) {
 	limit = fileLimit()
-	socket, ok := c.(syscall.Conn)
-	if !ok {
-		return limit, false, false // in memory, or wrapped by the host
+	room := limit - kept(limit)
+	number, ok := fileNumber(c, listening)
+	return limit, ok && number >= room-room/4, ok && number >= room
+}
+
+// fileNumber returns the number of a new connection's file, if it has one.
+func fileNumber(c net.Conn, listening net.Addr) (number uint64, ok bool) {
+	if socket, ok := c.(syscall.Conn); ok {
+		return numberOf(socket)
 	}
-	raw, err := socket.SyscallConn()
+	switch listening.(type) {
+	case *net.TCPAddr, *net.UnixAddr: // the host has wrapped the socket
+		return nextNumber()
+	}
+	return 0, false // in memory
+}
+
+// nextNumber returns the lowest free number. It is usually just above that of the newest file.
+func nextNumber() (number uint64, ok bool) {
+	probe, err := os.Open(os.DevNull)
 	if err != nil {
-		return limit, false, false // it is closed
+		return math.MaxUint64, errors.Is(err, syscall.EMFILE)
 	}
-	err = raw.Control(func(fd uintptr) {
-		room := limit - kept(limit)
-		tight, low = uint64(fd) >= room-room/4, uint64(fd) >= room
-	})
-	return limit, tight, low && err == nil
+	defer probe.Close()
+	return numberOf(probe)
+}
+
+func numberOf(file syscall.Conn) (number uint64, ok bool) {
+	raw, err := file.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) { number = uint64(fd) })
+	}
+	return number, err == nil // otherwise it is closed
 }
 
 // MaxStrangers is how many connections of strangers the peer port may keep. Their share of the

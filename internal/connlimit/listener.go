@@ -97,7 +97,7 @@ func (l *Listener) CloseConns() {
 
 // admit returns nil if there is no room for a connection.
 func (l *Listener) admit(accepted net.Conn) *Conn {
-	limit, tight, low := filesRunLow(accepted)
+	limit, tight, low := filesRunLow(accepted, l.Addr())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if tight || len(l.mu.open) >= l.max {

@@ -95,6 +95,7 @@ func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if !limited {
 		return nil, nil, errors.New("the connection is not from the member's listener")
 	}
+	accepted.FindHost()
 	inTurns := c.turns.Begin(raw, accepted.Gone())
 	socket := c.memory.Handshake(inTurns)
 	conn, info, err := c.TransportCredentials.ServerHandshake(socket)

@@ -70,6 +70,31 @@ func (c *Conn) Host() string {
 	return host
 }
 
+// isWrapped reports whether c is more than a socket. Then RemoteAddr may wait for the client,
+// as it does with the PROXY protocol. Accept must not call it.
+func (c *Conn) isWrapped() bool {
+	switch c.Conn.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		return false
+	}
+	return true
+}
+
+// firstGroup is the group of a new connection, if its listener groups by host.
+func (c *Conn) firstGroup() string {
+	if c.isWrapped() {
+		return "from an unknown host"
+	}
+	return "from " + c.Host()
+}
+
+// FindHost does what Listener.GroupByHost has left out for a wrapped connection. It may block.
+func (c *Conn) FindHost() {
+	if c.listener.byHost && c.isWrapped() {
+		c.Group("from " + c.Host())
+	}
+}
+
 // join needs the listener's mutex.
 func (c *Conn) join(name string) {
 	groups := c.listener.mu.groups
@@ -149,8 +174,7 @@ func (l *Listener) makeRoom(n, keep int) {
 			return
 		}
 		oldest := largest.Front().Value.(*Conn)
-		l.refuse(oldest, "room runs out, and it has made no call: look for clients that open too many connections", "group", oldest.group)
+		l.refuse(oldest.Conn, "room runs out, and it has made no call: look for clients that open too many connections", "group", oldest.group)
 		oldest.forget()
-		_ = oldest.Conn.Close() // its user may have closed it
 	}
 }

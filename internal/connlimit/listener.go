@@ -65,7 +65,7 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 }
 
 // GroupByHost puts each new connection into the group of its host: see Conn.Group. Call it
-// before Accept. It returns l.
+// before Accept. It returns l. A wrapped connection joins that group only in Conn.FindHost.
 func (l *Listener) GroupByHost() *Listener {
 	l.byHost = true
 	return l
@@ -81,7 +81,6 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if c := l.admit(accepted); c != nil {
 			return c, nil
 		}
-		_ = accepted.Close() // nothing was sent
 	}
 }
 
@@ -95,7 +94,7 @@ func (l *Listener) CloseConns() {
 	}
 }
 
-// admit returns nil if there is no room for a connection.
+// admit closes a connection and returns nil if there is no room for it.
 func (l *Listener) admit(accepted net.Conn) *Conn {
 	limit, tight, low := filesRunLow(accepted, l.Addr())
 	l.mu.Lock()
@@ -117,15 +116,16 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 		c.markGone = sync.OnceFunc(func() { close(c.gone) })
 		l.mu.open[c] = struct{}{}
 		if l.byHost {
-			c.join("from " + c.Host())
+			c.join(c.firstGroup())
 		}
 		return c
 	}
 	return nil
 }
 
-// refuse logs a refusal, at most once a minute. The caller has mu.
+// refuse closes a connection, and logs that at most once a minute. The caller has mu.
 func (l *Listener) refuse(refused net.Conn, why string, more ...any) {
+	_ = refused.Close() // first: until then, RemoteAddr may wait for the client
 	l.mu.refused++
 	if now := time.Now(); l.mu.logged.IsZero() || now.Sub(l.mu.logged) >= quiet {
 		l.log.Warn("refuse a client connection: "+why, append(more, "client", refused.RemoteAddr(), "refused", l.mu.refused)...)

@@ -91,11 +91,11 @@ type Limits struct {
 
 	// Pending is how many calls may be under way that are not yet applied; a
 	// wait in a queue does not count. Renewals and releases have as many places of
-	// their own, and so have repeated acquires and cancels. Default 65 536, at most
-	// 1 million; and 64 MiB of commands of each of the three kinds. As many
+	// their own, and so have repeated acquires and cancels. So have the withdrawals
+	// of cancelled calls, at least 4 096. Default 65 536, at most
+	// 1 million; and 64 MiB of commands of each of the four kinds. As many
 	// calls of GetLocks may wait for changes. The calls that share a waiter, beyond two
 	// for each, have the same limits; more fail with client.ErrWaitQueueFull.
-	// Withdrawals of cancelled calls have their own places, too: at least 4 096.
 	Pending int
 }
 

@@ -40,7 +40,7 @@ const (
 // course is what a call knows of its attempts.
 type course struct {
 	policy  *RetryPolicy
-	attempt int32     // the number of the next one
+	attempt int32     // the number of the next one; only unknown outcomes raise it
 	begun   time.Time // of the first that was sent
 	started bool      // there was an attempt
 

@@ -52,9 +52,9 @@ type AcquireRequest struct {
 	RequestID string
 
 	// Attempt counts the attempts of this call from 1; zero means unknown. The
-	// clients of this project count their own retries. Set it to 2 if you repeat a
-	// call after ErrOutcomeUnknown. Otherwise the repeat can be refused, and the
-	// earlier call can still arrive and get the lock.
+	// clients of this project count those that may have been applied. Set it to 2 if
+	// you repeat a call after ErrOutcomeUnknown. Otherwise the repeat can be refused,
+	// and the earlier call can still arrive and get the lock.
 	Attempt int32
 
 	// Weight is how much of the lock the grant takes, and Limit how much all

@@ -18,11 +18,9 @@ import (
 
 // A machine that hangs, or has lost its power, does not close its connections. gRPC
 // notices after half a minute; the cluster keeps the place of a wait for 2 s. So a
-// member is pinged every second while calls wait there, once for all of them. If it
+// member is pinged every second while calls wait there, once for each connection. If it
 // does not answer, or is cut off from its cluster, and another member serves, the calls
 // claim their places there. Most calls that only wait for an answer leave in the same way.
-//
-// One connection may die while the other works. So each has pings of its own.
 
 const (
 	pingInterval = time.Second
@@ -31,7 +29,7 @@ const (
 	// maxLeaves is how often a call without a place in a queue leaves a silent member. The call
 	// may be the cause itself: on a slow link, the pings queue behind its large answer.
 	maxLeaves = 2
-	// maxAhead is how many calls may be on the first connection while pings use it. A large one
+	// maxAhead is how many calls may wait on the first connection while pings use it. A large one
 	// counts once for each KiB. Behind a crowd, a ping is late at every member, and the crowd
 	// would move on for ever.
 	maxAhead = 64

@@ -38,8 +38,8 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // callers on this machine that ask for localhost or a loopback address, unless Insecure is
 // set. If clients must use TLS or show a certificate, so must the page's callers: see
 // StatusTLS. Authorize decides what they see.
-// A caller that is over its calls per second gets 429.
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
+// A caller that is over its calls per second gets 429.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
 // ProtectMetrics applies the rules of StatusHandler to your handler of this member's

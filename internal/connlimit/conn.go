@@ -71,7 +71,7 @@ func (c *Conn) Host() string {
 }
 
 // isWrapped reports whether c is more than a socket. Then RemoteAddr may wait for the client,
-// as it does with the PROXY protocol. Accept must not call it.
+// as it does with the PROXY protocol. Accept must not call RemoteAddr.
 func (c *Conn) isWrapped() bool {
 	switch c.Conn.(type) {
 	case *net.TCPConn, *net.UnixConn:

@@ -16,7 +16,7 @@ type lane uint8
 const (
 	laneNormal      lane = iota // acquires, enqueues, listings
 	laneAgain                   // repeated acquires, which may claim a wait or a grant; cancels; single reads
-	laneWithdrawals             // withdrawals; they may have more places than claims, and must not take theirs
+	laneWithdrawals             // withdrawals; see minWithdrawals
 	laneUrgent                  // renewals, releases
 	laneChanges                 // changes of the members, and the reads of the index before them
 	laneUnheard                 // requests to end grants whose callers have gone

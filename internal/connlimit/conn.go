@@ -80,17 +80,12 @@ func (c *Conn) isWrapped() bool {
 	return true
 }
 
-// firstGroup is the group of a new connection, if its listener groups by host.
-func (c *Conn) firstGroup() string {
-	if c.isWrapped() {
-		return "from an unknown host"
-	}
-	return "from " + c.Host()
-}
-
 // FindHost does what Listener.GroupByHost has left out for a wrapped connection. It may block.
+// Connections of all hosts share a group only while they wait here. If they joined it in Accept,
+// a burst from many hosts would look like a flood from one.
 func (c *Conn) FindHost() {
 	if c.listener.byHost && c.isWrapped() {
+		c.Group("from an unknown host")
 		c.Group("from " + c.Host())
 	}
 }

@@ -8,14 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wrapping hides the sockets of a listener, as a host does that counts or limits them.
-type wrapping struct{ net.Listener }
-
-func (l wrapping) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	return struct{ net.Conn }{conn}, err
-}
-
 // The test lowers a limit of the whole process, so it must not be parallel.
 func TestWrappedConnectionTakesNoFileThatIsKept(t *testing.T) {
 	const limit = 128

@@ -115,8 +115,8 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 		c := &Conn{Conn: accepted, listener: l, gone: make(chan struct{})}
 		c.markGone = sync.OnceFunc(func() { close(c.gone) })
 		l.mu.open[c] = struct{}{}
-		if l.byHost {
-			c.join(c.firstGroup())
+		if l.byHost && !c.isWrapped() {
+			c.join("from " + c.Host())
 		}
 		return c
 	}

@@ -111,3 +111,26 @@ func TestAFloodDisplacesItself(t *testing.T) {
 		t.Errorf("the claim was released %d times", released)
 	}
 }
+
+// wrapping hides the sockets of a listener, as a host does that counts or limits them.
+type wrapping struct{ net.Listener }
+
+func (l wrapping) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return struct{ net.Conn }{conn}, err
+}
+
+// Accept can be far ahead of the handshakes, which find the hosts.
+func TestWrappedBurstFromManyHostsIsNoFlood(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	l := newListener(wrapping{tcp.Listener}, nil, MaxOpen).GroupByHost()
+	for range 2 * spared {
+		dial(t, l)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.makeRoom(displaced, spared)
+	if open := len(l.mu.open); open != 2*spared {
+		t.Errorf("%d of %d connections are left, although nobody has asked for their hosts", open, 2*spared)
+	}
+}

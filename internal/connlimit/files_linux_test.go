@@ -8,27 +8,39 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The test lowers a limit of the whole process, so it must not be parallel.
-func TestWrappedConnectionTakesNoFileThatIsKept(t *testing.T) {
-	const limit = 128
-	tcp, _ := listen(t, MaxOpen)
-	l := New(wrapping{tcp.Listener}, nil)
+const fewFiles = 128
+
+// lowerFileLimit changes the whole process, so its tests must not be parallel.
+func lowerFileLimit(t *testing.T) {
+	t.Helper()
 	var before unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &before); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: limit, Max: before.Max}); err != nil {
+	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: fewFiles, Max: before.Max}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Setrlimit(unix.RLIMIT_NOFILE, &before) })
-	dial(t, l) // there is still room
-	for range limit - kept(limit) {
+}
+
+// takeClientFiles opens files until only those are free that are kept. It returns the first.
+func takeClientFiles(t *testing.T) *os.File {
+	t.Helper()
+	var files []*os.File
+	for {
 		file, err := os.Open(os.DevNull)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer file.Close()
+		t.Cleanup(func() { _ = file.Close() })
+		if files = append(files, file); uint64(file.Fd()) >= fewFiles-kept(fewFiles)-1 {
+			return files[0]
+		}
 	}
+}
+
+func wantRefusal(t *testing.T, l *Listener) {
+	t.Helper()
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -42,4 +54,30 @@ func TestWrappedConnectionTakesNoFileThatIsKept(t *testing.T) {
 		_ = server.Close()
 		t.Error("a connection has got one of the last files")
 	}
+}
+
+func TestWrappedConnectionTakesNoFileThatIsKept(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	l := New(wrapping{tcp.Listener}, nil)
+	lowerFileLimit(t)
+	dial(t, l) // there is still room
+	takeClientFiles(t)
+	wantRefusal(t, l)
+}
+
+// closing stands for another goroutine, which closes a file just after an accept.
+type closing struct {
+	net.Listener
+	file *os.File
+}
+
+func (l closing) Accept() (net.Conn, error) {
+	defer l.file.Close()
+	return l.Listener.Accept()
+}
+
+func TestFileThatClosesDoesNotHideAWrappedConnection(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	lowerFileLimit(t)
+	wantRefusal(t, New(wrapping{closing{tcp.Listener, takeClientFiles(t)}}, nil))
 }

@@ -20,30 +20,57 @@ import (
 func filesRunLow(c net.Conn, listening net.Addr) (limit uint64, tight, low bool) {
 	limit = fileLimit()
 	room := limit - kept(limit)
-	number, ok := fileNumber(c, listening)
+	number, ok := fileNumber(c, listening, limit)
 	return limit, ok && number >= room-room/4, ok && number >= room
 }
 
 // fileNumber returns the number of a new connection's file, if it has one.
-func fileNumber(c net.Conn, listening net.Addr) (number uint64, ok bool) {
+func fileNumber(c net.Conn, listening net.Addr, limit uint64) (number uint64, ok bool) {
 	if socket, ok := c.(syscall.Conn); ok {
 		return numberOf(socket)
 	}
 	switch listening.(type) {
 	case *net.TCPAddr, *net.UnixAddr: // the host has wrapped the socket
-		return nextNumber()
+		return nextNumber(limit)
 	}
 	return 0, false // in memory
 }
 
 // nextNumber returns the lowest free number. It is usually just above that of the newest file.
-func nextNumber() (number uint64, ok bool) {
-	probe, err := os.Open(os.DevNull)
-	if err != nil {
-		return math.MaxUint64, errors.Is(err, syscall.EMFILE)
+// But that file may have a kept number, if a lower one has become free since. So nextNumber
+// skips a free number for each kept one that is taken. Then as many files stay free as are kept.
+func nextNumber(limit uint64) (number uint64, ok bool) {
+	for range 1 + keptButTaken(limit) {
+		probe, err := os.Open(os.DevNull)
+		if err != nil {
+			return math.MaxUint64, errors.Is(err, syscall.EMFILE)
+		}
+		defer probe.Close()
+		if number, ok = numberOf(probe); number >= limit-kept(limit) {
+			break
+		}
 	}
-	defer probe.Close()
-	return numberOf(probe)
+	return number, ok
+}
+
+// keptButTaken counts the open files among those that are kept. It needs one system call.
+func keptButTaken(limit uint64) (taken int) {
+	if limit > math.MaxInt32 {
+		return 0 // no file has such a number
+	}
+	files := make([]unix.PollFd, kept(limit))
+	for i := range files {
+		files[i].Fd = int32(limit) - 1 - int32(i)
+	}
+	if _, err := unix.Poll(files, 0); err != nil {
+		return 0
+	}
+	for _, file := range files {
+		if file.Revents&unix.POLLNVAL == 0 {
+			taken++
+		}
+	}
+	return taken
 }
 
 func numberOf(file syscall.Conn) (number uint64, ok bool) {

@@ -71,3 +71,28 @@ func TestClientWithoutAnAddressKeepsNobodyOut(t *testing.T) {
 		t.Errorf("the handshake of the second client: %v", err)
 	}
 }
+
+func TestPeerWithoutAnAddressKeepsNobodyOut(t *testing.T) {
+	t.Parallel()
+	tcp, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := startListening(t, embed.Config{PeerListener: proxied{tcp}})
+	var last net.Conn
+	for range 2 { // the first stays silent
+		conn, err := net.Dial("tcp", m.PeerAddr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		last = conn
+	}
+	_ = last.SetDeadline(time.Now().Add(30 * time.Second))
+	if _, err := last.Write([]byte{0}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := last.Read(make([]byte, 1)); err != nil { // a server of HTTP/2 speaks first
+		t.Errorf("the member does not answer the second peer: %v", err)
+	}
+}

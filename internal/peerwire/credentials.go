@@ -45,6 +45,9 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 	if !ok {
 		return nil, nil, errForeignConn
 	}
+	if accepted.findHost != nil {
+		accepted.findHost()
+	}
 	allowed := accepted.allowance.Load()
 	accepted.allowance.Store(min(allowed, handshakeBytes))
 	if c.Info().SecurityProtocol == "tls" {

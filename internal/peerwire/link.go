@@ -25,6 +25,9 @@ type link struct {
 	forget func(*link)
 	// host is where an accepted link comes from.
 	host string
+	// findHost, unless it is nil, sets host. The handshake calls it, because the address of a
+	// wrapped connection may wait for the peer, as it does with the PROXY protocol.
+	findHost func()
 	// gone is closed with the link.
 	gone chan struct{}
 

@@ -20,8 +20,8 @@ func (l linkListener) Accept() (net.Conn, error) {
 		l.transport.makeRoom()
 		link, err := l.transport.admit(conn, true)
 		if err != nil {
+			_ = conn.Close() // first: until then, RemoteAddr may wait for the peer
 			l.transport.warn("refuse a connection", conn.RemoteAddr(), err)
-			_ = conn.Close()
 			continue
 		}
 		link.expireIn(l.transport.limits.opening)

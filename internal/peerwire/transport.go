@@ -272,12 +272,29 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 	link := newLink(conn, t.forget)
 	t.mu.links[link] = accepted
 	if accepted {
-		link.host, _, _ = net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
+		if _, plain := conn.(*net.TCPConn); plain {
+			link.host = hostOf(conn)
+		} else {
+			link.findHost = func() { t.findHost(link) }
+		}
 		link.allowance.Store(t.limits.untrusted)
 		t.mu.accepted++
 		t.mu.strangers = append(t.mu.strangers, link)
 	}
 	return link, nil
+}
+
+// findHost may wait for the peer, so it asks without the mutex.
+func (t *Transport) findHost(link *link) {
+	host := hostOf(link)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	link.host = host
+}
+
+func hostOf(conn net.Conn) string {
+	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
+	return host
 }
 
 // makeRoom closes connections that are not trusted, until there is room for a new
@@ -288,8 +305,8 @@ func (t *Transport) makeRoom() {
 		room = t.limits.strangers()
 	}
 	for oldest := t.surplus(room); oldest != nil; oldest = t.surplus(room) {
+		oldest.hangUp() // takes mu; until then, RemoteAddr may wait for the peer
 		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))
-		oldest.hangUp() // takes mu
 	}
 }
 

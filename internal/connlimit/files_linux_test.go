@@ -3,6 +3,8 @@ package connlimit
 import (
 	"net"
 	"os"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -80,4 +82,44 @@ func TestFileThatClosesDoesNotHideAWrappedConnection(t *testing.T) {
 	tcp, _ := listen(t, MaxOpen)
 	lowerFileLimit(t)
 	wantRefusal(t, New(wrapping{closing{tcp.Listener, takeClientFiles(t)}}, nil))
+}
+
+// After a peak of the host, its files may have all kept numbers, while many lower ones are free.
+func TestCheckOfAWrappedConnectionLeavesTheFreeFiles(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	lowerFileLimit(t)
+	takeKeptFiles(t)
+	var checking sync.WaitGroup
+	defer checking.Wait()
+	var done atomic.Bool
+	checking.Go(func() {
+		defer done.Store(true)
+		for range 2000 {
+			filesRunLow(nil, tcp.Addr())
+		}
+	})
+	for !done.Load() {
+		file, err := os.Open(os.DevNull)
+		if err != nil {
+			t.Fatalf("the log could not open its next file: %v", err)
+		}
+		_ = file.Close()
+	}
+}
+
+// takeKeptFiles opens files with all numbers that are kept.
+func takeKeptFiles(t *testing.T) {
+	t.Helper()
+	file, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	for range kept(fewFiles) {
+		number, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, int(fewFiles-kept(fewFiles)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = unix.Close(number) })
+	}
 }

@@ -4,6 +4,7 @@ package connlimit
 
 import (
 	"errors"
+	"iter"
 	"math"
 	"net"
 	"os"
@@ -40,37 +41,49 @@ func fileNumber(c net.Conn, listening net.Addr, limit uint64) (number uint64, ok
 // But that file may have a kept number, if a lower one has become free since. So nextNumber
 // skips a free number for each kept one that is taken. Then as many files stay free as are kept.
 func nextNumber(limit uint64) (number uint64, ok bool) {
-	for range 1 + keptButTaken(limit) {
-		probe, err := os.Open(os.DevNull)
-		if err != nil {
-			return math.MaxUint64, errors.Is(err, syscall.EMFILE)
-		}
-		defer probe.Close()
-		if number, ok = numberOf(probe); number >= limit-kept(limit) {
-			break
+	probe, err := os.Open(os.DevNull)
+	if err != nil {
+		return math.MaxUint64, errors.Is(err, syscall.EMFILE)
+	}
+	defer probe.Close()
+	if number, ok = numberOf(probe); !ok || limit > math.MaxInt32 { // no file has such a number
+		return number, ok
+	}
+	room, skip := limit-kept(limit), kept(limit)
+	for range freeNumbers(room, limit) {
+		skip--
+	}
+	if skip == 0 {
+		return number, true
+	}
+	for free := range freeNumbers(number+1, room) {
+		if skip--; skip == 0 {
+			return free, true
 		}
 	}
-	return number, ok
+	return max(number, room), true
 }
 
-// keptButTaken counts the open files among those that are kept. It needs one system call.
-func keptButTaken(limit uint64) (taken int) {
-	if limit > math.MaxInt32 {
-		return 0 // no file has such a number
-	}
-	files := make([]unix.PollFd, kept(limit))
-	for i := range files {
-		files[i].Fd = int32(limit) - 1 - int32(i)
-	}
-	if _, err := unix.Poll(files, 0); err != nil {
-		return 0
-	}
-	for _, file := range files {
-		if file.Revents&unix.POLLNVAL == 0 {
-			taken++
+// freeNumbers yields the numbers in [from, to) that no file has. It opens no file, because the
+// log may need one meanwhile. If the system does not answer, the numbers count as free.
+func freeNumbers(from, to uint64) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		for first := from; first < to; first += maxKept {
+			files := make([]unix.PollFd, min(to-first, maxKept))
+			for i := range files {
+				files[i] = unix.PollFd{Fd: int32(first) + int32(i), Events: unix.POLLIN}
+			}
+			_, err := unix.Poll(files, 0)
+			for errors.Is(err, unix.EINTR) {
+				_, err = unix.Poll(files, 0)
+			}
+			for _, file := range files {
+				if (err != nil || file.Revents&unix.POLLNVAL != 0) && !yield(uint64(file.Fd)) {
+					return
+				}
+			}
 		}
 	}
-	return taken
 }
 
 func numberOf(file syscall.Conn) (number uint64, ok bool) {

@@ -39,7 +39,7 @@ func fileNumber(c net.Conn, listening net.Addr, limit uint64) (number uint64, ok
 
 // nextNumber returns the lowest free number. It is usually just above that of the newest file.
 // But that file may have a kept number, if a lower one has become free since. So nextNumber
-// skips a free number for each kept one that is taken. Then as many files stay free as are kept.
+// counts the free numbers, too. If they are fewer than are kept, it returns limit.
 func nextNumber(limit uint64) (number uint64, ok bool) {
 	probe, err := os.Open(os.DevNull)
 	if err != nil {
@@ -49,19 +49,13 @@ func nextNumber(limit uint64) (number uint64, ok bool) {
 	if number, ok = numberOf(probe); !ok || limit > math.MaxInt32 { // no file has such a number
 		return number, ok
 	}
-	room, skip := limit-kept(limit), kept(limit)
-	for range freeNumbers(room, limit) {
-		skip--
-	}
-	if skip == 0 {
-		return number, true
-	}
-	for free := range freeNumbers(number+1, room) {
-		if skip--; skip == 0 {
-			return free, true
+	missing := kept(limit)
+	for range freeNumbers(number+1, limit) {
+		if missing--; missing == 0 {
+			return number, true
 		}
 	}
-	return max(number, room), true
+	return limit, true
 }
 
 // freeNumbers yields the numbers in [from, to) that no file has. It opens no file, because the

@@ -114,8 +114,20 @@ func (a *asks) mayProlong(x *index, before time.Duration) time.Duration {
 
 func (a *asks) sort(x *index) {
 	a.until = make([]lasting, 0, len(a.ops))
+	enqueued := never
 	for _, i := range a.ops {
-		if o := &x.ops[i]; o.Call == Acquire && o.Outcome != Failed {
+		if o := &x.ops[i]; o.Call == Enqueue && o.Outcome != Failed {
+			enqueued = min(enqueued, o.From)
+		}
+	}
+	for _, i := range a.ops {
+		o := &x.ops[i]
+		switch {
+		case o.Call != Acquire || o.Outcome == Failed:
+		case o.Outcome == OK && o.Expires <= o.From && enqueued < o.To:
+			// The grant may have the default TTL of an Enqueue, and the answer told no end.
+			a.until = append(a.until, lasting{o.From, never})
+		default:
 			a.until = append(a.until, lasting{o.From, x.over(i)})
 		}
 	}

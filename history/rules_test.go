@@ -148,3 +148,25 @@ func TestLateAttemptOfEarlierAcquire(t *testing.T) {
 		t.Error("another's attempt prolongs a grant")
 	}
 }
+
+// EnqueueWaiter wins a grant with the cluster's default TTL. An Acquire then gets that grant,
+// but cannot read its end. Its own TTL is no bound.
+func TestUntoldEndOfAnEnqueuedGrant(t *testing.T) {
+	const ms = time.Millisecond
+	h := &History{Ops: []Op{
+		{Call: Enqueue, ClientID: "a", Lock: "l", From: 0, To: ms, Outcome: OK, Wait: true, Timeout: 1000 * ms},
+		{Call: Acquire, ClientID: "a", Lock: "l", Token: 1, From: 100 * ms, To: 500 * ms, Outcome: OK, TTL: 400 * ms, Expires: 100 * ms},
+	}}
+	shownUntil(h, 1, 510*ms, 25_000*ms, 26_000*ms)
+	if v := h.Check(Bounds{}).Violations; len(v) > 0 {
+		t.Errorf("%d violations, the first: %v", len(v), v[0])
+	}
+	h.Ops[1].Expires = 1000 * ms
+	if h.Check(Bounds{}).Broken[Expiry] == 0 {
+		t.Error("an end that was told is no bound")
+	}
+	h.Ops[1].Expires, h.Ops[0].ClientID = 100*ms, "b"
+	if h.Check(Bounds{}).Broken[Expiry] == 0 {
+		t.Error("another's wait excuses a late end")
+	}
+}

@@ -35,12 +35,24 @@ func (c *caller) overQuota(err error) error {
 		return err
 	}
 	limit, notANumber := strconv.ParseInt(refused.Details["limit"], 10, 64)
-	quota := c.quota()
-	unit := map[int64]string{quota.Bytes: "bytes", quota.Waiters: "waiters", quota.Locks: "locks"}[limit]
+	unit := unitOf(c.quota(), limit)
 	if notANumber != nil || unit == "" {
 		return err
 	}
 	why := fmt.Errorf("%q has reached its limit of %d %s in the cluster", c.identity, limit, unit)
 	c.refused(why)
 	return client.NewClientError(refused.Op, fmt.Errorf("%w: %w", refused.Err, why), refused.Code, refused.Details)
+}
+
+// unitOf says what a limit of that value counts, or "" if the quota has none. If two limits
+// have the value, it names both. Waits count as locks, so it need not name both of these.
+func unitOf(quota callctx.Quota, limit int64) string {
+	counted := map[int64]string{quota.Waiters: "waiters", quota.Locks: "locks"}[limit]
+	switch {
+	case limit != quota.Bytes:
+		return counted
+	case counted == "":
+		return "bytes"
+	}
+	return counted + " or bytes"
 }

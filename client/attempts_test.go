@@ -544,3 +544,26 @@ func TestOnlyUnknownOutcomesCountAsAttempts(t *testing.T) {
 		}
 	})
 }
+
+// The member takes one call a second. A new listing would never get past its first page.
+func TestListingOutlastsARateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var free time.Time
+		f.member(n1, func(_ context.Context, _ string, req proto.Message) (proto.Message, error) {
+			if time.Now().Before(free) {
+				return nil, refusal(codes.ResourceExhausted, &pb.ErrorDetail{Code: pb.ErrorCode_RATE_LIMITED})
+			}
+			free = time.Now().Add(time.Second)
+			id := req.(*pb.GetLocksRequest).GetStartAfter() + "x"
+			return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: id}}, HasMore: len(id) < 3}, nil
+		})
+		c := f.client(nil, n1)
+		if res, err := c.GetLocks(t.Context(), &GetLocksRequest{}); err != nil || len(res.Locks) != 3 {
+			t.Fatalf("%d locks, %v", len(res.Locks), err)
+		}
+		if _, err := c.GetLocks(t.Context(), &GetLocksRequest{}); !errors.Is(err, ErrRateLimit) {
+			t.Errorf("a first page over the limit: %v", err)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -54,7 +55,7 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 
 // listing gathers one page, or all of them if the request has no limit.
 func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
-	result, f := c.page(ctx, req)
+	result, f := c.page(ctx, req, false)
 	if f != nil || req.Limit != 0 {
 		return result, f
 	}
@@ -66,7 +67,7 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 			return nil, pagesRepeat()
 		}
 		next.StartAfter = last
-		if page, f = c.page(ctx, &next); f != nil {
+		if page, f = c.page(ctx, &next, true); f != nil {
 			return nil, f
 		}
 		if next.After != 0 && page.Since == 0 { // the member has forgotten the changes meanwhile
@@ -79,8 +80,9 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 	return result, nil
 }
 
-// page makes one exchange.
-func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
+// page makes one exchange. A later page waits out a rate limit, unless the policy has no
+// repeats. A new listing would begin at the first page, and meet the limit again.
+func (c *remote) page(ctx context.Context, req *GetLocksRequest, later bool) (*GetLocksResult, *failure) {
 	answer := new(pb.GetLocksResponse)
 	waits := req.After != 0 && req.Wait > 0
 	x := &exchange{
@@ -97,6 +99,11 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResul
 			return ask
 		},
 		answer: answer, accepted: func() bool { return true },
+	}
+	if later {
+		policy := *c.policy.Load()
+		policy.RetryableErrors = append(slices.Clip(policy.RetryableErrors), pb.ErrorCode_RATE_LIMITED)
+		x.policy, x.insists = &policy, true
 	}
 	if f := c.attend(ctx, x); f != nil {
 		return nil, f

@@ -113,6 +113,8 @@ func (p pipePort) Close() error {
 	return nil
 }
 
+func (pipePort) Addr() net.Addr { return nil }
+
 func (p pipePort) Accept() (net.Conn, error) {
 	if conn, ok := <-p.conns; ok {
 		return conn, nil

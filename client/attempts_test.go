@@ -565,5 +565,10 @@ func TestListingOutlastsARateLimit(t *testing.T) {
 		if _, err := c.GetLocks(t.Context(), &GetLocksRequest{}); !errors.Is(err, ErrRateLimit) {
 			t.Errorf("a first page over the limit: %v", err)
 		}
+		time.Sleep(time.Second)
+		c.SetRetryPolicy(RetryPolicy{})
+		if _, err := c.GetLocks(t.Context(), &GetLocksRequest{}); !errors.Is(err, ErrRateLimit) {
+			t.Errorf("a later page without retries: %v", err)
+		}
 	})
 }

@@ -90,12 +90,14 @@ type Limits struct {
 	Bytes int64
 
 	// Pending is how many calls may be under way that are not yet applied; a
-	// wait in a queue does not count. Renewals and releases have as many places of
-	// their own, and so have repeated acquires and cancels. So have the withdrawals
-	// of cancelled calls, at least 4 096. Default 65 536, at most
-	// 1 million; and 64 MiB of commands of each of the four kinds. As many
-	// calls of GetLocks may wait for changes. The calls that share a waiter, beyond two
-	// for each, have the same limits; more fail with client.ErrWaitQueueFull.
+	// wait in a queue does not count. Default 65 536, at most 1 million.
+	//
+	// Three kinds of calls have as many places of their own: renewals and releases;
+	// repeated acquires and cancels; and withdrawals of cancelled calls, which have at
+	// least 4 096. Each kind, and all other calls together, may have 64 MiB of commands.
+	//
+	// As many calls of GetLocks may wait for changes. The calls that share a waiter, beyond
+	// two for each, have the same limits; more fail with client.ErrWaitQueueFull.
 	Pending int
 }
 

@@ -131,6 +131,30 @@ func TestReadsDuringAStallAreNoService(t *testing.T) {
 	}
 }
 
+// For 2 s there are only reads, and then the leader dies. The next one goes on from the
+// last entry, so the grant ends later by those 2 s, and by the outage.
+func TestQuietTimeBeforeAnOutageIsNoService(t *testing.T) {
+	const ms = time.Millisecond
+	busy := &History{Ops: []Op{
+		{Call: Acquire, ClientID: "a", RequestID: "r", Lock: "l", Token: 1, From: 0, To: ms, Outcome: OK, TTL: 3000 * ms, Expires: 3000 * ms},
+	}}
+	shownUntil(busy, 1, 10*ms, 5500*ms, 7000*ms)
+	without := func(h *History, drop func(Op) bool) *History {
+		return &History{Ops: slices.DeleteFunc(slices.Clone(h.Ops), drop)}
+	}
+	outage := func(o Op) bool { return o.From > 2000*ms && o.From < 2500*ms }
+	quiet := without(busy, func(o Op) bool { return o.Call == Renew && o.From <= 2000*ms })
+	if v := without(quiet, outage).Check(Bounds{}).Violations; len(v) > 0 {
+		t.Errorf("%d violations, the first: %v", len(v), v[0])
+	}
+	if without(busy, outage).Check(Bounds{}).Broken[Expiry] == 0 {
+		t.Error("an outage excuses the time before it, although changes were made")
+	}
+	if quiet.Check(Bounds{}).Broken[Expiry] == 0 {
+		t.Error("quiet time excuses a late end, although there was no outage")
+	}
+}
+
 // An Acquire without a RequestID is refused, and the next one is granted; then an
 // attempt of the first comes late, and prolongs the grant of the second.
 func TestLateAttemptOfEarlierAcquire(t *testing.T) {

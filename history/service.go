@@ -55,6 +55,9 @@ func serviceIn(ops []Op, quick time.Duration) *service {
 	}
 	var sum time.Duration
 	for i := range s.from {
+		// The leader may have died at the end of a span. The next one may lack
+		// the time since the last change.
+		s.to[i] = max(s.from[i], s.lastChange(s.to[i]))
 		s.before = append(s.before, sum)
 		sum += s.to[i] - s.from[i]
 	}
@@ -108,11 +111,16 @@ func (s *service) until(t time.Duration) time.Duration {
 // between is how much of the time between two instants was served for certain: up to
 // the beginning of a change that was made by then.
 func (s *service) between(a, b time.Duration) time.Duration {
-	i := sort.Search(len(s.ended), func(i int) bool { return s.ended[i] > b })
+	return max(0, s.until(s.lastChange(b))-s.until(a))
+}
+
+// lastChange is the latest beginning of a change that was made by t, -never if none was.
+func (s *service) lastChange(t time.Duration) time.Duration {
+	i := sort.Search(len(s.ended), func(i int) bool { return s.ended[i] > t })
 	if i == 0 {
-		return 0
+		return -never
 	}
-	return max(0, s.until(min(b, s.since[i-1]))-s.until(a))
+	return s.since[i-1]
 }
 
 // after is the first instant by which a change was made that began when d was served

@@ -39,7 +39,8 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // set. If clients must use TLS or show a certificate, so must the page's callers: see
 // StatusTLS. Authorize decides what they see.
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
-// A caller that is over its calls per second gets 429.
+// A caller that is over its calls per second gets 429. A member serves 32 viewers at a time,
+// and 16 of one identity.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
 // ProtectMetrics applies the rules of StatusHandler to your handler of this member's

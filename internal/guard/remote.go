@@ -49,6 +49,9 @@ func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call f
 	return call(ctx, req)
 }
 
+// Identity is the caller's name in the policy, "" if there is no policy.
+func (r Remote) Identity() string { return r.first.identity }
+
 // MaySeeCounts returns an error unless the caller may see the counts over all locks.
 // It uses the rights that NewRemote has found, and does not count as another call.
 func (r Remote) MaySeeCounts() error {

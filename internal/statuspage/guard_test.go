@@ -64,6 +64,34 @@ func TestStreamEndsWhenItsViewerIsNoLongerKnown(t *testing.T) {
 	})
 }
 
+func TestOneIdentityLeavesPlacesForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Node(0).Client()
+		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
+			return access.Rights{Identity: call.From}, nil
+		}, nil)
+		page := New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
+			var who guard.Call
+			who.From = r.Header.Get("Who")
+			return guard.NewRemote(r.Context(), gate, locks, who)
+		}})
+		statusOf := func(who string) int { return ask(t.Context(), page, "GET", "?format=json", "", "Who", who).Code }
+		ctx, leave := context.WithCancel(t.Context())
+		for range maxViewers {
+			go ask(ctx, page, "GET", "?format=events", "", "Who", "eve")
+		}
+		synctest.Wait()
+		if eve, ada := statusOf("eve"), statusOf("ada"); eve != http.StatusTooManyRequests || ada != http.StatusOK {
+			t.Errorf("eve has many streams and gets status %d; ada has none and gets %d", eve, ada)
+		}
+		leave()
+		synctest.Wait()
+		if eve := statusOf("eve"); eve != http.StatusOK {
+			t.Errorf("eve has closed her streams, and gets status %d", eve)
+		}
+	})
+}
+
 func gateOfOneCallPerSecond() *guard.Gate {
 	return guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
 		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -29,6 +31,8 @@ const (
 	// maxViewers bounds the streams and JSON requests that run at a time. Each one
 	// lists locks.
 	maxViewers = 32
+	// maxOfIdentity keeps one identity from taking all places.
+	maxOfIdentity = maxViewers / 2
 	// writeLimit frees the place of a viewer that does not read.
 	writeLimit = 10 * time.Second
 	maxForm    = 8 << 10
@@ -37,12 +41,14 @@ const (
 type handler struct {
 	cfg          Config
 	page, policy string
-	viewers      chan struct{} // has a token for each
+
+	mu      sync.Mutex
+	viewers []string // the identity of each, "" if it has none
 }
 
 // New returns the handler of the page. It starts nothing.
 func New(cfg Config) http.Handler {
-	h := &handler{cfg: cfg, viewers: make(chan struct{}, maxViewers)}
+	h := &handler{cfg: cfg}
 	h.page, h.policy = assemble(cfg.AllowRelease)
 	// A browser sends its client certificate also when another site makes the request.
 	return http.NewCrossOriginProtection().Handler(h)
@@ -89,13 +95,15 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // view runs send if there is room for another viewer, and ends it with the member.
 func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(http.ResponseWriter, *http.Request, overview.Source)) {
-	select {
-	case h.viewers <- struct{}{}:
-		defer func() { <-h.viewers }()
-	default:
-		http.Error(w, fmt.Sprintf("this member has %d viewers already: use the page of another member", maxViewers), http.StatusServiceUnavailable)
+	var identity string
+	if named, ok := from.(interface{ Identity() string }); ok {
+		identity = named.Identity()
+	}
+	if status, why := h.enter(identity); status != http.StatusOK {
+		http.Error(w, why, status)
 		return
 	}
+	defer h.leave(identity)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	go func() {
@@ -106,6 +114,33 @@ func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Sou
 		}
 	}()
 	send(w, r.WithContext(ctx), from)
+}
+
+// enter takes a viewer's place, or says why there is none.
+func (h *handler) enter(identity string) (status int, why string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	own := 0
+	for _, viewer := range h.viewers {
+		if viewer == identity {
+			own++
+		}
+	}
+	switch {
+	case identity != "" && own >= maxOfIdentity:
+		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d viewers at this member already: close one", identity, own)
+	case len(h.viewers) >= maxViewers:
+		return http.StatusServiceUnavailable, fmt.Sprintf("this member has %d viewers already: use the page of another member", maxViewers)
+	}
+	h.viewers = append(h.viewers, identity)
+	return http.StatusOK, ""
+}
+
+func (h *handler) leave(identity string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := slices.Index(h.viewers, identity)
+	h.viewers = slices.Delete(h.viewers, i, i+1)
 }
 
 func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {

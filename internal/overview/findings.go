@@ -34,7 +34,11 @@ const (
 func judge(c Cluster, t Table) View {
 	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t}
 	if c.StatusError != "" {
-		v.find(Down, "The status cannot be read: %s", c.StatusError)
+		level := Down
+		if c.RateLimited {
+			level = Warning
+		}
+		v.find(level, "The status cannot be read: %s", c.StatusError)
 		v.Summary = "The state of the cluster is unknown"
 		return v
 	}

@@ -139,8 +139,12 @@ func TestStreamOutlastsARateLimit(t *testing.T) {
 		}})
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if answer := ask(ctx, page, "GET", "?format=events", ""); ctx.Err() == nil {
-			t.Errorf("the stream has ended: %s", answer.Body)
+		answer := ask(ctx, page, "GET", "?format=events", "").Body.String()
+		if ctx.Err() == nil {
+			t.Errorf("the stream has ended: %s", answer)
+		}
+		if !strings.Contains(answer, "status_error") || strings.Contains(answer, `"down"`) {
+			t.Errorf("the stream must tell of the limit, and not say down: %s", answer)
 		}
 	})
 }

@@ -140,12 +140,12 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, string, erro
 }
 
 // loopbackOnly is the transport of a member that has neither TLS nor Insecure.
-type loopbackOnly struct{ raftlock.Transport }
+type loopbackOnly struct{ *peerwire.Transport }
 
 // BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
-func (loopbackOnly) BadAddress(addr string) string {
-	if isLoopback(addr) {
-		return ""
+func (l loopbackOnly) BadAddress(addr string) string {
+	if why := l.Transport.BadAddress(addr); why != "" || isLoopback(addr) {
+		return why
 	}
 	return "needs PeerTLS: without TLS only loopback addresses are allowed (or set Insecure)"
 }

@@ -76,6 +76,15 @@ func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 	return link, nil
 }
 
+// BadAddress tells Node.AddMember why no dial to an address can succeed; "" if one can.
+func (*Transport) BadAddress(addr string) string {
+	_, port, err := net.SplitHostPort(addr)
+	if number, _ := net.LookupPort("tcp", port); err != nil || number == 0 { // 0 after an error
+		return "must be host:port, with a port from 1 to 65535"
+	}
+	return ""
+}
+
 // dialConfig is the transport's TLS config with the address' host as the name
 // that the acceptor must prove, unless one is set.
 func dialConfig(config *tls.Config, addr string) *tls.Config {

@@ -22,6 +22,7 @@ type exchange struct {
 	itself     bool     // it asks a member about itself: the configured order counts, not who leads
 	quiet      bool     // the client's own: not counted
 	insists    bool     // a policy with repeats allows it any number of them
+	continues  bool     // it goes on from earlier calls, so a policy with repeats lets it wait out a rate limit
 	hurries    bool     // after an unknown outcome, its first repeat has no pause
 	unnamed    bool     // it names no request or grant, so a late attempt can succeed after a refusal
 	fault      *failure // what keeps it from being sent, nil if nothing does

@@ -45,7 +45,7 @@ type course struct {
 	started bool      // there was an attempt
 
 	tries     int // passes that failed
-	broken    int // interruptions of the wait, one soon after the other
+	broken    int // passes that did not count, one soon after the other
 	leaves    int // how often it has left a silent member
 	redirects int
 	free      bool     // the next pass does not count
@@ -339,6 +339,9 @@ func (s *course) note(x *exchange, e *endpoint, f *failure) {
 	}
 	if s.begun.IsZero() {
 		s.begun = x.sent
+	}
+	if x.continues && f.code == pb.ErrorCode_RATE_LIMITED && s.policy.MaxRetries > 0 {
+		s.free = true
 	}
 	// Only an attempt that may have been applied counts. The table remembers that a limit has
 	// refused a repeat, and would refuse all further ones even when there is room.

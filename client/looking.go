@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -87,7 +86,7 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest, later bool) (*G
 	waits := req.After != 0 && req.Wait > 0
 	x := &exchange{
 		op: "GetLocks", method: pb.RaftLock_GetLocks_FullMethodName, lane: laneCalls, reads: true,
-		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait,
+		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait, continues: later,
 		ask: func(_ int32, left time.Duration) proto.Message {
 			ask := &pb.GetLocksRequest{
 				Filter: askFilter(req.Filter), Limit: req.Limit, Offset: req.Offset,
@@ -99,11 +98,6 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest, later bool) (*G
 			return ask
 		},
 		answer: answer, accepted: func() bool { return true },
-	}
-	if later {
-		policy := *c.policy.Load()
-		policy.RetryableErrors = append(slices.Clip(policy.RetryableErrors), pb.ErrorCode_RATE_LIMITED)
-		x.policy, x.insists = &policy, true
 	}
 	if f := c.attend(ctx, x); f != nil {
 		return nil, f

@@ -54,7 +54,7 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 
 // listing gathers one page, or all of them if the request has no limit.
 func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
-	result, f := c.page(ctx, req, false)
+	result, f := c.page(ctx, req)
 	if f != nil || req.Limit != 0 {
 		return result, f
 	}
@@ -66,7 +66,7 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 			return nil, pagesRepeat()
 		}
 		next.StartAfter = last
-		if page, f = c.page(ctx, &next, true); f != nil {
+		if page, f = c.page(ctx, &next); f != nil {
 			return nil, f
 		}
 		if next.After != 0 && page.Since == 0 { // the member has forgotten the changes meanwhile
@@ -81,12 +81,13 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 
 // page makes one exchange. A later page waits out a rate limit, unless the policy has no
 // repeats. A new listing would begin at the first page, and meet the limit again.
-func (c *remote) page(ctx context.Context, req *GetLocksRequest, later bool) (*GetLocksResult, *failure) {
+func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
 	answer := new(pb.GetLocksResponse)
 	waits := req.After != 0 && req.Wait > 0
 	x := &exchange{
 		op: "GetLocks", method: pb.RaftLock_GetLocks_FullMethodName, lane: laneCalls, reads: true,
-		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait, continues: later,
+		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait,
+		continues: req.StartAfter != "",
 		ask: func(_ int32, left time.Duration) proto.Message {
 			ask := &pb.GetLocksRequest{
 				Filter: askFilter(req.Filter), Limit: req.Limit, Offset: req.Offset,

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -31,6 +32,38 @@ func TestLaterPageKeepsToMaxRetriesInAnOutage(t *testing.T) {
 		_, err := c.GetLocks(t.Context(), &GetLocksRequest{})
 		if !errors.Is(err, ErrLeaderUnavailable) || attempts.Load() != 2 {
 			t.Errorf("%d attempts, want 2: %v", attempts.Load(), err)
+		}
+	})
+}
+
+// limitedLister is a member that takes one call a second. It has three locks, each on a page
+// of its own, and they never change.
+func limitedLister() func(context.Context, string, proto.Message) (proto.Message, error) {
+	var free time.Time
+	return func(_ context.Context, _ string, message proto.Message) (proto.Message, error) {
+		if time.Now().Before(free) {
+			return nil, refusal(codes.ResourceExhausted, &pb.ErrorDetail{Code: pb.ErrorCode_RATE_LIMITED})
+		}
+		free = time.Now().Add(time.Second)
+		req := message.(*pb.GetLocksRequest)
+		id := req.GetStartAfter() + "x"
+		return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: id}}, HasMore: len(id) < 3, Revision: 1}, nil
+	}
+}
+
+func TestLocksOutlastsARateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, limitedLister())
+		locks := 0
+		for _, err := range Locks(t.Context(), f.client(nil, n1), nil) {
+			if err != nil {
+				t.Fatalf("after %d locks: %v", locks, err)
+			}
+			locks++
+		}
+		if locks != 3 {
+			t.Errorf("%d locks, want 3", locks)
 		}
 	})
 }

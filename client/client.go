@@ -63,8 +63,8 @@ type RaftLockClient interface {
 
 	// GetLocks lists the locks that a filter selects, ordered by LockID. With
 	// req.Limit 0 it gathers all of them, page by page: each page is a
-	// linearizable read, the list as a whole is not. A page with StartAfter
-	// waits out a rate limit, unless MaxRetries is 0.
+	// linearizable read, the list as a whole is not. A call with StartAfter or
+	// After waits out a rate limit, unless MaxRetries is 0.
 	GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, error)
 
 	// Close ends the client and returns nil, also the second time; later calls

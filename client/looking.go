@@ -79,15 +79,15 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 	return result, nil
 }
 
-// page makes one exchange. A later page waits out a rate limit, unless the policy has no
-// repeats. A new listing would begin at the first page, and meet the limit again.
+// page makes one exchange. A later page, or a call for changes, waits out a rate limit.
+// After a failure, a new listing would begin at the first page, and meet the limit again.
 func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
 	answer := new(pb.GetLocksResponse)
 	waits := req.After != 0 && req.Wait > 0
 	x := &exchange{
 		op: "GetLocks", method: pb.RaftLock_GetLocks_FullMethodName, lane: laneCalls, reads: true,
 		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait,
-		continues: req.StartAfter != "",
+		continues: req.StartAfter != "" || req.After != 0,
 		ask: func(_ int32, left time.Duration) proto.Message {
 			ask := &pb.GetLocksRequest{
 				Filter: askFilter(req.Filter), Limit: req.Limit, Offset: req.Offset,

@@ -40,12 +40,22 @@ func TestLaterPageKeepsToMaxRetriesInAnOutage(t *testing.T) {
 // of its own, and they never change.
 func limitedLister() func(context.Context, string, proto.Message) (proto.Message, error) {
 	var free time.Time
-	return func(_ context.Context, _ string, message proto.Message) (proto.Message, error) {
+	return func(ctx context.Context, _ string, message proto.Message) (proto.Message, error) {
+		req, ok := message.(*pb.GetLocksRequest)
+		if !ok {
+			return &pb.PingResponse{HasLeader: true}, nil
+		}
 		if time.Now().Before(free) {
 			return nil, refusal(codes.ResourceExhausted, &pb.ErrorDetail{Code: pb.ErrorCode_RATE_LIMITED})
 		}
 		free = time.Now().Add(time.Second)
-		req := message.(*pb.GetLocksRequest)
+		if req.GetAfter() != 0 {
+			select {
+			case <-time.After(req.GetWait().AsDuration()):
+			case <-ctx.Done():
+			}
+			return &pb.GetLocksResponse{Revision: 1, Since: 1}, nil
+		}
 		id := req.GetStartAfter() + "x"
 		return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: id}}, HasMore: len(id) < 3, Revision: 1}, nil
 	}
@@ -64,6 +74,28 @@ func TestLocksOutlastsARateLimit(t *testing.T) {
 		}
 		if locks != 3 {
 			t.Errorf("%d locks, want 3", locks)
+		}
+	})
+}
+
+// The listing uses up the allowance. An error after it would cause the next listing.
+func TestWatchSettlesUnderARateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, limitedLister())
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		time.AfterFunc(time.Minute, cancel)
+		locks, failures := 0, 0
+		for _, err := range Watch(ctx, f.client(nil, n1), "*") {
+			if err != nil {
+				failures++
+			} else {
+				locks++
+			}
+		}
+		if locks != 3 || failures != 0 {
+			t.Errorf("%d locks and %d errors, want 3 and none", locks, failures)
 		}
 	})
 }

@@ -148,3 +148,22 @@ func TestStreamOutlastsARateLimit(t *testing.T) {
 		}
 	})
 }
+
+// The limit lets the status through, but not both listings. That is no warning about the cluster.
+func TestJSONWhoseListingIsOverTheRateGetsTooManyRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Node(0).Client()
+		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
+			if call.Method == pb.RaftLock_GetLocks_FullMethodName {
+				time.Sleep(time.Millisecond) // the status comes first
+			}
+			return access.Rights{Identity: "ada", Look: []string{"*"}, Limits: access.Limits{CallsPerSecond: 3}}, nil
+		}, nil)
+		page := New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
+			return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
+		}})
+		if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != http.StatusTooManyRequests {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}

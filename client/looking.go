@@ -44,7 +44,7 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 		return &GetLocksResult{}, c.count(op, nilRequest()).err(op)
 	}
 	begun := c.clock.Now()
-	result, f := c.listing(ctx, req)
+	result, f := c.listing(ctx, req, req.StartAfter != "" || req.After != 0)
 	c.metrics.ended(op, f == nil, c.clock.Now().Sub(begun))
 	if f != nil {
 		return &GetLocksResult{}, f.err(op)
@@ -52,9 +52,10 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 	return result, nil
 }
 
-// listing gathers one page, or all of them if the request has no limit.
-func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
-	result, f := c.page(ctx, req)
+// listing gathers one page, or all of them if the request has no limit. continues says
+// that its first page goes on from earlier calls.
+func (c *remote) listing(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure) {
+	result, f := c.page(ctx, req, continues)
 	if f != nil || req.Limit != 0 {
 		return result, f
 	}
@@ -66,13 +67,13 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 			return nil, pagesRepeat()
 		}
 		next.StartAfter = last
-		if page, f = c.page(ctx, &next); f != nil {
+		if page, f = c.page(ctx, &next, true); f != nil {
 			return nil, f
 		}
 		if next.After != 0 && page.Since == 0 { // the member has forgotten the changes meanwhile
 			all := *req
 			all.After = 0
-			return c.listing(ctx, &all)
+			return c.listing(ctx, &all, true)
 		}
 		result.Locks, result.HasMore = append(result.Locks, page.Locks...), page.HasMore
 	}
@@ -81,13 +82,12 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest) (*GetLocksRe
 
 // page makes one exchange. A later page, or a call for changes, waits out a rate limit.
 // After a failure, a new listing would begin at the first page, and meet the limit again.
-func (c *remote) page(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, *failure) {
+func (c *remote) page(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure) {
 	answer := new(pb.GetLocksResponse)
 	waits := req.After != 0 && req.Wait > 0
 	x := &exchange{
 		op: "GetLocks", method: pb.RaftLock_GetLocks_FullMethodName, lane: laneCalls, reads: true,
-		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait,
-		continues: req.StartAfter != "" || req.After != 0,
+		fault: faulty(checkListing(req)), wait: waits, timeout: req.Wait, continues: continues,
 		ask: func(_ int32, left time.Duration) proto.Message {
 			ask := &pb.GetLocksRequest{
 				Filter: askFilter(req.Filter), Limit: req.Limit, Offset: req.Offset,

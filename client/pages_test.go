@@ -99,3 +99,22 @@ func TestWatchSettlesUnderARateLimit(t *testing.T) {
 		}
 	})
 }
+
+// The member forgets the changes between two pages, so the client lists all locks instead.
+func TestListingInPlaceOfChangesOutlastsARateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		all := limitedLister()
+		f.member(n1, func(ctx context.Context, method string, message proto.Message) (proto.Message, error) {
+			req := message.(*pb.GetLocksRequest)
+			if req.GetAfter() != 0 && req.GetStartAfter() == "" {
+				return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: "x"}}, HasMore: true, Revision: 2, Since: 1}, nil
+			}
+			return all(ctx, method, &pb.GetLocksRequest{StartAfter: req.GetStartAfter()})
+		})
+		got, err := f.client(nil, n1).GetLocks(t.Context(), &GetLocksRequest{After: 1})
+		if err != nil || len(got.Locks) != 3 || got.Since != 0 {
+			t.Errorf("%d locks since %d, want all 3: %v", len(got.Locks), got.Since, err)
+		}
+	})
+}

@@ -178,6 +178,9 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 		if ctx.Err() != nil || !s.goesOn(f) {
 			return f
 		}
+		if s.waitsOut(x, f) && !s.policy.repeats(f.code) { // this member answers; the next one may hang
+			return f
+		}
 		targets = c.remaining(ctx, x, s, e, f, targets)
 		if to := c.redirect(ctx, x, s, e, f); to != nil {
 			targets = slices.DeleteFunc(targets, func(t *endpoint) bool { return slices.Contains(to, t) })
@@ -340,7 +343,7 @@ func (s *course) note(x *exchange, e *endpoint, f *failure) {
 	if s.begun.IsZero() {
 		s.begun = x.sent
 	}
-	if x.continues && f.code == pb.ErrorCode_RATE_LIMITED && s.policy.MaxRetries > 0 {
+	if s.waitsOut(x, f) {
 		s.free = true
 	}
 	// Only an attempt that may have been applied counts. The table remembers that a limit has
@@ -358,6 +361,11 @@ func (s *course) note(x *exchange, e *endpoint, f *failure) {
 			s.broken = 0
 		}
 	}
+}
+
+// waitsOut reports whether f is a rate limit that the call waits out.
+func (s *course) waitsOut(x *exchange, f *failure) bool {
+	return x.continues && f.sent && f.code == pb.ErrorCode_RATE_LIMITED && s.policy.MaxRetries > 0
 }
 
 // explain notes why an endpoint failed, and says once what several have in common.

@@ -118,3 +118,25 @@ func TestListingInPlaceOfChangesOutlastsARateLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestPageWaitsOutARateLimitAlthoughAnotherMemberIsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		free := time.Now().Add(5 * time.Second)
+		f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
+			if time.Now().Before(free) {
+				return nil, refusal(codes.ResourceExhausted, &pb.ErrorDetail{Code: pb.ErrorCode_RATE_LIMITED})
+			}
+			return &pb.GetLocksResponse{}, nil
+		})
+		f.member(n2, yes)
+		stop := make(chan struct{})
+		c := f.client(silencing(f, stop, n2), n1, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // both are connected
+		close(stop)
+		if _, err := c.GetLocks(t.Context(), &GetLocksRequest{StartAfter: "a"}); err != nil {
+			t.Error(err)
+		}
+	})
+}

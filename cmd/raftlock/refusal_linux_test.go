@@ -55,6 +55,33 @@ func TestLimitAfterALostAttemptIsNoOutage(t *testing.T) {
 	}
 }
 
+// The member has answered, so a monitor must not report an outage.
+func TestStatusAndTopReportNoOutageAtALimit(t *testing.T) {
+	t.Parallel()
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
+		Authorize: func(context.Context, access.Call) (access.Rights, error) {
+			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 1}}, nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	other, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}})
+	noError(t, err)
+	t.Cleanup(func() { _ = other.Close() })
+	_, err = other.GetStatus(t.Context(), &client.GetStatusRequest{}) // it takes the only connection
+	noError(t, err)
+	for _, command := range []string{"status", "top"} {
+		var out strings.Builder
+		code := run(t.Context(), []string{command, "--endpoints", m.ClientAddr()}, &out, &out)
+		if said := out.String(); code != exitFailed || !strings.Contains(said, "rate limited") || strings.Contains(said, "no answer") {
+			t.Errorf("%s: exit code %d: %s", command, code, said)
+		}
+	}
+}
+
 // The job does not run until somebody acts. So the message must name the record, and the remedy.
 func TestOnceNamesTheRecordOfAnotherIdentity(t *testing.T) {
 	t.Parallel()

@@ -68,7 +68,11 @@ func (t *top) run(cmd *cobra.Command, args []string) (err error) {
 func (t *top) print(out io.Writer, view overview.View) error {
 	switch {
 	case view.StatusError != "":
-		return &exit{exitNoCluster, fmt.Errorf("cannot read the status: %s", reason(errors.New(view.StatusError)))}
+		code := exitNoCluster
+		if view.RateLimited { // a member has answered
+			code = exitFailed
+		}
+		return &exit{code, fmt.Errorf("cannot read the status: %s", reason(errors.New(view.StatusError)))}
 	case t.json:
 		return printJSON(out, view)
 	}

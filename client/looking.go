@@ -105,7 +105,7 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest, continues bool)
 	}
 	page := &GetLocksResult{
 		TotalMatching: answer.GetTotalMatchingFilter(), HasMore: answer.GetHasMore(),
-		Revision: answer.GetRevision(), Since: answer.GetSince(),
+		Revision: answer.GetRevision(), Since: answer.GetSince(), Scope: answer.GetScope(),
 	}
 	// Ends count from the end of the member's wait. Its clock may gain a thousandth on ours.
 	waited := max(0, durationOf(answer.GetWaited()))

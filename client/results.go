@@ -76,6 +76,10 @@ type GetLocksResult struct {
 	// if the member does not remember so far back. Then Locks are all locks that
 	// match, and a missing one is free.
 	Since int64
+
+	// Scope names the locks that the caller may see, and is 0 for all. If it differs from
+	// that of the last answer, the permissions have changed: ask again without After.
+	Scope int64
 }
 
 // EnqueueResult answers an EnqueueWaiterRequest.

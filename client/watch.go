@@ -37,6 +37,9 @@ const (
 // has taken it. Renewals and waiters are not reported. Quick changes may come as one, and a
 // state may come twice. A lock never goes back to an older state.
 //
+// If your permissions change, locks that you may no longer see come as free, and the new ones
+// come too. That can take about 10 s.
+//
 // A shared lock comes whenever one of its holders comes or goes, with its HolderCount.
 //
 // An error comes with a nil lock. It means that what you know may be out of date. The loop
@@ -62,6 +65,7 @@ type watcher struct {
 	pattern string
 
 	revision int64                // of the last answer; 0 asks for all locks
+	scope    int64                // of the last list of all locks
 	known    map[string]lockState // what the loop was told last; free locks may be missing
 	stale    bool                 // the loop is to be told all locks, also those that it knows
 }
@@ -142,7 +146,11 @@ func (w *watcher) next(ctx context.Context) ([]*LockInfo, error) {
 	w.revision = res.Revision
 	locks := slices.DeleteFunc(slices.Clone(res.Locks), func(l *LockInfo) bool { return l == nil })
 	if res.Since == 0 {
+		w.scope = res.Scope
 		return w.replace(locks), nil
+	}
+	if res.Scope != w.scope { // the caller may now see other locks
+		w.revision = 0
 	}
 	for _, lock := range locks {
 		w.known[lock.LockID] = stateOf(lock)

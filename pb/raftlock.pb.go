@@ -1011,7 +1011,10 @@ type GetLocksResponse struct {
 	Since int64 `protobuf:"varint,101,opt,name=since,proto3" json:"since,omitempty"`
 	// How long a call with `wait` was at the server before each `remaining` was
 	// measured. Add it to the time of sending, less 0.1 % for clock drift.
-	Waited        *durationpb.Duration `protobuf:"bytes,102,opt,name=waited,proto3" json:"waited,omitempty"`
+	Waited *durationpb.Duration `protobuf:"bytes,102,opt,name=waited,proto3" json:"waited,omitempty"`
+	// Names the locks that the caller may see; zero for all. If it differs from
+	// the last answer's, the permissions have changed: list all locks again.
+	Scope         int64 `protobuf:"varint,103,opt,name=scope,proto3" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1086,6 +1089,13 @@ func (x *GetLocksResponse) GetWaited() *durationpb.Duration {
 		return x.Waited
 	}
 	return nil
+}
+
+func (x *GetLocksResponse) GetScope() int64 {
+	if x != nil {
+		return x.Scope
+	}
+	return 0
 }
 
 // EnqueueWaiterRequest joins the queue of a lock.
@@ -3055,14 +3065,15 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\vstart_after\x18d \x01(\tR\n" +
 	"startAfter\x12\x14\n" +
 	"\x05after\x18e \x01(\x03R\x05after\x12-\n" +
-	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xf0\x01\n" +
+	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\x86\x02\n" +
 	"\x10GetLocksResponse\x12(\n" +
 	"\x05locks\x18\x01 \x03(\v2\x12.raftlock.LockInfoR\x05locks\x122\n" +
 	"\x15total_matching_filter\x18\x02 \x01(\x05R\x13totalMatchingFilter\x12\x19\n" +
 	"\bhas_more\x18\x03 \x01(\bR\ahasMore\x12\x1a\n" +
 	"\brevision\x18d \x01(\x03R\brevision\x12\x14\n" +
 	"\x05since\x18e \x01(\x03R\x05since\x121\n" +
-	"\x06waited\x18f \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xb7\x01\n" +
+	"\x06waited\x18f \x01(\v2\x19.google.protobuf.DurationR\x06waited\x12\x14\n" +
+	"\x05scope\x18g \x01(\x03R\x05scope\"\xb7\x01\n" +
 	"\x14EnqueueWaiterRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x123\n" +

@@ -250,5 +250,6 @@ func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req 
 	for i, info := range result.Locks {
 		result.Locks[i] = c.describe(rights, info)
 	}
+	result.Scope = scopeOf(rights)
 	return result, nil
 }

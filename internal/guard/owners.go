@@ -3,6 +3,7 @@ package guard
 import (
 	"cmp"
 	"errors"
+	"hash/fnv"
 	"maps"
 	"slices"
 	"strconv"
@@ -172,4 +173,17 @@ func visibleHealth(rights *access.Rights, all *client.HealthStatus) *client.Heal
 // seesAll reports whether the caller may look at every lock.
 func seesAll(rights *access.Rights) bool {
 	return slices.Contains(rights.Look, "*") || slices.Contains(rights.Force, "*")
+}
+
+// scopeOf is a hash of the patterns that decide which locks a caller sees, 0 if it sees all.
+// It is the same at every member, and for every order of the patterns.
+func scopeOf(rights *access.Rights) int64 {
+	if seesAll(rights) {
+		return 0
+	}
+	patterns := slices.Concat(rights.Look, rights.Force)
+	slices.Sort(patterns)
+	hash := fnv.New64a()
+	_, _ = hash.Write([]byte(strings.Join(patterns, "\x00"))) // it never fails
+	return int64(hash.Sum64()>>1 | 1)
 }

@@ -170,7 +170,7 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 			answer.Locks = append(answer.Locks, s.lockInfo(info))
 		}
 		answer.TotalMatchingFilter, answer.HasMore = result.TotalMatching, result.HasMore
-		answer.Revision, answer.Since = result.Revision, result.Since
+		answer.Revision, answer.Since, answer.Scope = result.Revision, result.Since, result.Scope
 		return nil
 	})
 	if full := s.unread.admit(ctx); full != nil {

@@ -141,7 +141,7 @@ func (c *caller) charge(ctx context.Context, limits access.Limits) error {
 	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {
 		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
 	}
-	if !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {
+	if !c.call.counted && !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {
 		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d calls per second at this member", c.identity, limits.CallsPerSecond)
 	}
 	return nil

@@ -3,10 +3,14 @@ package guard
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/pb"
 )
+
+// readsOfAView are the status and two listings. NewRemote counts as one call for all of them.
+const readsOfAView = 3
 
 // Remote is an ordinary client for a caller that does not use gRPC, such as a browser. The
 // gate decides about each of its calls as about the gRPC call of the same name.
@@ -14,14 +18,16 @@ type Remote struct {
 	gate  *Gate
 	locks Client
 	who   Call
-	first *caller // as NewRemote has admitted it
+	first *caller       // as NewRemote has admitted it
+	reads *atomic.Int64 // how many of them were asked for
 }
 
 // NewRemote returns the client of a caller. who has its address and its certificate.
 // The error is that of Admit, for a caller that is not known.
 func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (Remote, error) {
-	r := Remote{gate: gate, locks: NewClient(locks), who: who}
-	ctx, err := r.admit(ctx, pb.RaftLock_GetStatus_FullMethodName, "")
+	r := Remote{gate: gate, locks: NewClient(locks), who: who, reads: new(atomic.Int64)}
+	who.Method = pb.RaftLock_GetStatus_FullMethodName
+	ctx, err := gate.Admit(ctx, who)
 	if err == nil {
 		r.first, err = callerOf(ctx)
 	}
@@ -30,6 +36,9 @@ func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (
 
 func (r Remote) admit(ctx context.Context, method, lock string) (context.Context, error) {
 	r.who.Method, r.who.Lock = method, lock
+	if method == pb.RaftLock_GetStatus_FullMethodName || method == pb.RaftLock_GetLocks_FullMethodName {
+		r.who.counted = r.reads.Add(1) <= readsOfAView
+	}
 	return r.gate.Admit(ctx, r.who)
 }
 

@@ -81,7 +81,8 @@ var rules = map[string]rule{
 // Call is what a gate decides about.
 type Call struct {
 	access.Call
-	Force bool // a Release of somebody else's grant
+	Force   bool // a Release of somebody else's grant
+	counted bool // an earlier call has counted for it in calls_per_second
 }
 
 func (c *Call) rule() (r rule, ok bool) {

@@ -67,14 +67,14 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 		Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true}, Limit: maxLocks,
 	})
 	if err != nil {
-		t.LocksError, t.OverRate = reason(err), isOverRate(err)
+		t.LocksError = reason(err)
 		return t
 	}
 	contested, err := from.GetLocks(ctx, &client.GetLocksRequest{
 		Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true, OnlyContested: true}, Limit: maxQueues, IncludeWaiters: true,
 	})
 	if err != nil {
-		t.LocksError, t.OverRate = reason(err), isOverRate(err)
+		t.LocksError = reason(err)
 		return t
 	}
 	slices.SortStableFunc(contested.Locks, func(a, b *client.LockInfo) int { return cmp.Compare(b.WaiterCount, a.WaiterCount) })
@@ -87,12 +87,6 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 	}
 	t.Matching = max(held.TotalMatching, int32(len(t.Locks)))
 	return t
-}
-
-// isOverRate reports whether the gate has refused a call at a limit of its caller.
-func isOverRate(err error) bool {
-	e, ok := errors.AsType[*client.ClientError](err)
-	return ok && e.Op == "Authorize" && errors.Is(err, client.ErrRateLimit)
 }
 
 // reason is the text of an error, without the parts that are meant for programs.

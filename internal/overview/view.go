@@ -62,8 +62,6 @@ type Table struct {
 	Matching int32 `json:"matching"`
 	// LocksError says why Locks is missing or out of date.
 	LocksError string `json:"locks_error,omitempty"`
-	// OverRate says that a limit of the caller caused LocksError, not the load of the member.
-	OverRate bool `json:"-"`
 }
 
 // Lock is a lock that is held. For a shared lock, it describes the oldest grant.

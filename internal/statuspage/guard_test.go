@@ -101,11 +101,10 @@ func gateOfOneCallPerSecond() *guard.Gate {
 // limitedPage is the page of a member for a caller that may make one call per second.
 func limitedPage(t *testing.T) http.Handler {
 	locks := testcluster.New(t, 1).Node(0).Client()
-	viewer, err := guard.NewRemote(t.Context(), gateOfOneCallPerSecond(), locks, guard.Call{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return New(Config{AllowRelease: true, ClientOf: func(*http.Request) (overview.Source, error) { return viewer, nil }})
+	gate := gateOfOneCallPerSecond()
+	return New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
+		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
+	}})
 }
 
 func TestReleaseOverTheRateGetsTooManyRequests(t *testing.T) {
@@ -120,11 +119,14 @@ func TestReleaseOverTheRateGetsTooManyRequests(t *testing.T) {
 }
 
 // The cluster is well. A monitor that reads the state must not raise an alarm.
-func TestJSONOverTheRateDoesNotSayDown(t *testing.T) {
+func TestJSONCountsAsOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page := limitedPage(t)
+		if answer := ask(t.Context(), page, "GET", "?format=json", ""); !strings.HasPrefix(answer.Body.String(), `{"state":"ok"`) {
+			t.Errorf("the first request gets status %d: %s", answer.Code, answer.Body)
+		}
 		if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != http.StatusTooManyRequests {
-			t.Errorf("status %d: %s", answer.Code, answer.Body)
+			t.Errorf("the second request gets status %d: %s", answer.Code, answer.Body)
 		}
 	})
 }
@@ -132,11 +134,7 @@ func TestJSONOverTheRateDoesNotSayDown(t *testing.T) {
 // The page would take the end of its stream for a member that does not answer.
 func TestStreamOutlastsARateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		locks := testcluster.New(t, 1).Node(0).Client()
-		gate := gateOfOneCallPerSecond()
-		page := New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
-			return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
-		}})
+		page := limitedPage(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		answer := ask(ctx, page, "GET", "?format=events", "").Body.String()
@@ -145,25 +143,6 @@ func TestStreamOutlastsARateLimit(t *testing.T) {
 		}
 		if !strings.Contains(answer, "status_error") || strings.Contains(answer, `"down"`) {
 			t.Errorf("the stream must tell of the limit, and not say down: %s", answer)
-		}
-	})
-}
-
-// The limit lets the status through, but not both listings. That is no warning about the cluster.
-func TestJSONWhoseListingIsOverTheRateGetsTooManyRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := testcluster.New(t, 1).Node(0).Client()
-		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
-			if call.Method == pb.RaftLock_GetLocks_FullMethodName {
-				time.Sleep(time.Millisecond) // the status comes first
-			}
-			return access.Rights{Identity: "ada", Look: []string{"*"}, Limits: access.Limits{CallsPerSecond: 3}}, nil
-		}, nil)
-		page := New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
-			return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
-		}})
-		if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != http.StatusTooManyRequests {
-			t.Errorf("status %d: %s", answer.Code, answer.Body)
 		}
 	})
 }

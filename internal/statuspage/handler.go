@@ -1,7 +1,6 @@
 package statuspage
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -146,8 +145,8 @@ func (h *handler) leave(identity string) {
 
 func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
 	view := overview.Read(r.Context(), from, r.URL.Query().Get("search"))
-	if view.RateLimited || view.OverRate {
-		http.Error(w, cmp.Or(view.StatusError, view.LocksError), http.StatusTooManyRequests)
+	if view.RateLimited {
+		http.Error(w, view.StatusError, http.StatusTooManyRequests)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -110,14 +110,18 @@ func explain(err error) error {
 		return nil
 	case errors.Is(err, context.Canceled):
 		return err
-	case errors.Is(err, client.ErrPermissionDenied), errors.Is(err, client.ErrRateLimit):
-		// A member has answered. An unknown outcome makes these ErrUnavailable, too.
+	case notAdmitted(err): // an unknown outcome makes it ErrUnavailable, too
 	case errors.Is(err, client.ErrUnavailable):
 		return &exit{exitNoCluster, fmt.Errorf("no member can be reached: %s; see --endpoints, and `raftlock serve` starts a member", reason(err))}
 	case errors.Is(err, client.ErrLeaderUnavailable):
 		return &exit{exitNoCluster, fmt.Errorf("the cluster has no leader: %s; a majority must be up, and `raftlock status` shows who is", reason(err))}
 	}
 	return errors.New(reason(err))
+}
+
+// notAdmitted reports whether a member has answered, and has not admitted the caller.
+func notAdmitted(err error) bool {
+	return errors.Is(err, client.ErrPermissionDenied) || errors.Is(err, client.ErrRateLimit)
 }
 
 // dialling is how gRPC tells that a connection could not be made; the address

@@ -82,6 +82,23 @@ func TestStatusAndTopReportNoOutageAtALimit(t *testing.T) {
 	}
 }
 
+func TestStatusAndTopReportNoOutageToAStranger(t *testing.T) {
+	t.Parallel()
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
+		Authorize: func(context.Context, access.Call) (access.Rights, error) { return access.Rights{}, nil },
+	})
+	noError(t, err)
+	t.Cleanup(func() { _ = m.Close() })
+	for _, command := range []string{"status", "top"} {
+		var out strings.Builder
+		code := run(t.Context(), []string{command, "--endpoints", m.ClientAddr()}, &out, &out)
+		if said := out.String(); code != exitFailed || !strings.Contains(said, "permission denied") || strings.Contains(said, "no answer") {
+			t.Errorf("%s: exit code %d: %s", command, code, said)
+		}
+	}
+}
+
 // The job does not run until somebody acts. So the message must name the record, and the remedy.
 func TestOnceNamesTheRecordOfAnotherIdentity(t *testing.T) {
 	t.Parallel()

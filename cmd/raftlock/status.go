@@ -61,7 +61,7 @@ type memberView struct {
 	Uptime   float64             `json:"uptime_seconds,omitempty"`
 	Peers    map[string]peerView `json:"peers,omitempty"`
 
-	limited  bool // it has refused the call at a limit
+	refused  bool // it has answered, but not with its status
 	answered bool
 	counted  bool // Locks and Waiters are known: a policy may hide them
 }
@@ -114,7 +114,7 @@ func (s *asking) ask(ctx context.Context, cfg client.Config) (v memberView, err 
 	status, err := member.GetStatus(ctx, &client.GetStatusRequest{IncludeReplicationDetails: true})
 	if err != nil {
 		v.Problem = strings.TrimPrefix(reason(err), v.Endpoint+": ")
-		v.limited = errors.Is(err, client.ErrRateLimit)
+		v.refused = notAdmitted(err)
 		return v, nil
 	}
 	v.answered = true
@@ -157,7 +157,8 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 			state = "not serving: " + orDash(v.Problem)
 		}
 		if !v.answered {
-			if state = "no answer: "; v.limited {
+			state = "no answer: "
+			if v.refused {
 				state = "refused: "
 			}
 			rows = append(rows, []string{v.Endpoint, "-", "-", "-", "-", "-", "-", "-", "-", state + v.Problem})
@@ -196,7 +197,7 @@ func ifKnown(known bool, number any) string {
 func verdict(views []memberView) error {
 	answered, serving := 0, 0
 	for _, v := range views {
-		if v.answered || v.limited {
+		if v.answered || v.refused {
 			answered++
 		}
 		if v.Serving {

@@ -69,7 +69,7 @@ func (t *top) print(out io.Writer, view overview.View) error {
 	switch {
 	case view.StatusError != "":
 		code := exitNoCluster
-		if view.RateLimited { // a member has answered
+		if notAdmitted(view.Cause) {
 			code = exitFailed
 		}
 		return &exit{code, fmt.Errorf("cannot read the status: %s", reason(errors.New(view.StatusError)))}

@@ -35,7 +35,7 @@ func judge(c Cluster, t Table) View {
 	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t}
 	if c.StatusError != "" {
 		level := Down
-		if c.RateLimited {
+		if c.RateLimited() {
 			level = Warning
 		}
 		v.find(level, "The status cannot be read: %s", c.StatusError)

@@ -54,7 +54,7 @@ func readCluster(ctx context.Context, from Source) Cluster {
 	defer cancel()
 	status, err := from.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
 	if err != nil {
-		return Cluster{Members: []Member{}, CountsHidden: true, StatusError: reason(err), RateLimited: errors.Is(err, client.ErrRateLimit)}
+		return Cluster{Members: []Member{}, CountsHidden: true, StatusError: reason(err), Cause: err}
 	}
 	return clusterOf(status)
 }

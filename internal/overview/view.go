@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"errors"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -38,9 +39,12 @@ type Cluster struct {
 
 	// StatusError says why all of the above is missing.
 	StatusError string `json:"status_error,omitempty"`
-	// RateLimited says that a limit caused StatusError. The cluster may be well.
-	RateLimited bool `json:"-"`
+	// Cause is the error behind StatusError.
+	Cause error `json:"-"`
 }
+
+// RateLimited reports whether a limit caused StatusError. The cluster may be well.
+func (c Cluster) RateLimited() bool { return errors.Is(c.Cause, client.ErrRateLimit) }
 
 // Member is one member of the cluster; see client.MemberStatus.
 type Member struct {

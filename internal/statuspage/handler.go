@@ -145,7 +145,7 @@ func (h *handler) leave(identity string) {
 
 func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
 	view := overview.Read(r.Context(), from, r.URL.Query().Get("search"))
-	if view.RateLimited {
+	if view.RateLimited() {
 		http.Error(w, view.StatusError, http.StatusTooManyRequests)
 		return
 	}
@@ -164,7 +164,7 @@ func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overvi
 		if write(w, "data: ", view, "\n\n") != nil {
 			return
 		}
-		if view.StatusError != "" && !view.RateLimited {
+		if view.StatusError != "" && !view.RateLimited() {
 			if _, err := h.cfg.ClientOf(r); err != nil {
 				return
 			}

@@ -46,6 +46,8 @@ type releasing struct {
 	token    int64
 	force    bool
 	reason   string
+
+	noListings bool // a member has refused one
 }
 
 func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
@@ -99,7 +101,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	for len(holders) > 0 {
 		for _, h := range holders {
 			err := r.release(cmd, locks, name, h)
-			if err != nil && (len(holders) == 1 || !isGone(err)) { // one of several may leave by itself
+			if err != nil && (len(holders) == 1 && r.listsAll(info) || !isGone(err)) { // one of several may leave by itself
 				return refusedRelease(name, h.ClientID, err)
 			}
 		}
@@ -124,8 +126,20 @@ func (r *releasing) listsAll(info *client.LockInfo) bool {
 	return r.token != 0 || len(info.Holders) == 0 || int(info.HolderCount) <= len(info.Holders)
 }
 
+// lookUp lists only the oldest holder if the member refuses listings. Any holder can cause
+// that, and must not keep its lock by it.
 func (r *releasing) lookUp(ctx context.Context, locks client.RaftLockClient, name string) (*client.LockInfo, error) {
-	return locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, Version: r.token, IncludeWaiters: r.token == 0})
+	if r.token == 0 && !r.noListings {
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
+		if r.noListings = errors.Is(err, client.ErrRateLimit); !r.noListings {
+			return info, err
+		}
+	}
+	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, Version: r.token})
+	if err == nil && info.OwnerID != "" {
+		info.Holders = []*client.HolderInfo{{ClientID: info.OwnerID, Version: info.Version, AcquiredAt: info.AcquiredAt}}
+	}
+	return info, err
 }
 
 // meant lists the holders that agree with --client-id and --token.

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// blockListings leaves listings unread until the only member of f refuses all further ones.
+func blockListings(t *testing.T, f *fleet) {
+	t.Helper()
+	locks, metadata := f.client(), map[string]string{}
+	for i := range 32 {
+		metadata[fmt.Sprintf("%064d", i)] = strings.Repeat("x", 256)
+	}
+	for i := range 50 {
+		takeShare(t, locks, client.AcquireRequest{LockID: "large", ClientID: fmt.Sprint(i), Limit: client.Unlimited, Metadata: metadata})
+	}
+	conn, err := grpc.NewClient(f.endpoints(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	noError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	direct, err := client.Dial(client.Config{Endpoints: []string{f.endpoints()}})
+	noError(t, err)
+	t.Cleanup(func() { _ = direct.Close() })
+	eventually(t, "listings are refused", func() bool {
+		unread, err := conn.NewStream(t.Context(), &grpc.StreamDesc{}, pb.RaftLock_GetLockInfo_FullMethodName)
+		noError(t, err)
+		noError(t, unread.SendMsg(&pb.GetLockInfoRequest{LockId: "large", IncludeWaiters: true}))
+		_, err = unread.Header() // it comes with the answer
+		noError(t, err)
+		_, err = direct.GetLocks(t.Context(), &client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: "none"}})
+		return errors.Is(err, client.ErrRateLimit)
+	})
+}
+
+// Any holder can block listings. That must not keep an operator from taking its locks away.
+func TestForcedReleaseNeedsNoListing(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	takeShare(t, f.client(), client.AcquireRequest{LockID: "exclusive", ClientID: "a"})
+	for _, holder := range []string{"a", "b", "c"} {
+		takeShare(t, f.client(), client.AcquireRequest{LockID: "shared", ClientID: holder, Limit: client.Unlimited})
+	}
+	blockListings(t, f)
+	s := &session{t: t, endpoints: f.endpoints()}
+	if code, out := s.run("release", "shared", "--force", "--client-id", "b"); code != exitFailed {
+		t.Errorf("a holder that cannot be found: exit code %d: %s", code, out)
+	}
+	for _, name := range []string{"exclusive", "shared"} {
+		if code, out := s.run("release", name, "--force"); code != 0 || f.owner(name) != "" {
+			t.Errorf("%s: exit code %d, held by %q: %s", name, code, f.owner(name), out)
+		}
+	}
+}

@@ -47,7 +47,7 @@ type releasing struct {
 	force    bool
 	reason   string
 
-	noListings bool // a member has refused one
+	noListings bool // one was refused, or has timed out
 }
 
 func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
@@ -126,20 +126,21 @@ func (r *releasing) listsAll(info *client.LockInfo) bool {
 	return r.token != 0 || len(info.Holders) == 0 || int(info.HolderCount) <= len(info.Holders)
 }
 
-// lookUp lists only the oldest holder if the member refuses listings. Any holder can cause
-// that, and must not keep its lock by it.
+// lookUp lists only the oldest holder if listings are refused or time out. Any holder can cause
+// that, and must not keep its lock by it. A single holder needs no listing.
 func (r *releasing) lookUp(ctx context.Context, locks client.RaftLockClient, name string) (*client.LockInfo, error) {
-	if r.token == 0 && !r.noListings {
-		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
-		if r.noListings = errors.Is(err, client.ErrRateLimit); !r.noListings {
-			return info, err
+	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, Version: r.token})
+	if err != nil || info.OwnerID == "" {
+		return info, err
+	}
+	if r.token == 0 && info.HolderCount > 1 && !r.noListings {
+		all, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
+		if r.noListings = errors.Is(err, client.ErrRateLimit) || errors.Is(err, client.ErrTimeout); !r.noListings {
+			return all, err
 		}
 	}
-	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, Version: r.token})
-	if err == nil && info.OwnerID != "" {
-		info.Holders = []*client.HolderInfo{{ClientID: info.OwnerID, Version: info.Version, AcquiredAt: info.AcquiredAt}}
-	}
-	return info, err
+	info.Holders = []*client.HolderInfo{{ClientID: info.OwnerID, Version: info.Version, AcquiredAt: info.AcquiredAt}}
+	return info, nil
 }
 
 // meant lists the holders that agree with --client-id and --token.

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -56,6 +58,47 @@ func TestForcedReleaseNeedsNoListing(t *testing.T) {
 	for _, name := range []string{"exclusive", "shared"} {
 		if code, out := s.run("release", name, "--force"); code != 0 || f.owner(name) != "" {
 			t.Errorf("%s: exit code %d, held by %q: %s", name, code, f.owner(name), out)
+		}
+	}
+}
+
+// failingListings passes all calls on, except listings.
+type failingListings struct {
+	client.RaftLockClient
+	err   error
+	asked int
+}
+
+func (f *failingListings) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	if !req.IncludeWaiters {
+		return f.RaftLockClient.GetLockInfo(ctx, req)
+	}
+	f.asked++
+	return nil, f.err
+}
+
+func force(t *testing.T, locks client.RaftLockClient, name string) error {
+	cmd := releaseCommand()
+	cmd.SetContext(t.Context())
+	cmd.SetOut(io.Discard)
+	return (&releasing{force: true}).takeAway(cmd, locks, name)
+}
+
+// A busy member refuses a listing after 5 s. By then the command has gone on to the next member.
+func TestForcedReleaseGoesOnWhenListingsTimeOut(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	takeShare(t, f.client(), client.AcquireRequest{LockID: "exclusive", ClientID: "a"})
+	for _, holder := range []string{"a", "b", "c"} {
+		takeShare(t, f.client(), client.AcquireRequest{LockID: "shared", ClientID: holder, Limit: client.Unlimited})
+	}
+	for name, listings := range map[string]int{"exclusive": 0, "shared": 1} {
+		locks := &failingListings{RaftLockClient: f.client(), err: client.ErrTimeout}
+		if err := force(t, locks, name); err != nil || f.owner(name) != "" {
+			t.Errorf("%s: %v, held by %q", name, err, f.owner(name))
+		}
+		if locks.asked != listings {
+			t.Errorf("%s: it has waited for %d listings, want %d", name, locks.asked, listings)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	for len(holders) > 0 {
 		for _, h := range holders {
 			err := r.release(cmd, locks, name, h)
-			if err != nil && (len(holders) == 1 && r.listsAll(info) || !isGone(err)) { // one of several may leave by itself
+			if err != nil && (len(holders) == 1 && r.listsAll(first) || !isGone(err)) { // one of several may leave by itself
 				return refusedRelease(name, h.ClientID, err)
 			}
 		}

@@ -102,3 +102,31 @@ func TestForcedReleaseGoesOnWhenListingsTimeOut(t *testing.T) {
 		}
 	}
 }
+
+// leavingHolder lets a holder release its grant just before it is forced.
+type leavingHolder struct {
+	client.RaftLockClient
+	holder string
+}
+
+func (l leavingHolder) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req.ClientID == l.holder {
+		own := &client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version}
+		if _, err := l.RaftLockClient.Release(ctx, own); err != nil {
+			return nil, err
+		}
+	}
+	return l.RaftLockClient.Release(ctx, req)
+}
+
+func TestLastOfSeveralHoldersMayLeaveDuringAForcedRelease(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for _, holder := range []string{"a", "b"} {
+		takeShare(t, f.client(), client.AcquireRequest{LockID: "shared", ClientID: holder, Limit: client.Unlimited})
+	}
+	locks := &failingListings{RaftLockClient: leavingHolder{f.client(), "b"}, err: client.ErrRateLimit}
+	if err := force(t, locks, "shared"); err != nil || f.owner("shared") != "" {
+		t.Errorf("%v, held by %q", err, f.owner("shared"))
+	}
+}

@@ -106,13 +106,19 @@ func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	}
 	secured, ok := info.(credentials.TLSInfo)
 	if !ok { // interceptors see no AuthInfo, as on any server without TLS
-		return c.memory.Watch(conn, raw, "from "+accepted.Host()), nil, nil
+		return metered(accepted, c.memory.Watch(conn, raw, "from "+accepted.Host())), nil, nil
 	}
 	var call guard.Call
 	call.SetTLS(&secured.State)
 	caller := cmp.Or(call.Name(), "with TLS from "+accepted.Host())
 	accepted.Group(caller)
-	return c.memory.WatchTLS(conn, raw, caller, &secured.State), info, nil
+	return metered(accepted, c.memory.WatchTLS(conn, raw, caller, &secured.State)), info, nil
+}
+
+// metered returns watched, and lets the calls on its streams count against its budget.
+func metered(accepted *connlimit.Conn, watched connmem.Conn) net.Conn {
+	accepted.MeterWith(watched.CountCalls)
+	return watched
 }
 
 func (c counting) Clone() credentials.TransportCredentials {

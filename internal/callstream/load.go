@@ -68,5 +68,6 @@ func (x *session) tooMuchUnsent() bool {
 // countWorker counts a worker in, or out with a sign of -1. False means that there are too many.
 func (x *session) countWorker(sign int64) bool {
 	all, own := x.server.workers.Add(sign), x.conn.workers.Add(sign)
-	return all <= maxWorkers && own <= maxWorkers/connectionShare
+	hasRoom := x.server.CountWorker == nil || x.server.CountWorker(x.base, sign)
+	return hasRoom && all <= maxWorkers && own <= maxWorkers/connectionShare
 }

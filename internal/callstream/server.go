@@ -47,6 +47,9 @@ type Bursts interface {
 type Server struct {
 	Clock  clock.Clock
 	Bursts Bursts // may be nil
+	// CountWorker, unless it is nil, counts a worker of the stream with this context in, or out
+	// with a sign of -1. False declines the call; that worker is counted out, too.
+	CountWorker func(stream context.Context, sign int64) bool
 
 	load // of all streams
 

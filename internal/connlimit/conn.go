@@ -24,6 +24,7 @@ type Conn struct {
 	claimed  atomic.Bool
 	gone     chan struct{}
 	markGone func()
+	meter    func(calls int64) (open bool) // may be nil
 
 	// These belong to the listener's mutex.
 	group  string
@@ -132,6 +133,12 @@ func (c *Conn) Claim(count func() (closed func(), ok bool)) bool {
 	}
 	return ok
 }
+
+// MeterWith says who counts the memory of the connection's calls. Call it before the first call.
+func (c *Conn) MeterWith(countCalls func(n int64) (open bool)) { c.meter = countCalls }
+
+// CountCalls calls the function of MeterWith. Without one, and for a nil Conn, it returns true.
+func (c *Conn) CountCalls(n int64) (open bool) { return c == nil || c.meter == nil || c.meter(n) }
 
 // Gone is closed with the connection.
 func (c *Conn) Gone() <-chan struct{} { return c.gone }

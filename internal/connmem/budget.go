@@ -56,11 +56,11 @@ func newBudget(limit int64, logger *slog.Logger) *Budget {
 // Watch returns plain, counted against the budget. plain carries HTTP/2 from its first byte.
 // socket is the connection below TLS, which closes without waiting for the client.
 // caller says whose connection it is.
-func (b *Budget) Watch(plain net.Conn, socket io.Closer, caller string) net.Conn {
+func (b *Budget) Watch(plain net.Conn, socket io.Closer, caller string) Conn {
 	return b.watch(plain, socket, caller, 0)
 }
 
-func (b *Budget) watch(plain net.Conn, socket io.Closer, caller string, chain int64) net.Conn {
+func (b *Budget) watch(plain net.Conn, socket io.Closer, caller string, chain int64) Conn {
 	c := &conn{Conn: plain, socket: socket, caller: caller, chain: chain, budget: b, calls: map[uint32]*call{}}
 	c.in.skip = len(http2.ClientPreface)
 	c.fields = hpack.NewDecoder(headerTable, (*requests)(c).field)

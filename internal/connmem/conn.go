@@ -32,7 +32,15 @@ const (
 	usualHeaders, headerCopies = 8 << 10, 12
 )
 
-// conn is a connection whose cost counts against a budget.
+// Conn is a connection whose cost counts against a budget.
+type Conn interface {
+	net.Conn
+	// CountCalls counts calls in, or out if n is negative. It is for calls that have no frames
+	// of their own, because they share a stream. It reports whether the connection is still open.
+	CountCalls(n int64) (open bool)
+}
+
+// conn implements Conn.
 type conn struct {
 	net.Conn
 	socket io.Closer
@@ -54,7 +62,7 @@ type conn struct {
 	fields  *hpack.Decoder
 	// A call is open until its end is written, or until the client cancels it.
 	calls map[uint32]*call
-	open  int64 // their cost
+	open  int64 // their cost, and that of CountCalls
 	// fresh is like queued, but from the last read. gRPC may not have queued it yet. It always
 	// counts: a cancelled call keeps its headers and its request until its goroutine has run.
 	fresh  int64
@@ -149,6 +157,13 @@ func (c *conn) letCallsEnd(cost int64) {
 // lower books the cost if it has fallen. The caller has mu.
 func (c *conn) lower() { c.book(min(c.cost(), c.booked.Load())) }
 
+func (c *conn) CountCalls(n int64) (open bool) {
+	return c.update(func() error {
+		c.open += n * callCost
+		return nil
+	}) == nil
+}
+
 func (c *conn) Close() error {
 	c.leave()
 	return c.Conn.Close()
@@ -162,12 +177,17 @@ func (c *conn) leave() {
 
 // follow books what bytes cost, before gRPC or the client gets them.
 func (c *conn) follow(direction *frames, p []byte, to follower) error {
+	return c.update(func() error { return direction.feed(p, to) })
+}
+
+// update books a change of the cost. It fails if the connection is closed, also by this change.
+func (c *conn) update(change func() error) error {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
 		return net.ErrClosed
 	}
-	err := direction.feed(p, to)
+	err := change()
 	over := c.book(c.cost())
 	c.mu.Unlock()
 	if !over {
@@ -176,7 +196,7 @@ func (c *conn) follow(direction *frames, p []byte, to follower) error {
 	c.budget.makeRoom()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed { // nothing counts these bytes any more
+	if c.closed { // nothing counts this change any more
 		return net.ErrClosed
 	}
 	return err

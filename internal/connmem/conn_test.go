@@ -410,3 +410,20 @@ func TestDataOfNoCallCostsWhileTheWriterIsBlocked(t *testing.T) {
 		}
 	}
 }
+
+// Calls on a stream cost until they end, or until their connection does.
+func TestCallsThatGRPCDoesNotSee(t *testing.T) {
+	budget, s := newBudget(2*callCost, nil), new(script)
+	c := budget.Watch(s, s, "caller")
+	for _, n := range []int64{1, 1, -1, 1} {
+		if !c.CountCalls(n) || s.closed {
+			t.Fatal("there is no room for two calls")
+		}
+	}
+	if c.CountCalls(1) || !s.closed {
+		t.Error("there is room for three calls")
+	}
+	if c.CountCalls(-1); budget.used.Load() != 0 {
+		t.Errorf("a closed connection costs %d bytes", budget.used.Load())
+	}
+}

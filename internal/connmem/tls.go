@@ -21,7 +21,7 @@ const (
 
 // WatchTLS is Watch for a connection with TLS. TLS keeps every certificate that the client
 // has sent. Those outside the verified chain can have any content, so they count.
-func (b *Budget) WatchTLS(plain net.Conn, socket io.Closer, caller string, state *tls.ConnectionState) net.Conn {
+func (b *Budget) WatchTLS(plain net.Conn, socket io.Closer, caller string, state *tls.ConnectionState) Conn {
 	spare := -usualSpare
 	for _, cert := range state.PeerCertificates {
 		spare += len(cert.Raw)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -21,6 +22,7 @@ import (
 // GracefulStop, which waits for streams.
 func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 	f := &streams{service: s, server: callstream.Server{Clock: s.clock}}
+	f.server.CountWorker = func(stream context.Context, sign int64) bool { return connlimit.Of(stream).CountCalls(sign) }
 	f.server.Bursts, _ = s.cfg.Client.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{

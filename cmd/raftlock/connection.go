@@ -110,6 +110,8 @@ func explain(err error) error {
 		return nil
 	case errors.Is(err, context.Canceled):
 		return err
+	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
+		return misuse("the cluster refuses this: %s", reason(err))
 	case notAdmitted(err): // an unknown outcome makes it ErrUnavailable, too
 	case errors.Is(err, client.ErrUnavailable):
 		return &exit{exitNoCluster, fmt.Errorf("no member can be reached: %s; see --endpoints, and `raftlock serve` starts a member", reason(err))}

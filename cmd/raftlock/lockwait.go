@@ -162,8 +162,6 @@ func (l *locking) notAcquired(ctx context.Context, locks client.Client, err erro
 		return &exit{exitLost, fmt.Errorf("the lock %s was granted, and lost before the command could start", l.what())}
 	case e != nil && grantIsOver(err): // Once cannot release an old record, and says what to do
 		return errors.New(strings.Replace(err.Error(), e.Error(), reason(e), 1))
-	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
-		return misuse("the cluster refuses this: %s", reason(err))
 	}
 	return explain(err)
 }

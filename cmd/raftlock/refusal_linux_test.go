@@ -99,6 +99,20 @@ func TestStatusAndTopReportNoOutageToAStranger(t *testing.T) {
 	}
 }
 
+func TestOverlongNameIsAWrongCommandLine(t *testing.T) {
+	t.Parallel()
+	m, err := embed.Start(t.Context(), embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0"})
+	noError(t, err)
+	t.Cleanup(func() { _ = m.Close() })
+	for _, command := range []string{"get", "ls", "watch", "release --force"} {
+		var out strings.Builder
+		args := append(strings.Fields(command), strings.Repeat("x", 5000), "--endpoints", m.ClientAddr())
+		if code := run(t.Context(), args, &out, &out); code != exitUsage {
+			t.Errorf("%s: exit code %d: %s", command, code, &out)
+		}
+	}
+}
+
 // The job does not run until somebody acts. So the message must name the record, and the remedy.
 func TestOnceNamesTheRecordOfAnotherIdentity(t *testing.T) {
 	t.Parallel()

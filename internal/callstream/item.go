@@ -2,6 +2,7 @@ package callstream
 
 import (
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock/pb"
@@ -90,8 +91,8 @@ func (o *outbox) added() {
 	o.bytes += len(o.last) - o.whole
 	if len(o.last) > maxFrame && o.whole > 0 {
 		item := o.last[o.whole:]
-		o.full = append(o.full, o.last[:o.whole])
-		o.last = append(make([]byte, 0, cap(o.last)), item...)
+		o.full = append(o.full, slices.Clone(o.last[:o.whole])) // last can have three times the room
+		o.last = append(o.last[:0], item...)
 	}
 	o.whole = len(o.last)
 }

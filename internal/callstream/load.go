@@ -68,6 +68,11 @@ func (x *session) tooMuchUnsent() bool {
 // countWorker counts a worker in, or out with a sign of -1. False means that there are too many.
 func (x *session) countWorker(sign int64) bool {
 	all, own := x.server.workers.Add(sign), x.conn.workers.Add(sign)
-	hasRoom := x.server.CountWorker == nil || x.server.CountWorker(x.base, sign)
+	hasRoom := x.countCalls(int(sign))
 	return hasRoom && all <= maxWorkers && own <= maxWorkers/connectionShare
+}
+
+// countCalls reports whether there is room. See Server.CountCalls.
+func (x *session) countCalls(n int) bool {
+	return n == 0 || x.server.CountCalls == nil || x.server.CountCalls(x.base, int64(n))
 }

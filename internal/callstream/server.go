@@ -47,9 +47,10 @@ type Bursts interface {
 type Server struct {
 	Clock  clock.Clock
 	Bursts Bursts // may be nil
-	// CountWorker, unless it is nil, counts a worker of the stream with this context in, or out
-	// with a sign of -1. False declines the call; that worker is counted out, too.
-	CountWorker func(stream context.Context, sign int64) bool
+	// CountCalls, unless it is nil, counts the memory of n calls for the stream with this context.
+	// A negative n counts it out. A worker counts as a call, and so does a full message of replies.
+	// False declines the call of a new worker; that worker is counted out, too.
+	CountCalls func(stream context.Context, n int64) bool
 
 	load // of all streams
 
@@ -169,6 +170,7 @@ func (x *session) close() {
 	}
 	x.dismiss(len(x.mu.idle))
 	x.countUnsent(-x.mu.out.bytes)
+	x.countCalls(-len(x.mu.out.full))
 	x.mu.out = outbox{}
 	x.mu.Unlock()
 	x.working.Wait()
@@ -279,7 +281,7 @@ func (x *session) check(req *Request) error {
 // queue gives a reply to the writer. x.mu is held.
 func (x *session) queue(reply *Reply) {
 	out := &x.mu.out
-	before := out.bytes
+	before, full := out.bytes, len(out.full)
 	if before == 0 {
 		signal(x.wake)
 	}
@@ -287,6 +289,7 @@ func (x *session) queue(reply *Reply) {
 	out.added()
 	x.mu.replied = append(x.mu.replied, reply.tag)
 	x.countUnsent(out.bytes - before)
+	x.countCalls(len(out.full) - full)
 }
 
 // write sends the greeting, and then the replies. It returns nil after the last message.
@@ -300,6 +303,7 @@ func (x *session) write() error {
 	for {
 		err := x.send(frames, last, &sent, limit)
 		x.countUnsent(-bytes)
+		x.countCalls(-max(0, len(frames)-1)) // all but the last were full
 		if err != nil || last {
 			return err
 		}

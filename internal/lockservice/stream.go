@@ -22,7 +22,7 @@ import (
 // GracefulStop, which waits for streams.
 func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 	f := &streams{service: s, server: callstream.Server{Clock: s.clock}}
-	f.server.CountWorker = func(stream context.Context, sign int64) bool { return connlimit.Of(stream).CountCalls(sign) }
+	f.server.CountCalls = func(stream context.Context, n int64) bool { return connlimit.Of(stream).CountCalls(n) }
 	f.server.Bursts, _ = s.cfg.Client.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{

@@ -3,6 +3,7 @@ package hostile
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,4 +56,53 @@ func TestCallsOnAStreamAreCounted(t *testing.T) {
 		}
 	}
 	t.Errorf("%d calls wait within a budget of %d MiB", waits, budget>>20)
+}
+
+// renewals is a message that renews a lock n times, with the tags from the first-th on.
+func renewals(lock *client.Lock, first, n int64) []byte {
+	var items []byte
+	for i := range n {
+		items = binary.AppendVarint(binary.AppendVarint(append(items, byte(callstream.Renew)), 2*(first+i)+1), 0)
+		for _, text := range []string{lock.LockID, lock.OwnerID} {
+			items = append(binary.AppendVarint(items, int64(len(text))), text...)
+		}
+		items = binary.AppendVarint(binary.AppendVarint(items, lock.Version), int64(time.Hour))
+	}
+	return encode(&pb.Requests{Items: items})
+}
+
+// holdWithMetadata takes a lock whose renewals get replies of 8 KiB.
+func holdWithMetadata(t *testing.T, m *member) *client.Lock {
+	t.Helper()
+	metadata := map[string]string{}
+	for i := range 32 {
+		metadata[fmt.Sprint(i)] = strings.Repeat("x", 256)
+	}
+	held, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "held", ClientID: "holder", TTL: time.Hour, Metadata: metadata})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return held.Lock
+}
+
+// A reply stays after its call has ended, until the client reads it.
+func TestUnreadRepliesOfAStreamAreCounted(t *testing.T) {
+	const calls, atOnce = 800, 20 // the replies exceed the budget, the open calls do not
+	m := openMember(t, nil)
+	lock := holdWithMetadata(t, m)
+	a := connect(t, m)
+	a.call(pb.Calls_Open_FullMethodName)
+	for sent := int64(0); sent < calls && !m.closed.Load(); sent += atOnce {
+		a.send(renewals(lock, sent, atOnce), 16<<10)
+		for range 3 { // these writes give the calls time to end
+			if _, err := m.Client().Renew(t.Context(), &client.RenewRequest{LockID: lock.LockID, ClientID: lock.OwnerID, Version: lock.Version, NewTTL: time.Hour}); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	select {
+	case <-m.full:
+	case <-time.After(time.Minute):
+		t.Errorf("%d replies of 8 KiB wait within a budget of %d MiB", calls, budget>>20)
+	}
 }

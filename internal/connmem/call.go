@@ -17,6 +17,11 @@ const (
 	keptCost = 2 << 10
 	// reflectionCost is the answers that a stream of reflection can queue. Its requests are tiny.
 	reflectionCost = 256 << 10
+	// untold is how much a handler can take before gRPC says so: a quarter of the window.
+	untold = 64 << 10
+	// streamCost is what a stream of lock calls can hide: untold requests, and the replies that
+	// gRPC takes without a window. One stream is part of what every connection needs, and is free.
+	streamCost = untold + 96<<10
 	// itemCost is what gRPC adds to a frame or a header field.
 	itemCost = 64
 	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.
@@ -32,6 +37,7 @@ const (
 
 // call is one gRPC call, and what the server may keep of it.
 type call struct {
+	stream  bool // it carries lock calls
 	headers int64
 	largest int64 // the cost of the largest message: the handler may still have it
 	backlog int64 // bytes that have arrived, less those that the server has taken
@@ -45,7 +51,11 @@ type call struct {
 }
 
 func (c *call) cost() int64 {
-	return callCost + c.headers + c.largest + c.padding + c.buffers + max(0, c.backlog-c.arrived)
+	waiting := c.backlog - c.arrived
+	if c.stream { // otherwise an idle client would pay for requests that were answered long ago
+		waiting -= untold
+	}
+	return callCost + c.headers + c.largest + c.padding + c.buffers + max(0, waiting)
 }
 
 func (c *call) header(name, value string) {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,8 +62,9 @@ type conn struct {
 	in, out frames
 	fields  *hpack.Decoder
 	// A call is open until its end is written, or until the client cancels it.
-	calls map[uint32]*call
-	open  int64 // their cost, and that of CountCalls
+	calls   map[uint32]*call
+	open    int64 // their cost, and that of CountCalls
+	streams int64 // how many of them carry lock calls
 	// fresh is like queued, but from the last read. gRPC may not have queued it yet. It always
 	// counts: a cancelled call keeps its headers and its request until its goroutine has run.
 	fresh  int64
@@ -205,7 +207,7 @@ func (c *conn) update(change func() error) error {
 // cost is what gRPC may keep for the connection. The caller has mu.
 func (c *conn) cost() int64 {
 	cost := c.chain + c.open + c.fresh + c.reset + int64(slotCost*c.mostCalls+headerCopies*max(0, c.largestBlock-usualHeaders))
-	cost += c.kept
+	cost += c.kept + streamCost*max(0, c.streams-1)
 	if c.busy.Load() {
 		cost += c.older.Load() + c.queued.Load()
 	}
@@ -243,6 +245,10 @@ func (c *conn) end(id uint32) int64 {
 	}
 	delete(c.calls, id)
 	c.open -= call.cost()
+	if call.stream {
+		c.streams--
+		return call.cost() + streamCost
+	}
 	return call.cost()
 }
 
@@ -306,7 +312,13 @@ func (r *requests) body(f frame, p []byte) error {
 
 func (r *requests) field(f hpack.HeaderField) {
 	c := (*conn)(r)
-	c.change(c.latest, func(call *call) { call.header(f.Name, f.Value) })
+	c.change(c.latest, func(call *call) {
+		call.header(f.Name, f.Value)
+		if !call.stream && f.Name == ":path" && strings.HasSuffix(f.Value, "raftlock.Calls/Open") {
+			call.stream = true
+			c.streams++
+		}
+	})
 }
 
 // answers follows what the server sends.

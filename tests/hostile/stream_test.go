@@ -85,6 +85,16 @@ func holdWithMetadata(t *testing.T, m *member) *client.Lock {
 	return held.Lock
 }
 
+// letCallsEnd makes some writes. They give earlier calls time to end.
+func letCallsEnd(t *testing.T, m *member, lock *client.Lock) {
+	t.Helper()
+	for range 3 {
+		if _, err := m.Client().Renew(t.Context(), &client.RenewRequest{LockID: lock.LockID, ClientID: lock.OwnerID, Version: lock.Version, NewTTL: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // A reply stays after its call has ended, until the client reads it.
 func TestUnreadRepliesOfAStreamAreCounted(t *testing.T) {
 	const calls, atOnce = 800, 20 // the replies exceed the budget, the open calls do not
@@ -94,15 +104,50 @@ func TestUnreadRepliesOfAStreamAreCounted(t *testing.T) {
 	a.call(pb.Calls_Open_FullMethodName)
 	for sent := int64(0); sent < calls && !m.closed.Load(); sent += atOnce {
 		a.send(renewals(lock, sent, atOnce), 16<<10)
-		for range 3 { // these writes give the calls time to end
-			if _, err := m.Client().Renew(t.Context(), &client.RenewRequest{LockID: lock.LockID, ClientID: lock.OwnerID, Version: lock.Version, NewTTL: time.Hour}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		letCallsEnd(t, m, lock)
 	}
 	select {
 	case <-m.full:
 	case <-time.After(time.Minute):
 		t.Errorf("%d replies of 8 KiB wait within a budget of %d MiB", calls, budget>>20)
+	}
+}
+
+// Only one call is under way at a time. Requests that were answered long ago must cost nothing.
+func TestIdleStreamsKeepTheirConnections(t *testing.T) {
+	m := openMember(t, nil)
+	name := strings.Repeat("l", 250)
+	if _, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: name, ClientID: "holder", TTL: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 64 {
+		c, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}, Stream: client.StreamOn})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		for range 110 { // less than a quarter of the stream's window
+			_, _ = c.Acquire(t.Context(), &client.AcquireRequest{LockID: name, ClientID: name, TTL: time.Hour}) // it is held
+		}
+		if m.closed.Load() {
+			t.Fatalf("the member closes connections with %d idle clients", i)
+		}
+	}
+}
+
+// gRPC takes 64 KiB of replies from each stream, also if the client gives it no window.
+func TestRepliesThatGRPCKeepsAreCounted(t *testing.T) {
+	m := openMember(t, nil)
+	lock := holdWithMetadata(t, m)
+	before := inUse()
+	for a := connect(t, m); a.settle(); {
+		if took := inUse() - before; took > worst*budget {
+			t.Fatalf("the streams have taken %d MiB, and go on", took>>20)
+		}
+		a.call(pb.Calls_Open_FullMethodName)
+		for i := range int64(8) {
+			a.send(renewals(lock, i, 1), 16<<10)
+			letCallsEnd(t, m, lock)
+		}
 	}
 }

@@ -42,7 +42,10 @@ func (d *decoder) request() (r Request) {
 	switch r.Kind {
 	case Acquire:
 		r.RequestID, r.Attempt, r.TTL, r.Wait, r.WaitTimeout = d.text(), d.int32(), d.span(), d.bool(), d.span()
-		r.Priority, r.Weight, r.Limit, r.Metadata = d.int32(), d.int32(), d.int32(), d.textMap()
+		r.Priority, r.Weight, r.Limit = d.int32(), d.int32(), d.int32()
+		if r.tooLarge = d.skipLargeMap(); !r.tooLarge {
+			r.Metadata = d.textMap()
+		}
 	case Release:
 		r.Version = d.int()
 	case Renew:
@@ -215,6 +218,17 @@ func (d *decoder) text() string {
 		return ""
 	}
 	return string(b)
+}
+
+// skipLargeMap passes over a map of more than maxEntries, and reports that. It leaves a smaller one.
+func (d *decoder) skipLargeMap() bool {
+	if n, _ := binary.Varint(d.rest); n <= maxEntries {
+		return false
+	}
+	for range 2 * d.between(0, int64(len(d.rest)/2)) {
+		d.bytes(d.int())
+	}
+	return true
 }
 
 func (d *decoder) textMap() map[string]string {

@@ -31,6 +31,9 @@ const (
 	window = 1024
 	// maxFrame bounds the items of one message. A member with permissions takes 16 KiB.
 	maxFrame = 15 << 10
+	// maxEntries is twice what valid metadata has. A call with more is declined: its map
+	// could take twenty times its bytes, and no budget counts that.
+	maxEntries = 64
 )
 
 // Request is a call. Its fields are those of the unary call.
@@ -50,7 +53,8 @@ type Request struct {
 	Attempt, Priority, Weight, Limit int32
 	Metadata                         map[string]string
 
-	tag int32
+	tag      int32
+	tooLarge bool // its Metadata was not decoded: see maxEntries
 }
 
 // Reply is the answer to a call.

@@ -250,7 +250,10 @@ func (x *session) take(requests []Request, workers []*worker) ([]*worker, error)
 			continue
 		}
 		x.mu.open[req.tag] = true
-		w := x.worker()
+		var w *worker
+		if !req.tooLarge {
+			w = x.worker()
+		}
 		if w == nil {
 			x.queue(&Reply{Kind: Declined, tag: req.tag})
 			continue

@@ -1,6 +1,7 @@
 package lockservice_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -68,13 +69,14 @@ func liveBytes() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// Decoded metadata can take twenty times its size on the wire. Refused calls pause, and their
-// workers stay for a while. So a caller without any permission could fill the memory.
-func TestRefusedCallsOnAStreamKeepNoMetadata(t *testing.T) {
+// Decoded metadata can take twenty times its size on the wire. Calls pile up before their check
+// if the member is busy. So a caller without any permission could fill the memory.
+func TestUncheckedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 	withPort(t, func(t *testing.T, p *port) {
-		var asked atomic.Int64
-		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
-			asked.Add(1)
+		p.cfg.Gate = guard.NewGate(func(ctx context.Context, call access.Call) (access.Rights, error) {
+			if call.Lock != "" {
+				<-ctx.Done()
+			}
 			return access.Rights{Identity: "ada"}, nil
 		}, nil)
 		p.serve(true)
@@ -87,16 +89,23 @@ func TestRefusedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		const prompt, paused = 100, 60
+		const calls = 60
 		before := liveBytes()
-		for i := range int64(prompt + paused) {
-			if err := wire.Send(&pb.Requests{Items: acquireItem(2*i, 3700*(i/prompt))}); err != nil {
+		for i := range int64(calls) {
+			if err := wire.Send(&pb.Requests{Items: acquireItem(2*i, 3700)}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
-		if kept := liveBytes() - before; asked.Load() != 1+prompt+paused || kept > 6<<20 {
-			t.Errorf("%d calls keep %d KiB", asked.Load(), kept>>10)
+		if kept := liveBytes() - before; kept > 6<<20 {
+			t.Fatalf("%d calls keep %d KiB", calls, kept>>10)
+		}
+		for declined := 0; declined < calls; {
+			replies, err := wire.Recv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			declined += bytes.Count(replies.GetItems(), []byte{byte(callstream.Declined)}) // no tag has that byte
 		}
 	})
 }

@@ -103,7 +103,9 @@ type Config struct {
 	// ServerOptions are passed to the gRPC server of clients, after the member's
 	// own ones, which they can override: interceptors that check a caller's
 	// credentials, limits, statistics. For TLS, use ClientTLS: with grpc.Creds here,
-	// nothing bounds the memory that clients can take.
+	// nothing bounds the memory that clients can take. With StreamOn, do not raise the
+	// window, and use no compressor but gzip: the member would overestimate that memory,
+	// and could close the connections of idle clients.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for
 	// Authorize, for example. They must not replace the dialer.

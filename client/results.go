@@ -77,7 +77,7 @@ type GetLocksResult struct {
 	// match, and a missing one is free.
 	Since int64
 
-	// Scope names the locks that the caller may see, and is 0 for all. If it differs from
+	// Scope is a hash of what the caller may see, and 0 if it sees all. If it differs from
 	// that of the last answer, the permissions have changed: ask again without After.
 	Scope int64
 }

@@ -19,7 +19,7 @@ type Remote struct {
 	locks Client
 	who   Call
 	first *caller       // as NewRemote has admitted it
-	reads *atomic.Int64 // how many of them were asked for
+	reads *atomic.Int64 // how many reads it has asked for: see readsOfAView
 }
 
 // NewRemote returns the client of a caller. who has its address and its certificate.

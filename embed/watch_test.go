@@ -35,3 +35,30 @@ func TestWatchLearnsOfAPolicyChangeBetweenItsCalls(t *testing.T) {
 	}
 	t.Errorf("Watch shows %v, want b as held, and a as free", held)
 }
+
+// No lock changes after the policy. So Watch learns of it only when its next wait is over.
+func TestWatchLearnsOfAPolicyChangeOnAQuietCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes a whole wait of Watch")
+	}
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"look": ["a", "c"]}}`)
+	acquire(t, g.members["n1"], "a", "web")
+	acquire(t, g.members["n1"], "b", "web")
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	for lock, err := range client.Watch(ctx, g.dial("ada", "n1"), "*") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		switch lock.LockID {
+		case "a":
+			acquire(t, g.members["n1"], "c", "web")
+		case "c":
+			g.setPolicy(`{"ada": {"look": ["a", "b", "c"]}}`)
+		case "b":
+			return
+		}
+	}
+	t.Error("Watch does not show b")
+}

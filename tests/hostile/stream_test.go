@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -27,12 +29,20 @@ func waitItem(lock string, number int64) []byte {
 
 // For gRPC, a stream is one call. But each call on it has a goroutine.
 func TestCallsOnAStreamAreCounted(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { waitOnAStream(t, openMember(t, nil), insecure.NewCredentials()) })
+	t.Run("TLS", func(t *testing.T) {
+		ca := certtest.NewCA(t, "CA")
+		waitOnAStream(t, openMember(t, ca.Mutual(t, "n1")), credentials.NewTLS(ca.Mutual(t, "billing")))
+	})
+}
+
+func waitOnAStream(t *testing.T, m *member, creds credentials.TransportCredentials) {
+	t.Helper()
 	const waits = 1024 // they take three times the budget
-	m := openMember(t, nil)
 	if _, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "held", ClientID: "holder", TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(creds))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -111,7 +111,7 @@ func (c *conn) confirmResets(p []byte) int {
 	if !c.in.atRest() {
 		return 0
 	}
-	n := copy(p[:len(p)-len(p)%resetSize], c.unconfirmed)
+	n := copy(p, c.unconfirmed) // if that cuts a frame, the next Read goes on with it
 	if c.unconfirmed = c.unconfirmed[n:]; len(c.unconfirmed) == 0 {
 		c.unconfirmed, c.kept = nil, 0
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -425,5 +426,22 @@ func TestCallsThatGRPCDoesNotSee(t *testing.T) {
 	}
 	if c.CountCalls(-1); budget.used.Load() != 0 {
 		t.Errorf("a closed connection costs %d bytes", budget.used.Load())
+	}
+}
+
+// With grpc.ReadBufferSize(0), gRPC reads only the head of a frame, and that is less than a reset.
+func TestResetsAreConfirmedInSmallReads(t *testing.T) {
+	budget := newBudget(maxBudget, nil)
+	s, c := watch(budget, "", calls(1), 512)
+	reset := written(func(f *http2.Framer) { _ = f.WriteRSTStream(1, http2.ErrCodeCancel) })
+	next := written(func(f *http2.Framer) { _ = f.WriteSettingsAck() })
+	_, _ = c.Write(reset)
+	s.bytes.Write(next)
+	got, _ := io.ReadAll(iotest.OneByteReader(c))
+	if want := slices.Concat(reset, next); !bytes.Equal(got, want) {
+		t.Errorf("gRPC reads %x, want %x", got, want)
+	}
+	if cost := budget.used.Load(); cost != slotCost {
+		t.Errorf("the call still costs %d, want %d", cost, slotCost)
 	}
 }

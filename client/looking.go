@@ -52,6 +52,10 @@ func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksR
 	return result, nil
 }
 
+// mixedScope is the Scope of pages that were read with different permissions. No member sends
+// it. So the next answer differs, even if the permissions of the first page are back by then.
+const mixedScope = -1
+
 // listing gathers one page, or all of them if the request has no limit. continues says
 // that its first page goes on from earlier calls.
 func (c *remote) listing(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure) {
@@ -74,6 +78,9 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest, continues bo
 			all := *req
 			all.After = 0
 			return c.listing(ctx, &all, true)
+		}
+		if page.Scope != result.Scope {
+			result.Scope = mixedScope
 		}
 		result.Locks, result.HasMore = append(result.Locks, page.Locks...), page.HasMore
 	}

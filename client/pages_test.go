@@ -140,3 +140,41 @@ func TestPageWaitsOutARateLimitAlthoughAnotherMemberIsSilent(t *testing.T) {
 		}
 	})
 }
+
+// The caller may see "b" all the time, except while its second page is read.
+func TestWatchNoticesPermissionsThatDifferBetweenPages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var secondPages atomic.Int32
+		f.member(n1, func(ctx context.Context, _ string, message proto.Message) (proto.Message, error) {
+			req, ok := message.(*pb.GetLocksRequest)
+			switch {
+			case !ok:
+				return &pb.PingResponse{HasLeader: true}, nil
+			case req.GetAfter() != 0:
+				select {
+				case <-time.After(req.GetWait().AsDuration()):
+				case <-ctx.Done():
+				}
+				return &pb.GetLocksResponse{Revision: 1, Since: 1}, nil
+			case req.GetStartAfter() == "":
+				return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: "a"}}, HasMore: true, Revision: 1}, nil
+			case secondPages.Add(1) == 1:
+				return &pb.GetLocksResponse{Revision: 1, Scope: 7}, nil
+			}
+			return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: "b"}}, Revision: 1}, nil
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		time.AfterFunc(time.Minute, cancel)
+		for lock, err := range Watch(ctx, f.client(nil, n1), "*") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if lock.LockID == "b" {
+				return
+			}
+		}
+		t.Error("b never came")
+	})
+}

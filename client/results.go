@@ -79,6 +79,7 @@ type GetLocksResult struct {
 
 	// Scope is a hash of what the caller may see, and 0 if it sees all. If it differs from
 	// that of the last answer, the permissions have changed: ask again without After.
+	// It is -1 if they changed between two pages of this answer.
 	Scope int64
 }
 

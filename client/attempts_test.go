@@ -549,15 +549,7 @@ func TestOnlyUnknownOutcomesCountAsAttempts(t *testing.T) {
 func TestListingOutlastsARateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		var free time.Time
-		f.member(n1, func(_ context.Context, _ string, req proto.Message) (proto.Message, error) {
-			if time.Now().Before(free) {
-				return nil, refusal(codes.ResourceExhausted, &pb.ErrorDetail{Code: pb.ErrorCode_RATE_LIMITED})
-			}
-			free = time.Now().Add(time.Second)
-			id := req.(*pb.GetLocksRequest).GetStartAfter() + "x"
-			return &pb.GetLocksResponse{Locks: []*pb.LockInfo{{LockId: id}}, HasMore: len(id) < 3}, nil
-		})
+		f.member(n1, limitedLister())
 		c := f.client(nil, n1)
 		if res, err := c.GetLocks(t.Context(), &GetLocksRequest{}); err != nil || len(res.Locks) != 3 {
 			t.Fatalf("%d locks, %v", len(res.Locks), err)

@@ -35,11 +35,7 @@ func TestWithdrawalsLeaveADeadBorrowedConnection(t *testing.T) {
 				w := newTwoWires(f)
 				w.conns[c.dead].dead.Store(true)
 				w.refuseFor(c.refused, 50*time.Millisecond)
-				ended, end := context.WithCancel(t.Context())
-				end()
-				for i := range c.calls { // a repeat whose context has ended is only withdrawn
-					_, _ = w.client.Acquire(ended, &AcquireRequest{LockID: "l", ClientID: "me", RequestID: strconv.Itoa(i), Attempt: 2})
-				}
+				startWithdrawals(t, w.client, c.calls)
 				_ = w.client.Close()
 				// The first of a crowd borrow nothing: the dead connection is their own.
 				want := max(1, c.calls-urgentWithdrawals)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -201,12 +200,8 @@ func TestCrowdOfWithdrawalsWithoutTheFirstConnection(t *testing.T) {
 			return yes(ctx, method, req)
 		})
 		c := withOnlyTheUrgentConnection(t, f)
-		ended, end := context.WithCancel(t.Context())
-		end()
 		const crowd = 3 * urgentWithdrawals
-		for i := range crowd { // a repeat whose context has ended is only withdrawn
-			_, _ = c.Acquire(ended, &AcquireRequest{LockID: "l", ClientID: "me", RequestID: strconv.Itoa(i), Attempt: 2})
-		}
+		startWithdrawals(t, c, crowd)
 		time.Sleep(withdrawLimit)
 		if got := len(member.heardOf("CancelWait")); got != crowd {
 			t.Errorf("%d of %d calls were withdrawn", got, crowd)

@@ -205,10 +205,7 @@ func TestFollowerThatIsClosedLeavesNoGrantOfACallerLostAtTheLastStep(t *testing.
 				t.Error(err)
 			}
 			c.Crash(own) // it only takes the closed member away
-			time.Sleep(3 * time.Second)
-			if info := look(t, other, "l"); info.OwnerID != "" {
-				t.Errorf("the lock is still held by %q", info.OwnerID)
-			}
+			wantFreeAfter(t, other, 3*time.Second)
 		})
 	}
 }

@@ -92,16 +92,12 @@ func TestOneIdentityLeavesPlacesForOthers(t *testing.T) {
 	})
 }
 
-func gateOfOneCallPerSecond() *guard.Gate {
-	return guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
-		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
-	}, nil)
-}
-
 // limitedPage is the page of a member for a caller that may make one call per second.
 func limitedPage(t *testing.T) http.Handler {
 	locks := testcluster.New(t, 1).Node(0).Client()
-	gate := gateOfOneCallPerSecond()
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
+	}, nil)
 	return New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
 		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
 	}})

@@ -26,10 +26,11 @@ const (
 // Budget is the memory that all connections of a server may take.
 type Budget struct {
 	limit int64
+	what  string // is counted; for the log
 	log   *slog.Logger
 	used  atomic.Int64
 
-	handshakes allowance // half of limit, besides used
+	handshakes *Budget // as large again
 
 	unpackers sync.Pool // of *gzip.Reader
 
@@ -46,9 +47,10 @@ func New(logger *slog.Logger) *Budget {
 }
 
 func newBudget(limit int64, logger *slog.Logger) *Budget {
+	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	return &Budget{
-		limit: limit, log: cmp.Or(logger, slog.New(slog.DiscardHandler)), conns: map[*conn]struct{}{},
-		handshakes: allowance{left: limit / 2, taken: map[string]int64{}},
+		limit: limit, what: "calls under way", log: logger, conns: map[*conn]struct{}{},
+		handshakes: &Budget{limit: limit, what: "TLS handshakes", log: logger, conns: map[*conn]struct{}{}},
 		unpackers:  sync.Pool{New: func() any { return new(gzip.Reader) }},
 	}
 }
@@ -60,7 +62,7 @@ func (b *Budget) Watch(plain net.Conn, socket io.Closer, caller string) Conn {
 	return b.watch(plain, socket, caller, 0)
 }
 
-func (b *Budget) watch(plain net.Conn, socket io.Closer, caller string, chain int64) Conn {
+func (b *Budget) watch(plain net.Conn, socket io.Closer, caller string, chain int64) *conn {
 	c := &conn{Conn: plain, socket: socket, caller: caller, chain: chain, budget: b, calls: map[uint32]*call{}}
 	c.in.skip = len(http2.ClientPreface)
 	c.fields = hpack.NewDecoder(headerTable, (*requests)(c).field)
@@ -127,7 +129,7 @@ func largest(sums map[string]int64) (caller string, most int64) {
 // warn logs at most once a minute. The caller has mu.
 func (b *Budget) warn(caller string, bytes int64) {
 	if now := time.Now(); b.logged.IsZero() || now.Sub(b.logged) >= quiet {
-		b.log.Warn("close client connections: calls under way take too much memory; look at the client that takes most",
+		b.log.Warn("close client connections: "+b.what+" take too much memory; look at the client that takes most",
 			"client", caller, "bytes", bytes, "limit", b.limit)
 		b.logged = now
 	}

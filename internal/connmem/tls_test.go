@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 )
 
 // remote is a script with an address.
@@ -14,50 +15,69 @@ type remote struct {
 
 func (r *remote) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, r.host)} }
 
-// shake returns a handshake in which size bytes have arrived, and whether there was room for them.
-func shake(budget *Budget, host byte, size int) (*Handshake, bool) {
+// shake returns a handshake in which size bytes have arrived.
+func shake(budget *Budget, host byte, size int) *Handshake {
 	r := &remote{host: host}
 	r.bytes.Write(make([]byte, size))
 	h := budget.Handshake(r)
-	_, err := io.Copy(io.Discard, h)
-	return h, err == nil
+	_, _ = io.Copy(io.Discard, h) // it fails if there is no room
+	return h
 }
 
-// A stranger needs no certificate to begin large handshakes, and never has to end them.
-func TestOneHostLeavesRoomForTheLargeHandshakesOfOthers(t *testing.T) {
-	const large = 2 * usualHandshake
-	budget := newBudget(16<<20, nil)
-	var stalled []*Handshake
-	for range 100 {
-		if h, ok := shake(budget, 1, large); ok {
-			stalled = append(stalled, h)
-		} else {
-			defer h.End()
+// stillOpen counts the handshakes whose sockets are open.
+func stillOpen(handshakes ...*Handshake) (n int64) {
+	for _, h := range handshakes {
+		if !h.Conn.(*remote).closed {
+			n++
 		}
 	}
-	if n := int64(len(stalled)); n == 0 || n*parsed*(large-usualHandshake) > budget.limit/2 {
-		t.Errorf("the stranger has %d handshakes", n)
-	}
-	if _, ok := shake(budget, 2, large); !ok {
-		t.Error("there is no room for another host")
-	}
-	for _, h := range stalled {
-		h.End()
-	}
-	if _, ok := shake(budget, 1, 4*large); !ok {
-		t.Error("handshakes count after their end")
+	return n
+}
+
+// A stranger needs no key. It shows the member's own certificate with junk behind it, and falls silent.
+func TestStalledHandshakesAreBounded(t *testing.T) {
+	for _, size := range []int{7 << 10, 32 << 10} {
+		for _, hosts := range []int{1, 4, 200} {
+			budget := newBudget(16<<20, nil)
+			before := shake(budget, 255, 4<<10)
+			var stalled []*Handshake
+			for i := range 200 {
+				stalled = append(stalled, shake(budget, byte(i%hosts), size))
+			}
+			if cost := stillOpen(stalled...) * parsed * int64(size-usualHello); cost > budget.limit || cost < budget.limit/2 {
+				t.Errorf("%d hosts take %d bytes beside a budget of %d", hosts, cost, budget.limit)
+			}
+			if stillOpen(before, shake(budget, 254, 4<<10)) != 2 {
+				t.Errorf("%d hosts leave no room for the handshakes of others", hosts)
+			}
+		}
 	}
 }
 
-func TestLargeHandshakesOfManyHostsAreBounded(t *testing.T) {
+func TestCrowdOfHellosFitsIntoASmallBudget(t *testing.T) {
+	const clients, hello = 300, 1600
 	budget := newBudget(16<<20, nil)
-	var cost int64
-	for host := range byte(100) {
-		if _, ok := shake(budget, host, 2*usualHandshake); ok {
-			cost += parsed * usualHandshake
+	var crowd []*Handshake
+	for range clients {
+		crowd = append(crowd, shake(budget, 1, hello))
+	}
+	if open := stillOpen(crowd...); open != clients {
+		t.Errorf("%d of %d handshakes are left", open, clients)
+	}
+}
+
+func TestHandshakesStopCounting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget, gone := newBudget(16<<20, nil), make(chan struct{})
+		shake(budget, 1, 4<<10).EndAndKeep(gone)
+		kept := budget.handshakes.used.Load()
+		shake(budget, 1, 4<<10).End()
+		if synctest.Wait(); kept == 0 || budget.handshakes.used.Load() != kept {
+			t.Errorf("%d bytes count, want the %d of the kept handshake", budget.handshakes.used.Load(), kept)
 		}
-	}
-	if cost > budget.limit/2 || cost < budget.limit/4 {
-		t.Errorf("they take %d bytes beside a budget of %d", cost, budget.limit)
-	}
+		close(gone)
+		if synctest.Wait(); budget.handshakes.used.Load() != 0 || len(budget.handshakes.conns) != 0 {
+			t.Error("a handshake counts after its connection has gone")
+		}
+	})
 }

@@ -20,6 +20,8 @@ const (
 	fullWrite = 32 << 10
 	// catchUp is how long a writer that is not busy may take to empty its queue.
 	catchUp = time.Second
+	// maxClosing is how long TLS may take to tell the client that the connection ends.
+	maxClosing = time.Second
 	// headerTable is the size of the table with which HTTP/2 compresses headers.
 	headerTable = 4 << 10
 	// maxSettings is how many bytes of settings a client may send before it gets an answer.
@@ -166,8 +168,12 @@ func (c *conn) CountCalls(n int64) (open bool) {
 	}) == nil
 }
 
+// Close does not let TLS wait for the client. It would wait without end for one that has asked
+// for new keys, and does not read. gRPC keeps the open calls until Close returns.
 func (c *conn) Close() error {
-	c.leave()
+	defer c.leave()
+	limit := time.AfterFunc(maxClosing, func() { _ = c.socket.Close() }) // TLS may have closed it
+	defer limit.Stop()
 	return c.Conn.Close()
 }
 

@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // remote is a script with an address.
@@ -78,6 +79,39 @@ func TestHandshakesStopCounting(t *testing.T) {
 		close(gone)
 		if synctest.Wait(); budget.handshakes.used.Load() != 0 || len(budget.handshakes.conns) != 0 {
 			t.Error("a handshake counts after its connection has gone")
+		}
+	})
+}
+
+// stuck is TLS whose client has asked for new keys, and does not read them. Its Close waits for the socket.
+type stuck struct{ net.Conn }
+
+func (s stuck) Close() error {
+	_, err := s.Write([]byte("goodbye"))
+	return err
+}
+
+// gRPC ends the calls of a connection only after Close has returned.
+func TestCloseDoesNotWaitForTheClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		socket, client := net.Pipe()
+		defer client.Close()
+		budget := newBudget(100*callCost, nil)
+		c := budget.Watch(stuck{socket}, socket, "billing")
+		c.CountCalls(1)
+		closed := make(chan error, 1)
+		go func() { closed <- c.Close() }()
+		synctest.Wait()
+		if used := budget.used.Load(); used != callCost {
+			t.Errorf("an open call costs %d bytes while Close waits, want %d", used, callCost)
+		}
+		select {
+		case <-closed:
+		case <-time.After(time.Minute):
+			t.Fatal("Close waits for a client that does not read")
+		}
+		if used := budget.used.Load(); used != 0 {
+			t.Errorf("the closed connection costs %d bytes", used)
 		}
 	})
 }

@@ -11,6 +11,7 @@
 //
 // Before that, it closes connections that have made no call, so that a few hosts that only
 // connect cannot keep others out: see Conn.Group. Many hosts can, since each may keep 16.
+// Hosts share that room evenly. So beside a flood, another host's burst gets only half of it.
 //
 // An accept that fails, for want of memory for example, does not end the server either:
 // see Retry.

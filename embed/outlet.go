@@ -112,7 +112,7 @@ func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	call.SetTLS(&secured.State)
 	caller := cmp.Or(call.Name(), "with TLS from "+accepted.Host())
 	accepted.Group(caller)
-	return metered(accepted, c.memory.WatchTLS(conn, raw, caller, &secured.State)), info, nil
+	return metered(accepted, c.memory.WatchTLS(conn, socket, caller, &secured.State)), info, nil
 }
 
 // metered returns watched, and lets the calls on its streams count against its budget.

@@ -48,7 +48,7 @@ type conn struct {
 	net.Conn
 	socket io.Closer
 	caller string
-	chain  int64 // the cost of the client's certificates
+	chain  int64 // what TLS keeps of the handshake, such as the client's certificates
 	budget *Budget
 	booked atomic.Int64 // in the budget; written under mu
 

@@ -2,7 +2,6 @@ package connmem
 
 import (
 	"crypto/tls"
-	"io"
 	"net"
 )
 
@@ -14,11 +13,21 @@ const (
 	// The first usualHello bytes of a handshake can hold few certificates, and grow only by
 	// parsedHello. Otherwise a crowd of honest clients would not fit.
 	usualHello, parsedHello = 2 << 10, 32
+	// Each byte of a handshake beyond usualHandshake can stay as handshakeCopies bytes: in a
+	// buffer that never shrinks, and in its message.
+	usualHandshake, handshakeCopies = 8 << 10, 4
+	// timestampCost is a signed certificate timestamp in its list. A client needs three bytes for one.
+	timestampCost = 32
 )
 
-// WatchTLS is Watch for a connection with TLS. TLS keeps every certificate that the client
-// has sent. Those outside the verified chain can have any content, so they count.
-func (b *Budget) WatchTLS(plain net.Conn, socket io.Closer, caller string, state *tls.ConnectionState) Conn {
+// WatchTLS is Watch for a connection with TLS, whose handshake has ended.
+func (b *Budget) WatchTLS(plain net.Conn, socket *Handshake, caller string, state *tls.ConnectionState) Conn {
+	return b.watch(plain, socket, caller, keptByTLS(socket.read, state))
+}
+
+// keptByTLS is what TLS keeps of a handshake of so many bytes. It keeps every certificate that the
+// client has sent. Those outside the verified chain can have any content, so they count as parsed.
+func keptByTLS(bytes int64, state *tls.ConnectionState) int64 {
 	spare := -usualSpare
 	for _, cert := range state.PeerCertificates {
 		spare += len(cert.Raw)
@@ -28,7 +37,8 @@ func (b *Budget) WatchTLS(plain net.Conn, socket io.Closer, caller string, state
 			spare -= len(cert.Raw)
 		}
 	}
-	return b.watch(plain, socket, caller, parsed*int64(max(0, spare)))
+	return int64(parsed*max(0, spare)+timestampCost*len(state.SignedCertificateTimestamps)) +
+		handshakeCopies*max(0, bytes-usualHandshake)
 }
 
 // Handshake is a socket on which TLS is about to begin. TLS parses a chain before it knows who

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,9 +44,14 @@ func dial(t *testing.T, m *member) net.Conn {
 
 // greet makes the handshake, and waits for the server's first frame.
 func greet(socket net.Conn, ca *certtest.CA, chain tls.Certificate) error {
-	conn := tls.Client(socket, &tls.Config{
-		RootCAs: ca.Pool(), ServerName: "127.0.0.1", NextProtos: []string{"h2"}, Certificates: []tls.Certificate{chain},
-	})
+	return greetOver(tls.Client(socket, clientTLS(ca, chain)))
+}
+
+func clientTLS(ca *certtest.CA, chains ...tls.Certificate) *tls.Config {
+	return &tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1", NextProtos: []string{"h2"}, Certificates: chains}
+}
+
+func greetOver(conn *tls.Conn) error {
 	_, _ = io.WriteString(conn, http2.ClientPreface) // the read gets the error, too
 	frames := http2.NewFramer(conn, conn)
 	_ = frames.WriteSettings()
@@ -66,6 +72,34 @@ func TestJunkInAChainIsCounted(t *testing.T) {
 			_ = greet(dial(t, m), ca, chain)
 		}
 		m.mustHaveClosed(t, hostile)
+	}
+}
+
+// TLS keeps more of a handshake than its certificates.
+func TestJunkBesideAChainIsCounted(t *testing.T) {
+	ca := certtest.NewCA(t, "CA")
+	for name, test := range map[string]struct {
+		add     func(*tls.Config)
+		hostile bool
+	}{
+		"nothing": {func(*tls.Config) {}, false},
+		"timestamps": {func(c *tls.Config) {
+			c.Certificates[0].SignedCertificateTimestamps = slices.Repeat([][]byte{{1}}, 4000)
+		}, true},
+		"a staple": {func(c *tls.Config) { c.Certificates[0].OCSPStaple = make([]byte, 40_000) }, true},
+		"a long hello": {func(c *tls.Config) {
+			c.NextProtos = append(c.NextProtos, slices.Repeat([]string{strings.Repeat("x", 200)}, 200)...)
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := openMember(t, ca.Mutual(t, "n1"))
+			config := clientTLS(ca, ca.ViaIntermediate(t, certtest.Leaf{Name: "billing"}, true))
+			test.add(config)
+			for range 40 {
+				_ = greetOver(tls.Client(dial(t, m), config))
+			}
+			m.mustHaveClosed(t, test.hostile)
+		})
 	}
 }
 

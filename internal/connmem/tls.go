@@ -2,6 +2,7 @@ package connmem
 
 import (
 	"crypto/tls"
+	"errors"
 	"net"
 )
 
@@ -18,11 +19,28 @@ const (
 	usualHandshake, handshakeCopies = 8 << 10, 4
 	// timestampCost is a signed certificate timestamp in its list. A client needs three bytes for one.
 	timestampCost = 32
+	// maxWithoutData is how much TLS may read until it has data. A record has at most 18 KiB.
+	maxWithoutData = 32 << 10
 )
 
 // WatchTLS is Watch for a connection with TLS, whose handshake has ended.
 func (b *Budget) WatchTLS(plain net.Conn, socket *Handshake, caller string, state *tls.ConnectionState) Conn {
-	return b.watch(plain, socket, caller, keptByTLS(socket.read, state))
+	return b.watch(&secured{plain, socket}, socket, caller, keptByTLS(socket.read, state))
+}
+
+// errNoData is for a client that sends much to TLS itself. Even after the handshake, TLS collects
+// up to 256 KiB of a message before it refuses it. Nothing counts that.
+var errNoData = errors.New("too many TLS records carry no data")
+
+// secured is TLS over a socket. Each Read may take only a few records from that.
+type secured struct {
+	net.Conn
+	socket *Handshake
+}
+
+func (s *secured) Read(p []byte) (int, error) {
+	s.socket.stopAt = s.socket.read + maxWithoutData
+	return s.Conn.Read(p)
 }
 
 // keptByTLS is what TLS keeps of a handshake of so many bytes. It keeps every certificate that the
@@ -48,6 +66,7 @@ type Handshake struct {
 	net.Conn
 	account *conn // only books; no bytes pass through it
 	read    int64
+	stopAt  int64 // no Read begins after so many bytes; 0 is no limit
 	over    bool
 }
 
@@ -59,11 +78,13 @@ func (b *Budget) Handshake(socket net.Conn) *Handshake {
 
 // Read implements net.Conn.
 func (h *Handshake) Read(p []byte) (int, error) {
+	if h.stopAt > 0 && h.read >= h.stopAt {
+		return 0, errNoData
+	}
 	n, err := h.Conn.Read(p)
-	if h.over {
+	if h.read += int64(n); h.over {
 		return n, err
 	}
-	h.read += int64(n)
 	if closed := h.account.update(func() error {
 		h.account.chain = parsedHello*min(h.read, usualHello) + parsed*max(0, h.read-usualHello)
 		return nil

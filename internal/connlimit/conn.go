@@ -3,6 +3,7 @@ package connlimit
 import (
 	"container/list"
 	"context"
+	"crypto/tls"
 	"net"
 	"sync/atomic"
 
@@ -148,7 +149,16 @@ func (c *Conn) Close() error {
 	c.listener.mu.Lock()
 	c.forget()
 	c.listener.mu.Unlock()
-	return c.Conn.Close()
+	return closeSocket(c.Conn)
+}
+
+// closeSocket skips the TLS of a host's listener. Closing that would wait for a client that does
+// not read: for 5 s, or without end if it has asked for new keys. Callers hold mutexes meanwhile.
+func closeSocket(c net.Conn) error {
+	if secured, ok := c.(*tls.Conn); ok {
+		c = secured.NetConn()
+	}
+	return c.Close()
 }
 
 // forget needs the listener's mutex.

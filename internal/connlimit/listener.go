@@ -90,7 +90,7 @@ func (l *Listener) CloseConns() {
 	defer l.mu.Unlock()
 	for c := range l.mu.open {
 		c.markGone()
-		_ = c.Conn.Close() // its user may have closed it
+		_ = closeSocket(c.Conn) // its user may have closed it
 	}
 }
 
@@ -125,7 +125,7 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 
 // refuse closes a connection, and logs that at most once a minute. The caller has mu.
 func (l *Listener) refuse(refused net.Conn, why string, more ...any) {
-	_ = refused.Close() // first: until then, RemoteAddr may wait for the client
+	_ = closeSocket(refused) // first: until then, RemoteAddr may wait for the client
 	l.mu.refused++
 	if now := time.Now(); l.mu.logged.IsZero() || now.Sub(l.mu.logged) >= quiet {
 		l.log.Warn("refuse a client connection: "+why, append(more, "client", refused.RemoteAddr(), "refused", l.mu.refused)...)

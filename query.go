@@ -307,7 +307,7 @@ type scan struct {
 
 // visit takes one lock, in the order of ids, and reports whether to go on.
 func (s *scan) visit(l *lockRecord) bool {
-	if s.q.GivenUp != nil && s.q.GivenUp() {
+	if s.givenUp() {
 		return false
 	}
 	view := s.v.shares.read(l, s.v.at)
@@ -327,6 +327,8 @@ func (s *scan) visit(l *lockRecord) bool {
 	return !s.counted || !s.page.More
 }
 
+func (s *scan) givenUp() bool { return s.q.GivenUp != nil && s.q.GivenUp() }
+
 // visitEach visits those of some locks that the table knows.
 func (s *scan) visitEach(ids []string) {
 	for _, id := range ids {
@@ -344,7 +346,7 @@ func (s *scan) matchesAShare(l *lockRecord) (found bool) {
 	s.v.shares.of(l.id, func(g lockRecord) bool {
 		view := l.viewOf(&g)
 		found = g.end > s.v.at && matches(&s.filter, &view)
-		return !found
+		return !found && !s.givenUp()
 	})
 	return found
 }

@@ -491,3 +491,18 @@ func TestUsualHoldOfTheTable(t *testing.T) {
 		t.Errorf("a grant: %+v", out)
 	}
 }
+
+// One lock can have 10 000 shares, and a pattern can take long for each.
+func TestListingIsGivenUpBetweenShares(t *testing.T) {
+	tab := newTable()
+	e := roomyEntry(0, readersOf("a", 100, twinSecond)...)
+	tab.apply(&e)
+	compared := 0
+	tab.View().List(&fsm.Query{
+		Filter:  fsm.Filter{Owner: "nobody", OwnerName: func(owner string) string { compared++; return owner }},
+		GivenUp: func() bool { return compared >= 10 },
+	})
+	if compared != 10 {
+		t.Errorf("%d owners were compared, want 10", compared)
+	}
+}

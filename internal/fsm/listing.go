@@ -15,8 +15,8 @@ type Query struct {
 	Waiters    bool     // list the queues and the holders too
 	Uncounted  bool     // total is not asked for: the scan ends with the page
 
-	// GivenUp, unless it is nil, is asked before each lock. True ends the scan, and the
-	// page is of no use.
+	// GivenUp, unless it is nil, is asked between locks, and between shares. True ends the
+	// scan, and the page is of no use.
 	GivenUp func() bool
 }
 

@@ -49,7 +49,10 @@ func (d *deadline) before(o *deadline) bool {
 // Each item's record keeps the earliest key that stands for it. Only an end
 // before that one pushes; so a lock that is taken and released all the time has
 // one key, not one per grant.
-type deadlines struct{ heap []deadline }
+type deadlines struct {
+	heap []deadline
+	next int // where table.stand goes on looking for stale keys
+}
 
 func (h *deadlines) len() int { return len(h.heap) }
 
@@ -58,12 +61,17 @@ func (h *deadlines) push(d deadline) {
 	h.up(len(h.heap) - 1)
 }
 
-func (h *deadlines) pop() {
+func (h *deadlines) pop() { h.remove(0) }
+
+func (h *deadlines) remove(i int) {
 	last := len(h.heap) - 1
-	h.heap[0] = h.heap[last]
+	h.heap[i] = h.heap[last]
 	h.heap[last] = deadline{} // lets go of the lock's id
 	h.heap = h.heap[:last]
-	h.down(0)
+	if i < last {
+		h.down(i)
+		h.up(i)
+	}
 	if cap(h.heap) > 4*last+4096 { // what a million locks needed is given back
 		h.heap = append(make([]deadline, 0, 2*last), h.heap...)
 	}
@@ -127,38 +135,33 @@ func (t *table) scheduleWaiter(w *waiter) {
 	t.stand(deadline{end: end, kind: kind, lock: w.lock, number: w.number, priority: w.priority})
 }
 
-// stand pushes a key. When the keys that stand for nothing any more (of locks
-// that were dropped, waiters that left, ends that were replaced by earlier
-// ones) outnumber the others, they are thrown away: a pass over the table for
-// at least as many pushes.
+// stand pushes a key. Some keys are stale: their lock was dropped, their waiter has left, or
+// an earlier key has replaced them. While these outnumber the others, each push looks at a few
+// keys, and drops the stale ones. One pass over a full table would take longer than an election.
 func (t *table) stand(d deadline) {
-	const slack = 1024
-	if t.ends.len() >= 2*(t.locks.len()+t.shares.len()+t.queue.len())+slack {
-		t.compactEnds()
+	const slack, looks = 1024, 8
+	h := &t.ends
+	for range looks {
+		if h.len() < 2*(t.locks.len()+t.shares.len()+t.queue.len())+slack {
+			break
+		}
+		if h.next %= h.len(); t.isStale(&h.heap[h.next]) {
+			h.remove(h.next)
+		} else {
+			h.next++
+		}
 	}
-	t.ends.push(d)
+	h.push(d)
 }
 
-// compactEnds leaves the one key that each record knows of.
-func (t *table) compactEnds() {
-	clear(t.ends.heap)
-	keys := t.ends.heap[:0]
-	t.locks.from("", func(l *lockRecord) bool {
-		if l.key != 0 {
-			keys = append(keys, deadline{end: l.key, kind: endHeld, lock: l.id})
-		}
-		return true
-	})
-	t.shares.tree.Ascend(func(g lockRecord) bool {
-		keys = append(keys, deadline{end: g.key, kind: endHeld, lock: g.id, number: uint64(g.version)})
-		return true
-	})
-	t.queue.tree.Ascend(func(w waiter) bool {
-		keys = append(keys, deadline{end: w.key, kind: w.keyKind, lock: w.lock, number: w.number, priority: w.priority})
-		return true
-	})
-	t.ends.heap = keys
-	t.ends.order()
+// isStale reports whether no record knows of a key.
+func (t *table) isStale(d *deadline) bool {
+	if d.kind == endHeld {
+		l, ok := t.grantAt(d)
+		return !ok || l.key != d.end
+	}
+	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
+	return !ok || w.key != d.end || w.keyKind != d.kind
 }
 
 // NextEnd is the earliest end of a held lock, a wait or a detachment; freed

@@ -392,3 +392,31 @@ func TestSweepOfLoadedTable(t *testing.T) {
 		more = a.More
 	}
 }
+
+// The member's loop stands while a command is applied. So no command may pay for all stale keys.
+func TestStaleKeysGoAFewAtATime(t *testing.T) {
+	const stay = 1000
+	tab := newTable()
+	apply := func(commands ...command.Command) {
+		e := roomyEntry(0, commands...)
+		tab.apply(&e)
+	}
+	waitOf := func(client string, span command.Span) command.Command {
+		return takeFor("held", client, twinSecond, span)
+	}
+	apply(takeFor("held", "A", twinSecond, 0))
+	for i := range stay {
+		span := command.Span(1+i*7919%stay) * twinSecond
+		apply(takeFor(fmt.Sprint(i), "A", span, 0), readersOf("shared", 1, span)[0], waitOf(fmt.Sprint(i), span))
+	}
+	for i := range 20 * stay {
+		before := tab.ends.len()
+		apply(waitOf("B", command.Span(1+i*7919%stay)*twinSecond), command.Command{Kind: command.Cancel, Lock: "held", Client: "B"})
+		if n := tab.ends.len(); n < before-10 || n > 3*3*stay {
+			t.Fatalf("wait %d: %d keys, and %d before it", i, n, before)
+		}
+	}
+	if err := check(tab); err != nil || tab.queue.len() != stay || tab.shares.len() != stay-1 {
+		t.Errorf("%d waiters, %d further shares: %v", tab.queue.len(), tab.shares.len(), err)
+	}
+}

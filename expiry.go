@@ -51,7 +51,7 @@ func (d *deadline) before(o *deadline) bool {
 // one key, not one per grant.
 type deadlines struct {
 	heap []deadline
-	next int // where table.stand goes on looking for stale keys
+	next int // where table.dropStaleKeys goes on looking for stale keys
 }
 
 func (h *deadlines) len() int { return len(h.heap) }
@@ -121,7 +121,7 @@ func (t *table) standGrant(l *lockRecord, number uint64) {
 		return
 	}
 	l.key = l.end
-	t.stand(deadline{end: l.end, kind: endHeld, lock: l.id, number: number})
+	t.ends.push(deadline{end: l.end, kind: endHeld, lock: l.id, number: number})
 }
 
 // scheduleWaiter does the same for a waiter, by the whole order of its end: a
@@ -132,13 +132,14 @@ func (t *table) scheduleWaiter(w *waiter) {
 		return
 	}
 	w.key, w.keyKind = end, kind
-	t.stand(deadline{end: end, kind: kind, lock: w.lock, number: w.number, priority: w.priority})
+	t.ends.push(deadline{end: end, kind: kind, lock: w.lock, number: w.number, priority: w.priority})
 }
 
-// stand pushes a key. Some keys are stale: their lock was dropped, their waiter has left, or
-// an earlier key has replaced them. While these outnumber the others, each push looks at a few
-// keys, and drops the stale ones. One pass over a full table would take longer than an election.
-func (t *table) stand(d deadline) {
+// dropStaleKeys follows each command and each end. Some keys are stale: their lock was dropped,
+// their waiter has left, or an earlier key has replaced them. While these outnumber the others, it
+// looks at a few keys, and drops the stale ones. One pass over a full table would take longer than
+// an election. All records must be saved.
+func (t *table) dropStaleKeys() {
 	const slack, looks = 1024, 8
 	h := &t.ends
 	for range looks {
@@ -151,7 +152,6 @@ func (t *table) stand(d deadline) {
 			h.next++
 		}
 	}
-	h.push(d)
 }
 
 // isStale reports whether no record knows of a key.

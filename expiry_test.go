@@ -420,3 +420,21 @@ func TestStaleKeysGoAFewAtATime(t *testing.T) {
 		t.Errorf("%d waiters, %d further shares: %v", tab.queue.len(), tab.shares.len(), err)
 	}
 }
+
+// Stale keys that come due together are dropped by one entry. So they must go with their
+// locks, also if nobody takes a new lock.
+func TestKeysGoWithTheirLocks(t *testing.T) {
+	const shares = 10_000
+	tab := newTable()
+	readers := readersOf("a", shares, 3600*twinSecond)
+	e := roomyEntry(0, readers...)
+	tab.apply(&e)
+	for i, reader := range slices.Backward(readers) {
+		e := roomyEntry(0, command.Command{Kind: command.Release, Lock: "a", Client: reader.Client, Version: int64(i + 1)})
+		tab.apply(&e)
+	}
+	if tab.HeldCount() != 0 || tab.ends.len() > shares/5 {
+		t.Errorf("%d keys for %d held locks", tab.ends.len(), tab.HeldCount())
+	}
+	requireSound(t, tab, "after the releases")
+}

@@ -360,6 +360,7 @@ func (t *table) close(l *openLock) {
 		t.standGrant(&l.lockRecord, 0)
 		t.locks.replace(l.item, &l.lockRecord)
 	}
+	t.dropStaleKeys()
 }
 
 // refusal is why a Release or Renew has not found its grant.

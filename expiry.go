@@ -24,6 +24,7 @@ type deadline struct {
 	number   uint64 // of the waiter, or the token of a further grant; 0 for a first grant
 	priority int32  // of the waiter: the rest of its key in the queue
 	kind     endKind
+	serial   uint16 // of a waiter's keys: two may be equal in all else, and only the latest counts
 }
 
 func (d *deadline) before(o *deadline) bool {
@@ -132,7 +133,8 @@ func (t *table) scheduleWaiter(w *waiter) {
 		return
 	}
 	w.key, w.keyKind = end, kind
-	t.ends.push(deadline{end: end, kind: kind, lock: w.lock, number: w.number, priority: w.priority})
+	w.keySerial++
+	t.ends.push(deadline{end: end, kind: kind, lock: w.lock, number: w.number, priority: w.priority, serial: w.keySerial})
 }
 
 // dropStaleKeys follows each command and each end. Some keys are stale: their lock was dropped,
@@ -161,7 +163,7 @@ func (t *table) isStale(d *deadline) bool {
 		return !ok || l.key != d.end
 	}
 	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
-	return !ok || w.key != d.end || w.keyKind != d.kind
+	return !ok || w.key != d.end || w.keyKind != d.kind || w.keySerial != d.serial
 }
 
 // NextEnd is the earliest end of a held lock, a wait or a detachment; freed

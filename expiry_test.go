@@ -438,3 +438,26 @@ func TestKeysGoWithTheirLocks(t *testing.T) {
 	}
 	requireSound(t, tab, "after the releases")
 }
+
+// A waiter that was detached and claimed gets a second key for the same timeout. Only one may stay.
+func TestEqualKeysOfAWaiterDoNotPileUp(t *testing.T) {
+	const waiters, rounds = 100, 100
+	tab := newTable()
+	var now command.Span
+	apply := func(c command.Command) (claim uint64) {
+		e := roomyEntry(now, c)
+		return tab.apply(&e).Results[0].Claim
+	}
+	apply(takeFor("held", "A", 86_400*twinSecond, 0))
+	for i := range waiters * rounds {
+		wait := takeFor("held", fmt.Sprint(i%waiters), twinSecond, 86_400*twinSecond)
+		wait.Request = "r"
+		apply(command.Command{Kind: command.Detach, Lock: "held", Client: wait.Client, Request: "r", Claim: apply(wait)})
+		apply(wait)
+		now += 3 * twinSecond
+	}
+	if tab.queue.len() != waiters || tab.ends.len() > 20*waiters {
+		t.Errorf("%d keys for %d waiters", tab.ends.len(), tab.queue.len())
+	}
+	requireSound(t, tab, "after the claims")
+}

@@ -37,8 +37,9 @@ type waiter struct {
 	joined    int64        // wall clock, µs
 	terms     *terms
 
-	key     command.Time // derived: the earliest deadline that stands for it, 0 if none
-	keyKind endKind      // derived: of that deadline
+	key       command.Time // derived: the earliest deadline that stands for it, 0 if none
+	keyKind   endKind      // derived: of that deadline
+	keySerial uint16       // derived: of that deadline
 
 	priority int32
 	flags    waiterFlags

@@ -93,3 +93,19 @@ func TestRule11LeaderWakesForARegularStamp(t *testing.T) {
 	l.pass(time.Second) // for its notices to the followers
 	requireBetween(t, "the sleep", leader.r.nextDuty(time.Hour), 5*time.Minute, 6*time.Minute)
 }
+
+// The table looks at each deadline when its time comes, also if the grant is gone. A follower
+// must not save that work up for the next entry: with millions of deadlines it takes seconds.
+func TestQuietFollowersDropStaleDeadlines(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.nodes[0]
+	l.elect(leader)
+	grant := l.acquire(leader, "a", "me", time.Second).Result.Lock
+	l.do(leader, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: grant.Version})
+	l.pass(2 * time.Second)
+	for _, n := range l.nodes {
+		if _, kept := n.r.table.NoEndBefore(); kept {
+			t.Errorf("member %d keeps the deadline of a released grant after its time", n.id)
+		}
+	}
+}

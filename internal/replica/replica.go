@@ -237,6 +237,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.watchHandOver()
 	r.watchCommits()
 	r.watchOwnSnapshots()
+	r.tidyEnds()
 }
 
 // keepsFromRaft reports whether raft must not get a message. It sends the answer, if one is due.

@@ -134,7 +134,12 @@ func (t *table) scheduleWaiter(w *waiter) {
 	}
 	w.key, w.keyKind = end, kind
 	w.keySerial++
-	t.ends.push(deadline{end: end, kind: kind, lock: w.lock, number: w.number, priority: w.priority, serial: w.keySerial})
+	t.ends.push(w.deadline())
+}
+
+// deadline is the key that the waiter knows of.
+func (w *waiter) deadline() deadline {
+	return deadline{end: w.key, kind: w.keyKind, lock: w.lock, number: w.number, priority: w.priority, serial: w.keySerial}
 }
 
 // dropStaleKeys follows each command and each end. Some keys are stale: their lock was dropped,
@@ -163,7 +168,7 @@ func (t *table) isStale(d *deadline) bool {
 		return !ok || l.key != d.end
 	}
 	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
-	return !ok || w.key != d.end || w.keyKind != d.kind || w.keySerial != d.serial
+	return !ok || w.deadline() != *d
 }
 
 // NextEnd is the earliest end of a held lock, a wait or a detachment; freed

@@ -311,7 +311,7 @@ func (t *table) loadWaiter(w waiter) {
 	l := t.open(w.lock)
 	w.lock = l.id // one copy of the id for the lock and its queue
 	w.key, w.keyKind = w.end()
-	t.ends.append(deadline{end: w.key, kind: w.keyKind, lock: w.lock, number: w.number, priority: w.priority, serial: w.keySerial})
+	t.ends.append(w.deadline())
 	t.queue.put(&w)
 	t.countWaiter(l, 1)
 	t.close(l)

@@ -439,7 +439,7 @@ func (c *checker) waiter(w waiter) bool {
 	if w.key == 0 && end != 0 || w.key > end || w.key == end && w.keyKind > kind {
 		c.failf("waiter %d ends at %d, its key is %d", w.number, end, w.key)
 	}
-	if !c.keys[deadline{end: w.key, kind: w.keyKind, lock: w.lock, number: w.number, priority: w.priority, serial: w.keySerial}] {
+	if !c.keys[w.deadline()] {
 		c.failf("waiter %d has no key at %d", w.number, w.key)
 	}
 	if c.numbers[w.number] || w.number > w.claim || w.claim > c.t.seq {

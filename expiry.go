@@ -187,6 +187,20 @@ func (t *table) NoEndBefore() (command.Time, bool) {
 	return t.ends.heap[0].end, true
 }
 
+// NextForgetting implements fsm.Machine. The sweep's cap does not cover what is forgotten.
+func (t *table) NextForgetting() command.Time {
+	const few = 10 * sweepCap
+	next := command.Never
+	if t.freed.len() > few {
+		next = t.freed.first().end
+	}
+	if t.memory.len() > few {
+		first, _ := t.memory.tree.Min()
+		next = min(next, first.end)
+	}
+	return next
+}
+
 // nextDeadline returns the first key that is its item's real end, if it is at
 // or before limit. Keys before it are moved to where they belong, or dropped.
 func (t *table) nextDeadline(limit command.Time) (deadline, bool) {

@@ -38,6 +38,9 @@ type Machine interface {
 	NextEnd(limit command.Time) (command.Time, bool)
 	// NoEndBefore is a cheap bound: nextEnd is not earlier.
 	NoEndBefore() (command.Time, bool)
+	// NextForgetting is when the next freed lock or remembered request is due. It is
+	// command.Never if they are so few that one entry can forget them all.
+	NextForgetting() command.Time
 	// Refuses reports whether an Acquire at that time would be refused with LOCK_HELD and
 	// change nothing. Then it needs no entry.
 	Refuses(c *command.Command, at command.Time) (command.Lock, bool)

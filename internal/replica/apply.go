@@ -39,7 +39,7 @@ func (r *Replica) mayPropose() bool {
 	case !l.serving() || l.handingOver && !l.stampWanted:
 		return false
 	case len(p.flight) == 0:
-		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now()
+		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now() || r.mustForget()
 	case len(p.flight) >= maxInflight:
 		return false
 	}
@@ -54,6 +54,13 @@ func (r *Replica) endIsDue() bool {
 	}
 	end, ok := r.table.NextEnd(now)
 	return ok && end > r.proposals.last
+}
+
+// mustForget reports whether the table needs an entry to forget what a burst of calls has left.
+// Otherwise the first entry after a quiet time forgets it all, and that can cost the leader.
+func (r *Replica) mustForget() bool {
+	const every = command.Span(100 * time.Millisecond)
+	return max(r.table.NextForgetting(), r.proposals.last.Plus(every)) <= r.clock.now()
 }
 
 // tidyEnds lets the table move or drop the outdated deadlines whose time has come. A leader does

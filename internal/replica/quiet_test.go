@@ -109,3 +109,34 @@ func TestQuietFollowersDropStaleDeadlines(t *testing.T) {
 		}
 	}
 }
+
+// The table forgets only in an entry. If one entry had to forget 200 000 items, the leader
+// would be silent for too long.
+func TestQuietLeaderLetsTheTableForgetABurst(t *testing.T) {
+	const bursts, each, few = 30, 1000, 10_000
+	for name, c := range map[string]command.Command{
+		"freed locks": {Kind: command.Acquire, Client: "me", TTL: command.Span(100 * time.Millisecond)},
+		"requests":    {Kind: command.Withdraw, Client: "me", Request: "r"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 1)
+			n := l.nodes[0]
+			l.elect(n)
+			for burst := range bursts {
+				for i := range each {
+					c.Lock = fmt.Sprint(burst, "/", i)
+					l.submit(n, c)
+				}
+				l.pass(200 * time.Millisecond)
+			}
+			before := n.r.commit
+			if l.pass(50 * time.Second); n.r.commit != before || n.r.table.NextForgetting() == command.Never {
+				t.Fatalf("%d entries before anything is due at %d", n.r.commit-before, n.r.table.NextForgetting())
+			}
+			l.pass(time.Minute)
+			if entries := n.r.commit - before; entries < bursts-few/each || entries > 3*bursts || n.r.table.NextForgetting() != command.Never {
+				t.Errorf("after %d entries, the table forgets next at %d", entries, n.r.table.NextForgetting())
+			}
+		})
+	}
+}

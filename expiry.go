@@ -51,39 +51,52 @@ func (d *deadline) before(o *deadline) bool {
 // before that one pushes; so a lock that is taken and released all the time has
 // one key, not one per grant.
 type deadlines struct {
-	heap []deadline
-	next int // where table.dropStaleKeys goes on looking for stale keys
+	// pages hold the keys. One array would be copied when it grows, and with millions of
+	// keys that takes longer than an election.
+	pages []*[pageKeys]deadline
+	n     int
+	next  int // where table.dropStaleKeys goes on looking for stale keys
 }
 
-func (h *deadlines) len() int { return len(h.heap) }
+const pageKeys = 256
+
+func (h *deadlines) len() int { return h.n }
+
+func (h *deadlines) at(i int) *deadline { return &h.pages[uint(i)/pageKeys][uint(i)%pageKeys] }
 
 func (h *deadlines) push(d deadline) {
-	h.heap = append(h.heap, d)
-	h.up(len(h.heap) - 1)
+	h.append(d)
+	h.up(h.n - 1)
 }
 
 func (h *deadlines) pop() { h.remove(0) }
 
 func (h *deadlines) remove(i int) {
-	last := len(h.heap) - 1
-	h.heap[i] = h.heap[last]
-	h.heap[last] = deadline{} // lets go of the lock's id
-	h.heap = h.heap[:last]
-	if i < last {
+	h.n--
+	last := h.at(h.n)
+	*h.at(i) = *last
+	*last = deadline{} // lets go of the lock's id
+	if i < h.n {
 		h.down(i)
 		h.up(i)
 	}
-	if cap(h.heap) > 4*last+4096 { // what a million locks needed is given back
-		h.heap = append(make([]deadline, 0, 2*last), h.heap...)
+	if n := len(h.pages); h.n <= (n-2)*pageKeys { // one empty page stays
+		h.pages = slices.Delete(h.pages, n-1, n)
 	}
 }
 
 // append adds a key without order; order must follow.
-func (h *deadlines) append(d deadline) { h.heap = append(h.heap, d) }
+func (h *deadlines) append(d deadline) {
+	if h.n == len(h.pages)*pageKeys {
+		h.pages = append(h.pages, new([pageKeys]deadline))
+	}
+	*h.at(h.n) = d
+	h.n++
+}
 
 // order makes a heap of keys that were appended anyhow.
 func (h *deadlines) order() {
-	for i := len(h.heap)/2 - 1; i >= 0; i-- {
+	for i := h.n/2 - 1; i >= 0; i-- {
 		h.down(i)
 	}
 }
@@ -91,26 +104,28 @@ func (h *deadlines) order() {
 func (h *deadlines) up(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
-		if !h.heap[i].before(&h.heap[parent]) {
+		d, above := h.at(i), h.at(parent)
+		if !d.before(above) {
 			return
 		}
-		h.heap[i], h.heap[parent] = h.heap[parent], h.heap[i]
+		*d, *above = *above, *d
 		i = parent
 	}
 }
 
 func (h *deadlines) down(i int) {
 	for {
-		least := i
-		for c := 2*i + 1; c <= 2*i+2 && c < len(h.heap); c++ {
-			if h.heap[c].before(&h.heap[least]) {
-				least = c
+		d := h.at(i)
+		least, first := i, d
+		for c := 2*i + 1; c <= 2*i+2 && c < h.n; c++ {
+			if child := h.at(c); child.before(first) {
+				least, first = c, child
 			}
 		}
 		if least == i {
 			return
 		}
-		h.heap[i], h.heap[least] = h.heap[least], h.heap[i]
+		*d, *first = *first, *d
 		i = least
 	}
 }
@@ -153,7 +168,7 @@ func (t *table) dropStaleKeys() {
 		if h.len() < 2*(t.locks.len()+t.shares.len()+t.queue.len())+slack {
 			break
 		}
-		if h.next %= h.len(); t.isStale(&h.heap[h.next]) {
+		if h.next %= h.len(); t.isStale(h.at(h.next)) {
 			h.remove(h.next)
 		} else {
 			h.next++
@@ -184,7 +199,7 @@ func (t *table) NoEndBefore() (command.Time, bool) {
 	if t.ends.len() == 0 {
 		return 0, false
 	}
-	return t.ends.heap[0].end, true
+	return t.ends.at(0).end, true
 }
 
 // NextForgetting implements fsm.Machine. The sweep's cap does not cover what is forgotten.
@@ -204,8 +219,8 @@ func (t *table) NextForgetting() command.Time {
 // nextDeadline returns the first key that is its item's real end, if it is at
 // or before limit. Keys before it are moved to where they belong, or dropped.
 func (t *table) nextDeadline(limit command.Time) (deadline, bool) {
-	for t.ends.len() > 0 && t.ends.heap[0].end <= limit {
-		d := t.ends.heap[0]
+	for t.ends.len() > 0 && t.ends.at(0).end <= limit {
+		d := *t.ends.at(0)
 		if t.isReal(&d) {
 			return d, true
 		}

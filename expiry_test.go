@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -325,14 +326,34 @@ func TestHeapShrinks(t *testing.T) {
 	}
 	last := command.Time(-1)
 	for h.len() > 0 {
-		if h.heap[0].end < last {
+		if h.at(0).end < last {
 			t.Fatal("out of order")
 		}
-		last = h.heap[0].end
+		last = h.at(0).end
 		h.pop()
 	}
-	if cap(h.heap) > 10_000 {
-		t.Fatalf("room for %d keys is left", cap(h.heap))
+	if room := len(h.pages) * pageKeys; room > 10_000 {
+		t.Fatalf("room for %d keys is left", room)
+	}
+}
+
+// The member's loop stands while the heap grows or shrinks. To copy millions of keys takes
+// longer than an election.
+func TestHeapIsNeverCopied(t *testing.T) {
+	const keys, each, most = 200_000, 1000, 1 << 20
+	var h deadlines
+	var before, after runtime.MemStats
+	for _, step := range []func(){func() { h.push(deadline{}) }, h.pop} {
+		for range keys / each {
+			runtime.ReadMemStats(&before)
+			for range each {
+				step()
+			}
+			runtime.ReadMemStats(&after)
+			if got := after.TotalAlloc - before.TotalAlloc; got > most {
+				t.Fatalf("at %d keys, %d steps have allocated %d bytes", h.len(), each, got)
+			}
+		}
 	}
 }
 
@@ -355,8 +376,8 @@ func TestKeysOfOneInstant(t *testing.T) {
 			h.push(want[i])
 		}
 		for _, w := range want {
-			if h.heap[0] != w {
-				t.Fatalf("got %v, want %v", h.heap[0], w)
+			if *h.at(0) != w {
+				t.Fatalf("got %v, want %v", *h.at(0), w)
 			}
 			h.pop()
 		}

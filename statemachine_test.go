@@ -395,9 +395,9 @@ func check(t *table) error {
 	for _, f := range t.freed.queue[t.freed.head:] {
 		c.freed[f] = true
 	}
-	for i := range t.ends.heap {
-		c.keys[t.ends.heap[i]] = true
-		if i > 0 && t.ends.heap[i].before(&t.ends.heap[(i-1)/2]) {
+	for i := range t.ends.len() {
+		c.keys[*t.ends.at(i)] = true
+		if i > 0 && t.ends.at(i).before(t.ends.at((i-1)/2)) {
 			c.failf("heap out of order at %d", i)
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -73,33 +74,38 @@ func TestSilentHTTPHandshakeHoldsUpNobody(t *testing.T) {
 // TLS keeps a client's whole chain until the connection ends. Parsed, it can take 20 MB.
 func TestLargeChainsAtTheHTTPPortAreBounded(t *testing.T) {
 	ca := certtest.NewCA(t, "ca")
-	before := debug.SetMemoryLimit(32 << 20) // the listener reads it once, and allows 4 MiB
+	before := debug.SetMemoryLimit(32 << 20) // the listener reads it once, and allows 8 MiB
 	addr, _ := listenHTTPS(t, ca.Mutual(t, "n1"))
 	debug.SetMemoryLimit(before)
 	usual := ca.Certificate(t, certtest.Leaf{Name: "billing"})
 	large := usual
 	large.Certificate = slices.Repeat(usual.Certificate, 64)
-	get := func(chain tls.Certificate) (hangUp func(), err error) {
-		conns := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{chain}}}
-		t.Cleanup(conns.CloseIdleConnections)
-		answer, err := (&http.Client{Transport: conns}).Head("https://" + addr)
-		if err != nil {
-			return nil, err
-		}
-		return conns.CloseIdleConnections, answer.Body.Close()
+	answers := func(conn net.Conn) bool {
+		_, _ = io.WriteString(conn, "HEAD / HTTP/1.1\r\nHost: n1\r\n\r\n") // the read gets the error, too
+		answer, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: http.MethodHead})
+		return err == nil && answer.Body.Close() == nil
 	}
-	hangUp, err := get(large)
-	noError(t, err)
-	for i := 0; err == nil; i++ {
-		if i == 8 {
-			t.Fatal("no large chain is refused")
-		}
-		_, err = get(large)
+	connect := func(chain tls.Certificate) net.Conn {
+		socket, err := net.Dial("tcp", addr)
+		noError(t, err)
+		t.Cleanup(func() { _ = socket.Close() })
+		return tls.Client(socket, &tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1", Certificates: []tls.Certificate{chain}})
 	}
-	_, err = get(usual)
-	noError(t, err)
-	hangUp()
-	eventually(t, "there is room again", func() bool { _, err := get(large); return err == nil })
+	honest := connect(usual)
+	var hostile []net.Conn
+	for range 9 {
+		conn := connect(large)
+		if hostile = append(hostile, conn); !answers(honest) || !answers(conn) && len(hostile) == 1 {
+			t.Fatal("a usual chain is refused, or a lone large one")
+		}
+	}
+	if left := slices.DeleteFunc(slices.Clone(hostile), func(c net.Conn) bool { return !answers(c) }); len(left) > 4 {
+		t.Errorf("%d large chains of 2 MiB are kept", len(left))
+	}
+	for _, conn := range hostile {
+		_ = conn.Close() // the member may have closed it
+	}
+	eventually(t, "there is room again", func() bool { return answers(connect(large)) })
 }
 
 // pipePort accepts the connections that are sent to it.

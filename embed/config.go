@@ -80,8 +80,8 @@ type Config struct {
 	// ClientTLS encrypts what goes between this member and its clients. Set
 	// ClientAuth to require certificates of them: without Authorize, whoever is
 	// accepted can take any lock. Without TLS only addresses of the loopback interface are
-	// allowed, unless Insecure is set. Its callbacks must not wait for the network: a member
-	// computes only a few handshakes at a time, and a callback delays all the others.
+	// allowed, unless Insecure is set. Callbacks such as VerifyConnection must not wait for
+	// the network. Only a few handshakes run at a time, so a slow one delays the others.
 	ClientTLS *tls.Config
 	// ClientTLSFiles does the same with files, which are read again when they change.
 	// They replace the certificates and CAs of ClientTLS, which may be nil.

@@ -26,7 +26,7 @@ const (
 // Budget is the memory that all connections of a server may take.
 type Budget struct {
 	limit int64
-	what  string // is counted; for the log
+	what  string // what it counts, for the log
 	log   *slog.Logger
 	used  atomic.Int64
 

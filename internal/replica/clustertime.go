@@ -40,7 +40,7 @@ import (
 //     there. That is no promise: a paused member takes old messages for new ones.
 //  11. After a fault, the next leader may lack all the time since the last entry. So a quiet
 //     leader commits an entry after a tenth of the time to the next end, or after 5 s if
-//     that is longer. Without grants and waits, it commits none for the time.
+//     that is longer. Without grants and waits, it commits no such entry.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.

@@ -58,10 +58,10 @@ func (c Clock) NewTimer(d time.Duration) Timer {
 func (c Clock) NewTicker(d time.Duration) Ticker {
 	if c.warp != nil {
 		t := c.warp.newTimer(d, d, nil)
-		return Ticker{C: t.c, warped: t}
+		return Ticker{C: t.c, period: d, warped: t}
 	}
 	t := time.NewTicker(d)
-	return Ticker{C: t.C, real: t}
+	return Ticker{C: t.C, period: d, real: t}
 }
 
 // AfterFunc runs f in a goroutine of its own after d. The timer has no channel.
@@ -125,6 +125,7 @@ func (t Timer) Reset(d time.Duration) bool {
 type Ticker struct {
 	C <-chan time.Time // what the ticker fires on; never closed
 
+	period time.Duration
 	real   *time.Ticker
 	warped *warpTimer
 }
@@ -136,4 +137,13 @@ func (t Ticker) Stop() {
 		return
 	}
 	t.real.Stop()
+}
+
+// Restart has the next tick come a whole period from now, also after Stop.
+func (t Ticker) Restart() {
+	if t.warped != nil {
+		t.warped.reset(t.period)
+		return
+	}
+	t.real.Reset(t.period)
 }

@@ -1,6 +1,7 @@
 package loop_test
 
 import (
+	"fmt"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/membership"
@@ -44,35 +46,51 @@ func TestForwardedRenewalCountsFromItsArrival(t *testing.T) {
 
 // runLeader runs the only voter of a cluster, until the test ends.
 func runLeader(t *testing.T) (*loop.Loop, answerNetwork) {
-	const tick = 100 * time.Millisecond
+	answers := make(answerNetwork, 1)
+	l, run := newMember(t, 1, []uint64{1}, raftlock.NewStateMachine())
+	run(answers)
+	<-l.Ready()
+	return l, answers
+}
+
+const (
+	tick            = 100 * time.Millisecond
+	electionTimeout = 10 * tick
+)
+
+// newMember makes the loop of a voter. run runs it until the test ends.
+func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine) (l *loop.Loop, run func(loop.Network)) {
 	log, index, term := raft.NewMemoryStorage(), uint64(snapshot.FirstIndex), uint64(1)
-	first := &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{Voters: []uint64{1}}, Index: &index, Term: &term}
+	first := &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{Voters: voters}, Index: &index, Term: &term}
 	if err := log.ApplySnapshot(&raftpb.Snapshot{Metadata: first}); err != nil {
 		t.Fatal(err)
 	}
 	if err := log.SetHardState(&raftpb.HardState{Term: &term, Commit: &index}); err != nil {
 		t.Fatal(err)
 	}
+	roster := &membership.Roster{Index: index}
+	for _, id := range voters {
+		roster.Members = append(roster.Members, membership.Member{Name: fmt.Sprint("n", id), Since: index, Node: id, Voter: true})
+	}
 	life := lifetime.New(clock.Clock{}, slog.New(slog.DiscardHandler))
-	l := loop.New(loop.Config{Life: life, Storage: noDisk{}, Tick: tick, RequestTimeout: time.Minute})
-	answers, ended := make(answerNetwork, 1), make(chan error)
-	go func() {
-		ended <- l.Run(replica.Config{
-			Self: 1, Log: log, Table: raftlock.NewStateMachine(), Logger: life.Logger, Newest: command.NewestFormat,
-			Tick: tick, ElectionTicks: 10, RequestTimeout: time.Minute,
-			Compaction: replica.Compaction{MinLogBytes: 1 << 20, KeepLogBytes: 1 << 20},
-			Limits:     &replica.Limits{MinTTL: time.Second, MaxTTL: time.Hour, Locks: 10, Bytes: 1 << 20, Pending: 10},
-			Roster:     &membership.Roster{Index: index, Members: []membership.Member{{Name: "n1", Since: index, Node: 1, Voter: true}}},
-		}, answers)
-	}()
-	t.Cleanup(func() {
-		life.End(nil)
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
-	<-l.Ready()
-	return l, answers
+	l = loop.New(loop.Config{Life: life, Storage: noDisk{}, Tick: tick, RequestTimeout: time.Minute})
+	return l, func(network loop.Network) {
+		ended := make(chan error)
+		go func() {
+			ended <- l.Run(replica.Config{
+				Self: self, Log: log, Table: table, Logger: life.Logger, Newest: command.NewestFormat, Roster: roster,
+				Tick: tick, ElectionTicks: int(electionTimeout / tick), RequestTimeout: time.Minute,
+				Compaction: replica.Compaction{MinLogBytes: 1 << 20, KeepLogBytes: 1 << 20},
+				Limits:     &replica.Limits{MinTTL: time.Second, MaxTTL: time.Hour, Locks: 10, Bytes: 1 << 20, Pending: 10},
+			}, network)
+		}()
+		t.Cleanup(func() {
+			life.End(nil)
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }
 
 type noDisk struct{ storage.Storage }

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/lifetime"
@@ -36,7 +37,7 @@ type Network interface {
 	// RemovePeers closes the streams to members that the last roster does not have. It
 	// first sends what they were given.
 	RemovePeers()
-	// Send sends raft's messages, or drops them. The appender calls it, too.
+	// Send sends raft's messages, or drops them. Other goroutines call it, too.
 	Send(messages []*raftpb.Message)
 	// Forward sends messages about calls. It returns the ids of calls that it cannot send.
 	Forward(to uint64, msgs []frame.Forward) (unsent []uint64)
@@ -177,6 +178,8 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 	ctx, clock := l.life.Ctx, l.life.Clock
 	alarm := clock.NewTimer(0)
 	defer alarm.Stop()
+	pulse := l.newPulse(r)
+	defer pulse.Stop()
 	ticks := replica.NewTicker(l.cfg.Tick, clock.Now())
 	awake := clock.Mark()
 	var in arrivals
@@ -190,6 +193,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		if l.cfg.Rest != nil {
 			ticks.Rested(r, l.cfg.Rest.wake(l.inbox))
 		}
+		pulse.Restart()
 		r.Begin(now)
 		if mark, slept := clock.CountSleep(awake); slept > 0 { // after take: no call of this turn was sent later
 			awake = mark
@@ -203,7 +207,9 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 			return err
 		}
 		alarm.Reset(l.sleep(r, ticks, &in))
-		if r.WantsTurn() && ctx.Err() == nil {
+		again := r.WantsTurn()
+		pulse.Stop()
+		if again && ctx.Err() == nil {
 			continue
 		}
 		select {
@@ -213,6 +219,24 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 			return nil
 		}
 	}
+}
+
+// newPulse returns a stopped ticker. While it runs, the replica's Pulse is sent at each tick.
+// It runs only during turns, so an idle member is not woken.
+func (l *Loop) newPulse(r *replica.Replica) clock.Ticker {
+	pulse := l.life.Clock.NewTicker(l.cfg.Tick)
+	pulse.Stop()
+	l.life.Go("send heartbeats in long turns", func() {
+		for {
+			select {
+			case <-pulse.C:
+				l.peers.Send(r.Pulse())
+			case <-l.life.Ctx.Done():
+				return
+			}
+		}
+	})
+	return pulse
 }
 
 // turn hands in what has arrived, and carries out what the replica wants done.

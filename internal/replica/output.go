@@ -69,9 +69,11 @@ func (r *Replica) holdsBack() bool { return r.proposals.firstBeyond(r.commit) }
 // raft does not use RejectHint in these messages, and older builds ignore it.
 func (r *Replica) tellHoldingBack(m *raftpb.Message) {
 	if (r.holdsBack() || !r.leads()) && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat) {
-		m.RejectHint = new(uint64(1))
+		markHoldingBack(m)
 	}
 }
+
+func markHoldingBack(m *raftpb.Message) { m.RejectHint = new(uint64(1)) }
 
 // saysHoldingBack reports whether a leader's message has that mark.
 func saysHoldingBack(m *raftpb.Message) bool { return m.GetRejectHint() != 0 }

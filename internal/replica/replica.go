@@ -104,6 +104,7 @@ type Replica struct {
 	formats   formats
 	notices   commitNotices
 	stats     stats
+	pulse     pulse
 
 	decoded command.Entry // scratch of applyEntry
 	out     Output

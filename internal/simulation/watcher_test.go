@@ -8,7 +8,11 @@ type simWatcher struct {
 	m        *simMember
 	revision int64
 	grants   []simGrant // by lock, as of revision; nil after a snapshot
+	records  int
 }
+
+// Record is called while the table works. So it also sends the pulse of a long entry, now and then.
+const pulseEvery = 16
 
 type simGrant struct {
 	version int64
@@ -19,6 +23,9 @@ func (w *simWatcher) Reset(revision int64) { w.revision, w.grants = revision, ni
 
 func (w *simWatcher) Record(revision int64, ids []string) {
 	s := w.m.s
+	if w.records++; w.records%pulseEvery == 0 {
+		w.m.deliver(w.m.r.Pulse())
+	}
 	if revision < w.revision || revision == w.revision && len(ids) > 0 {
 		s.fail("%s: the revision goes from %d to %d, and %q have changed", w.m.name, w.revision, revision, ids)
 	}

@@ -1,6 +1,7 @@
 package loop_test
 
 import (
+	"context"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -29,10 +30,7 @@ func TestLongWorkOfTheTableCostsNoLeader(t *testing.T) {
 						table.slow.Store(&slow)
 					}
 				}
-				call := &replica.Call{Done: make(chan struct{}, 1), Cmd: command.Command{
-					Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1, TTL: command.Span(time.Second),
-				}}
-				if f, _ := leader.Await(t.Context(), call); f != nil {
+				if f, _ := leader.Await(t.Context(), acquire()); f != nil {
 					t.Fatal(f.Message)
 				}
 				time.Sleep(4 * longWork)
@@ -58,6 +56,48 @@ func TestLeaderThatIsStuckOutsideTheTableIsReplaced(t *testing.T) {
 			t.Error("there was no election")
 		}
 	})
+}
+
+// Only this member's table is slow, perhaps because its memory is swapped out.
+func TestLeaderWhoseTableStaysSlowIsReplaced(t *testing.T) {
+	for _, perEntry := range []time.Duration{3 * electionTimeout, time.Hour} {
+		t.Run(perEntry.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := runCluster(t)
+				leader := c.leader(t)
+				synctest.Wait()
+				table := c.tables[leader]
+				table.takeLong = func() {
+					select {
+					case <-time.After(perEntry):
+						table.slow.Store(new("ApplyEach"))
+					case <-t.Context().Done():
+					}
+				}
+				table.slow.Store(new("ApplyEach"))
+				term := leader.Term()
+				ctx, cancel := context.WithTimeout(t.Context(), 30*electionTimeout)
+				defer cancel()
+				go func() {
+					for ctx.Err() == nil && leader.Leader().Leads {
+						_, _ = leader.Await(ctx, acquire()) // only its entry matters
+					}
+				}()
+				<-ctx.Done()
+				for _, l := range c.loops {
+					if l != leader && l.Term() == term {
+						t.Error("there was no election")
+					}
+				}
+			})
+		})
+	}
+}
+
+func acquire() *replica.Call {
+	return &replica.Call{Done: make(chan struct{}, 1), Cmd: command.Command{
+		Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1, TTL: command.Span(time.Second),
+	}}
 }
 
 const longWork = 5 * electionTimeout

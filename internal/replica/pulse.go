@@ -15,10 +15,20 @@ import (
 // timeout. An election would not help: the next leader must apply the same entry.
 //
 // Only the table's work counts. A leader that is stuck elsewhere, as in its host's logger,
-// must be replaced.
+// must be replaced. So must one that hardly gets out of its table: its machine may be the cause.
 type pulse struct {
 	last    *standing                // kept, so that an entry allocates nothing
 	working atomic.Pointer[standing] // nil unless the table works
+
+	// debt grows with each pulse, and falls with each tick. A long turn has only one tick.
+	// The pulse stops at a debt of stallTimeouts.
+	debt atomic.Int64
+}
+
+func (p *pulse) tick() {
+	if p.debt.Load() > 0 {
+		p.debt.Add(-1)
+	}
 }
 
 // standing is what a member knew when its table began to work. It never changes.
@@ -58,17 +68,18 @@ func (r *Replica) tableNextEnd(limit command.Time) (command.Time, bool) {
 // So it does no harm if they are late.
 func (r *Replica) Pulse() (messages []*raftpb.Message) {
 	s, self := r.pulse.working.Load(), r.cfg.Self
-	switch {
-	case s == nil || s.lead == 0:
-	case s.lead != self:
-		messages = append(messages, &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: &self, To: &s.lead, Term: &s.term})
-	default:
-		for _, peer := range s.members.Members {
-			if peer.Node != 0 && peer.Node != self {
-				m := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &self, To: new(peer.Node), Term: &s.term}
-				markHoldingBack(m)
-				messages = append(messages, m)
-			}
+	if s == nil || s.lead == 0 || r.pulse.debt.Load() >= int64(stallTimeouts*r.cfg.ElectionTicks) {
+		return nil
+	}
+	r.pulse.debt.Add(1)
+	if s.lead != self {
+		return []*raftpb.Message{{Type: raftpb.MsgHeartbeatResp.Enum(), From: &self, To: &s.lead, Term: &s.term}}
+	}
+	for _, peer := range s.members.Members {
+		if peer.Node != 0 && peer.Node != self {
+			m := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &self, To: new(peer.Node), Term: &s.term}
+			markHoldingBack(m)
+			messages = append(messages, m)
 		}
 	}
 	return messages

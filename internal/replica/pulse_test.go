@@ -34,3 +34,20 @@ func TestLeaderWhoseDiskHangsHasNoPulse(t *testing.T) {
 		t.Errorf("it sends %v", messages)
 	}
 }
+
+func TestPulseComesBackAfterShortTurns(t *testing.T) {
+	l := newHarness(t, 3)
+	r := l.leader().r
+	for range 2 {
+		r.beginWork()
+		pulses := 0
+		for pulses < 1000 && len(r.Pulse()) > 0 {
+			pulses++
+		}
+		r.endWork()
+		if want := stallTimeouts * testElectionTicks; pulses != want {
+			t.Errorf("%d pulses, want %d", pulses, want)
+		}
+		l.pass(2 * stallTimeouts * testElection)
+	}
+}

@@ -216,6 +216,7 @@ func (r *Replica) MissedTime() {
 func (r *Replica) Tick(given, done uint64) {
 	r.ticks++
 	r.snapshots.tick()
+	r.pulse.tick()
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()

@@ -85,7 +85,7 @@ func (r *Replica) admitForwarded(c *Call, arrived time.Time) bool {
 
 // receiveAnswer takes the leader's answer to a call of this member.
 func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
-	c := r.forwards.calls[m.ID]
+	c := r.forwards.find(m.ID)
 	if c == nil {
 		r.receiveStray(from, m)
 		return
@@ -138,7 +138,7 @@ func (r *Replica) forwardRefused(c *Call, f *failure.Failure) {
 func (r *Replica) Unsent(ids ...uint64) {
 	for _, id := range ids {
 		r.forwards.forget(id)
-		if c := r.forwards.calls[id]; c != nil && c.stage == stageForwarded {
+		if c := r.forwards.calls[id]; c != nil {
 			r.forwardRefused(c, failure.Elsewhere)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 // forwards holds a follower's calls on their way to the leader, until the answer comes.
 type forwards struct {
 	queue [lanes][]*Call   // until the leader has room for them
-	calls map[uint64]*Call // those that were sent, by number
+	calls map[uint64]*Call // those in sent, by number
+	away  map[uint64]*Call // those that wait in a lock's queue: too many to visit at each tick
 	sent  [lanes]load      // what the leader has neither answered nor queued
 	// left are the calls in sent whose callers have gone. They are still on their way, and
 	// renewals wait behind them. So they keep their room until the leader answers.
@@ -32,7 +33,7 @@ const (
 )
 
 func newForwards(seed uint64) forwards {
-	return forwards{calls: map[uint64]*Call{}, left: map[uint64]*Call{}, last: seed}
+	return forwards{calls: map[uint64]*Call{}, away: map[uint64]*Call{}, left: map[uint64]*Call{}, last: seed}
 }
 
 // nextNumber numbers a call or a round of reads. The leader keeps both in one map.
@@ -77,13 +78,22 @@ func (f *forwards) send(leader, term uint64, now time.Time, out *Output) (exits 
 
 // queued notes that a call waits in a lock's queue at the leader. That makes room.
 func (f *forwards) queued(c *Call) {
-	f.sent[c.lane].add(c, -1)
-	c.stage = stageAway
+	f.remove(c)
+	f.away[c.id], c.stage = c, stageAway
+}
+
+// find returns the open call with a number, or nil.
+func (f *forwards) find(id uint64) *Call {
+	if c := f.calls[id]; c != nil {
+		return c
+	}
+	return f.away[id]
 }
 
 // remove drops a call that was sent: it has its answer, or will get none.
 func (f *forwards) remove(c *Call) {
 	delete(f.calls, c.id)
+	delete(f.away, c.id)
 	if c.stage == stageForwarded {
 		f.sent[c.lane].add(c, -1)
 	}
@@ -92,6 +102,7 @@ func (f *forwards) remove(c *Call) {
 // leave drops a call that was sent, and for which nobody waits any more.
 func (f *forwards) leave(c *Call) {
 	delete(f.calls, c.id)
+	delete(f.away, c.id)
 	if c.stage == stageForwarded {
 		f.left[c.id] = c
 	}
@@ -120,8 +131,8 @@ func (f *forwards) lose() (exits []exit) {
 	for id := range f.left {
 		f.forget(id)
 	}
-	for _, id := range slices.Sorted(maps.Keys(f.calls)) { // sorted: a simulation must repeat
-		c, why := f.calls[id], failure.LeaderLost
+	for _, c := range f.open() {
+		why := failure.LeaderLost
 		if c.stage == stageAway {
 			why = failure.WaitInterrupted
 		}
@@ -129,6 +140,13 @@ func (f *forwards) lose() (exits []exit) {
 		exits = append(exits, exit{c, why})
 	}
 	return exits
+}
+
+// open lists the calls that were sent and have no answer. It sorts them: a simulation must repeat.
+func (f *forwards) open() []*Call {
+	calls := slices.AppendSeq(slices.Collect(maps.Values(f.calls)), maps.Values(f.away))
+	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(a.id, b.id) })
+	return calls
 }
 
 // expire ends the calls whose time is up. They may still be applied.
@@ -139,7 +157,7 @@ func (f *forwards) expire(m moment) (exits []exit) {
 		}
 	}
 	for _, c := range f.calls {
-		if c.stage == stageForwarded && m.overdue(c) {
+		if m.overdue(c) {
 			f.remove(c)
 			exits = append(exits, exit{c, failure.TimedOut})
 		}
@@ -156,6 +174,6 @@ func (f *forwards) dropLate(m moment) (late []*Call) {
 }
 
 func (f *forwards) close() []exit {
-	exits := failAll(slices.Collect(maps.Values(f.calls)), failure.MemberClosed)
+	exits := failAll(f.open(), failure.MemberClosed)
 	return append(exits, failAll(slices.Concat(f.queue[:]...), failure.MemberGone)...)
 }

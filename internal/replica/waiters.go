@@ -16,6 +16,7 @@ type waiters struct {
 	attached map[uint64]*attachment // by the waiter's number
 	// forwarded are other members' calls that may wait. Their members can cancel them.
 	forwarded map[forwardedID]*Call
+	ofMember  map[uint64]int // how many of them each member has
 
 	extra   load             // the calls of each waiter beyond freeCalls
 	crowded map[waiterID]int // how many waiters of that name have freeCalls calls, or more
@@ -46,7 +47,10 @@ type attachment struct {
 type forwardedID struct{ member, id uint64 }
 
 func newWaiters() waiters {
-	return waiters{attached: map[uint64]*attachment{}, forwarded: map[forwardedID]*Call{}, crowded: map[waiterID]int{}}
+	return waiters{
+		attached: map[uint64]*attachment{}, crowded: map[waiterID]int{},
+		forwarded: map[forwardedID]*Call{}, ofMember: map[uint64]int{},
+	}
 }
 
 // refuses reports whether a call would be an extra one of its waiter, with no room for it.
@@ -138,16 +142,26 @@ func (w *waiters) interruptAll() (exits []exit) {
 }
 
 // remember notes a forwarded call that may come to wait.
-func (w *waiters) remember(c *Call) { w.forwarded[forwardedID{c.from, c.id}] = c }
+func (w *waiters) remember(c *Call) {
+	key := forwardedID{c.from, c.id}
+	if w.forwarded[key] == nil {
+		w.ofMember[c.from]++
+	}
+	w.forwarded[key] = c
+}
 
 func (w *waiters) forget(c *Call) {
 	if key := (forwardedID{c.from, c.id}); w.forwarded[key] == c {
 		delete(w.forwarded, key)
+		w.ofMember[c.from]--
 	}
 }
 
 // ofStream lists the forwarded calls that came over one stream, in order.
 func (w *waiters) ofStream(member, session uint64) (calls []*Call) {
+	if w.ofMember[member] == 0 {
+		return nil // each tick asks for a member that is down
+	}
 	for key, c := range w.forwarded {
 		if key.member == member && c.session == session {
 			calls = append(calls, c)

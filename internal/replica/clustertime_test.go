@@ -235,11 +235,10 @@ func TestRule5StampIsNotBelowTheLast(t *testing.T) {
 	l.acquire(n, "b", "me", time.Minute)
 	last := n.r.proposals.last
 	l.pass(testTick)
-	var late *Call
 	for range maxBatchCommands + 1 {
-		late = l.submit(n, command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: 1, TTL: command.Span(time.Minute)})
+		late := l.submit(n, command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: 1, TTL: command.Span(time.Minute)})
+		late.arrived = l.now.Add(-time.Second)
 	}
-	late.arrived = l.now.Add(-time.Second)
 	b, _ := n.r.proposals.fill(n.r.moment, &n.r.clock, &n.limits)
 	if len(n.r.proposals.first) != 1 || b.entry.Stamp != last {
 		t.Errorf("stamped %d behind %d, %d renewals are left behind", b.entry.Stamp, last, len(n.r.proposals.first))

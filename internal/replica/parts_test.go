@@ -201,3 +201,23 @@ func TestCallLeavesItsWaiterWithoutMovingTheOthers(t *testing.T) {
 		}
 	}
 }
+
+// A turn submits forwarded renewals before older local ones. To put each in its place at once
+// takes quadratic time: seconds for a full lane, while the garbage collector runs.
+func TestRenewalsAreSortedOnceForABatch(t *testing.T) {
+	var p proposals
+	var calls []*Call
+	for i := range 3 {
+		c := arrived(command.Renew, "me")
+		c.arrived = begun.Add(-time.Duration(i))
+		p.add(c)
+		calls = append(calls, c)
+	}
+	if !slices.Equal(p.first, calls) {
+		t.Error("a new call has moved the others")
+	}
+	slices.Reverse(calls)
+	if b, _ := p.fill(at(0), &clusterClock{}, &testLimits); !slices.Equal(b.calls, calls) {
+		t.Error("the batch is not sorted by arrival")
+	}
+}

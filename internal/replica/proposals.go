@@ -2,7 +2,6 @@ package replica
 
 import (
 	"slices"
-	"sort"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -24,7 +23,7 @@ const (
 
 // proposals holds a leader's commands from their arrival until their entry is applied.
 type proposals struct {
-	first  []*Call // renewals and releases, by arrival
+	first  []*Call // renewals and releases; see sortFirst
 	claims []*Call // the table waits only 2 s for these, and the queue can take longer
 	queue  []*Call // the others
 	flight []*batch
@@ -54,7 +53,7 @@ func (p *proposals) add(c *Call) {
 	c.stage = stageQueued
 	switch {
 	case c.goesFirst():
-		p.first = slices.Insert(p.first, p.placeOf(c), c)
+		p.first = append(p.first, c)
 	case c.claims:
 		p.claims = append(p.claims, c)
 	default:
@@ -78,14 +77,14 @@ func (p *proposals) noteDeparture(c *Call) {
 	p.departures[c.waiterID()] = c
 }
 
-// placeOf keeps renewals and releases sorted by arrival. The loop submits forwarded calls
+// sortFirst sorts renewals and releases by arrival. The loop submits forwarded calls
 // before older local ones. Unsorted, a later call could expire a lock whose renewal came in time.
-func (p *proposals) placeOf(c *Call) int {
-	n := len(p.first)
-	if n == 0 || !p.first[n-1].arrived.After(c.arrived) {
-		return n
+// If add kept them sorted, a burst would take quadratic time.
+func (p *proposals) sortFirst() {
+	byArrival := func(a, b *Call) int { return a.arrived.Compare(b.arrived) }
+	if !slices.IsSortedFunc(p.first, byArrival) {
+		slices.SortStableFunc(p.first, byArrival)
 	}
-	return sort.Search(n, func(i int) bool { return p.first[i].arrived.After(c.arrived) })
 }
 
 func (p *proposals) waiting() int { return len(p.first) + len(p.claims) + len(p.queue) }
@@ -124,6 +123,7 @@ func (p *proposals) fillsBatch() bool {
 // fill makes a batch of the calls that wait, renewals and releases first, and stamps
 // it. It also returns the calls that were given up.
 func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batch, late []*Call) {
+	p.sortFirst()
 	b = p.newBatch()
 	size := 0
 	takeFrom := func(queue *[]*Call, calls, bytes int) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
@@ -30,11 +31,14 @@ type Lifetime struct {
 	work   sync.WaitGroup
 	mu     sync.Mutex
 	ended  bool // no goroutine may join work any more
+
+	logging atomic.Int32
 }
 
 // New begins the life of a member.
 func New(c clock.Clock, logger *slog.Logger) *Lifetime {
-	l := &Lifetime{Clock: c, Logger: logger}
+	l := &Lifetime{Clock: c}
+	l.Logger = slog.New(counted{logger.Handler(), &l.logging})
 	l.Ctx, l.cancel = context.WithCancelCause(context.Background())
 	return l
 }

@@ -2,6 +2,7 @@ package loop_test
 
 import (
 	"fmt"
+	"io"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -47,7 +48,7 @@ func TestForwardedRenewalCountsFromItsArrival(t *testing.T) {
 // runLeader runs the only voter of a cluster, until the test ends.
 func runLeader(t *testing.T) (*loop.Loop, answerNetwork) {
 	answers := make(answerNetwork, 1)
-	l, run := newMember(t, 1, []uint64{1}, raftlock.NewStateMachine())
+	l, run := newMember(t, 1, []uint64{1}, raftlock.NewStateMachine(), io.Discard)
 	run(answers)
 	<-l.Ready()
 	return l, answers
@@ -59,7 +60,7 @@ const (
 )
 
 // newMember makes the loop of a voter. run runs it until the test ends.
-func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine) (l *loop.Loop, run func(loop.Network)) {
+func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine, lines io.Writer) (l *loop.Loop, run func(loop.Network)) {
 	log, index, term := raft.NewMemoryStorage(), uint64(snapshot.FirstIndex), uint64(1)
 	first := &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{Voters: voters}, Index: &index, Term: &term}
 	if err := log.ApplySnapshot(&raftpb.Snapshot{Metadata: first}); err != nil {
@@ -72,7 +73,7 @@ func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine) (l
 	for _, id := range voters {
 		roster.Members = append(roster.Members, membership.Member{Name: fmt.Sprint("n", id), Since: index, Node: id, Voter: true})
 	}
-	life := lifetime.New(clock.Clock{}, slog.New(slog.DiscardHandler))
+	life := lifetime.New(clock.Clock{}, slog.New(slog.NewTextHandler(lines, nil)))
 	l = loop.New(loop.Config{Life: life, Storage: noDisk{}, Tick: tick, RequestTimeout: time.Minute})
 	return l, func(network loop.Network) {
 		ended := make(chan error)

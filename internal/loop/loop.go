@@ -230,7 +230,9 @@ func (l *Loop) newPulse(r *replica.Replica) clock.Ticker {
 		for {
 			select {
 			case <-pulse.C:
-				l.peers.Send(r.Pulse())
+				if !l.life.IsLogging() { // a leader whose logger blocks must be replaced at once
+					l.peers.Send(r.Pulse())
+				}
 			case <-l.life.Ctx.Done():
 				return
 			}

@@ -18,44 +18,44 @@ import (
 )
 
 // The leader applies an entry first, and then its followers. Either would end the term.
-func TestLongWorkOfTheTableCostsNoLeader(t *testing.T) {
-	for _, slow := range []string{"ApplyEach", "NextEnd"} {
-		t.Run(slow, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := runCluster(t)
-				leader := c.leader(t)
-				term := leader.Term()
-				for l, table := range c.tables {
-					if l == leader || slow == "ApplyEach" {
-						table.slow.Store(&slow)
-					}
-				}
-				if f, _ := leader.Await(t.Context(), acquire()); f != nil {
-					t.Fatal(f.Message)
-				}
-				time.Sleep(4 * longWork)
-				if c.leader(t) != leader || leader.Term() != term {
-					t.Errorf("term %d has ended, and it is term %d", term, leader.Term())
-				}
-				if c.tables[leader].slow.Load() != nil {
-					t.Error("the leader's table never was slow")
-				}
-			})
-		})
-	}
-}
-
-func TestLeaderThatIsStuckOutsideTheTableIsReplaced(t *testing.T) {
+func TestLongEntryCostsNoLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := runCluster(t)
 		leader := c.leader(t)
 		term := leader.Term()
-		leader.Do(func(*replica.Replica) { time.Sleep(2 * longWork) })
-		time.Sleep(3 * longWork)
-		if c.leader(t).Term() == term {
-			t.Error("there was no election")
+		for _, table := range c.tables {
+			table.slow.Store(new("ApplyEach"))
+		}
+		if f, _ := leader.Await(t.Context(), acquire()); f != nil {
+			t.Fatal(f.Message)
+		}
+		time.Sleep(4 * longWork)
+		if c.leader(t) != leader || leader.Term() != term {
+			t.Errorf("term %d has ended, and it is term %d", term, leader.Term())
 		}
 	})
+}
+
+func TestLongTurnCostsNoLeaderUnlessItsLoggerBlocks(t *testing.T) {
+	for _, inLogger := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := runCluster(t)
+			leader := c.leader(t)
+			term := leader.Term()
+			leader.Do(func(r *replica.Replica) {
+				if inLogger {
+					c.log.slow.Store(new("Write"))
+					r.MissedTime() // it logs
+				} else {
+					time.Sleep(longWork)
+				}
+			})
+			time.Sleep(2 * longWork)
+			if elected := c.leader(t).Term() != term; elected != inLogger {
+				t.Errorf("the logger blocks: %t, but there was an election: %t", inLogger, elected)
+			}
+		})
+	}
 }
 
 // Only this member's table is slow, perhaps because its memory is swapped out.
@@ -65,7 +65,6 @@ func TestLeaderWhoseTableStaysSlowIsReplaced(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := runCluster(t)
 				leader := c.leader(t)
-				synctest.Wait()
 				table := c.tables[leader]
 				table.takeLong = func() {
 					select {
@@ -102,18 +101,28 @@ func acquire() *replica.Call {
 
 const longWork = 5 * electionTimeout
 
-// slowTable takes long once, in the method that slow names.
-type slowTable struct {
-	fsm.Machine
+// delay takes long once, in the method that slow names.
+type delay struct {
 	slow     atomic.Pointer[string]
 	takeLong func()
 }
 
-func (s *slowTable) work(method string) {
-	if slow := s.slow.Load(); slow != nil && *slow == method {
-		s.slow.Store(nil)
-		s.takeLong()
+func (d *delay) work(method string) {
+	if slow := d.slow.Load(); slow != nil && *slow == method {
+		d.slow.Store(nil)
+		d.takeLong()
 	}
+}
+
+// Write makes a delay the output of a logger.
+func (d *delay) Write(p []byte) (int, error) {
+	d.work("Write")
+	return len(p), nil
+}
+
+type slowTable struct {
+	fsm.Machine
+	delay
 }
 
 func (s *slowTable) ApplyEach(e *command.Entry, each func(int, *command.Result)) fsm.Outcome {
@@ -121,26 +130,21 @@ func (s *slowTable) ApplyEach(e *command.Entry, each func(int, *command.Result))
 	return s.Machine.ApplyEach(e, each)
 }
 
-func (s *slowTable) NextEnd(limit command.Time) (command.Time, bool) {
-	if first, ok := s.NoEndBefore(); ok && first <= limit {
-		s.work("NextEnd")
-	}
-	return s.Machine.NextEnd(limit)
-}
-
 // cluster is three loops, and the network that carries raft's messages between them.
 type cluster struct {
 	answerNetwork
 	loops  map[uint64]*loop.Loop
 	tables map[*loop.Loop]*slowTable
+	log    delay
 }
 
 func runCluster(t *testing.T) *cluster {
-	c := &cluster{make(answerNetwork, 16), map[uint64]*loop.Loop{}, map[*loop.Loop]*slowTable{}}
+	c := &cluster{loops: map[uint64]*loop.Loop{}, tables: map[*loop.Loop]*slowTable{}}
+	c.log.takeLong = func() { time.Sleep(longWork) }
 	voters := []uint64{1, 2, 3}
 	for _, id := range voters {
-		table := &slowTable{Machine: raftlock.NewStateMachine(), takeLong: func() { time.Sleep(longWork) }}
-		l, run := newMember(t, id, voters, table)
+		table := &slowTable{Machine: raftlock.NewStateMachine(), delay: delay{takeLong: c.log.takeLong}}
+		l, run := newMember(t, id, voters, table, &c.log)
 		c.loops[id], c.tables[l] = l, table
 		defer run(c)
 	}
@@ -156,6 +160,7 @@ func (c *cluster) Send(messages []*raftpb.Message) {
 func (c *cluster) leader(t *testing.T) *loop.Loop {
 	for range 1000 {
 		time.Sleep(tick)
+		synctest.Wait() // an election of this instant must be over
 		for _, l := range c.loops {
 			if l.Leader().Leads {
 				return l

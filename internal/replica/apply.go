@@ -48,7 +48,11 @@ func (r *Replica) mayPropose() bool {
 
 // endIsDue reports whether a grant or wait has run out that no entry in flight ends.
 func (r *Replica) endIsDue() bool {
-	end, ok := r.tableNextEnd(r.clock.now())
+	now := r.clock.now()
+	if bound, ok := r.table.NoEndBefore(); !ok || bound > now {
+		return false
+	}
+	end, ok := r.table.NextEnd(now)
 	return ok && end > r.proposals.last
 }
 
@@ -62,7 +66,7 @@ func (r *Replica) mustForget() bool {
 // tidyEnds lets the table move or drop the outdated deadlines whose time has come. A leader does
 // that in endIsDue. A follower would do it only in the next entry, for all of a quiet time at once.
 // That can take seconds. The estimate is good enough: no result depends on when this is done.
-func (r *Replica) tidyEnds() { r.tableNextEnd(r.clock.estimate()) }
+func (r *Replica) tidyEnds() { r.table.NextEnd(r.clock.estimate()) }
 
 // regularStamp is when a quiet leader proposes an entry only for its stamp (rule 11).
 func (r *Replica) regularStamp() command.Time {
@@ -136,8 +140,6 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 		r.applyBatch(b)
 		return nil
 	}
-	r.beginWork()
-	defer r.endWork()
 	if err := r.formats.own.DecodeEntryInto(e.GetData(), &r.decoded); err != nil {
 		return err
 	}
@@ -159,13 +161,11 @@ func (r *Replica) applyBatch(b *batch) {
 			r.transfer()
 		}
 	}
-	r.beginWork()
 	// Callers are answered one by one, and come back while the rest is applied.
 	out := r.table.ApplyEach(&b.entry, func(i int, res *command.Result) { r.resolve(b.calls[i], res, b.term) })
 	r.clock.applied(r.table.Now())
 	r.endWaits(out.Events)
 	r.count(&b.entry, &out)
-	r.endWork()
 	r.cfg.Recorder.Committed(r.now.Sub(b.proposed), &b.entry, &out)
 	r.proposals.recycle(b)
 }

@@ -30,7 +30,7 @@
 //	snapshots               snapshots.go     snapshotting.go, compaction.go
 //	commit notices          notices.go       output.go
 //	streams to peers        links.go
-//	heartbeats in long work pulse.go
+//	long turns              pulse.go
 //
 // ticker.go says how often a leader sends heartbeats. clustertime.go explains why no lock
 // expires early. limits.go checks what callers ask. formats.go makes upgrades safe.

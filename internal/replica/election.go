@@ -21,6 +21,7 @@ func (r *Replica) refresh() {
 	if r.term == old.term && r.lead == old.lead && r.role == old.role {
 		return
 	}
+	r.noteStanding()
 	if old.leads() && (!r.leads() || r.term != old.term) {
 		r.stepDown()
 	}

@@ -5,24 +5,25 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/membership"
 )
 
-// pulse keeps a member from seeming dead while its table works.
+// pulse keeps a member from seeming dead during a long turn.
 //
-// One entry can wake or end hundreds of thousands of waiters. That takes longer than an election
-// timeout. An election would not help: the next leader must apply the same entry.
-//
-// Only the table's work counts. A leader that is stuck elsewhere, as in its host's logger,
-// must be replaced. So must one that hardly gets out of its table: its machine may be the cause.
+// One entry, or one broken stream, can end hundreds of thousands of waits. That takes longer than
+// an election timeout. An election would not help: all waiters would come to claim their places.
 type pulse struct {
-	last    *standing                // kept, so that an entry allocates nothing
-	working atomic.Pointer[standing] // nil unless the table works
+	standing atomic.Pointer[standing]
 
 	// debt grows with each pulse, and falls with each tick. A long turn has only one tick.
-	// The pulse stops at a debt of stallTimeouts.
+	// The pulse stops at a debt of stallTimeouts: a leader that stays slow must be replaced.
 	debt atomic.Int64
+}
+
+// standing is what Pulse must know of a member. It never changes.
+type standing struct {
+	term, lead uint64 // lead is 0 if the member must send no pulse
+	members    *membership.Roster
 }
 
 func (p *pulse) tick() {
@@ -31,43 +32,24 @@ func (p *pulse) tick() {
 	}
 }
 
-// standing is what a member knew when its table began to work. It never changes.
-type standing struct {
-	term, lead uint64
-	members    *membership.Roster
-}
-
-// beginWork must come before each use of the table that can take long, and endWork after it.
-func (r *Replica) beginWork() {
+// noteStanding is called when a turn begins, and when the leader changes.
+func (r *Replica) noteStanding() {
+	now := standing{r.term, r.lead, r.roster}
 	if r.disk.hangs {
-		return // diskWatch decides who hears of this member
+		now.lead = 0 // diskWatch decides who hears of this member
 	}
-	if now := (standing{r.term, r.lead, r.roster}); r.pulse.last == nil || *r.pulse.last != now {
-		r.pulse.last = new(now)
+	if old := r.pulse.standing.Load(); old == nil || *old != now {
+		r.pulse.standing.Store(new(now))
 	}
-	r.pulse.working.Store(r.pulse.last)
 }
 
-func (r *Replica) endWork() { r.pulse.working.Store(nil) }
-
-// tableNextEnd is the table's NextEnd, which may have to move millions of outdated deadlines.
-func (r *Replica) tableNextEnd(limit command.Time) (command.Time, bool) {
-	if bound, ok := r.table.NoEndBefore(); !ok || bound > limit {
-		return 0, false
-	}
-	r.beginWork()
-	defer r.endWork()
-	return r.table.NextEnd(limit)
-}
-
-// Pulse returns a leader's heartbeats, or a follower's answer to one, if the table is working.
-// The owner sends them at each tick of a long turn. Unlike all other methods, any goroutine may
-// call it.
+// Pulse returns a leader's heartbeats, or a follower's answer to one. The owner sends them at
+// each tick of a long turn. Unlike all other methods, any goroutine may call it.
 //
 // The messages commit nothing, confirm no read, and do not count as time in contact (rule 10).
 // So it does no harm if they are late.
 func (r *Replica) Pulse() (messages []*raftpb.Message) {
-	s, self := r.pulse.working.Load(), r.cfg.Self
+	s, self := r.pulse.standing.Load(), r.cfg.Self
 	if s == nil || s.lead == 0 || r.pulse.debt.Load() >= int64(stallTimeouts*r.cfg.ElectionTicks) {
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A renewal may lie unread at a leader whose table works. The next leader must not count that time.
+// A renewal may lie unread at a leader in a long turn. The next leader must not count that time.
 func TestPulseIsNoTimeInContact(t *testing.T) {
 	l := newHarness(t, 3)
 	leader, follower := l.leader(), l.nodes[1]
@@ -13,7 +13,6 @@ func TestPulseIsNoTimeInContact(t *testing.T) {
 	l.pass(testElection)
 	term, contact := follower.r.term, follower.r.clock.contact
 	leader.stopped = true
-	leader.r.beginWork()
 	for range 5 * testElectionTicks {
 		for _, m := range leader.r.Pulse() {
 			l.send(leader, m)
@@ -29,7 +28,7 @@ func TestPulseIsNoTimeInContact(t *testing.T) {
 func TestLeaderWhoseDiskHangsHasNoPulse(t *testing.T) {
 	leader := newHarness(t, 3).leader()
 	leader.r.disk.hangs = true
-	leader.r.beginWork()
+	leader.r.Begin(leader.r.now)
 	if messages := leader.r.Pulse(); len(messages) > 0 {
 		t.Errorf("it sends %v", messages)
 	}
@@ -39,12 +38,10 @@ func TestPulseComesBackAfterShortTurns(t *testing.T) {
 	l := newHarness(t, 3)
 	r := l.leader().r
 	for range 2 {
-		r.beginWork()
 		pulses := 0
 		for pulses < 1000 && len(r.Pulse()) > 0 {
 			pulses++
 		}
-		r.endWork()
 		if want := stallTimeouts * testElectionTicks; pulses != want {
 			t.Errorf("%d pulses, want %d", pulses, want)
 		}

@@ -89,13 +89,13 @@ func TestLeaderThatCommitsItsOwnRemovalTellsTheOthers(t *testing.T) {
 func TestKnownMembers(t *testing.T) {
 	own, told := &membership.Roster{Index: 5}, &membership.Roster{Index: 8}
 	for _, c := range []struct {
-		r    Replica
+		r    *Replica
 		want *membership.Roster
 	}{
-		{Replica{roster: own}, own},
-		{Replica{roster: own, told: told}, told},
-		{Replica{roster: &membership.Roster{Index: 8}, told: told}, nil},
-		{Replica{roster: &membership.Roster{Index: 9}, told: told}, nil},
+		{&Replica{roster: own}, own},
+		{&Replica{roster: own, told: told}, told},
+		{&Replica{roster: &membership.Roster{Index: 8}, told: told}, nil},
+		{&Replica{roster: &membership.Roster{Index: 9}, told: told}, nil},
 	} {
 		if c.want == nil {
 			c.want = c.r.roster

@@ -185,6 +185,7 @@ func raftConfig(cfg *Config, log raft.Storage, applied uint64) *raft.Config {
 // turn has arrived by then, and nothing later has.
 func (r *Replica) Begin(now time.Time) {
 	r.now = now
+	r.noteStanding()
 	if jumped := r.clock.turn(now); jumped {
 		r.MissedTime()
 	}

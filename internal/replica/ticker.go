@@ -94,7 +94,7 @@ func (r *Replica) nextEnd() (time.Duration, bool) {
 	if !r.leader.serving() || p.refused || r.leader.handingOver || len(p.flight) >= maxInflight {
 		return 0, false // nothing can be proposed before something else happens
 	}
-	if end, due := r.tableNextEnd(r.clock.now()); due && end <= p.last {
+	if end, due := r.table.NextEnd(r.clock.now()); due && end <= p.last {
 		return 0, false
 	}
 	end, ok := r.table.NoEndBefore() // to wake up early costs less than to know exactly

@@ -11,7 +11,7 @@ type simWatcher struct {
 	records  int
 }
 
-// Record is called while the table works. So it also sends the pulse of a long entry, now and then.
+// Record is called in the middle of a turn. So it also sends the pulse of a long turn, now and then.
 const pulseEvery = 16
 
 type simGrant struct {

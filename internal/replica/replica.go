@@ -205,7 +205,7 @@ func (r *Replica) MissedTime() {
 	if !r.leader.paused() {
 		return
 	}
-	r.cfg.Logger.Warn("this process was paused, or its clock jumped: locks are safe, nothing to do")
+	r.cfg.Logger.Warn("this process was paused or busy, or its clock jumped: locks are safe, nothing to do")
 	if r.leader.restarts%maxRestarts == 0 {
 		r.retiredAt = cmp.Or(r.ticks, 1)
 		r.HandOverToAny()

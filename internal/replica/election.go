@@ -17,7 +17,7 @@ import (
 func (r *Replica) refresh() {
 	st := r.raw.BasicStatus()
 	old := r.raftState
-	r.raftState = raftState{term: st.GetTerm(), lead: st.Lead, role: st.RaftState, commit: st.GetCommit()}
+	r.raftState = raftState{term: st.GetTerm(), lead: st.Lead, vote: st.GetVote(), role: st.RaftState, commit: st.GetCommit()}
 	if r.term == old.term && r.lead == old.lead && r.role == old.role {
 		return
 	}

@@ -35,6 +35,10 @@ func (p *pulse) tick() {
 // noteStanding is called when a turn begins, and when the leader changes.
 func (r *Replica) noteStanding() {
 	now := standing{r.term, r.lead, r.roster}
+	// The turn of a vote can be long: it interrupts all waits. The winner must hear of its voters meanwhile.
+	if r.lead == 0 && r.vote != r.cfg.Self {
+		now.lead = r.vote
+	}
 	if r.disk.hangs {
 		now.lead = 0 // diskWatch decides who hears of this member
 	}

@@ -3,6 +3,9 @@ package replica
 import (
 	"testing"
 	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // A renewal may lie unread at a leader in a long turn. The next leader must not count that time.
@@ -46,5 +49,42 @@ func TestPulseComesBackAfterShortTurns(t *testing.T) {
 			t.Errorf("%d pulses, want %d", pulses, want)
 		}
 		l.pass(2 * stallTimeouts * testElection)
+	}
+}
+
+// The turn in which a leader votes for its successor also interrupts all its waits.
+func TestLongTurnOfAVoterCostsNoLeader(t *testing.T) {
+	l := newHarness(t, 3)
+	voter, successor := l.leader(), l.nodes[1]
+	l.pass(testElection)
+	term := voter.r.term + 1
+	l.nodes[2].stopped = true
+	voter.r.leader.target = successor.id
+	voter.r.HandOver()
+	for i := 0; i < 100 && voter.r.term != term; i++ {
+		l.turn(successor, 0)
+		l.turn(voter, 0)
+	}
+	voter.stopped = true
+	for range 5 * testElectionTicks {
+		for _, m := range voter.r.Pulse() {
+			l.send(voter, m)
+		}
+		l.pass(testTick)
+	}
+	if !successor.r.leads() || successor.r.term != term {
+		t.Errorf("the successor is %v in term %d, want the leader in term %d", successor.r.role, successor.r.term, term)
+	}
+}
+
+// It has voted for itself, and must not act as the leader.
+func TestCandidateHasNoPulse(t *testing.T) {
+	l := newHarness(t, 3)
+	candidate := l.nodes[1]
+	timeout := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: new(l.leader().id), To: &candidate.id, Term: new(candidate.r.term)}
+	l.send(l.leader(), timeout)
+	l.turn(candidate, 0)
+	if messages := candidate.r.Pulse(); candidate.r.role != raft.StateCandidate || len(messages) > 0 {
+		t.Errorf("it is %v, and sends %v", candidate.r.role, messages)
 	}
 }

@@ -113,6 +113,7 @@ type Replica struct {
 // raftState is who leads, and how far the log is committed.
 type raftState struct {
 	term, lead uint64
+	vote       uint64 // in this term
 	role       raft.StateType
 	commit     uint64
 }

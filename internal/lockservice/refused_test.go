@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -155,6 +156,37 @@ func TestCallThatEndsInAuthorizeLeavesTheStreamOpen(t *testing.T) {
 		synctest.Wait()
 		if got := p.cycle(t.Context(), c); got != 0 {
 			t.Errorf("the stream has ended: %d unary calls", got)
+		}
+	})
+}
+
+// The stream ends, and its waits with it. That is no fault of the cluster.
+func TestWaitOfARejectedCallerDoesNotBlameTheCluster(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		p.cfg.Gate = guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
+			if call.Lock == "late" {
+				return access.Rights{}, errors.New("the credentials have expired")
+			}
+			return access.Rights{Identity: "ada", Lock: []string{"*"}}, nil
+		}, nil)
+		p.serve(true)
+		c := p.dial(client.StreamOn)
+		if _, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "holder"}); err != nil {
+			t.Fatal(err)
+		}
+		conn, err := grpc.NewClient("passthrough:///member", p.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		stream := callstream.Open(t.Context(), conn, func(_, _ string) error { return nil })
+		synctest.Wait()
+		wait := stream.Start(&callstream.Request{Kind: callstream.Acquire, LockID: "a", ClientID: "me", Wait: true})
+		synctest.Wait()
+		stream.Start(&callstream.Request{Kind: callstream.Acquire, LockID: "late", ClientID: "me"}).Wait(t.Context())
+		wait.Wait(t.Context())
+		if got := wait.Reply.Error; got.GetCode() != pb.ErrorCode_UNAVAILABLE || strings.Contains(got.GetMessage(), "lost the cluster") {
+			t.Errorf("the wait ends with %v", got)
 		}
 	})
 }

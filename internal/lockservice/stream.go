@@ -134,11 +134,13 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 		return reply
 	}
 	reply.Kind, reply.Error = callstream.Failed, s.detailOf(err)
-	var deadline error
+	var ended error
 	if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
-		deadline = context.DeadlineExceeded
+		ended = context.DeadlineExceeded
+	} else if s.leaving.Err() == nil {
+		ended = ctx.Err() // the call was cancelled, or its stream ends
 	}
-	if s.explain(deadline, ctx, reply.Error); inBand(reply.Error) {
+	if s.explain(ended, ctx, reply.Error); inBand(reply.Error) {
 		reply.Kind = callstream.Refused
 	}
 	return reply

@@ -115,7 +115,7 @@ func (l *link) ended(cause error) (n int) {
 
 func (l *link) open() *Stream {
 	s := Open(l.t.Context(), l.conn, func(cluster, leader string) error {
-		if l.alien.Load() || cluster != "cluster" || leader != "leader" {
+		if told := cluster + leader; l.alien.Load() || told != "clusterleader" && told != "" {
 			return errors.New("another cluster")
 		}
 		return nil

@@ -81,6 +81,7 @@ type session struct {
 		out             outbox
 		open            [2 * window]bool // by tag: the writer has not taken the reply yet
 		replied         []int32          // the tags in out
+		answers         bool             // out has a reply that is not Declined
 		busy            map[int32]*worker
 		idle            []*worker
 		unneeded        int // the least len(idle) since the last trim
@@ -291,8 +292,18 @@ func (x *session) queue(reply *Reply) {
 	out.last = appendReply(out.last, reply)
 	out.added()
 	x.mu.replied = append(x.mu.replied, reply.tag)
+	x.mu.answers = x.mu.answers || reply.Kind != Declined
 	x.countUnsent(out.bytes - before)
 	x.countCalls(len(out.full) - full)
+}
+
+// delivery is what the writer sends at a time.
+type delivery struct {
+	frames [][]byte
+	bytes  int
+	last   bool // each call that was made has its reply now, and no more are made
+	// headers is false if calls were only declined. Nobody may have checked their caller.
+	headers bool
 }
 
 // write sends the greeting, and then the replies. It returns nil after the last message.
@@ -302,12 +313,12 @@ func (x *session) write() error {
 	})
 	defer limit.Stop()
 	var sent counter
-	frames, bytes, last := [][]byte{nil}, 0, false
+	next := delivery{frames: [][]byte{nil}, headers: true}
 	for {
-		err := x.send(frames, last, &sent, limit)
-		x.countUnsent(-bytes)
-		x.countCalls(-max(0, len(frames)-1)) // all but the last were full
-		if err != nil || last {
+		err := x.send(next, &sent, limit)
+		x.countUnsent(-next.bytes)
+		x.countCalls(-max(0, len(next.frames)-1)) // all but the last were full
+		if err != nil || next.last {
 			return err
 		}
 		select {
@@ -316,7 +327,7 @@ func (x *session) write() error {
 			return x.wire.Context().Err()
 		}
 		gather(x.queued)
-		frames, bytes, last = x.takeReplies()
+		next = x.takeReplies()
 	}
 }
 
@@ -326,12 +337,15 @@ func (x *session) queued() int {
 	return x.mu.out.bytes
 }
 
-func (x *session) send(frames [][]byte, last bool, sent *counter, limit clock.Timer) error {
+func (x *session) send(d delivery, sent *counter, limit clock.Timer) error {
 	defer limit.Stop()
-	cluster, leader := x.handler.Headers()
-	for i, items := range frames {
+	var cluster, leader string
+	if d.headers {
+		cluster, leader = x.handler.Headers()
+	}
+	for i, items := range d.frames {
 		limit.Reset(sendLimit)
-		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: last && i == len(frames)-1, Number: sent.next()}
+		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: d.last && i == len(d.frames)-1, Number: sent.next()}
 		if err := x.wire.Send(frame); err != nil {
 			return err
 		}
@@ -339,21 +353,21 @@ func (x *session) send(frames [][]byte, last bool, sent *counter, limit clock.Ti
 	return nil
 }
 
-// takeReplies empties the outbox, and frees the tags. last says that each call that was
-// made has its reply now, and that no more are made.
-func (x *session) takeReplies() (frames [][]byte, bytes int, last bool) {
+// takeReplies empties the outbox, and frees the tags.
+func (x *session) takeReplies() (d delivery) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.mu.closed { // replies are lost: the stream must not end as if all were sent
-		return nil, 0, false
+		return d
 	}
 	for _, tag := range x.mu.replied {
 		x.mu.open[tag] = false
 	}
 	x.mu.replied = x.mu.replied[:0]
-	bytes, last = x.mu.out.bytes, x.mu.leaving && len(x.mu.busy) == 0
-	if frames = x.mu.out.take(); last && frames == nil {
-		frames = [][]byte{nil}
+	d.bytes, d.last = x.mu.out.bytes, x.mu.leaving && len(x.mu.busy) == 0
+	d.headers, x.mu.answers = x.mu.answers || d.last, false
+	if d.frames = x.mu.out.take(); d.last && d.frames == nil {
+		d.frames = [][]byte{nil}
 	}
-	return frames, bytes, last
+	return d
 }

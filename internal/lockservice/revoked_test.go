@@ -1,0 +1,57 @@
+package lockservice_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// A caller that is no longer accepted must not learn who leads, whatever it sends on its stream.
+func TestRevokedStreamIsNotToldTheLeader(t *testing.T) {
+	const cancel = byte(callstream.Renew) + 1
+	for name, items := range map[string][]byte{
+		"a call":                   acquireItem(0, 0),
+		"a call that is cancelled": append(acquireItem(0, 0), cancel, 0),
+		"a call that is too large": acquireItem(0, 100),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				var revoked atomic.Bool
+				p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+					if revoked.Load() {
+						return access.Rights{}, errors.New("revoked")
+					}
+					return access.Rights{Identity: "ada"}, nil
+				}, nil)
+				p.serve(true)
+				conn, err := grpc.NewClient("passthrough:///member", p.options()...)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				wire, err := pb.NewCallsClient(conn).Open(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if hello, err := wire.Recv(); hello.GetLeader() == "" {
+					t.Fatalf("the greeting is %v, %v", hello, err)
+				}
+				revoked.Store(true)
+				if err := wire.Send(&pb.Requests{Items: items}); err != nil {
+					t.Fatal(err)
+				}
+				if got, err := wire.Recv(); err != nil || got.GetLeader() != "" || got.GetCluster() != "" {
+					t.Errorf("the answer is %v, %v", got, err)
+				}
+			})
+		})
+	}
+}

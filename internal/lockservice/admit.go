@@ -108,7 +108,7 @@ func (s *admittedStream) RecvMsg(m any) error {
 		return s.again()
 	}
 	s.received = true
-	return nil
+	return s.ctx.Err() // the caller may have lost its permission since the stream began
 }
 
 // guarded is a server at which every service gets the gate.

@@ -106,10 +106,15 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	switch {
 	case reply.Kind == callstream.Granted || reply.Kind == callstream.Released:
 		c.brake.succeeded()
-	case reply.Kind == callstream.Refused && req.Kind == callstream.Acquire && !req.Wait:
+	case req.Kind == callstream.Acquire && !req.Wait && refusedByTable(&reply):
 		c.service.delay(ctx, req, begun, c.brake.refused(now))
 	}
 	return reply
+}
+
+// refusedByTable includes the refusals at a full table or quota. Those are not in band.
+func refusedByTable(reply *callstream.Reply) bool {
+	return reply.Kind == callstream.Refused || reply.Error.GetDetails()[detailOutcome] == outcomeNotAcquired
 }
 
 func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *callstream.Request, begun time.Time) (reply callstream.Reply) {

@@ -17,7 +17,7 @@ const (
 // brake slows down a stream whose calls are refused again and again. It delays the replies
 // until the second is over. A call keeps its tag meanwhile, so the stream runs out of tags.
 type brake struct {
-	all *atomic.Int64 // the successes of all streams
+	all *atomic.Int64 // the successes of all streams and unary calls
 
 	mu struct {
 		sync.Mutex
@@ -25,6 +25,13 @@ type brake struct {
 		// What this stream has had in that second.
 		successes, denials, refusals int64
 		allBefore                    int64 // the value of all at its start
+	}
+}
+
+// served counts a unary acquire, release or renewal, if it has succeeded.
+func (s *Service) served(err error) {
+	if err == nil {
+		s.successes.Add(1)
 	}
 }
 
@@ -47,7 +54,7 @@ func (b *brake) denied(now time.Time) time.Duration {
 }
 
 // refused counts a try that the lock table has refused, and returns the delay of its reply.
-// There is none while no other stream needs the member.
+// There is none while no other caller needs the member.
 func (b *brake) refused(now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -69,3 +69,25 @@ func TestSlowedRefusalDoesNotBecomeATimeout(t *testing.T) {
 		})
 	}
 }
+
+// Clients of the original SDK make only unary calls. They need the member, too.
+func TestUnaryCallsOfOthersSlowDownTries(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		ctx, spinner, other := t.Context(), p.dial(client.StreamOn), p.dial(client.StreamOff)
+		if _, err := other.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: "other", TTL: time.Minute}); err != nil {
+			t.Fatal(err)
+		}
+		begun := time.Now()
+		for i := range 1100 {
+			if i == 1 { // the first try has begun the second
+				p.cycle(ctx, other)
+			}
+			if _, err := spinner.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: "spinner"}); !errors.Is(err, client.ErrLockHeld) {
+				t.Fatalf("the error is %v", err)
+			}
+		}
+		if took := time.Since(begun); took != time.Second {
+			t.Errorf("the tries took %v, want 1s", took)
+		}
+	})
+}

@@ -45,6 +45,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 		answer.EstimatedWaitDuration = durationpb.New(result.EstimatedWaitDuration)
 		return err
 	})
+	s.served(err)
 	answer.Error, err = settle(err)
 	return answer, err
 }
@@ -93,6 +94,7 @@ func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.Rele
 		}
 		return err
 	})
+	s.served(err)
 	answer.Error, err = settle(err)
 	return answer, err
 }
@@ -113,6 +115,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 		}
 		return err
 	})
+	s.served(err)
 	answer.Error, err = settle(err)
 	return answer, err
 }

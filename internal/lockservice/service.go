@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -78,6 +79,8 @@ type Service struct {
 	rpcs   []*rpcCounter
 	watch  healthWatch
 	unread *unread // nothing on a server of the host's own
+
+	successes atomic.Int64 // of acquires, releases and renewals; see brake
 
 	mu struct {
 		sync.Mutex

@@ -46,8 +46,6 @@ type streams struct {
 	service *Service
 	server  callstream.Server
 	methods [callstream.Renew + 1]streamMethod // by kind
-
-	successes atomic.Int64
 }
 
 // Open serves one stream. The cluster is checked once: a member's id never changes.
@@ -66,7 +64,7 @@ func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	}
 	leaving, leave := context.WithCancel(s.leaving)
 	defer leave()
-	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &f.successes}}
+	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &s.successes}}
 	return f.server.Serve(wire, calls, leaving.Done())
 }
 

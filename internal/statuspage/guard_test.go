@@ -23,7 +23,7 @@ func guardedPage(t *testing.T, check func(access.Call) error) http.Handler {
 	gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
 		return access.Rights{Identity: "ada", Look: []string{"*"}}, check(call)
 	}, nil)
-	return New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
+	return New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
 		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
 	}})
 }
@@ -139,6 +139,16 @@ func TestStreamOutlastsARateLimit(t *testing.T) {
 		}
 		if !strings.Contains(answer, "status_error") || strings.Contains(answer, `"down"`) {
 			t.Errorf("the stream must tell of the limit, and not say down: %s", answer)
+		}
+	})
+}
+
+// A conflict would say that the lock has changed, and that another try may help.
+func TestReleaseWithoutPermissionIsForbidden(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page := guardedPage(t, func(access.Call) error { return nil })
+		if answer := ask(t.Context(), page, "POST", "", "lock=free&holder=web-1&token=1"); answer.Code != http.StatusForbidden {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
 		}
 	})
 }

@@ -202,8 +202,8 @@ func release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
 		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone
 	case errors.Is(err, client.ErrOutcomeUnknown):
 		http.Error(w, fmt.Sprintf("%q may or may not be released: %v", grant.LockID, err), http.StatusServiceUnavailable)
-	case errors.Is(err, client.ErrRateLimit):
-		http.Error(w, fmt.Sprintf("%q was not released: %v", grant.LockID, err), http.StatusTooManyRequests)
+	case errors.Is(err, client.ErrRateLimit), errors.Is(err, client.ErrPermissionDenied):
+		Refuse(w, fmt.Errorf("%q was not released: %w", grant.LockID, err))
 	default:
 		http.Error(w, fmt.Sprintf("%q was not released: %v", grant.LockID, err), http.StatusConflict)
 	}

@@ -19,6 +19,9 @@
 // that cannot be decoded, or has a Duration or Timestamp that is none, is an
 // INVALID_ARGUMENT. A panic of a call is an INTERNAL_ERROR.
 //
+// Streams differ: they have no such headers, and gRPC ends them with its own status
+// Internal if a message cannot be decoded.
+//
 // # Lost and leaving
 //
 // gRPC does not tell a server whether a caller has cancelled or its connection

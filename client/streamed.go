@@ -60,7 +60,7 @@ func (c *remote) tryStream(ctx context.Context, l lane, req *callstream.Request)
 }
 
 // shortLimit returns the time limit of an attempt if it is under 2 s, and otherwise 0.
-// A member delays a refusal by up to a second, or by half of the limit that it was told.
+// A member delays a refusal until its call is a second old, or has used half of its limit.
 // So it needs only short limits. A long one would just cost it a timer.
 func shortLimit(req *callstream.Request, limit time.Duration) time.Duration {
 	const long = 2 * time.Second

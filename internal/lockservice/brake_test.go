@@ -3,6 +3,7 @@ package lockservice_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -88,6 +89,46 @@ func TestUnaryCallsOfOthersSlowDownTries(t *testing.T) {
 		}
 		if took := time.Since(begun); took != time.Second {
 			t.Errorf("the tries took %v, want 1s", took)
+		}
+	})
+}
+
+// A client tells the member only time limits under 2 s. So a delay must not add to a slow call.
+func TestSlowRefusalIsNotDelayedFurther(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		const slow = 1500 * time.Millisecond
+		var busy atomic.Bool
+		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			if busy.Swap(false) {
+				<-time.After(slow) // as long as a slow disk or an election
+			}
+			return access.Rights{Identity: "ada", Lock: []string{"*"}}, nil
+		}, nil)
+		p.serve(true)
+		c, err := client.Dial(client.Config{Endpoints: []string{"192.0.2.1:1"}, DialOptions: p.options(), Stream: client.StreamOn, RequestTimeout: 2 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		ctx, other := t.Context(), p.dial(client.StreamOn)
+		p.cycle(ctx, c)
+		if _, err := other.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: "other"}); err != nil {
+			t.Fatal(err)
+		}
+		try := func() error {
+			_, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: "me"})
+			return err
+		}
+		busy.Store(true)
+		begun, refused := time.Now(), make(chan error)
+		go func() { refused <- try() }()
+		<-time.After(slow - time.Millisecond)
+		for range 1000 {
+			_ = try() // these use up the prompt refusals
+		}
+		p.cycle(ctx, other)
+		if err := <-refused; !errors.Is(err, client.ErrLockHeld) || time.Since(begun) != slow {
+			t.Errorf("after %v, the error is %v", time.Since(begun), err)
 		}
 	})
 }

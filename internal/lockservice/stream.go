@@ -166,10 +166,14 @@ func (c *streamCalls) notAdmitted(ctx context.Context, req *callstream.Request, 
 
 // delay holds a reply back, unless the call or the service ends.
 func (s *Service) delay(ctx context.Context, req *callstream.Request, begun time.Time, d time.Duration) {
-	if d > 0 && req.Within > 0 { // the refusal must not become a timeout
-		d = min(d, req.Within/2-s.clock.Now().Sub(begun))
-	}
 	if d <= 0 {
+		return
+	}
+	latest := time.Second // the refusal must not become a timeout, and clients tell only short limits
+	if req.Within > 0 {
+		latest = min(latest, req.Within/2)
+	}
+	if d = min(d, latest-s.clock.Now().Sub(begun)); d <= 0 {
 		return
 	}
 	timer := s.clock.NewTimer(d)

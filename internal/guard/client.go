@@ -36,6 +36,7 @@ func as[R any](ctx context.Context, lock, clientID string, call func(c *caller, 
 	if err != nil {
 		return nil, err
 	}
+	quota := c.quota() // the rights may change during the call
 	result, err := call(c, owner)
 	if err == nil {
 		return result, nil
@@ -44,7 +45,7 @@ func as[R any](ctx context.Context, lock, clientID string, call func(c *caller, 
 		return nil, lost.refusal
 	}
 	rights, _ := c.rights(ctx) // nil hides more; the caller must still learn what happened
-	return result, c.overQuota(c.refusedAs(rights, lock, err))
+	return result, c.overQuota(quota, c.refusedAs(rights, lock, err))
 }
 
 // revoked ends a wait whose caller has lost the permission.

@@ -29,13 +29,13 @@ func (c *caller) withQuota(ctx context.Context) context.Context {
 
 // overQuota says which limit of the identity was reached, and writes that to the audit log.
 // It returns other errors as they are. The table tells only the value of the limit.
-func (c *caller) overQuota(err error) error {
+func (c *caller) overQuota(quota callctx.Quota, err error) error {
 	refused, ok := errors.AsType[*client.ClientError](err)
 	if !ok || refused.Code != pb.ErrorCode_RATE_LIMITED {
 		return err
 	}
 	limit, notANumber := strconv.ParseInt(refused.Details["limit"], 10, 64)
-	unit := unitOf(c.quota(), limit)
+	unit := unitOf(quota, limit)
 	if notANumber != nil || unit == "" {
 		return err
 	}

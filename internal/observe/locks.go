@@ -108,7 +108,7 @@ func (r *Recorder) logRefusals(e *command.Entry, results []command.Result) (refu
 		res, which := &results[i], "the waiters of this lock"
 		switch {
 		case res.Code == pb.ErrorCode_WAIT_QUEUE_FULL:
-		case res.Code == pb.ErrorCode_RATE_LIMITED && res.Lock.Owner != "":
+		case res.Code == pb.ErrorCode_RATE_LIMITED && res.Lock.Owner != "" && mayWait(&e.Commands[i]):
 			which = "the waiters or bytes of the table, or of this caller"
 		default:
 			continue
@@ -119,5 +119,7 @@ func (r *Recorder) logRefusals(e *command.Entry, results []command.Result) (refu
 	}
 	return refused
 }
+
+func mayWait(c *command.Command) bool { return c.Wait || c.Kind == command.Enqueue }
 
 func micros(n int64) time.Duration { return time.Duration(n) * time.Microsecond }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/memnet"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/storage"
@@ -136,6 +137,25 @@ func TestRefusedWaiterIsLogged(t *testing.T) {
 		}
 		synctest.Wait()
 		c.warned(1, `a waiter was refused: a limit is reached" member=n1 lock=invoices client=web-3 holder=web-1 limit=1`)
+	})
+}
+
+// A try for a share can meet a limit while the lock has a holder.
+func TestRefusedTryIsNoRefusedWaiter(t *testing.T) {
+	inCluster(t, func(c *cluster) {
+		ctx := callctx.WithQuota(c.Context(), callctx.Quota{Locks: 1})
+		c.must(c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", RequestID: "r", Limit: 5}))
+		_, err := c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::2", RequestID: "r", Limit: 5})
+		if !errors.Is(err, client.ErrRateLimit) {
+			c.Fatal(err)
+		}
+		synctest.Wait()
+		c.warned(0, "a waiter was refused")
+		for _, node := range c.nodes {
+			if n := node.Metrics(ctx).Locks.WaitsRefused; n != 0 {
+				c.Errorf("%d waits count as refused", n)
+			}
+		}
 	})
 }
 

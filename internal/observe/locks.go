@@ -109,7 +109,7 @@ func (r *Recorder) logRefusals(e *command.Entry, results []command.Result) (refu
 		switch {
 		case res.Code == pb.ErrorCode_WAIT_QUEUE_FULL:
 		case res.Code == pb.ErrorCode_RATE_LIMITED && res.Lock.Owner != "" && mayWait(&e.Commands[i]):
-			which = "the waiters or bytes of the table, or of this caller"
+			which = "the locks, waiters or bytes of the table, or of this caller"
 		default:
 			continue
 		}

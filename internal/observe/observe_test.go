@@ -159,6 +159,20 @@ func TestRefusedTryIsNoRefusedWaiter(t *testing.T) {
 	})
 }
 
+// Waits count against a caller's limit of locks.
+func TestRefusedWaiterMayHaveTooManyLocks(t *testing.T) {
+	inCluster(t, func(c *cluster) {
+		c.take("invoices", time.Hour)
+		ctx := callctx.WithQuota(c.Context(), callctx.Quota{Locks: 1})
+		c.must(c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "other", ClientID: "ada::1"}))
+		if _, err := c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", Wait: true}); !errors.Is(err, client.ErrRateLimit) {
+			c.Fatal(err)
+		}
+		synctest.Wait()
+		c.warned(1, `limit=1 limit_of="the locks, `)
+	})
+}
+
 func TestSlowDiskIsLoggedButASingleStallIsNot(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		write := func(times int, delay time.Duration) {

@@ -483,6 +483,42 @@ func TestFloodOfClaimsLeavesRoomForOthers(t *testing.T) {
 	}
 }
 
+// A flood of releases leaves room for calls that are older than the releases left behind.
+// A newer call must wait: the entry's stamp is before its arrival, so its grant would end early.
+func TestFloodOfReleasesLeavesRoomForOlderCalls(t *testing.T) {
+	for name, size := range map[string]int{"by number": 1, "by bytes": 256} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 1)
+			n := l.leader()
+			id := strings.Repeat("x", size)
+			flood := func(batches int) {
+				for range batches * maxBatchCommands {
+					l.submit(n, command.Command{Kind: command.Release, Lock: id, Client: id, Version: 1})
+				}
+				l.pass(time.Millisecond)
+			}
+			n.diskHung = true
+			flood(maxInflight)
+			older := l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "other", Attempt: 1})
+			flood(2)
+			newer := l.submit(n, command.Command{Kind: command.Acquire, Lock: "b", Client: "other", Attempt: 1})
+			p := &n.r.proposals
+			for len(p.first) > 0 {
+				b, _ := p.fill(n.r.moment, &n.r.clock, &n.limits)
+				if len(p.first) > 0 && slices.Contains(b.calls, newer) {
+					t.Fatal("an entry has an acquire that arrived after its stamp")
+				}
+				if len(p.first) == 0 && slices.Contains(b.calls, older) {
+					t.Error("the acquire has waited for all later releases")
+				}
+			}
+			if older.stage != stageProposed {
+				t.Error("the batches have only releases")
+			}
+		})
+	}
+}
+
 // A claim whose caller leaves needs a command that detaches its waiter. Such commands have no
 // limit and no timeout, and get less of a batch than the claims that cause them.
 func TestClaimsThatLeaveBuildNoBacklog(t *testing.T) {

@@ -121,7 +121,7 @@ func (p *proposals) fillsBatch() bool {
 }
 
 // fill makes a batch of the calls that wait, renewals and releases first, and stamps
-// it. It also returns the calls that were given up.
+// it. Older calls get some room, too. It also returns the calls that were given up.
 func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batch, late []*Call) {
 	p.sortFirst()
 	b = p.newBatch()
@@ -130,6 +130,9 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 		taken := 0
 		for ; taken < len(*queue) && len(b.calls) < calls && size < bytes; taken++ {
 			c := (*queue)[taken]
+			if queue != &p.first && len(p.first) > 0 && c.arrived.After(p.first[0].arrived) {
+				break // the stamp could be earlier than its arrival (rule 10), and its grant would end early
+			}
 			if m.tooLateAtLeader(c) || !c.take() {
 				late = append(late, c)
 				continue
@@ -143,11 +146,19 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 		*queue = shift(*queue, taken)
 	}
 	const calls, bytes = maxBatchCommands, maxBatchBytes - maxCommandBytes
-	takeFrom(&p.first, calls, bytes)
-	// Any client can make claims without end. So they leave a quarter of the room to the others.
-	takeFrom(&p.claims, calls-(calls-len(b.calls))/4, bytes-(bytes-size)/4)
-	takeFrom(&p.queue, calls, bytes)
-	takeFrom(&p.claims, calls, bytes)
+	// Any client can make releases and claims without end. So each kind leaves a quarter of
+	// its room to the calls behind it. It gets back what those do not use.
+	mostOf := func(queue *[]*Call) { takeFrom(queue, calls-(calls-len(b.calls))/4, bytes-(bytes-size)/4) }
+	others := func() {
+		mostOf(&p.claims)
+		takeFrom(&p.queue, calls, bytes)
+		takeFrom(&p.claims, calls, bytes)
+	}
+	if mostOf(&p.first); len(p.first) > 0 {
+		others()
+		takeFrom(&p.first, calls, bytes)
+	}
+	others()
 	b.entry.Stamp = clock.now()
 	if len(p.first) > 0 {
 		b.entry.Stamp = min(b.entry.Stamp, clock.at(p.first[0].arrived))

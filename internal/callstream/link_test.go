@@ -30,6 +30,7 @@ type link struct {
 	proceed chan struct{} // lets the calls for the lock "slow" return
 	calls   atomic.Int64
 	bursts  atomic.Int64 // that have not ended
+	ends    atomic.Int64 // of bursts
 	alien   atomic.Bool  // the client does not believe the headers
 
 	mu     sync.Mutex
@@ -76,7 +77,11 @@ func (l *link) Open(wire pb.Calls_OpenServer) error {
 func (l *link) Headers() (cluster, leader string) { return "cluster", "leader" }
 
 func (l *link) BeginBurst() { l.bursts.Add(1) }
-func (l *link) EndBurst()   { l.bursts.Add(-1) }
+
+func (l *link) EndBurst() {
+	l.bursts.Add(-1)
+	l.ends.Add(1)
+}
 
 // Call grants the version that the request names.
 func (l *link) Call(ctx context.Context, req *Request) Reply {

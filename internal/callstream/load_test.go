@@ -3,8 +3,11 @@ package callstream
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc/peer"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 // All clients of a Unix socket have the same address.
@@ -33,4 +36,19 @@ func TestClientsOfAUnixSocketHaveTheirOwnShares(t *testing.T) {
 			t.Errorf("%d streams have one share, want the two of the connection", c.streams)
 		}
 	}
+}
+
+// The calls of all clients wait for the end of a burst. So a stream's next message must not prolong one.
+func TestEachMessageEndsItsOwnBurst(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		wire := l.raw()
+		for i := range int32(window) {
+			if err := wire.Send(&pb.Requests{Items: appendRequest(nil, &Request{Kind: Renew, LockID: "a", tag: 2*i + 1})}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if synctest.Wait(); l.ends.Load() != window {
+			t.Errorf("%d messages have ended %d bursts", window, l.ends.Load())
+		}
+	})
 }

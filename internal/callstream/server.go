@@ -71,8 +71,6 @@ type session struct {
 	ended   chan error      // takes the first reason to end
 	working sync.WaitGroup
 
-	starting atomic.Int64 // workers that were woken and do not run yet, and the reader while it wakes them
-
 	cancels int // how many the client may still send; belongs to the reader
 
 	mu struct {
@@ -198,10 +196,11 @@ func (x *session) read() error {
 
 // dispatch starts the calls of a message, as one burst.
 func (x *session) dispatch(items []byte) error {
-	if x.starting.Add(1) == 1 && x.server.Bursts != nil {
+	starting := new(atomic.Int64) // workers that were woken and do not run yet, and this function
+	if starting.Add(1); x.server.Bursts != nil {
 		x.server.Bursts.BeginBurst()
 	}
-	defer x.started()
+	defer x.started(starting)
 	const atOnce = 32 // under one lock
 	var requestRoom [atOnce]Request
 	var workerRoom [atOnce]*worker
@@ -214,9 +213,9 @@ func (x *session) dispatch(items []byte) error {
 			return violation{d.err}
 		}
 		workers, err := x.take(requests, workerRoom[:0])
-		x.starting.Add(int64(len(workers)))
+		starting.Add(int64(len(workers)))
 		for _, w := range workers {
-			w.next <- struct{}{}
+			w.next <- starting
 		}
 		if err != nil {
 			return err
@@ -225,9 +224,10 @@ func (x *session) dispatch(items []byte) error {
 	return nil
 }
 
-// started ends the burst when its last worker runs.
-func (x *session) started() {
-	if x.starting.Add(-1) == 0 && x.server.Bursts != nil {
+// started ends a burst when its last worker runs. Each message has its own count. Otherwise a
+// busy stream's burst need never end, and the calls of all clients would wait for the next tick.
+func (x *session) started(starting *atomic.Int64) {
+	if starting.Add(-1) == 0 && x.server.Bursts != nil {
 		x.server.Bursts.EndBurst()
 	}
 }

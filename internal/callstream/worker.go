@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
@@ -15,7 +16,7 @@ var errDeadline = fmt.Errorf("%w: %w", callctx.ErrConnectionLost, context.Deadli
 // worker is a goroutine that makes one call after the other. It keeps its context and its
 // timer until a call ends by them.
 type worker struct {
-	next chan struct{} // has a token when req is set; closed to end the worker
+	next chan *atomic.Int64 // has the count of a burst when req is set; closed to end the worker
 
 	// Others read these only while the worker is busy, under the session's lock.
 	req    Request
@@ -48,12 +49,12 @@ func (x *session) worker() *worker {
 		x.countWorker(-1)
 		return nil
 	}
-	w := &worker{next: make(chan struct{}, 1)}
+	w := &worker{next: make(chan *atomic.Int64, 1)}
 	w.renew(x.base)
 	x.working.Go(func() {
 		defer x.countWorker(-1)
-		for range w.next {
-			x.started()
+		for starting := range w.next {
+			x.started(starting)
 			if reply := x.call(w); !x.finish(w, &reply) {
 				return
 			}

@@ -12,8 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callstream"
@@ -81,11 +79,7 @@ func TestUncheckedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 			return access.Rights{Identity: "ada"}, nil
 		}, nil)
 		p.serve(true)
-		conn, err := grpc.NewClient("passthrough:///n1", p.options()...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		conn := p.connect()
 		wire, err := pb.NewCallsClient(conn).Open(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -114,11 +108,7 @@ func TestUncheckedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 // A caller with a permission gets further, and its worker stays as well.
 func TestInvalidCallsOnAStreamKeepNoMetadata(t *testing.T) {
 	withPort(t, func(t *testing.T, p *port) {
-		conn, err := grpc.NewClient("passthrough:///n1", p.options()...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		conn := p.connect()
 		const streams = 60
 		before := liveBytes()
 		for range streams {
@@ -174,11 +164,7 @@ func TestWaitOfARejectedCallerDoesNotBlameTheCluster(t *testing.T) {
 		if _, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "holder"}); err != nil {
 			t.Fatal(err)
 		}
-		conn, err := grpc.NewClient("passthrough:///member", p.options()...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		conn := p.connect()
 		stream := callstream.Open(t.Context(), conn, func(_, _ string) error { return nil })
 		synctest.Wait()
 		wait := stream.Start(&callstream.Request{Kind: callstream.Acquire, LockID: "a", ClientID: "me", Wait: true})

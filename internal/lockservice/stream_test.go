@@ -107,6 +107,16 @@ func (s faultyStream) RecvMsg(m any) error {
 }
 
 // dial returns a client that has made its first calls.
+func (p *port) connect() *grpc.ClientConn {
+	p.t.Helper()
+	conn, err := grpc.NewClient("passthrough:///member", p.options()...)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
 func (p *port) dial(mode client.StreamMode) client.Client {
 	p.t.Helper()
 	c, err := client.Dial(client.Config{Endpoints: []string{"192.0.2.1:1"}, DialOptions: p.options(), Stream: mode, EnableMetrics: true})
@@ -342,11 +352,7 @@ func TestCallOnAStreamIsWithdrawn(t *testing.T) {
 
 func TestStreamIsRefusedForAnotherCluster(t *testing.T) {
 	withPort(t, func(t *testing.T, p *port) {
-		conn, err := grpc.NewClient("passthrough:///member", p.options()...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+		conn := p.connect()
 		wire, err := pb.NewCallsClient(conn).Open(metadata.AppendToOutgoingContext(t.Context(), lockservice.ClusterHeader, "other"))
 		if err == nil {
 			_, err = wire.Recv()

@@ -80,7 +80,7 @@ type Service struct {
 	watch  healthWatch
 	unread *unread // nothing on a server of the host's own
 
-	successes atomic.Int64 // of acquires, releases and renewals; see brake
+	successes atomic.Int64 // see brake
 
 	mu struct {
 		sync.Mutex

@@ -202,8 +202,6 @@ func TestCallLeavesItsWaiterWithoutMovingTheOthers(t *testing.T) {
 	}
 }
 
-// A turn submits forwarded renewals before older local ones. To put each in its place at once
-// takes quadratic time: seconds for a full lane, while the garbage collector runs.
 func TestRenewalsAreSortedOnceForABatch(t *testing.T) {
 	var p proposals
 	var calls []*Call

@@ -32,7 +32,6 @@ func (p *pulse) tick() {
 	}
 }
 
-// noteStanding is called when a turn begins, and when the leader changes.
 func (r *Replica) noteStanding() {
 	now := standing{r.term, r.lead, r.roster}
 	// The turn of a vote can be long: it interrupts all waits. The winner must hear of its voters meanwhile.

@@ -302,7 +302,7 @@ type delivery struct {
 	frames [][]byte
 	bytes  int
 	last   bool // each call that was made has its reply now, and no more are made
-	// headers is false if calls were only declined. Nobody may have checked their caller.
+	// headers is false if calls were only declined. Their caller may be one that the gate would refuse.
 	headers bool
 }
 

@@ -139,7 +139,7 @@ func (t Ticker) Stop() {
 	t.real.Stop()
 }
 
-// Restart has the next tick come a whole period from now, also after Stop.
+// Restart begins a new period now. It also starts a stopped ticker.
 func (t Ticker) Restart() {
 	if t.warped != nil {
 		t.warped.reset(t.period)

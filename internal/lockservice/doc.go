@@ -20,7 +20,7 @@
 // INVALID_ARGUMENT. A panic of a call is an INTERNAL_ERROR.
 //
 // Streams differ: they have no such headers, and gRPC ends them with its own status
-// Internal if a message cannot be decoded.
+// Internal if a message cannot be decoded. Any call gets that status if its gzip is corrupt.
 //
 // # Lost and leaving
 //

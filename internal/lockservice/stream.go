@@ -110,7 +110,7 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	return reply
 }
 
-// refusedByTable includes the refusals at a full table or quota. Those are not in band.
+// refusedByTable includes the refusals at a full table or quota, whose kind is Failed.
 func refusedByTable(reply *callstream.Reply) bool {
 	return reply.Kind == callstream.Refused || reply.Error.GetDetails()[detailOutcome] == outcomeNotAcquired
 }
@@ -169,7 +169,7 @@ func (s *Service) delay(ctx context.Context, req *callstream.Request, begun time
 	if d <= 0 {
 		return
 	}
-	latest := time.Second // the refusal must not become a timeout, and clients tell only short limits
+	latest := time.Second // the refusal must not become a timeout; Within is 0 for limits of 2 s or more
 	if req.Within > 0 {
 		latest = min(latest, req.Within/2)
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/raftlock/raftlock/internal/replica"
 )
 
-// The leader applies an entry first, and then its followers. Either would end the term.
+// The leader applies an entry first, and then its followers. The silence of either side could cause an election.
 func TestLongEntryCostsNoLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := runCluster(t)

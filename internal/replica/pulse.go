@@ -34,7 +34,7 @@ func (p *pulse) tick() {
 
 func (r *Replica) noteStanding() {
 	now := standing{r.term, r.lead, r.roster}
-	// The turn of a vote can be long: it interrupts all waits. The winner must hear of its voters meanwhile.
+	// A new term interrupts all waits, which can take long. Meanwhile the winner must hear from its voters.
 	if r.lead == 0 && r.vote != r.cfg.Self {
 		now.lead = r.vote
 	}

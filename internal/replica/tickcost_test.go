@@ -7,7 +7,7 @@ import (
 )
 
 // Each tick looks for calls that are overdue, and for those of silent members. With a million
-// waits, a look at each of them takes longer than the tick. Here they are traps.
+// waits, a look at each of them takes longer than the tick. This test plants calls that a look would end.
 func TestTickDoesNotVisitWaitingCalls(t *testing.T) {
 	l := newHarness(t, 3)
 	leader, follower := l.leader(), l.nodes[1]
@@ -24,7 +24,7 @@ func TestTickDoesNotVisitWaitingCalls(t *testing.T) {
 	silent := l.nodes[2]
 	silent.stopped = true
 	trap := &Call{from: silent.id, session: 1, stage: stageProposed}
-	leader.r.waiters.forwarded[forwardedID{silent.id, 1}] = trap // behind the back of remember
+	leader.r.waiters.forwarded[forwardedID{silent.id, 1}] = trap // not counted in ofMember
 	l.pass(5 * testElection)
 
 	if _, answered := repliedTo(c); answered {

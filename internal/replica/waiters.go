@@ -160,7 +160,7 @@ func (w *waiters) forget(c *Call) {
 // ofStream lists the forwarded calls that came over one stream, in order.
 func (w *waiters) ofStream(member, session uint64) (calls []*Call) {
 	if w.ofMember[member] == 0 {
-		return nil // each tick asks for a member that is down
+		return nil // spares dropSilent a search at each tick
 	}
 	for key, c := range w.forwarded {
 		if key.member == member && c.session == session {

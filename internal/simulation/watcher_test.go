@@ -11,7 +11,7 @@ type simWatcher struct {
 	records  int
 }
 
-// Record is called in the middle of a turn. So it also sends the pulse of a long turn, now and then.
+// pulseEvery is how often Record sends the pulse of a long turn. Only Record runs in the middle of one.
 const pulseEvery = 16
 
 type simGrant struct {

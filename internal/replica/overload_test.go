@@ -519,6 +519,36 @@ func TestFloodOfReleasesLeavesRoomForOlderCalls(t *testing.T) {
 	}
 }
 
+// A wait that returns to its queue is charged for the time behind a flood. The entry's stamp
+// is from before that time, and must not charge it again.
+func TestResumedWaitInAFloodOfReleasesEndsOnTime(t *testing.T) {
+	const timeout, kept = 3 * time.Second, time.Second
+	l := newHarness(t, 1)
+	n := l.leader()
+	l.acquire(n, "a", "holder", time.Hour)
+	flood := func(batches int) {
+		for range batches * maxBatchCommands {
+			l.submit(n, command.Command{Kind: command.Release, Lock: "x", Client: "x", Version: 1})
+		}
+	}
+	n.diskHung = true
+	flood(maxInflight)
+	l.settle()
+	c := l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "other", Request: "r", Attempt: 2, Wait: true, Timeout: command.Span(timeout)})
+	c.Resumes = true
+	flood(2)
+	l.pass(kept)
+	n.diskHung = false
+	l.pass(timeout - kept - testTick)
+	if rep, ok := repliedTo(c); ok {
+		t.Fatalf("before its time: %v, %+v", rep.Result.Code, rep.Failure)
+	}
+	l.pass(testElection)
+	if rep, ok := repliedTo(c); !ok || rep.Result.Code != pb.ErrorCode_TIMEOUT {
+		t.Errorf("after its time: answered %t, %v", ok, rep.Result.Code)
+	}
+}
+
 // A claim whose caller leaves needs a command that detaches its waiter. Such commands have no
 // limit and no timeout, and get less of a batch than the claims that cause them.
 func TestClaimsThatLeaveBuildNoBacklog(t *testing.T) {

@@ -166,6 +166,9 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 	b.entry.Stamp = max(b.entry.Stamp, p.last)
 	for i, c := range b.calls {
 		b.entry.Commands[i].Arrival = min(clock.at(c.arrived), b.entry.Stamp)
+		if c.Resumes { // chargeHold has left what remains now, but the table counts from the stamp
+			b.entry.Commands[i].Timeout += command.Span(clock.now() - b.entry.Stamp)
+		}
 	}
 	return b, late
 }

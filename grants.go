@@ -354,5 +354,9 @@ func (s *shareSet) remove(g *lockRecord) {
 		return
 	}
 	i, _ := slices.BinarySearch(all.limits, share.Limit)
-	s.tallies[old.id] = tally{all.weight - int64(share.Weight), slices.Delete(all.limits, i, i+1)}
+	limits := slices.Delete(all.limits, i, i+1)
+	if cap(limits) > 4*len(limits) { // no limit of bytes counts the shares that have ended
+		limits = slices.Clone(limits)
+	}
+	s.tallies[old.id] = tally{all.weight - int64(share.Weight), limits}
 }

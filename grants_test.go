@@ -221,3 +221,17 @@ func TestSharesCountInAQuota(t *testing.T) {
 		t.Errorf("the limits that were reached are %v, want %v", limits, want)
 	}
 }
+
+// Limits.Bytes and the quotas count only the shares that are held.
+func TestSharesThatHaveEndedKeepNoMemory(t *testing.T) {
+	const left = 2
+	tab := newTable()
+	tab.apply(new(roomyEntry(0, readersOf("a", maxHolders, twinSecond)...)))
+	for i := range int64(maxHolders - left) {
+		tab.apply(new(roomyEntry(0, command.Command{Kind: command.Release, Lock: "a", Client: "R", Version: tab.LastToken() - i})))
+	}
+	requireSound(t, tab, "after the releases")
+	if room := cap(tab.shares.tallies["a"].limits); room > 10*left {
+		t.Errorf("a lock with %d shares keeps room for %d", left, room)
+	}
+}

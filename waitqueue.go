@@ -167,14 +167,20 @@ type waitQueue struct {
 	// lines is derived. It has the order of those long queues of which a
 	// position in the middle was asked for: after a failover ten thousand
 	// waiters may claim their places, and each is told how many stand before.
-	lines map[string][]queuePlace
+	lines map[string]*line
+}
+
+// line is the order of one queue.
+type line struct {
+	places []queuePlace
+	most   int // its greatest length; the array still has that size
 }
 
 // longQueue is where a line is kept instead of counting.
 const longQueue = 64
 
 func newWaitQueue() waitQueue {
-	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[callerKey]queuePlace{}, lines: map[string][]queuePlace{}}
+	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[callerKey]queuePlace{}, lines: map[string]*line{}}
 }
 
 func (q *waitQueue) len() int { return q.tree.Len() }
@@ -187,9 +193,10 @@ func (q *waitQueue) put(w *waiter) {
 		q.count(&old, -1)
 	} else {
 		q.index[callerKey{w.lock, w.identity()}] = w.place()
-		if line, kept := q.lines[w.lock]; kept {
-			i, _ := slices.BinarySearchFunc(line, w.place(), comparePlaces)
-			q.lines[w.lock] = slices.Insert(line, i, w.place())
+		if l := q.lines[w.lock]; l != nil {
+			i, _ := slices.BinarySearchFunc(l.places, w.place(), comparePlaces)
+			l.places = slices.Insert(l.places, i, w.place())
+			l.most = max(l.most, len(l.places))
 		}
 	}
 	q.sum += w.hash()
@@ -211,15 +218,17 @@ func (q *waitQueue) remove(w *waiter) {
 	q.sum -= old.hash()
 	q.count(&old, -1)
 	delete(q.index, callerKey{w.lock, w.identity()})
-	line, kept := q.lines[w.lock]
-	switch i, _ := slices.BinarySearchFunc(line, w.place(), comparePlaces); {
-	case !kept:
-	case len(line) <= longQueue/2:
+	l := q.lines[w.lock]
+	if l == nil {
+		return
+	}
+	switch i, _ := slices.BinarySearchFunc(l.places, w.place(), comparePlaces); {
+	case len(l.places) <= max(longQueue/2, l.most/4): // no limit of bytes counts the waiters that have left
 		delete(q.lines, w.lock)
 	case i == 0: // the next one's turn: nothing moves
-		q.lines[w.lock] = line[1:]
+		l.places = l.places[1:]
 	default:
-		q.lines[w.lock] = slices.Delete(line, i, i+1)
+		l.places = slices.Delete(l.places, i, i+1)
 	}
 }
 
@@ -261,18 +270,18 @@ func (q *waitQueue) position(w *waiter, length int) (n int) {
 	return n
 }
 
-// line returns a queue's order, which is kept from then on.
+// line returns a queue's order, which is kept until most of the queue has left.
 func (q *waitQueue) line(lock string, length int) []queuePlace {
-	line, kept := q.lines[lock]
-	if !kept {
-		line = make([]queuePlace, 0, length)
+	l := q.lines[lock]
+	if l == nil {
+		l = &line{make([]queuePlace, 0, length), length}
 		q.tree.of(lock, func(w waiter) bool {
-			line = append(line, w.place())
+			l.places = append(l.places, w.place())
 			return true
 		})
-		q.lines[lock] = line
+		q.lines[lock] = l
 	}
-	return line
+	return l.places
 }
 
 // isLast reports whether nobody stands after w in its queue.

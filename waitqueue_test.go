@@ -192,3 +192,22 @@ func TestJoinAheadOfALongQueueDoesNotWalkIt(t *testing.T) {
 		t.Errorf("%d joins took %d steps", len(e.Commands), steps)
 	}
 }
+
+// Limits.Bytes and the quotas count only the waiters that still wait.
+func TestQueueThatHasShrunkKeepsNoLongLine(t *testing.T) {
+	const n, left = 10_000, longQueue
+	for name, leaver := range map[string]func(int) int{
+		"the first leave": func(i int) int { return i },
+		"the last leave":  func(i int) int { return n - 1 - i },
+	} {
+		q := &queueUp(t, n).queue
+		q.line("L", n)
+		for i := range n - left {
+			w, _ := q.find("L", command.Caller{Client: "B", Request: fmt.Sprint(leaver(i))})
+			q.remove(&w)
+		}
+		if len(q.lines) != 0 {
+			t.Errorf("%s: %d waiters keep the line of %d", name, left, n)
+		}
+	}
+}

@@ -197,7 +197,8 @@ func (x *session) read() error {
 // dispatch starts the calls of a message, as one burst.
 func (x *session) dispatch(items []byte) error {
 	starting := new(atomic.Int64) // workers that were woken and do not run yet, and this function
-	if starting.Add(1); x.server.Bursts != nil {
+	starting.Add(1)
+	if x.server.Bursts != nil {
 		x.server.Bursts.BeginBurst()
 	}
 	defer x.started(starting)

@@ -54,7 +54,7 @@ func (b *brake) denied(now time.Time) time.Duration {
 }
 
 // refused counts a try that the lock table has refused, and returns the delay of its reply.
-// There is none while no other caller needs the member.
+// There is none unless another remote caller has had a success in this second.
 func (b *brake) refused(now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

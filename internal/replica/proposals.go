@@ -19,6 +19,8 @@ const (
 
 	// maxCommandBytes bounds one command within its limits, generously.
 	maxCommandBytes = 16 << 10
+	// fullBatchBytes is the size at which a batch takes no more commands.
+	fullBatchBytes = maxBatchBytes - maxCommandBytes
 )
 
 // proposals holds a leader's commands from their arrival until their entry is applied.
@@ -112,7 +114,7 @@ func (p *proposals) fillsBatch() bool {
 	size := 0
 	for _, queue := range [...][]*Call{p.first, p.claims, p.queue} {
 		for _, c := range queue {
-			if size += c.Cmd.Size(); size >= maxBatchBytes-maxCommandBytes {
+			if size += c.Cmd.Size(); size >= fullBatchBytes {
 				return true
 			}
 		}
@@ -124,41 +126,64 @@ func (p *proposals) fillsBatch() bool {
 // it. Older calls get some room, too. It also returns the calls that were given up.
 func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batch, late []*Call) {
 	p.sortFirst()
-	b = p.newBatch()
-	size := 0
-	takeFrom := func(queue *[]*Call, calls, bytes int) {
-		taken := 0
-		for ; taken < len(*queue) && len(b.calls) < calls && size < bytes; taken++ {
-			c := (*queue)[taken]
-			if queue != &p.first && len(p.first) > 0 && c.arrived.After(p.first[0].arrived) {
-				break // the stamp could be earlier than its arrival (rule 10), and its grant would end early
-			}
-			if m.tooLateAtLeader(c) || !c.take() {
-				late = append(late, c)
-				continue
-			}
-			if c.lane == laneNone {
-				delete(p.departures, c.waiterID())
-			}
-			c.chargeHold(m.now)
-			size += b.add(c, limits)
+	f := filling{p: p, m: m, limits: limits, b: p.newBatch()}
+	if f.takeMost(&p.first); len(p.first) > 0 {
+		f.takeOthers() // only those that are older than the first one left
+		f.takeAll(&p.first)
+	}
+	f.takeOthers()
+	p.stamp(f.b, clock)
+	return f.b, f.late
+}
+
+// filling is a batch while it takes calls from the queues.
+type filling struct {
+	p      *proposals
+	m      moment
+	limits *Limits
+
+	b    *batch
+	size int     // of its commands
+	late []*Call // that were given up
+}
+
+func (f *filling) takeOthers() {
+	f.takeMost(&f.p.claims)
+	f.takeAll(&f.p.queue)
+	f.takeAll(&f.p.claims)
+}
+
+func (f *filling) takeAll(queue *[]*Call) { f.take(queue, maxBatchCommands, fullBatchBytes) }
+
+// takeMost leaves a quarter of the room to other calls: any client can make releases and claims without end.
+func (f *filling) takeMost(queue *[]*Call) {
+	f.take(queue, maxBatchCommands-(maxBatchCommands-len(f.b.calls))/4, fullBatchBytes-(fullBatchBytes-f.size)/4)
+}
+
+// take moves calls from a queue into the batch, until that has so many calls or bytes.
+func (f *filling) take(queue *[]*Call, calls, bytes int) {
+	p, b, m := f.p, f.b, f.m
+	taken := 0
+	for ; taken < len(*queue) && len(b.calls) < calls && f.size < bytes; taken++ {
+		c := (*queue)[taken]
+		if queue != &p.first && len(p.first) > 0 && c.arrived.After(p.first[0].arrived) {
+			break // the stamp could be earlier than its arrival (rule 10), and its grant would end early
 		}
-		*queue = shift(*queue, taken)
+		if m.tooLateAtLeader(c) || !c.take() {
+			f.late = append(f.late, c)
+			continue
+		}
+		if c.lane == laneNone {
+			delete(p.departures, c.waiterID())
+		}
+		c.chargeHold(m.now)
+		f.size += b.add(c, f.limits)
 	}
-	const calls, bytes = maxBatchCommands, maxBatchBytes - maxCommandBytes
-	// Any client can make releases and claims without end. So each kind leaves a quarter of
-	// its room to the calls behind it. It gets back what those do not use.
-	mostOf := func(queue *[]*Call) { takeFrom(queue, calls-(calls-len(b.calls))/4, bytes-(bytes-size)/4) }
-	others := func() {
-		mostOf(&p.claims)
-		takeFrom(&p.queue, calls, bytes)
-		takeFrom(&p.claims, calls, bytes)
-	}
-	if mostOf(&p.first); len(p.first) > 0 {
-		others()
-		takeFrom(&p.first, calls, bytes)
-	}
-	others()
+	*queue = shift(*queue, taken)
+}
+
+// stamp gives a batch its time. That is not later than the arrival of a renewal or release that still waits.
+func (p *proposals) stamp(b *batch, clock *clusterClock) {
 	b.entry.Stamp = clock.now()
 	if len(p.first) > 0 {
 		b.entry.Stamp = min(b.entry.Stamp, clock.at(p.first[0].arrived))
@@ -170,7 +195,6 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 			b.entry.Commands[i].Timeout += command.Span(clock.now() - b.entry.Stamp)
 		}
 	}
-	return b, late
 }
 
 // add puts a call's command into the batch, with its defaults. It returns its size.

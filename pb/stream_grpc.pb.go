@@ -47,7 +47,8 @@ const (
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsClient interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
-	// the first Replies before you send a call.
+	// the first Replies before you send a call. If you close your side, waits are cancelled,
+	// all calls get their replies, and the stream ends.
 	Open(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Replies], error)
 }
 
@@ -97,7 +98,8 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsServer interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
-	// the first Replies before you send a call.
+	// the first Replies before you send a call. If you close your side, waits are cancelled,
+	// all calls get their replies, and the stream ends.
 	Open(grpc.BidiStreamingServer[Requests, Replies]) error
 	mustEmbedUnimplementedCallsServer()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -89,8 +90,8 @@ type session struct {
 // violation is a rule that the client has broken.
 type violation struct{ error }
 
-// Serve serves a stream until it breaks, or until leave is closed. After leave, it ends the
-// waits, declines new calls, and returns when the other calls have their replies.
+// Serve serves a stream until it breaks, leave is closed, or the client closes its side. In the last
+// two cases it ends the waits, declines new calls, and returns when the other calls have their replies.
 func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan struct{}) error {
 	conn, disconnect := s.connect(wire.Context())
 	defer disconnect()
@@ -100,7 +101,13 @@ func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan s
 	}
 	x.mu.busy = map[int32]*worker{}
 	// gRPC unblocks these two only after this function has returned.
-	go func() { x.end(x.read()) }()
+	go func() {
+		if err := x.read(); errors.Is(err, io.EOF) {
+			x.leave() // the writer ends the stream after the last reply
+		} else {
+			x.end(err)
+		}
+	}()
 	go func() { x.end(x.write()) }()
 	err := x.supervise(leave)
 	x.close()

@@ -3,6 +3,8 @@ package callstream
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io"
 	"math/rand/v2"
 	"net"
 	"strings"
@@ -263,6 +265,40 @@ func TestClientThatBreaksARuleLosesItsStream(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Many gRPC libraries close their side of a stream when they have nothing more to send.
+func TestClientThatClosesItsSideGetsItsReplies(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		wire := l.raw()
+		items := appendRequest(nil, &Request{Kind: Acquire, tag: 0, LockID: "slow", Wait: true})
+		items = appendRequest(items, &Request{Kind: Renew, tag: 1, LockID: "slow"})
+		if err := errors.Join(wire.Send(&pb.Requests{Items: items}), wire.CloseSend()); err != nil {
+			t.Fatal(err)
+		}
+		if lost := l.ended(callctx.ErrConnectionLost); lost != 1 {
+			t.Errorf("%d calls have ended, but only the wait should", lost)
+		}
+		close(l.proceed)
+		var kinds [2]Kind
+		for last := false; !last; {
+			message, err := wire.Recv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if message.GetCluster() != "cluster" || message.GetLeader() != "leader" {
+				t.Errorf("a message lacks its headers: %v", message)
+			}
+			for d := (decoder{rest: message.GetItems()}); len(d.rest) > 0; {
+				reply := d.reply()
+				kinds[reply.tag] = reply.Kind
+			}
+			last = message.GetLast()
+		}
+		if err := readToEnd(wire); !errors.Is(err, io.EOF) || kinds != [2]Kind{Failed, Granted} {
+			t.Errorf("the replies are %v, and the stream ends with %v", kinds, err)
+		}
+	})
 }
 
 func readToEnd(wire pb.Calls_OpenClient) (err error) {

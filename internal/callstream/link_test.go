@@ -26,6 +26,8 @@ type link struct {
 	conn   *grpc.ClientConn
 	serve  func(pb.Calls_OpenServer) error // instead of server, if it is set
 
+	declines bool // the test expects messages that only decline calls; those have no headers
+
 	leave   chan struct{}
 	proceed chan struct{} // lets the calls for the lock "slow" return
 	calls   atomic.Int64
@@ -120,7 +122,7 @@ func (l *link) ended(cause error) (n int) {
 
 func (l *link) open() *Stream {
 	s := Open(l.t.Context(), l.conn, func(cluster, leader string) error {
-		if told := cluster + leader; l.alien.Load() || told != "clusterleader" && told != "" {
+		if told := cluster + leader; l.alien.Load() || told != "clusterleader" && (told != "" || !l.declines) {
 			return errors.New("another cluster")
 		}
 		return nil

@@ -134,6 +134,7 @@ func TestCallsOfABrokenStreamAreUnknown(t *testing.T) {
 
 func TestLeavingAnswersOrDeclinesEachCall(t *testing.T) {
 	withLink(t, func(t *testing.T, l *link) {
+		l.declines = true
 		s := l.open()
 		wait, renewal := l.start(s, slowAcquire), l.start(s, slowRenew)
 		synctest.Wait()
@@ -351,6 +352,7 @@ func TestClientThatReadsGetsAWindowOfLargeReplies(t *testing.T) {
 
 func TestServerWithoutRoomDeclines(t *testing.T) {
 	withLink(t, func(t *testing.T, l *link) {
+		l.declines = true
 		s := l.open()
 		l.server.workers.Add(maxWorkers)
 		l.want(l.start(s, quickRenew), Declined)
@@ -377,6 +379,7 @@ func (h hog) Context() context.Context {
 func TestOneConnectionTakesOnlyItsShare(t *testing.T) {
 	const streams = 5 // one more than the share has room for
 	withLink(t, func(t *testing.T, l *link) {
+		l.declines = true
 		other := l.open()
 		l.serve = func(wire pb.Calls_OpenServer) error { return l.server.Serve(hog{wire}, l, l.leave) }
 		for range streams {

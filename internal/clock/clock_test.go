@@ -67,6 +67,16 @@ func TestTicker(t *testing.T) {
 		if _, ticked := poll(ticker.C); ticked {
 			t.Error("ticked after Stop")
 		}
+		ticker.Restart()
+		time.Sleep(time.Second / 3) // of a period that the next Restart ends
+		ticker.Restart()
+		begun = c.Now()
+		for i := range 2 {
+			if after := (<-ticker.C).Sub(begun); after != time.Duration(i+1)*time.Second {
+				t.Errorf("after Restart, tick %d at %v", i, after)
+			}
+		}
+		ticker.Stop()
 	})
 }
 

@@ -2,6 +2,7 @@ package loop
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,6 +63,10 @@ type Stream struct {
 // with it the peer's sender.
 const maxInflow = 16 << 20
 
+// manyCalls is the number from which cancelled calls are dropped here. Limits.Pending counts a call
+// only when the loop has taken it, and the loop may be blocked.
+const manyCalls = 1024
+
 func newInbox(c clock.Clock) *inbox {
 	in := &inbox{clock: c, wake: make(chan struct{}, 1)}
 	in.room = sync.NewCond(&in.mu)
@@ -85,13 +90,23 @@ func (in *inbox) call(c *replica.Call) bool {
 		return false
 	}
 	c.Arrive(in.clock.Now())
-	in.mu.next.calls = append(in.mu.next.calls, c)
+	in.mu.next.calls = append(withRoom(in.mu.next.calls), c)
 	wake := in.mu.bursts == 0
 	in.mu.Unlock()
 	if wake {
 		in.signal()
 	}
 	return true
+}
+
+// withRoom drops cancelled calls before their array must grow. It leaves half of the array
+// free, so each call is visited only a few times.
+func withRoom(calls []*replica.Call) []*replica.Call {
+	if len(calls) < max(manyCalls, cap(calls)) {
+		return calls
+	}
+	calls = slices.DeleteFunc(calls, (*replica.Call).IsCancelled)
+	return slices.Grow(calls, len(calls))
 }
 
 // burst counts a burst in, or out with a sign of -1. The end of any burst wakes the loop,

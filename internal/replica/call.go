@@ -111,6 +111,9 @@ func (c *Call) Cancel() (proposed bool) {
 	}
 }
 
+// IsCancelled reports whether Cancel was called; any goroutine may ask.
+func (c *Call) IsCancelled() bool { return c.state.Load() == callLeft }
+
 // Abort fails a call for which somebody still waits. The replica must have ended.
 func (c *Call) Abort(f *failure.Failure) {
 	if c.awaited.Load() && c.stage != stageAnswered {
@@ -230,7 +233,7 @@ func (m moment) tooLateAtLeader(c *Call) bool {
 }
 
 // givenUp reports whether a call that waits to be proposed never will be.
-func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.state.Load() == callLeft }
+func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.IsCancelled() }
 
 // overdue reports whether a call has waited too long for its answer.
 func (m moment) overdue(c *Call) bool {

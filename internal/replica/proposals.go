@@ -319,7 +319,7 @@ func (p *proposals) failFlight(f *failure.Failure) (exits []exit) {
 }
 
 func (p *proposals) dropLate(m moment) (late []*Call) {
-	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.state.Load() == callLeft })
+	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.IsCancelled() })
 	late = dropIf(&p.claims, late, m.givenUp)
 	return dropIf(&p.queue, late, m.givenUp)
 }

@@ -55,7 +55,8 @@ type deadlines struct {
 	// keys that takes longer than an election.
 	pages []*[pageKeys]deadline
 	n     int
-	next  int // where table.dropStaleKeys goes on looking for stale keys
+	names int64 // the length of all keys' lock names
+	next  int   // where table.dropStaleKeys goes on looking for stale keys
 }
 
 const pageKeys = 256
@@ -73,6 +74,7 @@ func (h *deadlines) pop() { h.remove(0) }
 
 func (h *deadlines) remove(i int) {
 	h.n--
+	h.names -= int64(len(h.at(i).lock))
 	last := h.at(h.n)
 	*h.at(i) = *last
 	*last = deadline{} // lets go of the lock's id
@@ -92,6 +94,7 @@ func (h *deadlines) append(d deadline) {
 	}
 	*h.at(h.n) = d
 	h.n++
+	h.names += int64(len(d.lock))
 }
 
 // order makes a heap of keys that were appended anyhow.
@@ -158,14 +161,14 @@ func (w *waiter) deadline() deadline {
 }
 
 // dropStaleKeys follows each command and each end. Some keys are stale: their lock was dropped,
-// their waiter has left, or an earlier key has replaced them. While these outnumber the others, it
+// their waiter has left, or an earlier key has replaced them. While there are too many of these, it
 // looks at a few keys, and drops the stale ones. One pass over a full table would take longer than
 // an election. All records must be saved.
 func (t *table) dropStaleKeys() {
-	const slack, looks = 1024, 8
+	const looks = 8
 	h := &t.ends
 	for range looks {
-		if h.len() < 2*(t.locks.len()+t.shares.len()+t.queue.len())+slack {
+		if !t.tooManyStaleKeys() {
 			break
 		}
 		if h.next %= h.len(); t.isStale(h.at(h.next)) {
@@ -174,6 +177,15 @@ func (t *table) dropStaleKeys() {
 			h.next++
 		}
 	}
+}
+
+// tooManyStaleKeys reports whether stale keys outnumber the others, or keep too many bytes of
+// names. No limit counts those, and a stale key can stay for its whole TTL.
+func (t *table) tooManyStaleKeys() bool {
+	const slack, slackBytes, staleBytesPerRecord = 1024, 256 << 10, lockBytes / 4
+	records := t.locks.len() + t.shares.len() + t.queue.len()
+	namesInUse := t.bytes() - lockBytes*int64(records) // at most
+	return t.ends.len() >= 2*records+slack || t.ends.names >= namesInUse+staleBytesPerRecord*int64(records)+slackBytes
 }
 
 // isStale reports whether no record knows of a key.

@@ -460,6 +460,32 @@ func TestKeysGoWithTheirLocks(t *testing.T) {
 	requireSound(t, tab, "after the releases")
 }
 
+// A stale key keeps the name of its lock, and no limit counts it. A client that holds nothing
+// must not take more memory that way than the locks of all others have.
+func TestStaleKeysWithLongNamesTakeLittleMemory(t *testing.T) {
+	const held, day = 10_000, 86_400 * twinSecond
+	tab := newTable()
+	var now command.Span
+	apply := func(c command.Command) { tab.apply(new(roomyEntry(now, c))) }
+	for i := range held {
+		apply(takeFor(fmt.Sprint(i), "A", day, 0))
+	}
+	for i := range 2 * held {
+		name := fmt.Sprintf("%0256d", i)
+		apply(takeFor(name, "B", day, 0))
+		apply(command.Command{Kind: command.Release, Lock: name, Client: "B", Version: tab.LastToken()})
+		now += twinSecond
+	}
+	var names int64
+	for i := range tab.ends.len() {
+		names += int64(len(tab.ends.at(i).lock))
+	}
+	if names > tab.bytes()/2 {
+		t.Errorf("the keys keep %d bytes of names, and the table counts %d bytes", names, tab.bytes())
+	}
+	requireSound(t, tab, "after the releases")
+}
+
 // A waiter that was detached and claimed gets a second key for the same timeout. Only one may stay.
 func TestEqualKeysOfAWaiterDoNotPileUp(t *testing.T) {
 	const waiters, rounds = 100, 100

@@ -80,8 +80,9 @@ func (b *Budget) remove(c *conn) {
 
 // share is what a connection had booked at one moment.
 type share struct {
-	conn *conn
-	cost int64
+	conn     *conn
+	cost     int64
+	ofCaller int64 // what its caller takes once its larger connections are closed
 }
 
 // makeRoom closes connections until an eighth of the budget is free. With less, each
@@ -95,35 +96,33 @@ func (b *Budget) makeRoom() {
 	if b.used.Load() <= b.limit {
 		return
 	}
-	shares, sums := map[string][]share{}, map[string]int64{}
-	var total int64
-	for c := range b.conns {
-		cost := c.booked.Load()
-		shares[c.caller] = append(shares[c.caller], share{c, cost})
-		sums[c.caller] += cost
-		total += cost
-	}
-	for _, of := range shares {
-		slices.SortFunc(of, func(a, b share) int { return cmp.Compare(b.cost, a.cost) })
-	}
-	for min(total, b.used.Load()) > b.limit-b.limit/8 {
-		caller, sum := largest(sums)
-		first := shares[caller][0]
-		shares[caller], sums[caller] = shares[caller][1:], sum-first.cost
+	shares, total := b.ranking()
+	for _, first := range shares {
+		if min(total, b.used.Load()) <= b.limit-b.limit/8 {
+			return
+		}
 		total -= first.cost
-		b.warn(caller, sum)
+		b.warn(first.conn.caller, first.ofCaller)
 		first.conn.forget()
 		_ = first.conn.socket.Close() // gRPC may have closed it
 	}
 }
 
-func largest(sums map[string]int64) (caller string, most int64) {
-	for name, sum := range sums {
-		if sum > most {
-			caller, most = name, sum
-		}
+// ranking returns all shares in the order in which they must go, and their sum. The caller has mu.
+func (b *Budget) ranking() (shares []share, total int64) {
+	shares = make([]share, 0, len(b.conns))
+	for c := range b.conns {
+		shares = append(shares, share{conn: c, cost: c.booked.Load()})
 	}
-	return caller, most
+	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(a.cost, b.cost) })
+	sums := map[string]int64{}
+	for i, s := range shares {
+		sums[s.conn.caller] += s.cost
+		shares[i].ofCaller = sums[s.conn.caller]
+		total += s.cost
+	}
+	slices.SortFunc(shares, func(a, b share) int { return cmp.Compare(b.ofCaller, a.ofCaller) })
+	return shares, total
 }
 
 // warn logs at most once a minute. The caller has mu.

@@ -89,7 +89,7 @@ func (h *Handshake) Read(p []byte) (int, error) {
 		h.account.chain = parsedHello*min(h.read, usualHello) + parsed*max(0, h.read-usualHello)
 		return nil
 	}); closed != nil {
-		return 0, closed
+		return 0, &net.OpError{Op: "read", Net: "tcp", Err: closed} // as from a socket: TLS has not failed
 	}
 	return n, err
 }

@@ -144,3 +144,21 @@ func TestLargeHandshakesAreBounded(t *testing.T) {
 		t.Errorf("a usual handshake fails: %v", err)
 	}
 }
+
+// The alert and the log line for failed handshakes blame the client's certificate.
+func TestHandshakeWithoutRoomIsNoFailure(t *testing.T) {
+	ca := certtest.NewCA(t, "CA")
+	m := openMember(t, ca.Mutual(t, "n1"))
+	chain := ca.Certificate(t, certtest.Leaf{Name: "billing"})
+	for range 3 {
+		chain = withJunk(t, chain)
+	}
+	if greet(dial(t, m), ca, chain) == nil {
+		t.Fatal("the handshake has found room")
+	}
+	<-m.refused
+	_ = m.Close() // it waits for the handshake's goroutine
+	if failures := m.TLSStatus()[0].HandshakeFailures; failures != 0 {
+		t.Errorf("%d handshakes count as failed", failures)
+	}
+}

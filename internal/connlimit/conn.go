@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"strings"
 	"sync/atomic"
 
 	"google.golang.org/grpc/peer"
@@ -41,6 +42,16 @@ type localAddr struct {
 
 // LocalAddr implements net.Conn.
 func (c *Conn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
+
+// RemoteAddr implements net.Conn. The client of a Unix socket chooses its own name. If that looks
+// like host:port, it counts as unnamed. Otherwise it could pose as any host, in limits and in logs.
+func (c *Conn) RemoteAddr() net.Addr {
+	addr := c.Conn.RemoteAddr()
+	if socket, ok := addr.(*net.UnixAddr); ok && strings.Contains(socket.String(), ":") {
+		return &net.UnixAddr{Net: socket.Net, Name: "@"}
+	}
+	return addr
+}
 
 // Of returns the connection of a gRPC call, or nil if it does not come from a Listener.
 func Of(ctx context.Context) *Conn {

@@ -1,0 +1,32 @@
+package connlimit
+
+import (
+	"net"
+	"testing"
+)
+
+// A client chooses the name of its Unix socket. As many hosts, it would get the shares of all.
+func TestClientOfAUnixSocketCannotPoseAsAHost(t *testing.T) {
+	t.Chdir(t.TempDir()) // the path of a socket must be short
+	socket, err := net.Listen("unix", "socket")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := New(socket, nil)
+	defer l.Close()
+	for name, want := range map[string]string{"10.0.0.7:4000": "@", "billing": "billing"} {
+		client, err := net.DialUnix("unix", &net.UnixAddr{Name: name}, &net.UnixAddr{Name: "socket"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		server, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		if host, from := server.(*Conn).Host(), server.RemoteAddr().String(); host != "" || from != want {
+			t.Errorf("the socket %q has host %q and address %q, want none and %q", name, host, from, want)
+		}
+	}
+}

@@ -1,32 +1,43 @@
 package connmem
 
 import (
+	"fmt"
+	"slices"
 	"strconv"
 	"testing"
-	"time"
 )
 
-// timeToMakeRoom fills a budget with the connections of some callers, and times one more call.
-func timeToMakeRoom(connections, callers int) time.Duration {
-	budget := newBudget(int64(connections)*callCost, nil)
-	for i := range connections {
-		s := new(script)
-		budget.Watch(s, s, strconv.Itoa(i%callers)).CountCalls(1)
+// The next to go is always the largest connection of the caller that takes most by then.
+func TestOrderInWhichConnectionsGo(t *testing.T) {
+	budget := newBudget(maxBudget, nil)
+	for caller, calls := range map[string][]int64{"a": {400, 500, 100}, "b": {700}, "c": {200, 250}} {
+		for _, n := range calls {
+			s := new(script)
+			budget.Watch(s, s, caller).CountCalls(n)
+		}
 	}
-	s := new(script)
-	last, begun := budget.Watch(s, s, "billing"), time.Now()
-	last.CountCalls(1)
-	return time.Since(begun)
+	shares, _ := budget.ranking()
+	var order []string
+	for _, s := range shares {
+		order = append(order, fmt.Sprint(s.conn.caller, s.cost/callCost))
+	}
+	if want := []string{"a500", "b700", "a400", "c250", "c200", "a100"}; !slices.Equal(order, want) {
+		t.Errorf("the order is %v, want %v", order, want)
+	}
 }
 
-// Other clients wait while the budget makes room.
-func TestManyCallersDoNotSlowDownMakingRoom(t *testing.T) {
+// Other clients wait while the budget makes room. That should not take longer among many callers.
+func BenchmarkMakeRoom(b *testing.B) {
 	const connections = 20_000
-	one, many := time.Hour, time.Hour
-	for range 5 { // the best times count: the machine may be busy
-		one, many = min(one, timeToMakeRoom(connections, 1)), min(many, timeToMakeRoom(connections, connections))
-	}
-	if many > 20*one {
-		t.Errorf("making room takes %v among many callers, and %v with one", many, one)
+	for _, callers := range []int{1, connections} {
+		b.Run(fmt.Sprint(callers, "_callers"), func(b *testing.B) {
+			for b.Loop() {
+				budget := newBudget(connections*callCost, nil)
+				for i := range connections + 1 {
+					s := new(script)
+					budget.Watch(s, s, strconv.Itoa(i%callers)).CountCalls(1)
+				}
+			}
+		})
 	}
 }

@@ -110,6 +110,9 @@ func (c *Conn) join(name string) {
 		groups[name] = list.New()
 	}
 	c.group, c.place = name, groups[name].PushBack(c)
+	if groups[name].Len() > spared {
+		c.listener.mu.large[name] = groups[name]
+	}
 }
 
 // leaveGroup needs the listener's mutex.
@@ -119,6 +122,9 @@ func (c *Conn) leaveGroup() {
 	}
 	groups := c.listener.mu.groups
 	groups[c.group].Remove(c.place)
+	if groups[c.group].Len() <= spared {
+		delete(c.listener.mu.large, c.group)
+	}
 	if c.place = nil; groups[c.group].Len() == 0 {
 		delete(groups, c.group)
 	}
@@ -183,11 +189,11 @@ func (c *Conn) forget() {
 	}
 }
 
-// makeRoom closes up to n unclaimed connections of the largest group, but leaves it keep of
+// makeRoom closes up to n unclaimed connections of the largest of some groups, but leaves it keep of
 // them. The caller has mu.
-func (l *Listener) makeRoom(n, keep int) {
+func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) {
 	var largest *list.List
-	for _, group := range l.mu.groups {
+	for _, group := range groups {
 		if largest == nil || group.Len() > largest.Len() {
 			largest = group
 		}

@@ -34,6 +34,7 @@ type Listener struct {
 		sync.Mutex
 		open    map[*Conn]struct{}
 		groups  map[string]*list.List // of unclaimed connections, the oldest first
+		large   map[string]*list.List // those of more than spared: a search of all would slow down each Accept
 		logged  time.Time
 		refused int // since then
 	}
@@ -60,7 +61,7 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 	}
 	l := &Listener{Listener: Retry(listener, logger), max: maxOpen, log: logger}
 	l.mu.open = map[*Conn]struct{}{}
-	l.mu.groups = map[string]*list.List{}
+	l.mu.groups, l.mu.large = map[string]*list.List{}, map[string]*list.List{}
 	return l
 }
 
@@ -100,10 +101,10 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if tight || len(l.mu.open) >= l.max {
-		l.makeRoom(displaced, spared)
+		l.makeRoom(l.mu.large, displaced, spared)
 	}
 	if l.side && !low && uint64(len(l.mu.open)) >= min(maxSide, max(spared, limit/sideShare)) {
-		l.makeRoom(1, 0)
+		l.makeRoom(l.mu.groups, 1, 0)
 	}
 	switch open := len(l.mu.open); {
 	case low:

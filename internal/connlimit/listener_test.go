@@ -110,6 +110,12 @@ func TestAFloodDisplacesItself(t *testing.T) {
 	if _, _ = claimed.Close(), claimed.Close(); released != 1 {
 		t.Errorf("the claim was released %d times", released)
 	}
+	for c := range l.mu.open {
+		_ = c.Close()
+	}
+	if len(l.mu.groups)+len(l.mu.large) > 0 {
+		t.Errorf("without connections, there are the groups %v and %v", l.mu.groups, l.mu.large)
+	}
 }
 
 // wrapping hides the sockets of a listener, as a host does that counts or limits them.
@@ -129,7 +135,7 @@ func TestWrappedBurstFromManyHostsIsNoFlood(t *testing.T) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.makeRoom(displaced, spared)
+	l.makeRoom(l.mu.large, displaced, spared)
 	if open := len(l.mu.open); open != 2*spared {
 		t.Errorf("%d of %d connections are left, although nobody has asked for their hosts", open, 2*spared)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/replica"
 )
 
 // The first attempt may have changed the members. The caller must hear that, also if
@@ -53,4 +54,26 @@ func TestWaitForTheFirstStartIsSpent(t *testing.T) {
 			t.Errorf("spent %v, patience %v, error %v", c.Spent, c.Patience, err)
 		}
 	})
+}
+
+// Health and status calls look at the replica. Their callers, too, give up and try again while the loop is blocked.
+func TestLooksThatWereGivenUpDoNotPileUp(t *testing.T) {
+	l := New(Config{Life: lifetime.New(clock.Clock{}, slog.New(slog.DiscardHandler))})
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	const wanted = 100
+	done := 0
+	for range wanted {
+		l.Do(func(*replica.Replica) { done++ })
+		for range manyCalls {
+			_ = l.FinishTurn(ended)
+		}
+	}
+	in, _ := l.inbox.take(arrivals{})
+	if len(in.requests) > 4*manyCalls {
+		t.Errorf("%d requests are kept, although only %d are wanted", len(in.requests), wanted)
+	}
+	if err := in.handIn(nil); err != nil || done != wanted {
+		t.Errorf("%d of %d requests were done, %v", done, wanted, err)
+	}
 }

@@ -37,8 +37,16 @@ type arrivals struct {
 	calls    []*replica.Call
 	messages []*raftpb.Message // the disk's answers
 	frames   []received
-	requests []func(*replica.Replica) // everything rare
+	requests []request // everything rare
 }
+
+// request is something to be done in the loop.
+type request struct {
+	do        func(*replica.Replica)
+	cancelled <-chan struct{} // closed when do is no longer needed; may be nil
+}
+
+func (q request) isCancelled() bool { return isClosed(q.cancelled) }
 
 // received is a frame of a peer, or something to be done between the frames: a
 // stream ends when all that came over it has been taken, not before.
@@ -63,8 +71,8 @@ type Stream struct {
 // with it the peer's sender.
 const maxInflow = 16 << 20
 
-// manyCalls is the number from which cancelled calls are dropped here. Limits.Pending counts a call
-// only when the loop has taken it, and the loop may be blocked.
+// manyCalls is the number from which cancelled calls and requests are dropped here. Limits.Pending
+// counts a call only when the loop has taken it, and the loop may be blocked.
 const manyCalls = 1024
 
 func newInbox(c clock.Clock) *inbox {
@@ -90,7 +98,7 @@ func (in *inbox) call(c *replica.Call) bool {
 		return false
 	}
 	c.Arrive(in.clock.Now())
-	in.mu.next.calls = append(withRoom(in.mu.next.calls), c)
+	in.mu.next.calls = append(withRoom(in.mu.next.calls, (*replica.Call).IsCancelled), c)
 	wake := in.mu.bursts == 0
 	in.mu.Unlock()
 	if wake {
@@ -101,11 +109,11 @@ func (in *inbox) call(c *replica.Call) bool {
 
 // withRoom drops cancelled calls before their array must grow. It leaves half of the array
 // free, so each call is visited only a few times.
-func withRoom(calls []*replica.Call) []*replica.Call {
+func withRoom[T any](calls []T, isCancelled func(T) bool) []T {
 	if len(calls) < max(manyCalls, cap(calls)) {
 		return calls
 	}
-	calls = slices.DeleteFunc(calls, (*replica.Call).IsCancelled)
+	calls = slices.DeleteFunc(calls, isCancelled)
 	return slices.Grow(calls, len(calls))
 }
 
@@ -122,13 +130,13 @@ func (in *inbox) burst(sign int) {
 }
 
 // request puts in something to be done in the loop. False as in call.
-func (in *inbox) request(do func(*replica.Replica)) bool {
+func (in *inbox) request(q request) bool {
 	in.mu.Lock()
 	if in.mu.closed {
 		in.mu.Unlock()
 		return false
 	}
-	in.mu.next.requests = append(in.mu.next.requests, do)
+	in.mu.next.requests = append(withRoom(in.mu.next.requests, request.isCancelled), q)
 	in.mu.Unlock()
 	in.signal()
 	return true
@@ -252,8 +260,8 @@ func (a *arrivals) reset() arrivals {
 
 // handIn gives the replica all that has arrived, except the calls.
 func (a *arrivals) handIn(r *replica.Replica) error {
-	for _, request := range a.requests {
-		request(r)
+	for _, q := range a.requests {
+		q.do(r)
 	}
 	for _, m := range a.messages {
 		if err := r.Step(m); err != nil {

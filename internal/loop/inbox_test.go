@@ -18,7 +18,7 @@ func TestAnswersBeforeTheEndOfTheirStream(t *testing.T) {
 	}
 	box.receive(received{do: note("answer")}, new(Stream), 1) // stands for a frame
 	box.inOrder(note("end"))
-	box.request(note("rare"))
+	box.request(request{do: note("rare")})
 	in, _ := box.take(arrivals{})
 	if err := in.handIn(nil); err != nil || strings.Join(order, " ") != "rare answer end" {
 		t.Errorf("the order is %v, %v", order, err)

@@ -12,7 +12,7 @@ import (
 // How other goroutines reach the replica.
 
 // Do has the loop call f in its next turn. False means that the member has ended.
-func (l *Loop) Do(f func(*replica.Replica)) bool { return l.inbox.request(f) }
+func (l *Loop) Do(f func(*replica.Replica)) bool { return l.inbox.request(request{do: f}) }
 
 // DoInOrder is do, but f is called after the frames that have arrived.
 func (l *Loop) DoInOrder(f func(*replica.Replica)) bool { return l.inbox.inOrder(f) }
@@ -26,7 +26,8 @@ func (l *Loop) Receive(from *Stream, f frame.Frame, size int) bool {
 // Look returns what see returns in the loop. The error is ctx's, or ErrClosed; see may
 // still be called then.
 func Look[T any](ctx context.Context, l *Loop, see func(*replica.Replica) T) (T, error) {
-	return lookBy(ctx, l, l.Do, see)
+	do := func(f func(*replica.Replica)) bool { return l.inbox.request(request{f, ctx.Done()}) }
+	return lookBy(ctx, l, do, see)
 }
 
 // LookInOrder is look after the frames that have arrived.

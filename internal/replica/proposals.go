@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -32,6 +33,7 @@ type proposals struct {
 
 	departures map[waiterID]*Call // of each waiter, the latest call of departed in queue
 
+	most    int          // Config.BatchCommands
 	last    command.Time // the last stamp of this term
 	refused bool         // raft took no proposal; the next tick tries again
 
@@ -89,6 +91,8 @@ func (p *proposals) sortFirst() {
 	}
 }
 
+func (p *proposals) batchCommands() int { return cmp.Or(p.most, maxBatchCommands) }
+
 func (p *proposals) waiting() int { return len(p.first) + len(p.claims) + len(p.queue) }
 
 // firstBeyond reports whether a renewal or release is not in the log up to an index.
@@ -108,7 +112,7 @@ func (p *proposals) hasLeft() bool {
 
 // fillsBatch reports whether the calls that wait are a full batch, by number or bytes.
 func (p *proposals) fillsBatch() bool {
-	if p.waiting() >= maxBatchCommands {
+	if p.waiting() >= p.batchCommands() {
 		return true
 	}
 	size := 0
@@ -153,11 +157,12 @@ func (f *filling) takeOthers() {
 	f.takeAll(&f.p.claims)
 }
 
-func (f *filling) takeAll(queue *[]*Call) { f.take(queue, maxBatchCommands, fullBatchBytes) }
+func (f *filling) takeAll(queue *[]*Call) { f.take(queue, f.p.batchCommands(), fullBatchBytes) }
 
 // takeMost leaves a quarter of the room to other calls: any client can make releases and claims without end.
 func (f *filling) takeMost(queue *[]*Call) {
-	f.take(queue, maxBatchCommands-(maxBatchCommands-len(f.b.calls))/4, fullBatchBytes-(fullBatchBytes-f.size)/4)
+	calls := f.p.batchCommands()
+	f.take(queue, calls-(calls-len(f.b.calls))/4, fullBatchBytes-(fullBatchBytes-f.size)/4)
 }
 
 // take moves calls from a queue into the batch, until that has so many calls or bytes.

@@ -42,6 +42,7 @@ type Config struct {
 	RequestTimeout time.Duration
 	Limits         *Limits
 	Compaction     Compaction
+	BatchCommands  int            // the most in one entry; 0 means 1024. A simulation has too few callers to fill that.
 	Newest         command.Format // the newest that this build reads and writes
 	Seed           uint64         // where the numbers of forwarded calls begin; random
 	Logger         *slog.Logger
@@ -138,6 +139,7 @@ func New(cfg Config) (*Replica, error) {
 		roster: cfg.Roster, told: cfg.Known, conf: first.GetMetadata().GetConfState(),
 		moment:    moment{requestTimeout: cfg.RequestTimeout},
 		clock:     clusterClock{maxJump: 2 * time.Duration(cfg.ElectionTicks) * cfg.Tick},
+		proposals: proposals{most: cfg.BatchCommands},
 		waiters:   newWaiters(),
 		forwards:  newForwards(cfg.Seed),
 		links:     newLinks(cfg.ElectionTicks),

@@ -190,7 +190,7 @@ func (m *simMember) start(id storage.Identity, found *bootstrap.Recovered) {
 		Self: m.node, Smallest: membership.Names(id.Members)[0] == id.Name, Cluster: id.ClusterID,
 		Log: m.log, Table: raftlock.NewStateMachine(), State: found.State, Roster: found.Members,
 		Tick: simTick, ElectionTicks: simElectionTicks, RequestTimeout: 10 * time.Second,
-		Limits: &m.s.shape.limits, Compaction: m.s.shape.snapshots,
+		Limits: &m.s.shape.limits, Compaction: m.s.shape.snapshots, BatchCommands: m.s.shape.batch,
 		Newest: m.cfg.Newest, Seed: m.s.dice.Uint64() >> 1, Logger: slog.New(slog.DiscardHandler),
 		Watchers: &simWatcher{m: m},
 	})

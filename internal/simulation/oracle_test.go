@@ -27,7 +27,7 @@ type simOracle struct {
 	slowest  time.Duration   // the least that a stamp was ahead of true time
 	stamps   int
 	ended    map[uint64]time.Duration // when the leader of a term died or was stopped
-	stamper  simStamp                 // of the last entry
+	stamper  simStamp                 // of the last entry, unless that was full
 	last     uint64
 	compared int
 	gaps     int
@@ -250,10 +250,15 @@ func (o *simOracle) stamp(e *raftpb.Entry, decoded *command.Entry) {
 	if o.stamps > 1 && ahead > o.slowest+10*time.Microsecond {
 		o.s.fail("cluster time runs ahead: entry %d of term %d, stamped %v at %v, is %v ahead of an earlier one", e.GetIndex(), e.GetTerm(), time.Duration(decoded.Stamp), at, ahead-o.slowest)
 	}
+	o.gap(e, decoded, at)
+	if o.stamps > 1 && len(decoded.Commands) == o.s.shape.batch {
+		// It may have the time of a renewal that it left behind. So it is no measure for later stamps.
+		o.stamper = simStamp{}
+		return
+	}
 	if o.stamps == 1 || ahead < o.slowest {
 		o.slowest = ahead
 	}
-	o.gap(e, decoded, at)
 	o.stamper = simStamp{e.GetTerm(), decoded.Stamp, at}
 }
 

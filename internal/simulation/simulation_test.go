@@ -181,7 +181,7 @@ func (p *simPlan) require(t *testing.T, seeds int, sum *simTally) {
 		"slow disk", "hanging disk", "failing disk", "failed write", "no room for a snapshot", "clock rate", "broken snapshot", "late snapshot",
 		"client cut off", "answers lost", "client vanishes", "call given up", "same call twice",
 		"lost disk", "transfer", "member: add", "member: remove", "member: replace",
-		"pause in the first entry", "pause that loses what is sent", "power cut in a change", simLarge.name, simRefusals.name, simRepeats.name,
+		"pause in the first entry", "pause that loses what is sent", "power cut in a change", simLarge.name, simRefusals.name, simRepeats.name, simFlood,
 	} {
 		if sum.Faults[kind] == 0 {
 			t.Errorf("%q never happened", kind)

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -75,7 +76,7 @@ func (s *sim) storm() {
 
 // ask makes a call at a member.
 func (st *simStorm) ask(m *simMember, cmd command.Command, then func(*replica.Reply)) {
-	cmd.Lock = "stormed"
+	cmd.Lock = cmp.Or(cmd.Lock, "stormed")
 	c := &replica.Call{Cmd: cmd, Done: make(chan struct{}, 1), Patience: replica.HoldLimit}
 	st.open++
 	k := &simCall{s: st.s, m: m, c: c, answer: func(*failure.Failure) {

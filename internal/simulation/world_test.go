@@ -46,6 +46,7 @@ type simShape struct {
 	shares    bool // the first lock has readers and semaphores
 	snapshots replica.Compaction
 	limits    replica.Limits
+	batch     int           // commands in a full entry
 	changes   bool          // members come and go
 	length    time.Duration // of the time with faults
 	think     time.Duration // about how long a client does nothing between two calls
@@ -141,6 +142,9 @@ func shapeOf(dice *rand.Rand) simShape {
 func newSim(seed uint64) *sim {
 	s := &sim{seed: seed, dice: rand.New(rand.NewPCG(seed, 0))}
 	s.shape = shapeOf(s.dice)
+	if s.shape.batch = 1024; seed%3 == 0 { // so few callers fill entries, too
+		s.shape.batch = 4 + int(seed%5)
+	}
 	s.tally.Faults = map[string]int{}
 	s.oracle = newSimOracle(s)
 	s.faults = &simFaults{s: s}
@@ -184,6 +188,8 @@ func (s *sim) run() (err error) {
 	}
 	if s.wrong == nil && s.one(3) {
 		s.storm()
+	} else if s.wrong == nil && s.shape.batch*2*simFloodEntries < s.shape.limits.Pending { // otherwise it would be refused
+		s.flood()
 	}
 	s.rest()
 	s.tally.Virtual, s.tally.Compared, s.tally.Entries, s.tally.Gaps = s.now, s.oracle.compared, s.oracle.last, s.oracle.gaps

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -150,5 +151,43 @@ func TestReleaseWithoutPermissionIsForbidden(t *testing.T) {
 		if answer := ask(t.Context(), page, "POST", "", "lock=free&holder=web-1&token=1"); answer.Code != http.StatusForbidden {
 			t.Errorf("status %d: %s", answer.Code, answer.Body)
 		}
+	})
+}
+
+// A release goes on when its caller has gone. So no limit of connections bounds releases.
+func TestReleasesAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3)
+		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
+			return access.Rights{Identity: call.From, Force: []string{"*"}}, nil
+		}, nil)
+		page := New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
+			var who guard.Call
+			who.From = r.Header.Get("Who")
+			return guard.NewRemote(r.Context(), gate, cluster.Node(0).Client(), who)
+		}})
+		cluster.Crash(1)
+		cluster.Crash(2)
+		gone, cancel := context.WithCancel(t.Context())
+		cancel()
+		var releasing sync.WaitGroup
+		for i, who := range []string{"eve", "ada", "bob", "bob"} {
+			if i == 3 { // all places are free again
+				releasing.Wait()
+			}
+			var running atomic.Int64
+			for range 100 {
+				running.Add(1)
+				releasing.Go(func() {
+					defer running.Add(-1)
+					ask(gone, page, "POST", "", "lock=invoices&holder=web-1&token=1", "Who", who)
+				})
+			}
+			synctest.Wait()
+			if got, want := running.Load(), []int64{maxOfIdentity, maxOfIdentity, 0, maxOfIdentity}[i]; got != want {
+				t.Errorf("round %d: %d releases of %s wait for a leader, want %d", i, got, who, want)
+			}
+		}
+		releasing.Wait()
 	})
 }

@@ -29,7 +29,7 @@ type Config struct {
 
 const (
 	// maxViewers bounds the streams and JSON requests that run at a time. Each one
-	// lists locks.
+	// lists locks. As many releases may run besides: they outlast their connections.
 	maxViewers = 32
 	// maxOfIdentity keeps one identity from taking all places.
 	maxOfIdentity = maxViewers / 2
@@ -42,13 +42,12 @@ type handler struct {
 	cfg          Config
 	page, policy string
 
-	mu      sync.Mutex
-	viewers []string // the identity of each, "" if it has none
+	viewers, releases places
 }
 
 // New returns the handler of the page. It starts nothing.
 func New(cfg Config) http.Handler {
-	h := &handler{cfg: cfg}
+	h := &handler{cfg: cfg, viewers: places{kind: "viewers"}, releases: places{kind: "open releases"}}
 	h.page, h.policy = assemble(cfg.AllowRelease)
 	// A browser sends its client certificate also when another site makes the request.
 	return http.NewCrossOriginProtection().Handler(h)
@@ -75,7 +74,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch format := r.URL.Query().Get("format"); {
 	case r.Method == http.MethodPost && h.cfg.AllowRelease:
-		release(w, r, caller)
+		h.release(w, r, caller)
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		w.Header().Set("Allow", "GET, HEAD")
 		http.Error(w, "this page is read-only", http.StatusMethodNotAllowed)
@@ -95,15 +94,6 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // view runs send if there is room for another viewer, and ends it with the member.
 func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(http.ResponseWriter, *http.Request, overview.Source)) {
-	var identity string
-	if named, ok := from.(interface{ Identity() string }); ok {
-		identity = named.Identity()
-	}
-	if status, why := h.enter(identity); status != http.StatusOK {
-		http.Error(w, why, status)
-		return
-	}
-	defer h.leave(identity)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	go func() {
@@ -113,34 +103,56 @@ func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Sou
 		case <-ctx.Done():
 		}
 	}()
-	send(w, r.WithContext(ctx), from)
+	h.viewers.serve(w, from, func() { send(w, r.WithContext(ctx), from) })
 }
 
-// enter takes a viewer's place, or says why there is none.
-func (h *handler) enter(identity string) (status int, why string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// places bounds the requests of one kind that run at a time.
+type places struct {
+	kind string // in the plural, for a refusal
+
+	mu    sync.Mutex
+	taken []string // the identity of each, "" if it has none
+}
+
+// serve calls run if there is a place for the caller. Otherwise it answers why there is none.
+func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func()) {
+	var identity string
+	if named, ok := caller.(interface{ Identity() string }); ok {
+		identity = named.Identity()
+	}
+	if status, why := p.enter(identity); status != http.StatusOK {
+		http.Error(w, why, status)
+		return
+	}
+	defer p.leave(identity)
+	run()
+}
+
+// enter takes a place, or says why there is none.
+func (p *places) enter(identity string) (status int, why string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	own := 0
-	for _, viewer := range h.viewers {
-		if viewer == identity {
+	for _, other := range p.taken {
+		if other == identity {
 			own++
 		}
 	}
 	switch {
 	case identity != "" && own >= maxOfIdentity:
-		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d viewers at this member already: close one", identity, own)
-	case len(h.viewers) >= maxViewers:
-		return http.StatusServiceUnavailable, fmt.Sprintf("this member has %d viewers already: use the page of another member", maxViewers)
+		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d %s at this member already: try again when one has ended", identity, own, p.kind)
+	case len(p.taken) >= maxViewers:
+		return http.StatusServiceUnavailable, fmt.Sprintf("this member has %d %s already: use the page of another member", maxViewers, p.kind)
 	}
-	h.viewers = append(h.viewers, identity)
+	p.taken = append(p.taken, identity)
 	return http.StatusOK, ""
 }
 
-func (h *handler) leave(identity string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	i := slices.Index(h.viewers, identity)
-	h.viewers = slices.Delete(h.viewers, i, i+1)
+func (p *places) leave(identity string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.taken, identity)
+	p.taken = slices.Delete(p.taken, i, i+1)
 }
 
 func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
@@ -185,7 +197,8 @@ func write(w http.ResponseWriter, before string, view overview.View, after strin
 	return control.Flush()
 }
 
-func release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
+// release reads the form before it takes a place. So slow senders cannot keep others out.
+func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	token, err := strconv.ParseInt(r.PostFormValue("token"), 10, 64)
 	if err != nil {
@@ -196,7 +209,11 @@ func release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
 		LockID: r.PostFormValue("lock"), ClientID: r.PostFormValue("holder"), Version: token, Force: true, Reason: r.PostFormValue("reason"),
 	}
 	// The caller may have closed only its sending half. The member's request timeout bounds the call.
-	switch _, err := caller.Release(context.WithoutCancel(r.Context()), grant); {
+	h.releases.serve(w, caller, func() { force(context.WithoutCancel(r.Context()), w, caller, grant) })
+}
+
+func force(ctx context.Context, w http.ResponseWriter, caller overview.Source, grant *client.ReleaseRequest) {
+	switch _, err := caller.Release(ctx, grant); {
 	case err == nil:
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone

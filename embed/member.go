@@ -250,7 +250,8 @@ func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
 }
 
 // HealthHandler answers HTTP requests with status 200 when this member can serve
-// now, otherwise with 503, and the reason as text.
+// now, otherwise with 503, and the reason as text. An instance that is no member
+// asks a member at most every 200 ms, and repeats that answer meanwhile.
 func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler() }
 
 // Close ends the member gracefully: it no longer counts as healthy, takes no new

@@ -35,6 +35,8 @@ const (
 	// in ticks: 5 s by default. maxSurveyPause bounds it, so that members keep the warning.
 	surveyTicks    = 100
 	maxSurveyPause = 5 * time.Second
+	// probeLife is how long health probes share one call to a member.
+	probeLife = 200 * time.Millisecond
 )
 
 // remote is the core of an instance that InitialCluster does not name: a client of the members.
@@ -93,7 +95,7 @@ func openClient(cfg *Config) (*Member, error) {
 	gate := guard.NewGate(cfg.Authorize, cfg.Audit)
 	m := &Member{core: r, remote: r, certs: certs, closed: make(chan struct{})}
 	m.service = lockservice.New(lockservice.Config{ // only for HealthHandler
-		Client: keepsPolicy{r.Client()}, Gate: gate, Logger: cfg.Logger,
+		Client: &probed{Client: r.Client()}, Gate: gate, Logger: cfg.Logger,
 		Cluster: func() string { return "" }, Leader: func() (string, string) { return "", "" },
 		Problem: func() (string, bool) {
 			problem, fatal := certs.health()
@@ -251,7 +253,31 @@ func (sharedClient) Close() error { return nil }
 // Logger is for client.Lead.
 func (c sharedClient) Logger() *slog.Logger { return c.log }
 
-// keepsPolicy keeps the health service from changing how the host's calls are repeated.
-type keepsPolicy struct{ client.Client }
+// probed is the host's client, as the health service uses it.
+type probed struct {
+	client.Client
 
-func (keepsPolicy) SetRetryPolicy(client.RetryPolicy) {}
+	mu     sync.Mutex
+	asked  time.Time
+	answer func() (*client.HealthStatus, error) // of the latest call; it waits for that call
+}
+
+// SetRetryPolicy keeps the health service from changing how the host's calls are repeated.
+func (*probed) SetRetryPolicy(client.RetryPolicy) {}
+
+// Health shares a recent call. Anybody may send probes, and each call counts against the limits
+// of this instance's identity.
+func (p *probed) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
+	p.mu.Lock()
+	if time.Since(p.asked) >= probeLife {
+		p.asked = time.Now()
+		p.answer = sync.OnceValues(func() (*client.HealthStatus, error) { return p.Client.Health(ctx, req) })
+	}
+	answer := p.answer
+	p.mu.Unlock()
+	health, err := answer()
+	if health != nil {
+		health = new(*health) // the health service changes it
+	}
+	return health, err
+}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -196,4 +197,25 @@ func TestClientInstanceChecksTheNameOfAMember(t *testing.T) {
 		}
 		return strings.Contains(err.Error(), "does not name the member")
 	})
+}
+
+// Probes need no certificate. Each call to a member counts against the limits of the instance.
+func TestProbesOfAClientInstanceShareItsCalls(t *testing.T) {
+	t.Parallel()
+	const probes = 1000
+	var calls atomic.Int64
+	s := newService(t, "n1")
+	cfg := s.config("n1")
+	cfg.Authorize = func(context.Context, access.Call) (access.Rights, error) {
+		calls.Add(1)
+		return access.Rights{Identity: "web"}, nil
+	}
+	awaitReady(t, "n1", openMember(t, cfg))
+	web := s.start("web")["web"]
+	for range probes {
+		healthText(web)
+	}
+	if got := calls.Load(); got > probes/2 {
+		t.Errorf("%d probes have made %d calls", probes, got)
+	}
 }

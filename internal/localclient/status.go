@@ -31,10 +31,11 @@ func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffA
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
 		return nil, ErrorOf(op, f, nil)
 	}
+	id := req.LockID
 	return lookFor(ctx, c, op, func(r *replica.Replica) *client.BackoffAdvice {
-		lock := r.Table().Peek(req.LockID)
+		lock := r.Table().Peek(id)
 		left := max(0, lock.End-r.EstimatedTime())
-		return adviceFor(&lock, &replica.Reply{Remaining: command.Span(left), Usual: r.Table().UsualHold(req.LockID)})
+		return adviceFor(&lock, &replica.Reply{Remaining: command.Span(left), Usual: r.Table().UsualHold(id)})
 	})
 }
 
@@ -60,11 +61,12 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 		}
 		c = c.runningOn()
 	}
+	details := req.IncludeReplicationDetails
 	return lookFor(ctx, c, op, func(r *replica.Replica) *client.ClusterStatus {
 		status := &client.ClusterStatus{
 			RaftStatus: c.member.raftStatus(r), LockStats: lockStats(r), Health: c.member.health(r), Members: members,
 		}
-		if req.IncludeReplicationDetails {
+		if details {
 			status.RaftStatus.Replication = replication(r)
 		}
 		return status
@@ -93,7 +95,8 @@ func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*c
 	return health, ErrorOf(op, f, fmt.Errorf("%s", health.Message))
 }
 
-// lookFor looks at the replica for a call.
+// lookFor looks at the replica for a call. see may run after the call has returned, so it
+// must not read the caller's request.
 func lookFor[T any](ctx context.Context, c *localClient, op string, see func(*replica.Replica) T) (T, error) {
 	var none T
 	if c.closed.Load() {

@@ -43,10 +43,12 @@ type localAddr struct {
 // LocalAddr implements net.Conn.
 func (c *Conn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
 
-// RemoteAddr implements net.Conn. The client of a Unix socket chooses its own name. If that looks
-// like host:port, it counts as unnamed. Otherwise it could pose as any host, in limits and in logs.
-func (c *Conn) RemoteAddr() net.Addr {
-	addr := c.Conn.RemoteAddr()
+// RemoteAddr implements net.Conn.
+func (c *Conn) RemoteAddr() net.Addr { return ClientAddr(c.Conn.RemoteAddr()) }
+
+// ClientAddr is the address to use for a client, in limits and in logs. The client of a Unix socket
+// chooses its own name. If that looks like host:port, it counts as unnamed. Otherwise it could pose as any host.
+func ClientAddr(addr net.Addr) net.Addr {
 	if socket, ok := addr.(*net.UnixAddr); ok && strings.Contains(socket.String(), ":") {
 		return &net.UnixAddr{Net: socket.Net, Name: "@"}
 	}

@@ -1,7 +1,10 @@
 package connlimit
 
 import (
+	"bytes"
+	"log/slog"
 	"net"
+	"strings"
 	"testing"
 )
 
@@ -28,5 +31,28 @@ func TestClientOfAUnixSocketCannotPoseAsAHost(t *testing.T) {
 		if host, from := server.(*Conn).Host(), server.RemoteAddr().String(); host != "" || from != want {
 			t.Errorf("the socket %q has host %q and address %q, want none and %q", name, host, from, want)
 		}
+	}
+}
+
+func TestRefusedClientOfAUnixSocketCannotPoseAsAHost(t *testing.T) {
+	t.Chdir(t.TempDir())
+	socket, err := net.Listen("unix", "socket")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	client, err := net.DialUnix("unix", &net.UnixAddr{Name: "10.0.0.7:4000"}, &net.UnixAddr{Name: "socket"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	server, err := socket.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log bytes.Buffer
+	newListener(socket, slog.New(slog.NewTextHandler(&log, nil)), 0).admit(server)
+	if !strings.Contains(log.String(), "client=@") {
+		t.Errorf("the refusal is logged as %s", &log)
 	}
 }

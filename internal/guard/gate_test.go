@@ -8,10 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc/peer"
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
@@ -197,5 +200,13 @@ func TestLookChangesDuringARead(t *testing.T) {
 		if listed := len(info.WaitersInfo); listed != int(info.WaiterCount) || before && listed != 1 {
 			t.Errorf("look was %t before: %d of %d waiters are listed", before, listed, info.WaiterCount)
 		}
+	}
+}
+
+// A server of the host has no listener of package connlimit.
+func TestCallerOnAUnixSocketCannotPoseAsAHost(t *testing.T) {
+	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: "unix", Name: "10.0.0.7:4000"}})
+	if from := CallOf(ctx, acquire, nil).From; from != "@" {
+		t.Errorf("the call is from %q", from)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -113,7 +114,7 @@ func CallOf(ctx context.Context, method string, request any) Call {
 		return call
 	}
 	if from.Addr != nil {
-		call.From = from.Addr.String()
+		call.From = connlimit.ClientAddr(from.Addr).String()
 	}
 	if info, ok := from.AuthInfo.(credentials.TLSInfo); ok {
 		call.SetTLS(&info.State)

@@ -7,16 +7,25 @@ import (
 	"fmt"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 )
+
+// maxAuditing is how many calls may write their first line at a time. If the audit log hangs,
+// only these stay after their callers have left.
+const maxAuditing = 16
 
 // Audit writes to the audit log that an admitted call is about to change something. It
 // returns the function that writes the result. There are two lines, so that a crash
-// between them leaves a trace.
-func Audit(ctx context.Context, event string, facts ...any) (done func(error)) {
+// between them leaves a trace. After an error, the call must not be made.
+func Audit(ctx context.Context, event string, facts ...any) (done func(error), _ error) {
 	c, err := callerOf(ctx)
 	if err != nil {
-		return func(error) {}
+		return func(error) {}, nil
 	}
+	if !c.gate.beginAuditing(ctx) {
+		return nil, refusal(pb.ErrorCode_UNAVAILABLE, errors.New("the call has ended while it waited for the audit log"))
+	}
+	defer func() { <-c.gate.auditing }()
 	for i, fact := range facts {
 		if text, ok := fact.(string); ok {
 			facts[i] = short(text)
@@ -33,6 +42,21 @@ func Audit(ctx context.Context, event string, facts ...any) (done func(error)) {
 		default:
 			log.Warn(event, "result", "failed", "error", short(err.Error()))
 		}
+	}, nil
+}
+
+// beginAuditing waits for a place among the calls that write. It takes a free one even if ctx has ended.
+func (g *Gate) beginAuditing(ctx context.Context) bool {
+	select {
+	case g.auditing <- struct{}{}:
+		return true
+	default:
+	}
+	select {
+	case g.auditing <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 

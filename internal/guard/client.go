@@ -108,7 +108,10 @@ func (g Client) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	if c.identity != "" {
 		own.ClientID = c.resolve(req.ClientID)
 	}
-	done := Audit(ctx, "force", "holder", own.ClientID, "token", req.Version, "reason", req.Reason)
+	done, err := Audit(ctx, "force", "holder", own.ClientID, "token", req.Version, "reason", req.Reason)
+	if err != nil {
+		return nil, err
+	}
 	origin := callctx.Origin{Name: cmp.Or(short(c.name()), "a client without a certificate"), Address: c.call.From}
 	result, err := g.locks.Release(callctx.WithOrigin(ctx, origin), &own)
 	done(err)

@@ -24,6 +24,7 @@ var ErrUnknownCaller = errors.New("this member does not accept the caller")
 type Gate struct {
 	authorize access.Func
 	audit     *slog.Logger
+	auditing  chan struct{} // see maxAuditing
 	accounts  accounts
 }
 
@@ -32,7 +33,7 @@ func NewGate(authorize access.Func, audit *slog.Logger) *Gate {
 	if audit == nil {
 		audit = slog.New(slog.DiscardHandler)
 	}
-	return &Gate{authorize: authorize, audit: audit}
+	return &Gate{authorize: authorize, audit: audit, auditing: make(chan struct{}, maxAuditing)}
 }
 
 // AdmitsAll reports whether the gate has no Authorize.

@@ -88,8 +88,11 @@ func (f membersFace) change(ctx context.Context, name string, run func(context.C
 		if name == "" {
 			return missing("name")
 		}
-		done := guard.Audit(ctx, "members", append([]any{"member", name}, facts...)...)
-		err := run(ctx)
+		done, err := guard.Audit(ctx, "members", append([]any{"member", name}, facts...)...)
+		if err != nil {
+			return err
+		}
+		err = run(ctx)
 		if err != nil && ctx.Err() != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
 			// The caller is gone, or out of time, while the change was under way.
 			err = fmt.Errorf("%w: %w", client.ErrOutcomeUnknown, err)

@@ -1,0 +1,68 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// hangingLog takes no line until it is closed.
+type hangingLog chan struct{}
+
+func (l hangingLog) Enabled(context.Context, slog.Level) bool { return true }
+func (l hangingLog) WithAttrs([]slog.Attr) slog.Handler       { return l }
+func (l hangingLog) WithGroup(string) slog.Handler            { return l }
+
+func (l hangingLog) Handle(context.Context, slog.Record) error {
+	<-l
+	return nil
+}
+
+// countingReleases counts the releases that reach the member.
+type countingReleases struct {
+	client.Client
+	made atomic.Int64
+}
+
+func (c *countingReleases) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	c.made.Add(1)
+	return &client.ReleaseResult{Released: true}, nil
+}
+
+// No budget counts a call whose caller has left. So such calls must not stay in a hanging audit log.
+func TestCallsDoNotPileUpInTheAuditLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 1000
+		log, locks := make(hangingLog), new(countingReleases)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		ctx, err := NewGate(nil, slog.New(log)).Admit(ctx, Call{Call: access.Call{Method: pb.RaftLock_Release_FullMethodName}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var refused atomic.Int64
+		for range calls {
+			go func() {
+				if _, err := NewClient(locks).Release(ctx, &client.ReleaseRequest{Force: true}); errors.Is(err, client.ErrUnavailable) {
+					refused.Add(1)
+				}
+			}()
+		}
+		<-ctx.Done()
+		synctest.Wait()
+		stayed := calls - refused.Load()
+		close(log)
+		synctest.Wait()
+		if made := locks.made.Load(); stayed > calls/10 || made != stayed {
+			t.Errorf("%d calls have stayed in the audit log, and %d were made", stayed, made)
+		}
+	})
+}

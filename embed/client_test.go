@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,16 +54,13 @@ func TestServesClients(t *testing.T) {
 	s := newSite(t, names(3)...)
 	s.adjust = func(cfg *embed.Config) { cfg.ListenClient = "127.0.0.1:0" }
 	members := s.start(names(3)...)
-	leader := members[leaderOf(t, members)].ClientAddr()
 	for name, m := range members {
-		eventually(t, name+" knows the leader's address", func() bool {
-			_, addr := m.Node().Leader()
-			return addr == leader
+		conn := remote(t, m.ClientAddr(), insecure.NewCredentials())
+		var header metadata.MD
+		eventually(t, name+" tells the leader's address", func() bool { // a busy machine may change the leader
+			got, _ := pb.NewRaftLockClient(conn).Acquire(t.Context(), &pb.AcquireRequest{LockId: "of-" + name, ClientId: name}, grpc.Header(&header))
+			return got.GetAcquired() && slices.Equal(header.Get("raftlock-leader"), []string{members[leaderOf(t, members)].ClientAddr()})
 		})
-		_, header := take(t, remote(t, m.ClientAddr(), insecure.NewCredentials()), "of-"+name, name)
-		if got := header.Get("raftlock-leader"); len(got) != 1 || got[0] != leader {
-			t.Errorf("%s says that the leader is at %q, it is at %s", name, got, leader)
-		}
 		if got := header.Get("raftlock-cluster"); len(got) != 1 || got[0] != m.Node().ClusterID() || got[0] == "" {
 			t.Errorf("%s says that the cluster is %q, it is %q", name, got, m.Node().ClusterID())
 		}

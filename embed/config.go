@@ -96,7 +96,8 @@ type Config struct {
 	// (Member.Client) are never checked.
 	Authorize access.Func
 	// Audit gets a line for each forced release, change of the members, and refused
-	// call that comes over the network. If it is nil, Logger gets them.
+	// call that comes over the network. If it is nil, Logger gets them. It must not block:
+	// these calls wait for their lines.
 	Audit *slog.Logger
 	// PageRelease lets the page of Member.StatusHandler release locks by force. With
 	// Authorize, the caller also needs the permission for that.

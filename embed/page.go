@@ -41,6 +41,7 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
 // A caller that is over its calls per second gets 429. A member serves 32 viewers at a time,
 // and 16 of one identity. Releases have the same limits, counted separately.
+// The caller's address is Request.RemoteAddr. On a Unix socket, the client can choose that.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
 // ProtectMetrics applies the rules of StatusHandler to your handler of this member's

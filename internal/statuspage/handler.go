@@ -115,17 +115,18 @@ type places struct {
 }
 
 // serve calls run if there is a place for the caller. Otherwise it answers why there is none.
-func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func()) {
+func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func()) (ran bool) {
 	var identity string
 	if named, ok := caller.(interface{ Identity() string }); ok {
 		identity = named.Identity()
 	}
 	if status, why := p.enter(identity); status != http.StatusOK {
 		http.Error(w, why, status)
-		return
+		return false
 	}
 	defer p.leave(identity)
 	run()
+	return true
 }
 
 // enter takes a place, or says why there is none.
@@ -197,7 +198,8 @@ func write(w http.ResponseWriter, before string, view overview.View, after strin
 	return control.Flush()
 }
 
-// release reads the form before it takes a place. So slow senders cannot keep others out.
+// release reads the form before it takes a place, and answers after it has left the place.
+// So callers that are slow to send or to read cannot keep others out.
 func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overview.Source) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	token, err := strconv.ParseInt(r.PostFormValue("token"), 10, 64)
@@ -209,11 +211,13 @@ func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overvie
 		LockID: r.PostFormValue("lock"), ClientID: r.PostFormValue("holder"), Version: token, Force: true, Reason: r.PostFormValue("reason"),
 	}
 	// The caller may have closed only its sending half. The member's request timeout bounds the call.
-	h.releases.serve(w, caller, func() { force(context.WithoutCancel(r.Context()), w, caller, grant) })
+	if h.releases.serve(w, caller, func() { _, err = caller.Release(context.WithoutCancel(r.Context()), grant) }) {
+		answerRelease(w, grant, err)
+	}
 }
 
-func force(ctx context.Context, w http.ResponseWriter, caller overview.Source, grant *client.ReleaseRequest) {
-	switch _, err := caller.Release(ctx, grant); {
+func answerRelease(w http.ResponseWriter, grant *client.ReleaseRequest, err error) {
+	switch {
 	case err == nil:
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone

@@ -1,0 +1,52 @@
+package statuspage
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// pipes is a listener whose connections have no buffers.
+type pipes chan net.Conn
+
+func (p pipes) Addr() net.Addr { return &net.UnixAddr{} }
+func (p pipes) Close() error   { close(p); return nil }
+
+func (p pipes) Accept() (net.Conn, error) {
+	if conn, open := <-p; open {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+// sendAndStall sends a request on each of n connections, and reads no answer. The server has
+// no timeouts, as that of a host may have none.
+func sendAndStall(t *testing.T, page http.Handler, n int, request string) {
+	listener, server := make(pipes), &http.Server{Handler: page}
+	go server.Serve(listener)
+	t.Cleanup(func() { server.Close() })
+	for range n {
+		near, far := net.Pipe()
+		listener <- far
+		if _, err := io.WriteString(near, request); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+	}
+}
+
+// The refusal repeats the long name, so it does not fit into the server's buffer.
+func TestUnreadAnswersDoNotBlockReleases(t *testing.T) {
+	withLock(t, Config{AllowRelease: true}, func(t *testing.T, page http.Handler, token int64) {
+		form := "holder=web-1&token=1&lock=" + strings.Repeat("x", maxForm-100)
+		sendAndStall(t, page, maxViewers, fmt.Sprintf(
+			"POST / HTTP/1.1\r\nHost: n1\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n%s", len(form), form))
+		if answer := ask(t.Context(), page, "POST", "", fmt.Sprint("lock=invoices&holder=web-1&token=", token)); answer.Code != http.StatusOK {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}

@@ -94,6 +94,12 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // view runs send if there is room for another viewer, and ends it with the member.
 func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(http.ResponseWriter, *http.Request, overview.Source)) {
+	if r.ContentLength != 0 { // otherwise net/http would wait for the body in the first write, beyond writeLimit
+		if _, err := io.Copy(io.Discard, http.MaxBytesReader(w, r.Body, maxForm)); err != nil {
+			http.Error(w, "cannot read the body of the request: send none", http.StatusBadRequest)
+			return
+		}
+	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	go func() {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // pipes is a listener whose connections have no buffers.
@@ -49,4 +50,17 @@ func TestUnreadAnswersDoNotBlockReleases(t *testing.T) {
 			t.Errorf("status %d: %s", answer.Code, answer.Body)
 		}
 	})
+}
+
+// net/http waits for the rest of a body before it sends an answer. No write deadline ends that.
+func TestUnfinishedRequestsDoNotBlockViewers(t *testing.T) {
+	for _, format := range []string{"json", "events"} {
+		withLock(t, Config{}, func(t *testing.T, page http.Handler, _ int64) {
+			sendAndStall(t, page, maxViewers, "GET /?format="+format+" HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\n")
+			time.Sleep(2 * writeLimit)
+			if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != http.StatusOK {
+				t.Errorf("%s: status %d: %s", format, answer.Code, answer.Body)
+			}
+		})
+	}
 }

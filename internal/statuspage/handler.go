@@ -210,7 +210,7 @@ func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overvie
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	token, err := strconv.ParseInt(r.PostFormValue("token"), 10, 64)
 	if err != nil {
-		http.Error(w, "a release needs the form values lock, holder and token", http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("a release needs a form of at most %d KiB, with the values lock, holder and token", maxForm>>10), http.StatusBadRequest)
 		return
 	}
 	grant := &client.ReleaseRequest{

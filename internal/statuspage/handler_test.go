@@ -149,3 +149,12 @@ func TestReleaseWorksForACallerThatHasClosedItsHalf(t *testing.T) {
 		}
 	})
 }
+
+func TestFormThatIsTooLargeIsToldSo(t *testing.T) {
+	withLock(t, Config{AllowRelease: true}, func(t *testing.T, page http.Handler, token int64) {
+		form := fmt.Sprint("lock=invoices&holder=web-1&token=", token, "&reason=", strings.Repeat("x", maxForm))
+		if answer := ask(t.Context(), page, "POST", "", form); answer.Code != http.StatusBadRequest || !strings.Contains(answer.Body.String(), "8 KiB") {
+			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}

@@ -2,6 +2,7 @@ package oteltrace
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"go.opentelemetry.io/otel/codes"
@@ -9,11 +10,18 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/raftlock/raftlock/internal/input"
 )
+
+// maxTraceState is how long the header tracestate may be. W3C asks for at least 512 bytes.
+// A span that keeps a part of the header keeps all of its memory.
+const maxTraceState = 2 << 10
 
 // ServerOption makes a member continue the traces of its callers. Each call that
 // carries a trace gets a span, named like "raftlock.RaftLock/Acquire". Calls without
 // a trace, and calls of other services on the same server, get none.
+// A tracestate of over 2 KiB is ignored.
 func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 	tracer := provider.Tracer(scope)
 	return grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
@@ -21,11 +29,15 @@ func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 			return handle(ctx, req)
 		}
 		md, _ := metadata.FromIncomingContext(ctx)
+		if len(headers(md).Get("tracestate")) > maxTraceState {
+			md.Delete("tracestate")
+		}
 		ctx = propagation.TraceContext{}.Extract(ctx, headers(md))
 		ctx, span := tracer.Start(ctx, info.FullMethod[1:], trace.WithSpanKind(trace.SpanKindServer))
 		defer span.End()
 		if named, ok := req.(interface{ GetLockId() string }); ok {
-			span.SetAttributes(lockKey.String(named.GetLockId()))
+			// Nobody has checked the name yet, and the span outlives the call. So it gets a short copy.
+			span.SetAttributes(lockKey.String(fmt.Sprintf("%.*s", input.MaxID, named.GetLockId())))
 		}
 		answer, err := handle(ctx, req)
 		if err != nil {

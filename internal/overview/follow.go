@@ -10,20 +10,18 @@ import (
 )
 
 const (
-	// refresh is how often members, queues and renewals are read. Watch does not
-	// report them.
+	// refresh is how often members, queues and renewals are read. The watcher does
+	// not report them.
 	refresh = 500 * time.Millisecond
 	// minPause is the least time between two listings, however fast locks change.
 	minPause = 100 * time.Millisecond
 	// restFactor makes a viewer rest this many times as long as its last listing took,
 	// so that a huge table does not keep a processor busy.
 	restFactor = 4
-	// sameChange is how long one signal stands for all locks that Watch yields. One
-	// answer of the cluster can have thousands.
-	sameChange = 10 * time.Millisecond
-	// maxWatched is the most locks that are watched. Watch lists them all first, and
-	// remembers each. More are only read at each refresh.
-	maxWatched = 20_000
+	// watchWait is how long one call waits for a change.
+	watchWait = 10 * time.Second
+	// retryPause follows such a call if it has failed.
+	retryPause = time.Second
 )
 
 // Follow yields a view whenever a lock is granted or freed, and about twice a second
@@ -81,7 +79,7 @@ func followTable(ctx context.Context, from Source, pattern string, out chan<- Ta
 		if !send(ctx, out, table) {
 			return
 		}
-		if table.LocksError == "" && table.Matching <= maxWatched {
+		if table.LocksError == "" {
 			changes.start(ctx)
 		} else {
 			changes.stop()
@@ -108,14 +106,20 @@ func (w *watcher) start(ctx context.Context) {
 	}
 }
 
-// run blocks until the next listing is due. That keeps Watch from reading every change
-// of a busy cluster.
+// run blocks until the next listing is due. That keeps it from reading every change of a busy
+// cluster. It does not use client.Watch, which lists all locks, free ones too, and remembers each.
 func (w *watcher) run(ctx context.Context) {
-	var told time.Time
-	for range client.Watch(ctx, w.from, w.pattern) { // after an error, too, a new listing is right
-		if time.Since(told) >= sameChange {
+	for after := int64(0); ctx.Err() == nil; {
+		res, err := w.from.GetLocks(ctx, &client.GetLocksRequest{
+			Filter: &client.LockFilter{LockIDPattern: w.pattern}, Limit: 1, After: after, Wait: watchWait,
+		})
+		if err != nil || res.Revision == 0 { // members of an older build do not wait
+			pause(ctx, retryPause, nil)
+			continue
+		}
+		after = res.Revision
+		if res.Since == 0 || res.TotalMatching > 0 {
 			send(ctx, w.changed, struct{}{})
-			told = time.Now()
 		}
 	}
 }

@@ -216,6 +216,39 @@ func TestFollowShowsAGrantBeforeTheNextRefresh(t *testing.T) {
 	})
 }
 
+// counting notes the size of the largest listing.
+type counting struct {
+	overview.Source
+	mu      sync.Mutex
+	largest int
+}
+
+func (c *counting) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	result, err := c.Source.GetLocks(ctx, req)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.largest = max(c.largest, len(result.Locks))
+	return result, err
+}
+
+// A table lists up to 100 000 free locks, and a member may have 32 viewers.
+func TestFollowDoesNotReadTheLocksThatItDoesNotShow(t *testing.T) {
+	inScene(t, func(s scene) {
+		for i := range 50 {
+			s.hold(fmt.Sprint("freed", i), "web-1", time.Second, 0)
+		}
+		time.Sleep(2 * time.Second)
+		from := &counting{Source: s.Node(s.viewer).Client()}
+		ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
+		defer cancel()
+		for range overview.Follow(ctx, from, "") {
+		}
+		if from.largest > 1 {
+			s.Errorf("no lock is held, but a listing had %d", from.largest)
+		}
+	})
+}
+
 func TestFollowKeepsTheLastLocksWithoutALeader(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.hold("a", "web-1", time.Hour, 0)

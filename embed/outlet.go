@@ -59,6 +59,7 @@ func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *
 		creds.TransportCredentials = certs.client.Credentials(certs.handshakeFailed)
 	}
 	options := append([]grpc.ServerOption{grpc.ConnectionTimeout(greetLimit), grpc.Creds(creds)}, cfg.ServerOptions...)
+	options = append(options, grpc.WriteBufferSize(connmem.WriteBuffer)) // with less, slow readers would not count
 	o := &outlet{
 		listener: connlimit.New(cfg.ClientListener, cfg.Logger),
 		server:   lockservice.NewServer(service, nil, options...),

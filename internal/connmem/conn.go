@@ -15,9 +15,12 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
+// WriteBuffer is the size that gRPC's write buffer must have.
+const WriteBuffer = 32 << 10
+
 const (
-	// fullWrite is the size of gRPC's write buffer.
-	fullWrite = 32 << 10
+	// fullWrite is what gRPC writes at a time while it has more.
+	fullWrite = WriteBuffer
 	// catchUp is how long a writer that is not busy may take to empty its queue.
 	catchUp = time.Second
 	// maxClosing is how long TLS may take to tell the client that the connection ends.

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 	_ "google.golang.org/grpc/encoding/gzip" // as a host may do
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/client"
@@ -67,13 +68,16 @@ func (m *member) mustHaveClosed(t *testing.T, want bool) {
 
 func openMember(t *testing.T, clientTLS *tls.Config, options ...grpc.ServerOption) *member {
 	t.Helper()
+	return openMemberWith(t, embed.Config{ListenClient: "127.0.0.1:0", ClientTLS: clientTLS, ServerOptions: options})
+}
+
+func openMemberWith(t *testing.T, cfg embed.Config) *member {
+	t.Helper()
 	m := &member{full: make(chan struct{}), refused: make(chan struct{}, 1)}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(4 * budget))
 	var err error
-	m.Member, err = embed.Start(t.Context(), embed.Config{
-		Name: "n1", Standalone: true, DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(m, nil)),
-		ClientTLS: clientTLS, ServerOptions: options,
-	})
+	cfg.Name, cfg.Standalone, cfg.DataDir, cfg.Logger = "n1", true, t.TempDir(), slog.New(slog.NewTextHandler(m, nil))
+	m.Member, err = embed.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,6 +212,32 @@ func TestClientThatBlocksTheWriter(t *testing.T) {
 	for range 10_000 {
 		a.call("/" + strings.Repeat("#", 10_000) + "/Method") // the error repeats it
 		if a.stream > 100 && a.WriteRSTStream(a.stream-100, http2.ErrCodeCancel) != nil {
+			break
+		}
+	}
+	m.mustHaveClosed(t, true)
+}
+
+// The budget takes a short write for a sign that the writer's queue is empty.
+func TestSlowReaderCountsWhateverWriteBufferTheHostSets(t *testing.T) {
+	listener := bufconn.Listen(16 << 10) // unlike TCP, it lets the writer go on after each read
+	m := openMemberWith(t, embed.Config{
+		ClientListener: listener, AdvertiseClient: "127.0.0.1:7001", Insecure: true, ServerOptions: []grpc.ServerOption{grpc.WriteBufferSize(4 << 10)},
+	})
+	conn, err := listener.Dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	a := newAttacker(conn, conn)
+	for range 5000 {
+		a.call("/" + strings.Repeat("#", 10_000) + "/Method") // the error repeats it
+		if a.stream < 40 {
+			continue
+		}
+		_ = a.WriteRSTStream(a.stream-38, http2.ErrCodeCancel)
+		if _, err := io.CopyN(io.Discard, conn, 7000); err != nil {
 			break
 		}
 	}

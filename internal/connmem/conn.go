@@ -15,12 +15,10 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// WriteBuffer is the size that gRPC's write buffer must have.
+// WriteBuffer is the size that gRPC's write buffer must have. gRPC writes that much at a time while it has more.
 const WriteBuffer = 32 << 10
 
 const (
-	// fullWrite is what gRPC writes at a time while it has more.
-	fullWrite = WriteBuffer
 	// catchUp is how long a writer that is not busy may take to empty its queue.
 	catchUp = time.Second
 	// maxClosing is how long TLS may take to tell the client that the connection ends.
@@ -125,7 +123,7 @@ func (c *conn) confirmResets(p []byte) int {
 
 func (c *conn) Write(p []byte) (int, error) {
 	defer c.endResets()
-	if len(p) < fullWrite { // the writer's queue is empty; after a wait for mu it may not be
+	if len(p) < WriteBuffer { // the writer's queue is empty; after a wait for mu it may not be
 		c.queued.Store(0)
 		c.older.Store(0)
 		defer c.busy.Store(false)

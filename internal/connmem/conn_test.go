@@ -161,7 +161,7 @@ func TestShortWriteKeepsTheCostOfTheLastRead(t *testing.T) {
 	budget := newBudget(maxBudget, nil)
 	s, c := watch(budget, "", nil, 512)
 	s.bytes.Write(cancelled(50))
-	p := make([]byte, fullWrite)
+	p := make([]byte, WriteBuffer)
 	ping := written(func(f *http2.Framer) { _ = f.WritePing(true, [8]byte{}) })
 	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, p) })
 	for i, want := range []int64{50, 0} {
@@ -254,7 +254,7 @@ func TestPaddingIsCounted(t *testing.T) {
 // An idle writer has long dealt with these calls when a large answer makes it busy.
 // A blocked writer has not.
 func TestCallsThatWereCancelledLongAgo(t *testing.T) {
-	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, fullWrite)) })
+	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, WriteBuffer)) })
 	for _, blocked := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			s, c := watch(newBudget(100*callCost, nil), "", nil, 512)
@@ -263,7 +263,7 @@ func TestCallsThatWereCancelledLongAgo(t *testing.T) {
 			}
 			for batch := range slices.Chunk(cancelled(1000), len(cancelled(20))) {
 				s.bytes.Write(batch)
-				_, _ = c.Read(make([]byte, fullWrite))
+				_, _ = c.Read(make([]byte, WriteBuffer))
 				time.Sleep(time.Second)
 			}
 			if _, _ = c.Write(full); s.closed != blocked {
@@ -277,7 +277,7 @@ func TestCallsThatWereCancelledLongAgo(t *testing.T) {
 func TestCallsThatAreCancelledAtOnceAreCounted(t *testing.T) {
 	s, c := watch(newBudget(100*callCost, nil), "", nil, 512)
 	s.bytes.Write(cancelled(1000))
-	if n, err := c.Read(make([]byte, fullWrite)); !s.closed || n > 0 || err == nil {
+	if n, err := c.Read(make([]byte, WriteBuffer)); !s.closed || n > 0 || err == nil {
 		t.Errorf("the connection is closed: %v; gRPC gets %d bytes and %v", s.closed, n, err)
 	}
 }
@@ -300,7 +300,7 @@ func TestCallsThatTheServerResetsAreCounted(t *testing.T) {
 	o.bytes.WriteString(http2.ClientPreface)
 	o.bytes.Write(calls(1))
 	c := o.budget.Watch(o, o, "")
-	_, _ = c.Read(make([]byte, fullWrite))
+	_, _ = c.Read(make([]byte, WriteBuffer))
 	_, _ = c.Write(written(func(f *http2.Framer) { _ = f.WriteRSTStream(1, http2.ErrCodeProtocol) }))
 	if after := o.budget.used.Load(); o.used < callCost || after >= callCost {
 		t.Errorf("the call costs %d during the write, and %d after it", o.used, after)
@@ -323,11 +323,11 @@ func TestFloodThatGoesOnClosesNoConnectionOfOthers(t *testing.T) {
 	first := new(script)
 	first.bytes.WriteString(http2.ClientPreface + string(calls(200)))
 	_, _ = budget.Watch(first, closer(func() {
-		reading.Go(func() { _, _ = secondConn.Read(make([]byte, fullWrite)) })
+		reading.Go(func() { _, _ = secondConn.Read(make([]byte, WriteBuffer)) })
 		for budget.used.Load() <= budget.limit { // until that read is booked
 			runtime.Gosched()
 		}
-	}), "flood").Read(make([]byte, fullWrite))
+	}), "flood").Read(make([]byte, WriteBuffer))
 	if reading.Wait(); modest.closed || !second.closed {
 		t.Errorf("the modest connection is closed: %v; the second one of the flood: %v", modest.closed, second.closed)
 	}
@@ -398,7 +398,7 @@ func TestResetCallsCostUntilTheyAreConfirmed(t *testing.T) {
 
 // gRPC drops the data of a call that has ended, but queues updates of the connection's window for it.
 func TestDataOfNoCallCostsWhileTheWriterIsBlocked(t *testing.T) {
-	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, fullWrite)) })
+	full := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, WriteBuffer)) })
 	data := written(func(f *http2.Framer) { _ = f.WriteData(1, false, make([]byte, 100)) })
 	for _, blocked := range []bool{false, true} {
 		s, c := watch(newBudget(4*callCost, nil), "", cancelled(1), 512)

@@ -41,7 +41,7 @@ const (
 
 // NewServer returns a gRPC server that serves the service, grpc.health.v1 and
 // reflection. config is nil for a server without TLS. The options come after its
-// own ones, and win.
+// own ones, and win. But they cannot set the codec: it bounds the unread listings.
 func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *grpc.Server {
 	own := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxReceived),
@@ -49,7 +49,6 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 		grpc.ConnectionTimeout(opening),
 		grpc.StaticStreamWindowSize(window),
 		grpc.StaticConnWindowSize(4 * window),
-		grpc.ForceServerCodecV2(strictCodec{s.unread}),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: ping, Timeout: pingPatience}),
@@ -57,7 +56,8 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 	if config != nil {
 		own = append(own, grpc.Creds(credentials.NewTLS(config)))
 	}
-	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options)...)
+	fixed := []grpc.ServerOption{grpc.ForceServerCodecV2(strictCodec{s.unread})}
+	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options, fixed)...)
 	s.Register(server)
 	healthpb.RegisterHealthServer(guarded{server, s}, healthService{service: s})
 	reflection.Register(guarded{server, s})

@@ -36,8 +36,13 @@ type desk struct {
 // openDesk serves a configuration in memory until the test ends.
 func openDesk(tb testing.TB, cfg lockservice.Config, options ...grpc.DialOption) *desk {
 	tb.Helper()
+	return openDeskWith(tb, cfg, nil, options...)
+}
+
+func openDeskWith(tb testing.TB, cfg lockservice.Config, host []grpc.ServerOption, options ...grpc.DialOption) *desk {
+	tb.Helper()
 	d := &desk{tb: tb, service: lockservice.New(cfg), listener: bufconn.Listen(1 << 20)}
-	d.server = lockservice.NewServer(d.service, nil)
+	d.server = lockservice.NewServer(d.service, nil, host...)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

@@ -27,11 +27,16 @@ func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetL
 
 // Who asks for listings and does not read them cannot fill the memory. When he has gone,
 // others are served again.
-func TestListingsThatNobodyReads(t *testing.T) { leaveListingsUnread(t) }
+func TestListingsThatNobodyReads(t *testing.T) { leaveListingsUnread(t, grpc.EmptyServerOption{}) }
+
+// The server's own codec counts the listings.
+func TestUnreadListingsCountWhateverCodecTheHostSets(t *testing.T) {
+	leaveListingsUnread(t, grpc.ForceServerCodecV2(encoding.GetCodecV2("proto")))
+}
 
 // gRPC would compress the answer to a compressed request, and keep a copy that is not counted.
 func TestCompressedListingsThatNobodyReads(t *testing.T) {
-	leaveListingsUnread(t, grpc.UseCompressor(copier{}.Name()))
+	leaveListingsUnread(t, grpc.EmptyServerOption{}, grpc.UseCompressor(copier{}.Name()))
 }
 
 // copier is a compressor that saves nothing.
@@ -44,9 +49,9 @@ func (copier) Close() error                                 { return nil }
 func (copier) Compress(w io.Writer) (io.WriteCloser, error) { return copier{w}, nil }
 func (copier) Decompress(r io.Reader) (io.Reader, error)    { return r, nil }
 
-func leaveListingsUnread(t *testing.T, options ...grpc.CallOption) {
+func leaveListingsUnread(t *testing.T, host grpc.ServerOption, options ...grpc.CallOption) {
 	t.Helper()
-	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
+	d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody}, []grpc.ServerOption{host})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	// These calls have no deadline. The server would keep a timer for each. Even a stopped
 	// timer can keep the closed connection and its listings from the collector for a while.

@@ -140,7 +140,12 @@ func (s *Service) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 }
 
 func (s *Service) wrapMethod(name string, handle grpc.MethodHandler) grpc.MethodHandler {
+	lists := name == pb.RaftLock_GetLocks_FullMethodName || name == pb.RaftLock_GetLockInfo_FullMethodName
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (answer any, err error) {
+		if lists {
+			keepPlain(ctx)       // an interceptor may send the headers
+			defer keepPlain(ctx) // or choose a compressor
+		}
 		known := s.gate.AdmitsAll()
 		defer func() {
 			if p := recover(); p != nil {

@@ -56,11 +56,15 @@ func isListing(answer proto.Message) bool {
 	return false
 }
 
-// admit returns an error when there is no room for the listing of a call. Otherwise it turns
-// compression off for the answer: gRPC would free the counted bytes, and keep a compressed copy.
-func (u *unread) admit(ctx context.Context) error {
+// keepPlain turns compression off for a listing: gRPC would free the counted bytes, and keep
+// a compressed copy.
+func keepPlain(ctx context.Context) {
+	_ = grpc.SetSendCompressor(ctx, encoding.Identity) // it fails when the headers are sent, or the caller is gone
+}
+
+// admit returns an error when there is no room for the listing of a call.
+func (u *unread) admit() error {
 	if u.bytes.Load() < maxUnread {
-		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // it fails when the caller is gone
 		return nil
 	}
 	return statusOf(&pb.ErrorDetail{

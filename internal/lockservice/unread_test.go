@@ -5,12 +5,14 @@ import (
 	"io"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
@@ -38,6 +40,45 @@ func TestUnreadListingsCountWhateverCodecTheHostSets(t *testing.T) {
 func TestCompressedListingsThatNobodyReads(t *testing.T) {
 	leaveListingsUnread(t, grpc.EmptyServerOption{}, grpc.UseCompressor(copier{}.Name()))
 }
+
+func TestListingsAreNotCompressedBehindInterceptors(t *testing.T) {
+	for name, intercept := range map[string]grpc.UnaryServerInterceptor{
+		"it sends the headers first": func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+			if err := grpc.SendHeader(ctx, nil); err != nil {
+				return nil, err
+			}
+			return handle(ctx, req)
+		},
+		"it compresses all answers": func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+			defer func() { _ = grpc.SetSendCompressor(ctx, copier{}.Name()) }() // it fails when the caller is gone
+			return handle(ctx, req)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seen := new(compression)
+			d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody},
+				[]grpc.ServerOption{grpc.UnaryInterceptor(intercept)},
+				grpc.WithStatsHandler(seen), grpc.WithDefaultCallOptions(grpc.UseCompressor(copier{}.Name())))
+			must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
+			if got := seen.name.Load(); got != encoding.Identity {
+				t.Errorf("the listing has the encoding %q", got)
+			}
+		})
+	}
+}
+
+// compression notes the encoding of the last answer.
+type compression struct{ name atomic.Value }
+
+func (c *compression) HandleRPC(_ context.Context, event stats.RPCStats) {
+	if header, ok := event.(*stats.InHeader); ok {
+		c.name.Store(header.Compression)
+	}
+}
+
+func (*compression) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (*compression) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (*compression) HandleConn(context.Context, stats.ConnStats)                       {}
 
 // copier is a compressor that saves nothing.
 type copier struct{ io.Writer }

@@ -107,8 +107,8 @@ type Config struct {
 	// credentials, limits, statistics. For TLS, use ClientTLS: with grpc.Creds here,
 	// nothing bounds the memory that clients can take. With StreamOn, do not raise the
 	// window, and use no compressor but gzip: the member would overestimate that memory,
-	// and could close the connections of idle clients. grpc.WriteBufferSize and a forced
-	// codec have no effect.
+	// and could close the connections of idle clients. grpc.WriteBufferSize,
+	// grpc.RPCCompressor and a forced codec have no effect.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for
 	// Authorize, for example. They must not replace the dialer.

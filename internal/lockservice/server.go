@@ -41,7 +41,7 @@ const (
 
 // NewServer returns a gRPC server that serves the service, grpc.health.v1 and
 // reflection. config is nil for a server without TLS. The options come after its
-// own ones, and win. But they cannot set the codec: it bounds the unread listings.
+// own ones, and win. But they cannot set a codec or a compressor: see unread.
 func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *grpc.Server {
 	own := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxReceived),
@@ -56,7 +56,11 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 	if config != nil {
 		own = append(own, grpc.Creds(credentials.NewTLS(config)))
 	}
-	fixed := []grpc.ServerOption{grpc.ForceServerCodecV2(strictCodec{s.unread})}
+	fixed := []grpc.ServerOption{
+		grpc.ForceServerCodecV2(strictCodec{s.unread}),
+		//lint:ignore SA1019 it undoes this option of a host, which keepPlain cannot turn off
+		grpc.RPCCompressor(nil),
+	}
 	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options, fixed)...)
 	s.Register(server)
 	healthpb.RegisterHealthServer(guarded{server, s}, healthService{service: s})

@@ -80,6 +80,14 @@ func (*compression) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Con
 func (*compression) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 func (*compression) HandleConn(context.Context, stats.ConnStats)                       {}
 
+// gRPC would compress the listing, although its header says that it is plain.
+func TestListingsAreReadableWithTheOldCompressorOption(t *testing.T) {
+	//lint:ignore SA1019 a host may still use it
+	host := []grpc.ServerOption{grpc.RPCCompressor(grpc.NewGZIPCompressor())}
+	d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody}, host)
+	must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
+}
+
 // copier is a compressor that saves nothing.
 type copier struct{ io.Writer }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 )
 
@@ -57,6 +58,9 @@ func ClientAddr(addr net.Addr) net.Addr {
 
 // Of returns the connection of a gRPC call, or nil if it does not come from a Listener.
 func Of(ctx context.Context) *Conn {
+	if call, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ Context() context.Context }); ok {
+		ctx = call.Context() // an interceptor may have replaced the peer in ctx
+	}
 	from, ok := peer.FromContext(ctx)
 	if !ok {
 		return nil

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/reflection"
 )
 
 const (
@@ -64,6 +63,6 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options, fixed)...)
 	s.Register(server)
 	healthpb.RegisterHealthServer(guarded{server, s}, healthService{service: s})
-	reflection.Register(guarded{server, s})
+	registerReflection(guarded{server, s})
 	return server
 }

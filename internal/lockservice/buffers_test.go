@@ -9,7 +9,7 @@ import (
 // gRPC limits the bytes that wait on a stream, but not the size of their buffers.
 func TestAnswersGetBuffersOfTheirOwnSize(t *testing.T) {
 	for _, size := range []int{1<<10 + 1, 4<<10 + 1, 32<<10 + 1} {
-		buffers, err := newUnread().Marshal(&pb.Replies{Items: make([]byte, size)})
+		buffers, err := new(unread).Marshal(&pb.Replies{Items: make([]byte, size)})
 		if err != nil {
 			t.Fatal(err)
 		}

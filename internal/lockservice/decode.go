@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc/encoding"
+	encodingproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -52,14 +52,22 @@ func decoder(receive func(any) error) func(any) error {
 	}
 }
 
-// strictCodec decodes the requests of streams with unmarshal.
-type strictCodec struct{ encoding.CodecV2 }
+// strictCodec decodes the requests of streams with unmarshal. It does not use gRPC's
+// registered codec, because the host may have replaced that.
+type strictCodec struct{ *unread }
+
+// Name implements encoding.CodecV2.
+func (strictCodec) Name() string { return encodingproto.Name }
 
 // Unmarshal implements encoding.CodecV2.
-func (c strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
+func (strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	if unary, ok := v.(*envelope); ok {
+		unary.b = data.Materialize()
+		return nil
+	}
 	message, ok := v.(proto.Message)
-	if _, unary := v.(*envelope); unary || !ok {
-		return c.CodecV2.Unmarshal(data, v)
+	if !ok {
+		return fmt.Errorf("%T is not a protobuf message", v)
 	}
 	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer whole.Free()

@@ -102,7 +102,7 @@ func New(cfg Config) *Service {
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()
 	s.watch.init()
-	s.unread = newUnread()
+	s.unread = new(unread)
 	cfg.Client.SetRetryPolicy(onceMore)
 	return s
 }

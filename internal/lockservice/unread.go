@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
-	encodingproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
@@ -20,19 +19,14 @@ const maxUnread = 64 << 20
 
 // unread counts these bytes. gRPC keeps an answer until its caller takes it, which may be
 // never, and one connection may have thousands of calls.
-type unread struct {
-	encoding.CodecV2 // protobuf, as gRPC has it
-	bytes            atomic.Int64
-}
-
-func newUnread() *unread { return &unread{CodecV2: encoding.GetCodecV2(encodingproto.Name)} }
+type unread struct{ bytes atomic.Int64 }
 
 // Marshal implements encoding.CodecV2. It does not use gRPC's pool: a buffer from there can be
 // 32 times as large as the answer that waits in it.
 func (u *unread) Marshal(v any) (mem.BufferSlice, error) {
 	answer, ok := v.(proto.Message)
 	if !ok {
-		return u.CodecV2.Marshal(v)
+		return nil, fmt.Errorf("encode an answer: %T is not a protobuf message", v)
 	}
 	b, err := proto.Marshal(answer)
 	if err != nil {

@@ -122,6 +122,10 @@ type envelope struct{ b []byte }
 // Reset implements what package proto calls before it decodes.
 func (e *envelope) Reset() { e.b = nil }
 
+// String and ProtoMessage are for a host's codec that knows only the first protobuf API.
+func (e *envelope) String() string { return fmt.Sprintf("%d bytes", len(e.b)) }
+func (e *envelope) ProtoMessage()  {}
+
 // ProtoReflect implements proto.Message.
 func (e *envelope) ProtoReflect() protoreflect.Message {
 	return envelopeMessage{(*emptypb.Empty)(nil).ProtoReflect(), e}

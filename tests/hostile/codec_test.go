@@ -1,8 +1,10 @@
 package hostile
 
 import (
+	"net"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
@@ -10,7 +12,8 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
-// hostCodec replaces gRPC's codec for protobuf, as users of vtprotobuf and gogoproto do.
+// hostCodec replaces gRPC's codec for protobuf, as users of vtprotobuf do. Like older
+// codecs, it takes only messages of the first protobuf API.
 type hostCodec struct{}
 
 func (hostCodec) Name() string { return "proto" }
@@ -28,6 +31,18 @@ func TestHostWithACodecOfItsOwn(t *testing.T) {
 	t.Cleanup(func() { encoding.RegisterCodecV2(usual) })
 	encoding.RegisterCodec(hostCodec{})
 	mustServe(t, openMember(t, nil).ClientAddr())
+}
+
+func TestServerOfAHostWithAnOlderCodec(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer(grpc.ForceServerCodec(hostCodec{}))
+	openMember(t, nil).RegisterService(server)
+	go func() { _ = server.Serve(listener) }() // it ends with Stop
+	defer server.Stop()
+	mustServe(t, listener.Addr().String())
 }
 
 func mustServe(t *testing.T, address string) {

@@ -1,11 +1,14 @@
 package callstream
 
 import (
+	"fmt"
 	"net"
 	"testing"
 	"testing/synctest"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/pb"
 )
@@ -49,6 +52,25 @@ func TestEachMessageEndsItsOwnBurst(t *testing.T) {
 		}
 		if synctest.Wait(); l.ends.Load() != window {
 			t.Errorf("%d messages have ended %d bursts", window, l.ends.Load())
+		}
+	})
+}
+
+// Their replies are tiny. gRPC would keep thousands of them for a client that does not read.
+func TestManyOversizedCallsEndTheirStream(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		req := Request{Kind: Acquire, LockID: "a", Metadata: map[string]string{}}
+		for i := range maxEntries + 1 {
+			req.Metadata[fmt.Sprint(i)] = ""
+		}
+		wire := l.raw()
+		for i := range int32(window / 4) {
+			req.tag = 2 * i
+			_ = wire.Send(&pb.Requests{Items: appendRequest(nil, &req)}) // Recv gets its error
+		}
+		_ = wire.CloseSend() // it never fails
+		if err := readToEnd(wire); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("the stream ends with %v", err)
 		}
 	})
 }

@@ -25,6 +25,9 @@ const (
 	penalty = time.Second
 	// idleLimit is how long a worker stays without a call, at least.
 	idleLimit = time.Second
+	// maxOversized is how many calls with too much metadata a stream may have in its life. Their
+	// replies are tiny. gRPC would keep thousands for a client that does not read, outside the budget.
+	maxOversized = 64
 )
 
 // Handler makes the calls of one stream. Its methods are called concurrently.
@@ -72,7 +75,9 @@ type session struct {
 	ended   chan error      // takes the first reason to end
 	working sync.WaitGroup
 
-	cancels int // how many the client may still send; belongs to the reader
+	// These belong to the reader.
+	cancels   int // how many the client may still send
+	oversized int // see maxOversized
 
 	mu struct {
 		sync.Mutex
@@ -260,7 +265,9 @@ func (x *session) take(requests []Request, workers []*worker) ([]*worker, error)
 		}
 		x.mu.open[req.tag] = true
 		var w *worker
-		if !req.tooLarge {
+		if req.tooLarge {
+			x.oversized++
+		} else {
 			w = x.worker()
 		}
 		if w == nil {
@@ -273,7 +280,7 @@ func (x *session) take(requests []Request, workers []*worker) ([]*worker, error)
 	return workers, nil
 }
 
-// check holds the client to its windows, and to one cancel for each call. x.mu is held.
+// check holds the client to its windows, to one cancel for each call, and to maxOversized. x.mu is held.
 func (x *session) check(req *Request) error {
 	switch {
 	case req.Kind == cancel && x.cancels == 0:
@@ -284,6 +291,8 @@ func (x *session) check(req *Request) error {
 		return fmt.Errorf("tag %d is for another kind of call", req.tag)
 	case x.mu.open[req.tag]:
 		return fmt.Errorf("tag %d is in use", req.tag)
+	case req.tooLarge && x.oversized == maxOversized:
+		return fmt.Errorf("more than %d calls have too much metadata", maxOversized)
 	default:
 		x.cancels = min(x.cancels+1, 4*window) // more than a client can have open
 	}

@@ -104,11 +104,17 @@ type Config struct {
 	PageRelease bool
 	// ServerOptions are passed to the gRPC server of clients, after the member's
 	// own ones, which they can override: interceptors that check a caller's
-	// credentials, limits, statistics. For TLS, use ClientTLS: with grpc.Creds here,
-	// nothing bounds the memory that clients can take. With StreamOn, do not raise the
-	// window, and use no compressor but gzip: the member would overestimate that memory,
-	// and could close the connections of idle clients. grpc.WriteBufferSize,
-	// grpc.RPCCompressor and a forced codec have no effect.
+	// credentials, limits, statistics. Some choices weaken the bound on the memory that
+	// clients can take:
+	//
+	//   - With grpc.Creds here, there is no bound. For TLS, use ClientTLS.
+	//   - Clients can use each compressor that your program registers. With zstd, they can
+	//     take far more than the member counts. Set Authorize: it allows only small requests.
+	//   - An interceptor must not both choose a compressor and send the headers.
+	//   - With StreamOn, do not raise the window, and use no compressor but gzip. The member
+	//     would count too much, and could close the connections of idle clients.
+	//
+	// grpc.WriteBufferSize, grpc.RPCCompressor and a forced codec have no effect.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for
 	// Authorize, for example. They must not replace the dialer.

@@ -44,6 +44,7 @@ const (
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
 // the tag of a call: an even one for Acquire, an odd one for Release and Renew, from 0 to
 // 2047. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
+// An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsClient interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
@@ -95,6 +96,7 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
 // the tag of a call: an even one for Acquire, an odd one for Release and Renew, from 0 to
 // 2047. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
+// An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsServer interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for

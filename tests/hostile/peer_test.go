@@ -28,12 +28,7 @@ func TestConnectionsCountIfAnInterceptorReplacesThePeer(t *testing.T) {
 		},
 	})
 	for i, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
-		conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		if _, err := pb.NewRaftLockClient(conn).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != want {
+		if _, err := pb.NewRaftLockClient(dialGRPC(t, m, insecure.NewCredentials())).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != want {
 			t.Errorf("a call on connection %d ends with %v, want %v", i+1, err, want)
 		}
 	}

@@ -28,11 +28,7 @@ func TestReflectionDescribesOnlyWhatTheMemberServes(t *testing.T) {
 	if err := registerHostAPI(); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(openMember(t, nil).ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	conn := dialGRPC(t, openMember(t, nil), insecure.NewCredentials())
 	for _, method := range []string{reflection, "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"} {
 		stream, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
 		if err != nil {

@@ -36,18 +36,23 @@ func TestCallsOnAStreamAreCounted(t *testing.T) {
 	})
 }
 
+func dialGRPC(t *testing.T, m *member, creds credentials.TransportCredentials) *grpc.ClientConn {
+	t.Helper()
+	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(creds))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
 func waitOnAStream(t *testing.T, m *member, creds credentials.TransportCredentials) {
 	t.Helper()
 	const waits = 1024 // they take three times the budget
 	if _, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "held", ClientID: "holder", TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(creds))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	stream, err := pb.NewCallsClient(conn).Open(t.Context())
+	stream, err := pb.NewCallsClient(dialGRPC(t, m, creds)).Open(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -153,6 +153,7 @@ func (h healthService) Watch(req *healthpb.HealthCheckRequest, stream healthpb.H
 // the others, so that thousands cost no more than one.
 type healthWatch struct {
 	guard chan struct{} // has a token while one looks
+	due   time.Time     // of the next look; it belongs to the one who looks
 
 	mu struct {
 		sync.Mutex
@@ -187,13 +188,19 @@ func (w *healthWatch) see(ctx context.Context, h healthService) {
 
 // stand looks at the member until changed is closed, or ctx ends. A new watcher may be the
 // first to see the change.
+//
+// A watcher that leaves neither delays the next look nor ends one. Otherwise a client could hide
+// a change from others, by ending its watchers one after the other.
 func (w *healthWatch) stand(ctx context.Context, h healthService, changed <-chan struct{}) {
-	ticker := h.service.clock.NewTicker(healthInterval)
-	defer ticker.Stop()
+	clock := h.service.clock
+	timer := clock.NewTimer(max(0, w.due.Sub(clock.Now())))
+	defer timer.Stop()
 	for {
 		select {
-		case <-ticker.C:
-			w.see(ctx, h)
+		case <-timer.C:
+			w.see(h.service.leaving, h)
+			w.due = clock.Now().Add(healthInterval)
+			timer.Reset(healthInterval)
 		case <-changed:
 			return
 		case <-h.service.leaving.Done():

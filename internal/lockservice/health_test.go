@@ -140,6 +140,59 @@ func TestWatcherHearsOfAChangeThatAnotherSawFirst(t *testing.T) {
 	})
 }
 
+// stuckHealth is a member that does not answer once it is stuck.
+type stuckHealth struct {
+	fake
+	stuck atomic.Bool
+}
+
+func (s *stuckHealth) Health(ctx context.Context, _ *client.HealthRequest) (*client.HealthStatus, error) {
+	if s.stuck.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return &client.HealthStatus{Status: client.HealthStatusServing}, nil
+}
+
+// Each of these watchers leaves before it has finished a look for the others.
+func TestWatchersThatLeaveInTurnDoNotHideAChange(t *testing.T) {
+	for name, pause := range map[string]time.Duration{"before the look": 150 * time.Millisecond, "during the look": 700 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				member := &stuckHealth{}
+				health := healthpb.NewHealthClient(openDesk(t, lockservice.Config{Client: member, Cluster: none, Leader: nobody}).conn)
+				watch := func(ctx context.Context) healthpb.Health_WatchClient {
+					stream, err := health.Watch(ctx, &healthpb.HealthCheckRequest{})
+					if err == nil {
+						_, err = stream.Recv()
+					}
+					if err != nil {
+						t.Fatal(err)
+					}
+					synctest.Wait()
+					return stream
+				}
+				var left atomic.Int64
+				const leaving = 20
+				for i := range leaving {
+					ctx, leave := context.WithCancel(t.Context())
+					defer leave()
+					watch(ctx)
+					defer time.AfterFunc(time.Duration(i+1)*pause, func() { left.Add(1); leave() }).Stop()
+				}
+				stays := watch(t.Context())
+				member.stuck.Store(true)
+				if got, err := stays.Recv(); err != nil || got.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
+					t.Fatalf("the watcher is told %v, %v", got, err)
+				}
+				if left.Load() == leaving {
+					t.Error("the watcher is told only after all others have left")
+				}
+			})
+		})
+	}
+}
+
 // Tools can ask what is served.
 func TestReflection(t *testing.T) {
 	d := openDesk(t, at(testcluster.New(t, 1), 0))

@@ -119,5 +119,5 @@ type guarded struct {
 
 // RegisterService implements grpc.ServiceRegistrar.
 func (g guarded) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	g.Server.RegisterService(g.service.wrap(*desc), impl)
+	g.Server.RegisterService(g.service.wrap(*desc, true), impl)
 }

@@ -61,7 +61,7 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 		grpc.RPCCompressor(nil),
 	}
 	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options, fixed)...)
-	s.Register(server)
+	s.register(server, true)
 	healthpb.RegisterHealthServer(guarded{server, s}, healthService{service: s})
 	registerReflection(guarded{server, s})
 	return server

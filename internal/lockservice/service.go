@@ -115,21 +115,23 @@ var onceMore = client.RetryPolicy{MaxRetries: 1, RetryableErrors: []pb.ErrorCode
 
 // Register registers the service with a gRPC server, which may be the host's
 // own. Register before the server serves.
-func (s *Service) Register(registrar grpc.ServiceRegistrar) {
-	registrar.RegisterService(s.wrap(pb.RaftLock_ServiceDesc), s)
+func (s *Service) Register(registrar grpc.ServiceRegistrar) { s.register(registrar, false) }
+
+func (s *Service) register(registrar grpc.ServiceRegistrar, own bool) {
+	registrar.RegisterService(s.wrap(pb.RaftLock_ServiceDesc, own), s)
 	if s.cfg.Members != nil {
-		registrar.RegisterService(s.wrap(pb.Members_ServiceDesc), membersFace{service: s, members: s.cfg.Members})
+		registrar.RegisterService(s.wrap(pb.Members_ServiceDesc, own), membersFace{service: s, members: s.cfg.Members})
 	}
 }
 
 // wrap gives each method of a service what no interceptor could: the gate, also on
 // a server of the host's own, a decoder that says what is wrong with a message, and
-// headers on every answer.
-func (s *Service) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
+// headers on every answer. own says that the server is from NewServer.
+func (s *Service) wrap(desc grpc.ServiceDesc, own bool) *grpc.ServiceDesc {
 	methods := make([]grpc.MethodDesc, len(desc.Methods))
 	for i, method := range desc.Methods {
 		name := "/" + desc.ServiceName + "/" + method.MethodName
-		handler := s.counted(desc.ServiceName, method.MethodName, s.wrapMethod(name, method.Handler))
+		handler := s.counted(desc.ServiceName, method.MethodName, s.wrapMethod(name, method.Handler, own))
 		methods[i] = grpc.MethodDesc{MethodName: method.MethodName, Handler: handler}
 	}
 	desc.Methods, desc.Streams = methods, slices.Clone(desc.Streams)
@@ -139,10 +141,10 @@ func (s *Service) wrap(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 	return &desc
 }
 
-func (s *Service) wrapMethod(name string, handle grpc.MethodHandler) grpc.MethodHandler {
+func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) grpc.MethodHandler {
 	lists := name == pb.RaftLock_GetLocks_FullMethodName || name == pb.RaftLock_GetLockInfo_FullMethodName
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (answer any, err error) {
-		if lists {
+		if lists && own { // only that server counts listings
 			keepPlain(ctx)       // an interceptor may send the headers
 			defer keepPlain(ctx) // or choose a compressor
 		}

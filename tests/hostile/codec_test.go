@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // hostCodec replaces gRPC's codec for protobuf, as users of vtprotobuf do. Like older
@@ -34,15 +36,36 @@ func TestHostWithACodecOfItsOwn(t *testing.T) {
 }
 
 func TestServerOfAHostWithAnOlderCodec(t *testing.T) {
+	mustServe(t, serveAtHost(t, grpc.ForceServerCodec(hostCodec{})).Target())
+}
+
+// gRPC would compress the listing, although its header says that it is plain.
+func TestServerOfAHostWithTheOldCompressorOption(t *testing.T) {
+	//lint:ignore SA1019 a host may still use it
+	conn := serveAtHost(t, grpc.RPCCompressor(grpc.NewGZIPCompressor()))
+	mustServe(t, conn.Target())
+	if _, err := pb.NewRaftLockClient(conn).GetLocks(t.Context(), &pb.GetLocksRequest{}); err != nil {
+		t.Error(err)
+	}
+}
+
+// serveAtHost registers a member with a server of the host's own, and connects to that.
+func serveAtHost(t *testing.T, option grpc.ServerOption) *grpc.ClientConn {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := grpc.NewServer(grpc.ForceServerCodec(hostCodec{}))
+	server := grpc.NewServer(option)
 	openMember(t, nil).RegisterService(server)
 	go func() { _ = server.Serve(listener) }() // it ends with Stop
-	defer server.Stop()
-	mustServe(t, listener.Addr().String())
+	t.Cleanup(server.Stop)
+	conn, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
 }
 
 func mustServe(t *testing.T, address string) {

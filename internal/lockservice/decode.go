@@ -42,6 +42,9 @@ func decoder(receive func(any) error) func(any) error {
 		if err := receive(got); err != nil {
 			return err
 		}
+		if !got.filled { // a host's codec for JSON drops all fields
+			return badField("request", "must be sent as protobuf")
+		}
 		if len(got.b) > maxMessage {
 			return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", len(got.b), maxMessage))
 		}
@@ -62,7 +65,7 @@ func (strictCodec) Name() string { return encodingproto.Name }
 // Unmarshal implements encoding.CodecV2.
 func (strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	if unary, ok := v.(*envelope); ok {
-		unary.b = data.Materialize()
+		unary.b, unary.filled = data.Materialize(), true
 		return nil
 	}
 	message, ok := v.(proto.Message)
@@ -117,10 +120,13 @@ func checkFields(b []byte, message protoreflect.MessageDescriptor, seen *int) er
 }
 
 // envelope is a message that is its bytes, whatever they are.
-type envelope struct{ b []byte }
+type envelope struct {
+	b      []byte
+	filled bool
+}
 
 // Reset implements what package proto calls before it decodes.
-func (e *envelope) Reset() { e.b = nil }
+func (e *envelope) Reset() { *e = envelope{} }
 
 // String and ProtoMessage are for a host's codec that knows only the first protobuf API.
 func (e *envelope) String() string { return fmt.Sprintf("%d bytes", len(e.b)) }
@@ -143,7 +149,7 @@ func (m envelopeMessage) IsValid() bool { return true }
 func (m envelopeMessage) ProtoMethods() *protoiface.Methods {
 	return &protoiface.Methods{
 		Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
-			m.envelope.b = bytes.Clone(in.Buf) // which gRPC uses again
+			m.envelope.b, m.envelope.filled = bytes.Clone(in.Buf), true // which gRPC uses again
 			return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil
 		},
 	}

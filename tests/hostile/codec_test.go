@@ -1,12 +1,15 @@
 package hostile
 
 import (
+	"encoding/json"
 	"net"
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
 
@@ -46,6 +49,21 @@ func TestServerOfAHostWithTheOldCompressorOption(t *testing.T) {
 	mustServe(t, conn.Target())
 	if _, err := pb.NewRaftLockClient(conn).GetLocks(t.Context(), &pb.GetLocksRequest{}); err != nil {
 		t.Error(err)
+	}
+}
+
+type jsonCodec struct{}
+
+func (jsonCodec) Name() string                    { return "json" }
+func (jsonCodec) Marshal(v any) ([]byte, error)   { return json.Marshal(v) }
+func (jsonCodec) Unmarshal(b []byte, v any) error { return json.Unmarshal(b, v) }
+
+// The request must not pass as an empty one, which lists all locks.
+func TestServerOfAHostRefusesRequestsInJSON(t *testing.T) {
+	locks := pb.NewRaftLockClient(serveAtHost(t, grpc.ForceServerCodec(jsonCodec{})))
+	request := &pb.GetLocksRequest{Filter: &pb.LockFilter{LockIdPattern: "b*"}}
+	if _, err := locks.GetLocks(t.Context(), request, grpc.ForceCodec(jsonCodec{})); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("the listing ends with %v, want InvalidArgument", err)
 	}
 }
 

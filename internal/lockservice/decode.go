@@ -134,7 +134,7 @@ func (e *envelope) ProtoMessage()  {}
 
 // ProtoReflect implements proto.Message.
 func (e *envelope) ProtoReflect() protoreflect.Message {
-	return envelopeMessage{(*emptypb.Empty)(nil).ProtoReflect(), e}
+	return envelopeMessage{new(emptypb.Empty).ProtoReflect(), e}
 }
 
 type envelopeMessage struct {
@@ -148,6 +148,7 @@ func (m envelopeMessage) IsValid() bool { return true }
 
 func (m envelopeMessage) ProtoMethods() *protoiface.Methods {
 	return &protoiface.Methods{
+		Flags: protoiface.SupportUnmarshalDiscardUnknown, // otherwise that option drops all fields
 		Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
 			m.envelope.b, m.envelope.filled = bytes.Clone(in.Buf), true // which gRPC uses again
 			return protoiface.UnmarshalOutput{Flags: protoiface.UnmarshalInitialized}, nil

@@ -42,6 +42,27 @@ func TestServerOfAHostWithAnOlderCodec(t *testing.T) {
 	mustServe(t, serveAtHost(t, grpc.ForceServerCodec(hostCodec{})).Target())
 }
 
+// discardingCodec drops unknown fields, in one of the two ways that protobuf offers.
+type discardingCodec struct {
+	hostCodec
+	afterwards bool
+}
+
+func (c discardingCodec) Unmarshal(b []byte, v any) error {
+	message := v.(proto.Message)
+	err := proto.UnmarshalOptions{DiscardUnknown: !c.afterwards}.Unmarshal(b, message)
+	if c.afterwards {
+		message.ProtoReflect().SetUnknown(nil)
+	}
+	return err
+}
+
+func TestServerOfAHostWhoseCodecDiscardsUnknownFields(t *testing.T) {
+	for _, afterwards := range []bool{false, true} {
+		mustServe(t, serveAtHost(t, grpc.ForceServerCodec(discardingCodec{afterwards: afterwards})).Target())
+	}
+}
+
 // gRPC would compress the listing, although its header says that it is plain.
 func TestServerOfAHostWithTheOldCompressorOption(t *testing.T) {
 	//lint:ignore SA1019 a host may still use it

@@ -79,6 +79,7 @@ type Limits struct {
 	DefaultWait time.Duration // for a wait time-out of 0; default 60 s, at most MaxWait
 	MaxWait     time.Duration // longest wait time-out; default 24 h, at most 10 years
 
+	// These refuse new calls. A waiter that is in a queue gets its share even beyond Locks.
 	LockWaiters int // waiters of one lock; default 10 000, at most 1 million
 	Locks       int // locks in the table, freed ones included; default 4 million, at most 100 million
 	Waiters     int // waiters in the table; default 1 million, at most 10 million

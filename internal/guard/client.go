@@ -113,7 +113,11 @@ func (g Client) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 		return nil, err
 	}
 	origin := callctx.Origin{Name: cmp.Or(short(c.name()), "a client without a certificate"), Address: c.call.From}
-	result, err := g.locks.Release(callctx.WithOrigin(ctx, origin), &own)
+	var result *client.ReleaseResult
+	err = RunWhileAllowed(callctx.WithOrigin(ctx, origin), func(ctx context.Context) (err error) {
+		result, err = g.locks.Release(ctx, &own)
+		return err
+	})
 	done(err)
 	return result, err
 }

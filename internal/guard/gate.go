@@ -190,6 +190,18 @@ func WhileAllowed(ctx context.Context) (_ context.Context, stop func()) {
 	}
 }
 
+// RunWhileAllowed makes an admitted call with the context of WhileAllowed. If the loss of the
+// permission has ended the call, it returns the refusal.
+func RunWhileAllowed(ctx context.Context, call func(context.Context) error) error {
+	ctx, stop := WhileAllowed(ctx)
+	defer stop()
+	err := call(ctx)
+	if why := context.Cause(ctx); err != nil && errors.Is(why, client.ErrPermissionDenied) {
+		return withOutcomeOf(err, why)
+	}
+	return err
+}
+
 // awaitRefusal returns when the rights no longer allow the call, or nil when ctx ends.
 func (c *caller) awaitRefusal(ctx context.Context) (err error) {
 	defer func() { // no handler of gRPC is above this goroutine

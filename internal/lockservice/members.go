@@ -41,7 +41,7 @@ type membersFace struct {
 // List implements pb.MembersServer.
 func (f membersFace) List(ctx context.Context, _ *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
 	answer := new(pb.ListMembersResponse)
-	err := f.service.carry(ctx, false, func(ctx context.Context) error {
+	err := f.carry(ctx, func(ctx context.Context) error {
 		list, err := f.members.List(ctx)
 		for _, m := range list {
 			answer.Members = append(answer.Members, &pb.Member{
@@ -82,9 +82,14 @@ func (f membersFace) Transfer(ctx context.Context, req *pb.TransferLeadershipReq
 	return new(pb.TransferLeadershipResponse), err
 }
 
+// carry runs a call until its caller loses the permission. It may wait long for a leader.
+func (f membersFace) carry(ctx context.Context, run func(context.Context) error) error {
+	return f.service.carry(ctx, false, func(ctx context.Context) error { return guard.RunWhileAllowed(ctx, run) })
+}
+
 // change carries out a call that names a member. The audit log gets the facts.
 func (f membersFace) change(ctx context.Context, name string, run func(context.Context) error, facts ...any) error {
-	return f.service.carry(ctx, false, func(ctx context.Context) error {
+	return f.carry(ctx, func(ctx context.Context) error {
 		if name == "" {
 			return missing("name")
 		}

@@ -6,12 +6,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
@@ -82,4 +85,54 @@ func TestFirstRequestOfARevokedStreamIsRefused(t *testing.T) {
 			t.Errorf("the answer is %v, %v", got, err)
 		}
 	})
+}
+
+// These calls can wait long for a leader. They must not be made when it comes.
+func TestRevokedOperatorLosesItsWaitingCalls(t *testing.T) {
+	for name, send := range map[string]func(context.Context, *grpc.ClientConn) error{
+		"a list of the members": func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := pb.NewMembersClient(conn).List(ctx, &pb.ListMembersRequest{})
+			return err
+		},
+		"a change of the members": func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := pb.NewMembersClient(conn).Remove(ctx, &pb.RemoveMemberRequest{Name: "n2"})
+			return err
+		},
+		"a forced release": func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := pb.NewRaftLockClient(conn).Release(ctx, &pb.ReleaseRequest{LockId: "a", ClientId: "c", Version: 1, Force: true})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				var revoked atomic.Bool
+				changed := make(chan struct{})
+				p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+					if revoked.Load() {
+						return access.Rights{Identity: "ada"}, nil
+					}
+					return access.Rights{Identity: "ada", Force: []string{"*"}, Administer: true, Changed: changed}, nil
+				}, nil)
+				p.cfg.Client, p.cfg.Members = stuckReleases{p.cfg.Client}, &register{stuck: make(chan struct{}, 1)}
+				p.serve(true)
+				time.AfterFunc(time.Second, func() {
+					revoked.Store(true)
+					close(changed)
+				})
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+				defer cancel()
+				if err := send(ctx, p.connect()); status.Code(err) != codes.PermissionDenied {
+					t.Errorf("the error is %v", err)
+				}
+			})
+		})
+	}
+}
+
+// stuckReleases is a client whose releases wait until their context ends.
+type stuckReleases struct{ client.Client }
+
+func (stuckReleases) Release(ctx context.Context, _ *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
 }

@@ -170,10 +170,58 @@ type waitQueue struct {
 	lines map[string]*line
 }
 
-// line is the order of one queue.
+// line is the order of one queue. It has parts, so that a change in a huge queue moves few places.
 type line struct {
-	places []queuePlace
-	most   int // its greatest length; the array still has that size
+	parts  [][]queuePlace // none is empty
+	length int
+	most   int // its greatest length; the arrays still have that size
+}
+
+// maxPart is how many places a part of a line may have.
+const maxPart = 2048
+
+// search returns the part in which a place is or belongs, and its index there.
+func (l *line) search(p queuePlace) (part, i int) {
+	part, _ = slices.BinarySearchFunc(l.parts[:len(l.parts)-1], p, func(places []queuePlace, p queuePlace) int {
+		return comparePlaces(places[len(places)-1], p)
+	})
+	i, _ = slices.BinarySearchFunc(l.parts[part], p, comparePlaces)
+	return part, i
+}
+
+func (l *line) position(p queuePlace) int {
+	part, n := l.search(p)
+	for _, places := range l.parts[:part] {
+		n += len(places)
+	}
+	return n
+}
+
+func (l *line) insert(p queuePlace) {
+	part, i := l.search(p)
+	places := slices.Insert(l.parts[part], i, p)
+	if l.parts[part] = places; len(places) > maxPart {
+		l.parts = slices.Replace(l.parts, part, part+1, slices.Clone(places[:maxPart/2]), slices.Clone(places[maxPart/2:]))
+	}
+	l.length++
+	l.most = max(l.most, l.length)
+}
+
+func (l *line) remove(p queuePlace) {
+	switch part, i := l.search(p); {
+	case len(l.parts[part]) == 1:
+		l.parts = slices.Delete(l.parts, part, part+1)
+	case i == 0: // the next one's turn: nothing moves
+		l.parts[part] = l.parts[part][1:]
+	default:
+		l.parts[part] = slices.Delete(l.parts[part], i, i+1)
+	}
+	l.length--
+}
+
+// isSparse reports whether the arrays are mostly empty. No limit of bytes counts the waiters that have left.
+func (l *line) isSparse() bool {
+	return l.length <= max(longQueue/2, l.most/4) || len(l.parts) > 1+4*l.length/maxPart
 }
 
 // longQueue is where a line is kept instead of counting.
@@ -194,9 +242,7 @@ func (q *waitQueue) put(w *waiter) {
 	} else {
 		q.index[callerKey{w.lock, w.identity()}] = w.place()
 		if l := q.lines[w.lock]; l != nil {
-			i, _ := slices.BinarySearchFunc(l.places, w.place(), comparePlaces)
-			l.places = slices.Insert(l.places, i, w.place())
-			l.most = max(l.most, len(l.places))
+			l.insert(w.place())
 		}
 	}
 	q.sum += w.hash()
@@ -222,13 +268,8 @@ func (q *waitQueue) remove(w *waiter) {
 	if l == nil {
 		return
 	}
-	switch i, _ := slices.BinarySearchFunc(l.places, w.place(), comparePlaces); {
-	case len(l.places) <= max(longQueue/2, l.most/4): // no limit of bytes counts the waiters that have left
+	if l.remove(w.place()); l.isSparse() {
 		delete(q.lines, w.lock)
-	case i == 0: // the next one's turn: nothing moves
-		l.places = l.places[1:]
-	default:
-		l.places = slices.Delete(l.places, i, i+1)
 	}
 }
 
@@ -257,8 +298,7 @@ func (q *waitQueue) first(lock string) (first waiter, ok bool) {
 // position is how many stand before w in its queue, which has length waiters.
 func (q *waitQueue) position(w *waiter, length int) (n int) {
 	if length >= longQueue {
-		n, _ = slices.BinarySearchFunc(q.line(w.lock, length), w.place(), comparePlaces)
-		return n
+		return q.line(w.lock, length).position(w.place())
 	}
 	q.tree.of(w.lock, func(other waiter) bool {
 		if other.number == w.number {
@@ -271,17 +311,18 @@ func (q *waitQueue) position(w *waiter, length int) (n int) {
 }
 
 // line returns a queue's order, which is kept until most of the queue has left.
-func (q *waitQueue) line(lock string, length int) []queuePlace {
+func (q *waitQueue) line(lock string, length int) *line {
 	l := q.lines[lock]
 	if l == nil {
-		l = &line{make([]queuePlace, 0, length), length}
+		places := make([]queuePlace, 0, length)
 		q.tree.of(lock, func(w waiter) bool {
-			l.places = append(l.places, w.place())
+			places = append(places, w.place())
 			return true
 		})
+		l = &line{parts: slices.Collect(slices.Chunk(places, maxPart/2)), length: len(places), most: len(places)}
 		q.lines[lock] = l
 	}
-	return l.places
+	return l
 }
 
 // isLast reports whether nobody stands after w in its queue.

@@ -3,6 +3,7 @@ package raftlock
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/google/btree"
@@ -208,6 +209,34 @@ func TestQueueThatHasShrunkKeepsNoLongLine(t *testing.T) {
 		}
 		if len(q.lines) != 0 {
 			t.Errorf("%s: %d waiters keep the line of %d", name, left, n)
+		}
+	}
+}
+
+// A waiter that joins or leaves moves the places of one part. With a million places in one
+// array, an entry of such calls took seconds.
+func TestLineOfAHugeQueueHasSmallParts(t *testing.T) {
+	const n, mostMoved = 8000, 2048
+	q, random := newWaitQueue(), rand.New(rand.NewPCG(1, 2))
+	var order []queuePlace
+	waiterAt := func(p queuePlace) *waiter {
+		return &waiter{lock: "L", client: fmt.Sprint(p.number), number: p.number, priority: p.priority}
+	}
+	for step := range 4 * n {
+		p := queuePlace{uint64(step + 1), random.Int32N(3)}
+		i, _ := slices.BinarySearchFunc(order, p, comparePlaces)
+		order = slices.Insert(order, i, p)
+		if q.put(waiterAt(p)); len(order) > n {
+			i = random.IntN(2) * random.IntN(n) // the first, or any
+			q.remove(waiterAt(order[i]))
+			order = slices.Delete(order, i, i+1)
+		}
+		i = random.IntN(len(order))
+		if got := q.position(waiterAt(order[i]), len(order)); got != i {
+			t.Fatalf("step %d: the position is %d, want %d", step, got, i)
+		}
+		if l := q.lines["L"]; l != nil && slices.ContainsFunc(l.parts, func(part []queuePlace) bool { return len(part) > mostMoved }) {
+			t.Fatalf("step %d: a part has more than %d places", step, mostMoved)
 		}
 	}
 }

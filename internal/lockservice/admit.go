@@ -61,11 +61,7 @@ type runner func(context.Context, func(any) error, grpc.UnaryServerInterceptor) 
 // loses its permission.
 func (s *Service) wrapStream(name string, handle grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, stream grpc.ServerStream) (err error) {
-		defer func() {
-			if p := recover(); p != nil {
-				err = s.panicked(p)
-			}
-		}()
+		defer s.catch(&err)
 		ctx, _, err := s.admit(stream.Context(), name, nil)
 		if err != nil {
 			return err

@@ -166,6 +166,13 @@ func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) g
 	}
 }
 
+// catch turns a panic into an error. It must be deferred.
+func (s *Service) catch(err *error) {
+	if p := recover(); p != nil {
+		*err = s.panicked(p)
+	}
+}
+
 // panicked logs a panic, and returns the error for the caller.
 func (s *Service) panicked(p any) error {
 	s.logger.Error("panic in a call", "value", p, "stack", string(debug.Stack()))

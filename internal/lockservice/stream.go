@@ -51,11 +51,7 @@ type streams struct {
 // Open serves one stream. The cluster is checked once: a member's id never changes.
 func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	s, ctx := f.service, wire.Context()
-	defer func() {
-		if p := recover(); p != nil {
-			err = s.panicked(p)
-		}
-	}()
+	defer s.catch(&err)
 	if _, _, err := s.admit(ctx, pb.Calls_Open_FullMethodName, nil); err != nil {
 		return err
 	}
@@ -65,7 +61,24 @@ func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	leaving, leave := context.WithCancel(s.leaving)
 	defer leave()
 	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &s.successes}}
-	return f.server.Serve(wire, calls, leaving.Done())
+	return f.server.Serve(recovering{wire, s}, calls, leaving.Done())
+}
+
+// recovering turns a panic of the host's interceptors into an error. A stream is read and
+// written on goroutines of its own, so no handler of gRPC is above them.
+type recovering struct {
+	pb.Calls_OpenServer
+	service *Service
+}
+
+func (r recovering) Recv() (_ *pb.Requests, err error) {
+	defer r.service.catch(&err)
+	return r.Calls_OpenServer.Recv()
+}
+
+func (r recovering) Send(replies *pb.Replies) (err error) {
+	defer r.service.catch(&err)
+	return r.Calls_OpenServer.Send(replies)
 }
 
 // streamCalls makes the calls of one stream. Each takes the steps of a unary call.

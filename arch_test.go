@@ -71,7 +71,7 @@ var arrows = map[string][]string{
 	"access":         {"internal/input"},
 	"internal/guard": {"access", "client", "internal/connlimit"},
 
-	"internal/lockservice": {"internal/guard", "client", "pb", "internal/clock", "internal/callctx"},
+	"internal/lockservice": {"internal/guard", "internal/loglimit", "client", "pb", "internal/clock", "internal/callctx"},
 
 	"prommetrics":         {"client"},
 	"oteltrace":           {"client"},

@@ -13,7 +13,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -142,6 +144,24 @@ func TestPanicIsAnAnswer(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "value=broken") || !strings.Contains(log.String(), "fake_test.go") {
 		t.Errorf("the log does not say where: %s", log.String())
+	}
+}
+
+// A panic of Authorize comes before all limits, so a stranger can repeat it without end.
+func TestPanicsDoNotFloodTheLog(t *testing.T) {
+	var log bytes.Buffer
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
+	d := openDesk(t, lockservice.Config{
+		Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	const calls = 100
+	for range calls {
+		if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); status.Code(err) != codes.Internal {
+			t.Fatalf("a panic: %v", err)
+		}
+	}
+	if lines := strings.Count(log.String(), `level=ERROR msg="panic in a call"`); lines == 0 || lines > calls/2 {
+		t.Errorf("%d panics have made %d lines", calls, lines)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/internal/loglimit"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -70,6 +71,7 @@ type Service struct {
 	clock clock.Clock
 
 	logger *slog.Logger
+	panics loglimit.Limiter // a caller may be able to repeat one
 
 	// leaving ends when the member is about to close: the waits of callers go
 	// elsewhere.
@@ -175,7 +177,7 @@ func (s *Service) catch(err *error) {
 
 // panicked logs a panic, and returns the error for the caller.
 func (s *Service) panicked(p any) error {
-	s.logger.Error("panic in a call", "value", p, "stack", string(debug.Stack()))
+	s.panics.Error(s.logger, s.clock.Now(), "panic in a call", "value", p, "stack", string(debug.Stack()))
 	message := fmt.Sprintf("panic: %v", p)
 	if !s.gate.AdmitsAll() { // it may come from Authorize, and tell secrets
 		message = "panic: the log of the member says more"

@@ -32,6 +32,13 @@ func (l *Limiter) Warn(to *slog.Logger, now time.Time, message string, args ...a
 	}
 }
 
+// Error is Warn for an error.
+func (l *Limiter) Error(to *slog.Logger, now time.Time, message string, args ...any) {
+	if more, ok := l.admit(now); ok {
+		to.Error(message, append(args, more...)...)
+	}
+}
+
 func (l *Limiter) admit(now time.Time) (more []any, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

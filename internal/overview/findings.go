@@ -91,6 +91,9 @@ func (v *View) judgeLocks() {
 	if v.LocksError != "" && v.State != Down {
 		v.find(Warning, "The locks cannot be listed: %s", v.LocksError)
 	}
+	if v.Unread > 0 {
+		v.find(Warning, "The listing is full and leaves out %s, perhaps the longest. Search for a part of the names.", count(v.Unread, "queue"))
+	}
 	if v.Expired > 0 {
 		v.find(Warning, "%s expired in the last minute without a release. The leader's log names the holders.", count(v.Expired, "lock"))
 	}

@@ -77,6 +77,9 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 		t.LocksError = reason(err)
 		return t
 	}
+	if contested.HasMore {
+		t.Unread = contested.TotalMatching - int32(len(contested.Locks))
+	}
 	slices.SortStableFunc(contested.Locks, func(a, b *client.LockInfo) int { return cmp.Compare(b.WaiterCount, a.WaiterCount) })
 	now, shown := time.Now(), map[string]bool{}
 	for _, info := range slices.Concat(contested.Locks, held.Locks) {

@@ -64,6 +64,8 @@ type Table struct {
 	Locks []Lock `json:"locks"`
 	// Matching counts the held locks that match the search, shown or not.
 	Matching int32 `json:"matching"`
+	// Unread counts the queues that did not fit into the listing. One may be the longest.
+	Unread int32 `json:"unread_queues,omitempty"`
 	// LocksError says why Locks is missing or out of date.
 	LocksError string `json:"locks_error,omitempty"`
 }

@@ -46,7 +46,11 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	case frame.Read:
 		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit}, arrived)
 	case frame.Change:
-		r.admitForwarded(&Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}, arrived)
+		c := &Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}
+		if r.admitForwarded(c, arrived) {
+			r.waiters.remember(c) // it may wait long for its turn, and must not outlive its caller
+			r.hearFrom(from)
+		}
 	case frame.Leave:
 		if c := r.waiters.forwarded[forwardedID{from, m.ID}]; c != nil {
 			r.Leave(c, m.How)

@@ -134,3 +134,31 @@ func TestSlowSuccessorServesBeforeItHandsOver(t *testing.T) {
 		t.Error("the successor has not handed over")
 	}
 }
+
+// A change can wait long for its turn at the leader. Its caller may have lost the permission by then.
+func TestChangeWhoseCallerHasLeftIsNotMade(t *testing.T) {
+	for name, at := range map[string]int{"at the leader": 0, "at a follower": 1} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			leader, asked := l.nodes[0], l.nodes[at]
+			l.elect(leader)
+			l.pass(testElection)
+			l.nodes[1].diskHung, l.nodes[2].diskHung = true, true
+			l.ask(leader, membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"})
+			c := l.ask(asked, membership.Change{Kind: membership.Add, Name: "n5", Address: "elsewhere"})
+			l.settle()
+			if c.Cancel() {
+				asked.r.Leave(c, frame.Cancelled)
+			}
+			l.pass(testTick)
+			l.nodes[1].diskHung, l.nodes[2].diskHung = false, false
+			l.pass(testElection)
+			if roster := leader.r.roster; roster.Find("n4") == nil || roster.Find("n5") != nil {
+				t.Errorf("the members are %+v, want n4 but not n5", roster.Members)
+			}
+			if n := len(leader.r.waiters.forwarded); n != 0 {
+				t.Errorf("the leader keeps %d calls of others", n)
+			}
+		})
+	}
+}

@@ -66,3 +66,26 @@ func TestCallsDoNotPileUpInTheAuditLog(t *testing.T) {
 		}
 	})
 }
+
+// A call can wait for the audit log. Its caller may have lost the permission by then.
+func TestForceThatIsRevokedInTheAuditLogIsNotMade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, locks, changed := make(hangingLog), new(countingReleases), make(chan struct{})
+		gate := NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			if isClosed(changed) {
+				return access.Rights{Identity: "ada"}, nil
+			}
+			return access.Rights{Identity: "ada", Force: []string{"*"}, Changed: changed}, nil
+		}, slog.New(log))
+		ctx, err := gate.Admit(t.Context(), Call{Call: access.Call{Method: pb.RaftLock_Release_FullMethodName, Lock: "a"}, Force: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(time.Second, func() { close(changed) })
+		time.AfterFunc(time.Minute, func() { close(log) })
+		_, err = NewClient(locks).Release(ctx, &client.ReleaseRequest{LockID: "a", Force: true})
+		if made := locks.made.Load(); made != 0 || !errors.Is(err, client.ErrPermissionDenied) {
+			t.Errorf("%d releases were made, and the error is %v", made, err)
+		}
+	})
+}

@@ -193,6 +193,11 @@ func WhileAllowed(ctx context.Context) (_ context.Context, stop func()) {
 // RunWhileAllowed makes an admitted call with the context of WhileAllowed. If the loss of the
 // permission has ended the call, it returns the refusal.
 func RunWhileAllowed(ctx context.Context, call func(context.Context) error) error {
+	if c, err := callerOf(ctx); err == nil && c.identity != "" {
+		if _, err := c.rights(ctx); err != nil { // WhileAllowed would notice it only after the call has begun
+			return err
+		}
+	}
 	ctx, stop := WhileAllowed(ctx)
 	defer stop()
 	err := call(ctx)

@@ -202,7 +202,7 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 			err = e
 		}
 		said, ok := status.FromError(err)
-		if unsure && isRefusal(said) {
+		if unsure && (isRefusal(said) || said.Code() == codes.PermissionDenied || said.Code() == codes.ResourceExhausted) {
 			return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(failures, "; "), said.Message())
 		}
 		if said.Code() == codes.Unimplemented {

@@ -226,17 +226,23 @@ func TestRefusedChangeSaysWhy(t *testing.T) {
 }
 
 // The first endpoint makes a removal, and its answer is lost. The next one knows no such
-// member any more. That is no refusal of the command.
+// member any more, or does not admit the caller. That is no refusal of the command.
 func TestChangeWhoseAnswerIsLostIsNotRefused(t *testing.T) {
 	t.Parallel()
 	answers := func(code codes.Code, text string) string {
 		r := &register{refuse: status.Error(code, text)}
 		return serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })
 	}
-	s := &session{t: t, endpoints: answers(codes.Unavailable, "EOF") + "," + answers(codes.InvalidArgument, "there is no member")}
-	s.run("member", "remove", "n2")
-	if said := s.said.String(); strings.Contains(said, "refuses") || !strings.Contains(said, "may have been made") {
-		t.Error(said)
+	for code, text := range map[codes.Code]string{
+		codes.InvalidArgument:   "there is no member",
+		codes.PermissionDenied:  "permission denied",
+		codes.ResourceExhausted: "request rate limited",
+	} {
+		s := &session{t: t, endpoints: answers(codes.Unavailable, "EOF") + "," + answers(code, text)}
+		s.run("member", "remove", "n2")
+		if said := s.said.String(); strings.Contains(said, "refuses") || !strings.Contains(said, "may have been made") {
+			t.Error(said)
+		}
 	}
 }
 

@@ -162,3 +162,34 @@ func TestChangeWhoseCallerHasLeftIsNotMade(t *testing.T) {
 		})
 	}
 }
+
+// A removal has two steps. Its caller leaves while the first one waits for the disks.
+func TestRemovalStopsWhenItsCallerLeaves(t *testing.T) {
+	for name, at := range map[string]int{"at the leader": 0, "at a follower": 1} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			leader, asked := l.nodes[0], l.nodes[at]
+			l.nodes[2].mayEnd = true
+			l.elect(leader)
+			l.pass(2 * testElection)
+			c := l.ask(asked, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+			for i := 0; leader.r.changes.flight == nil; i++ {
+				if i == 100 {
+					t.Fatal("the first step is not proposed")
+				}
+				l.turn(l.nodes[i%3], 0)
+			}
+			l.nodes[1].diskHung, l.nodes[2].diskHung = true, true
+			l.settle()
+			if c.Cancel() {
+				asked.r.Leave(c, frame.Cancelled)
+			}
+			l.pass(testElection)
+			l.nodes[1].diskHung, l.nodes[2].diskHung = false, false
+			l.pass(10 * testElection)
+			if m := leader.r.roster.Find("n3"); m == nil || !m.Voter {
+				t.Errorf("the members are %+v, want n3 as a voter", leader.r.roster.Members)
+			}
+		})
+	}
+}

@@ -126,6 +126,9 @@ func (r *Replica) Leave(c *Call, how frame.Departure) {
 		c.state.CompareAndSwap(callWaits, callLeft)
 	case stageProposed:
 		c.leaving = how
+		if c.Change != nil { // it may need a further step, which must not begin
+			c.state.Store(callLeft)
+		}
 	case stageAttached:
 		r.unattach(c, how)
 	case stageForwarded, stageAway:

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 
@@ -24,14 +25,26 @@ type Remote struct {
 
 // NewRemote returns the client of a caller. who has its address and its certificate.
 // The error is that of Admit, for a caller that is not known.
-func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (Remote, error) {
+func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (_ Remote, err error) {
 	r := Remote{gate: gate, locks: NewClient(locks), who: who, reads: new(atomic.Int64)}
 	who.Method = pb.RaftLock_GetStatus_FullMethodName
-	ctx, err := gate.Admit(ctx, who)
+	defer func() { // net/http would log each panic, and a stranger may be able to repeat it
+		if p := recover(); p != nil {
+			err = gate.panicked(who, p)
+		}
+	}()
+	ctx, err = gate.Admit(ctx, who)
 	if err == nil {
 		r.first, err = callerOf(ctx)
 	}
 	return r, err
+}
+
+// panicked writes a panic to the audit log, and returns the error for the caller.
+func (g *Gate) panicked(call Call, p any) error {
+	c := caller{gate: g, call: call}
+	c.refused(fmt.Errorf("panic: %v", p)) // it may come from Authorize, and tell secrets
+	return errors.New("panic: the audit log of the member says more")
 }
 
 func (r Remote) admit(ctx context.Context, method, lock string) (context.Context, error) {
@@ -45,10 +58,8 @@ func (r Remote) admit(ctx context.Context, method, lock string) (context.Context
 func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call func(context.Context, Q) (*R, error), req Q) (_ *R, err error) {
 	defer func() { // no handler of gRPC or HTTP need be above this goroutine
 		if p := recover(); p != nil {
-			c := caller{gate: r.gate, call: r.who}
-			c.call.Method, c.call.Lock = method, lock
-			c.refused(fmt.Errorf("panic: %v", p)) // it may come from Authorize, and tell secrets
-			err = fmt.Errorf("panic: the audit log of the member says more: %w", client.ErrOutcomeUnknown)
+			r.who.Method, r.who.Lock = method, lock
+			err = fmt.Errorf("%w: %w", r.gate.panicked(r.who, p), client.ErrOutcomeUnknown)
 		}
 	}()
 	ctx, err = r.admit(ctx, method, lock)

@@ -191,3 +191,13 @@ func TestReleasesAreBounded(t *testing.T) {
 		releasing.Wait()
 	})
 }
+
+// net/http would log a stack for each such request, without a limit.
+func TestPageRefusesACallerAtWhomAuthorizePanics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page := guardedPage(t, func(access.Call) error { panic("secret") })
+		if got := ask(t.Context(), page, "GET", "", ""); got.Code != http.StatusForbidden || strings.Contains(got.Body.String(), "secret") {
+			t.Errorf("the answer is %d: %s", got.Code, got.Body)
+		}
+	})
+}

@@ -106,7 +106,7 @@ func memberChangeCommand(c memberChange) *cobra.Command {
 		Use: c.use, Short: c.short, Long: c.long, Args: exactly(strings.Fields(c.use)[1:]...),
 		Example: "  raftlock member " + strings.NewReplacer("NAME", "n4", "ADDRESS", "10.0.0.4:7101").Replace(c.use),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := with.askMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
+			err := with.askMembers(cmd.Context(), true, func(ctx context.Context, m pb.MembersClient) error {
 				return c.change(ctx, m, args)
 			})
 			if err != nil {
@@ -131,7 +131,7 @@ func memberListCommand() *cobra.Command {
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list := []memberEntry{}
-			err := with.askMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
+			err := with.askMembers(cmd.Context(), false, func(ctx context.Context, m pb.MembersClient) error {
 				answer, err := m.List(ctx, &pb.ListMembersRequest{})
 				for _, m := range answer.GetMembers() {
 					list = append(list, memberEntry{m.GetName(), m.GetPeerAddress(), m.GetClientAddress(), m.GetIsLeader(), m.GetIsVoter()})
@@ -170,8 +170,8 @@ func printMembers(out io.Writer, list []memberEntry) error {
 
 // askMembers makes a call of the service raftlock.Members, at one endpoint after
 // the other until one can be reached: any member takes any call, and to make one
-// again is safe.
-func (c *connection) askMembers(ctx context.Context, call func(context.Context, pb.MembersClient) error) error {
+// again is safe. changes is false for a call that only reads.
+func (c *connection) askMembers(ctx context.Context, changes bool, call func(context.Context, pb.MembersClient) error) error {
 	cfg, err := c.config()
 	if err != nil {
 		return err
@@ -211,9 +211,9 @@ func (c *connection) askMembers(ctx context.Context, call func(context.Context, 
 			continue
 		}
 		if !ok || said.Code() != codes.Unavailable || isVerdict(said) || ctx.Err() != nil {
-			return membersError(err)
+			return membersError(err, changes)
 		}
-		unsure = unsure || mayBeMade(said)
+		unsure = unsure || changes && mayBeMade(said)
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
 	if closed == len(cfg.Endpoints) {
@@ -266,7 +266,7 @@ func isRefusal(said *status.Status) bool {
 }
 
 // membersError is a refusal in words for people.
-func membersError(err error) error {
+func membersError(err error, changes bool) error {
 	said, ok := status.FromError(err)
 	switch {
 	case err == nil:
@@ -275,6 +275,8 @@ func membersError(err error) error {
 		return err
 	case isRefusal(said):
 		return fmt.Errorf("the cluster refuses this: %s", reason(errors.New(said.Message())))
+	case said.Code() == codes.DeadlineExceeded && !changes:
+		return fmt.Errorf("no answer in time: %s", said.Message())
 	case said.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("no answer in time: %s; the change may have been made, and to make it again is safe", said.Message())
 	}

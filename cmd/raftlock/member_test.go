@@ -277,3 +277,20 @@ func TestChangeLeavesAnEndpointThatDoesNotAnswer(t *testing.T) {
 		}
 	}
 }
+
+// failing returns the address of a member that ends each call with that status.
+func failing(t *testing.T, code codes.Code, text string) string {
+	r := &register{refuse: status.Error(code, text)}
+	return serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })
+}
+
+func TestFailedListTellsOfNoChange(t *testing.T) {
+	t.Parallel()
+	for _, code := range []codes.Code{codes.PermissionDenied, codes.ResourceExhausted, codes.DeadlineExceeded, codes.Unavailable} {
+		s := &session{t: t, endpoints: failing(t, codes.Unavailable, "EOF") + "," + failing(t, code, "not now")}
+		s.run("member", "list")
+		if said := s.said.String(); strings.Contains(said, "change") || !strings.Contains(said, "not now") {
+			t.Error(said)
+		}
+	}
+}

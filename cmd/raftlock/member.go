@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"time"
 
@@ -202,7 +203,7 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 			err = e
 		}
 		said, ok := status.FromError(err)
-		if unsure && (isRefusal(said) || said.Code() == codes.PermissionDenied || said.Code() == codes.ResourceExhausted) {
+		if unsure && isFinal(said) {
 			return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(failures, "; "), said.Message())
 		}
 		if said.Code() == codes.Unimplemented {
@@ -218,6 +219,9 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 	}
 	if closed == len(cfg.Endpoints) {
 		return errors.New("no endpoint lets clients see or change the members: restart one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
+	}
+	if unsure {
+		failures = append(failures, "the change may have been made, and to make it again is safe")
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, strings.Join(failures, "; ")))
 }
@@ -254,7 +258,16 @@ func detailOf(said *status.Status, key string) string {
 
 // mayBeMade reports whether a call that found a member unavailable may have made its change.
 func mayBeMade(said *status.Status) bool {
-	return !dialling.MatchString(said.Message()) && detailOf(said, "outcome") != "not_proposed"
+	return !unconnected.MatchString(said.Message()) && detailOf(said, "outcome") != "not_proposed"
+}
+
+// unconnected is how gRPC tells that a connection has failed before it could carry a call.
+var unconnected = regexp.MustCompile(`Error while dialing|authentication handshake failed|error reading server preface`)
+
+// isFinal reports whether a call was refused or not admitted. It says nothing about earlier attempts.
+func isFinal(said *status.Status) bool {
+	code := said.Code()
+	return isRefusal(said) || code == codes.PermissionDenied || code == codes.ResourceExhausted || code == codes.Unauthenticated
 }
 
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.

@@ -229,16 +229,15 @@ func TestRefusedChangeSaysWhy(t *testing.T) {
 // member any more, or does not admit the caller. That is no refusal of the command.
 func TestChangeWhoseAnswerIsLostIsNotRefused(t *testing.T) {
 	t.Parallel()
-	answers := func(code codes.Code, text string) string {
-		r := &register{refuse: status.Error(code, text)}
-		return serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })
-	}
 	for code, text := range map[codes.Code]string{
 		codes.InvalidArgument:   "there is no member",
 		codes.PermissionDenied:  "permission denied",
 		codes.ResourceExhausted: "request rate limited",
+		codes.Unauthenticated:   "the token has expired",
+		codes.Unavailable:       "EOF",
+		codes.Unimplemented:     "unknown service",
 	} {
-		s := &session{t: t, endpoints: answers(codes.Unavailable, "EOF") + "," + answers(code, text)}
+		s := &session{t: t, endpoints: failing(t, codes.Unavailable, "EOF") + "," + failing(t, code, text)}
 		s.run("member", "remove", "n2")
 		if said := s.said.String(); strings.Contains(said, "refuses") || !strings.Contains(said, "may have been made") {
 			t.Error(said)
@@ -292,5 +291,14 @@ func TestFailedListTellsOfNoChange(t *testing.T) {
 		if said := s.said.String(); strings.Contains(said, "change") || !strings.Contains(said, "not now") {
 			t.Error(said)
 		}
+	}
+}
+
+func TestChangeThatWasNeverSentIsNotInDoubt(t *testing.T) {
+	t.Parallel()
+	s := &session{t: t, endpoints: "127.0.0.1:1," + failing(t, codes.OK, "")}
+	s.run("member", "remove", "n2", "--tls") // the second endpoint has no TLS
+	if said := s.said.String(); strings.Contains(said, "may have been made") || !strings.Contains(said, "handshake") {
+		t.Error(said)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/overview"
 )
@@ -167,6 +169,41 @@ func TestPageDoesNotCheckJunkInAChainAgain(t *testing.T) {
 		if answer := visit(g.members["n1"].StatusHandler(), here, state, ""); answer.Code != http.StatusOK {
 			t.Errorf("a chain %s: %s", name, answer.Body)
 		}
+	}
+}
+
+// A chain of a CA that is no longer trusted is checked with all its junk. That must not be
+// repeated on one connection.
+func TestPageEndsTheConnectionOfARetiredCA(t *testing.T) {
+	t.Parallel()
+	var files embed.TLSFiles
+	g := newGuarded(t, 1, `{"billing": {"look": ["*"]}}`, func(cfg *embed.Config) { files = cfg.ClientTLSFiles })
+	m := g.members["n1"]
+	server := httptest.NewUnstartedServer(m.StatusHandler())
+	server.TLS = m.StatusTLS()
+	server.StartTLS()
+	defer server.Close()
+	transport := &http.Transport{TLSClientConfig: g.ca.Mutual(t, "billing")}
+	defer transport.CloseIdleConnections()
+	get := func() (status int, closes bool) {
+		answer, err := (&http.Client{Transport: transport}).Get(server.URL)
+		g.must(err)
+		defer answer.Body.Close()
+		g.must(errorOf(io.Copy(io.Discard, answer.Body)))
+		return answer.StatusCode, answer.Close
+	}
+	if status, closes := get(); status != http.StatusOK || closes {
+		t.Fatalf("while its CA is trusted: status %d, the connection ends: %v", status, closes)
+	}
+	certtest.Trust(t, certs.Files(files), certtest.NewCA(t, "next"))
+	var status int
+	var closes bool
+	eventually(t, "the member has read the new CA", func() bool {
+		status, closes = get()
+		return status != http.StatusOK
+	})
+	if status != http.StatusForbidden || !closes {
+		t.Errorf("afterwards: status %d, the connection ends: %v", status, closes)
 	}
 }
 

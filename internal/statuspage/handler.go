@@ -54,13 +54,15 @@ func New(cfg Config) http.Handler {
 }
 
 // Refuse answers a request whose sender was not admitted: with 429 if it is over a limit,
-// otherwise with 403.
+// otherwise with 403. A 403 ends the connection: checking a refused chain of certificates
+// can take over 100 ms, and its sender could repeat that with each request.
 func Refuse(w http.ResponseWriter, why error) {
-	code := http.StatusForbidden
 	if errors.Is(why, client.ErrRateLimit) {
-		code = http.StatusTooManyRequests
+		http.Error(w, why.Error(), http.StatusTooManyRequests)
+		return
 	}
-	http.Error(w, why.Error(), code)
+	w.Header().Set("Connection", "close")
+	http.Error(w, why.Error(), http.StatusForbidden)
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -112,7 +112,7 @@ func TestNamesOfOwners(t *testing.T) {
 	billing := &caller{identity: "billing"}
 	for owner, shown := range map[string]string{
 		"billing::web": "web", "billing:::web": ":web", "billing::ops::web": "billing::ops::web", "billing::::web": "billing::::web",
-		"ops::web": "ops::web", "billing2::web": "billing2::web", "web": "::web", "::web": "::::web", "": "",
+		"ops::web": "ops::web", "billing2::web": "billing2::web", "web": "::web", "::web": "::::web", "": "", "billing::": "billing::",
 	} {
 		if got, back := billing.show(owner), billing.resolve(shown); got != shown || back != owner {
 			t.Errorf("%q is shown as %q, and %q resolves to %q", owner, got, shown, back)

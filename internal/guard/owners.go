@@ -54,7 +54,7 @@ func (c *caller) show(owner string) string {
 		return ""
 	case !qualified || identity == "":
 		return separator + owner
-	case identity == c.identity && !strings.Contains(rest, separator):
+	case identity == c.identity && rest != "" && !strings.Contains(rest, separator):
 		return rest
 	}
 	return owner

@@ -27,7 +27,7 @@ import (
 func listenHTTPS(t *testing.T, secure *tls.Config) (addr string, stop func()) {
 	t.Helper()
 	addr = testport.Reserve(t)
-	stop, err := listenHTTP("--listen-http", addr, secure, http.NotFoundHandler(), slog.New(slog.DiscardHandler))
+	stop, err := listenHTTP("--listen-http", addr, secure, maxPageHeaders, http.NotFoundHandler(), slog.New(slog.DiscardHandler))
 	noError(t, err)
 	t.Cleanup(stop)
 	return addr, stop

@@ -28,6 +28,10 @@ const scrapeLimit = 30 * time.Second
 // headerLimit is how long a client may take for its TLS handshake, and for the headers of a request.
 const headerLimit = 5 * time.Second
 
+// How many bytes the headers of a request may have; net/http allows up to 8 KiB more. Parsed headers
+// can take 25 times their size. A browser may send cookies, but a probe needs few headers.
+const maxPageHeaders, maxProbeHeaders = 32 << 10, 4 << 10
+
 // checkHTTP applies the rule of the client port to --listen-http.
 func (s *serving) checkHTTP() error {
 	switch {
@@ -59,7 +63,7 @@ func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err
 	if secure == nil && !s.cfg.Insecure {
 		handler = onlyLocalNames(mux)
 	}
-	return listenHTTP("--listen-http", s.http, secure, handler, log)
+	return listenHTTP("--listen-http", s.http, secure, maxPageHeaders, handler, log)
 }
 
 // metricsHandler frees a scrape's place before it sends the answer. So scrapers that do not
@@ -89,7 +93,7 @@ func onlyLocalNames(next http.Handler) http.Handler {
 
 // listenHTTP serves handler at addr, if there is one, until it is stopped.
 // secure is nil for plain HTTP.
-func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log *slog.Logger) (stop func(), err error) {
+func listenHTTP(flag, addr string, secure *tls.Config, maxHeaders int, handler http.Handler, log *slog.Logger) (stop func(), err error) {
 	if addr == "" {
 		return func() {}, nil
 	}
@@ -105,6 +109,7 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 	}
 	log.Info("listening for HTTP", "flag", flag, "url", scheme+plain.Addr().String())
 	server := newHTTPServer(handler, log)
+	server.MaxHeaderBytes = maxHeaders
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -119,7 +124,7 @@ func listenHTTP(flag, addr string, secure *tls.Config, handler http.Handler, log
 // newHTTPServer returns a server that gives up on slow clients.
 func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler: handler, ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler: handler, ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute,
 		ReadTimeout:  30 * time.Second,                                  // for a request with its body; it does not end the page's stream
 		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
 		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log

@@ -59,6 +59,31 @@ func TestServeHTTP(t *testing.T) {
 	c.stop("n1")
 }
 
+// Parsed headers can take 25 times their size, and each port keeps up to 512 requests.
+func TestHTTPRefusesLargeHeaders(t *testing.T) {
+	t.Parallel()
+	page, health := testport.Reserve(t), testport.Reserve(t)
+	c := newCrew(t, 1, "--listen-http", page, "--listen-health", health)
+	c.start("n1")
+	c.ready("n1")
+	for _, test := range []struct {
+		addr    string
+		kib     int
+		refused bool
+	}{{health, 3, false}, {health, 9, true}, {page, 31, false}, {page, 37, true}} {
+		req, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+test.addr+"/health", nil)
+		noError(t, err)
+		req.Header.Set("Cookie", strings.Repeat("a", test.kib<<10))
+		answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+		noError(t, err)
+		_ = answer.Body.Close() // the body of a refusal may end with a reset
+		if test.refused != (answer.StatusCode == http.StatusRequestHeaderFieldsTooLarge) {
+			t.Errorf("%+v: status %d", test, answer.StatusCode)
+		}
+	}
+	c.stop("n1")
+}
+
 func TestServeHTTPWithTheTLSOfClients(t *testing.T) {
 	t.Parallel()
 	addr, files := testport.Reserve(t), certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})

@@ -168,7 +168,7 @@ func (s *serving) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return &exit{exitFailed, flagged(err)}
 	}
-	stopHealth, err := listenHTTP("--listen-health", s.health, nil, m.HealthHandler(), cfg.Logger)
+	stopHealth, err := listenHTTP("--listen-health", s.health, nil, maxProbeHeaders, m.HealthHandler(), cfg.Logger)
 	if err != nil {
 		return &exit{exitFailed, errors.Join(err, m.Close())}
 	}

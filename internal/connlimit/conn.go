@@ -209,7 +209,11 @@ func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) {
 			return
 		}
 		oldest := largest.Front().Value.(*Conn)
-		l.refuse(oldest.Conn, "room runs out, and it has made no call: look for clients that open too many connections", "group", oldest.group)
+		why := "room runs out, and it has made no call"
+		if l.side { // nothing claims these connections, so it may be in use
+			why = "room runs out, and it is the oldest of its host"
+		}
+		l.refuse(oldest.Conn, why+": look for clients that open too many connections", "group", oldest.group)
 		oldest.forget()
 	}
 }

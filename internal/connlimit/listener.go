@@ -129,7 +129,7 @@ func (l *Listener) refuse(refused net.Conn, why string, more ...any) {
 	_ = closeSocket(refused) // first: until then, RemoteAddr may wait for the client
 	l.mu.refused++
 	if now := time.Now(); l.mu.logged.IsZero() || now.Sub(l.mu.logged) >= quiet {
-		l.log.Warn("refuse a client connection: "+why, append(more, "client", ClientAddr(refused.RemoteAddr()), "refused", l.mu.refused)...)
+		l.log.Warn("refuse a client connection: "+why, append(more, "address", l.Addr(), "client", ClientAddr(refused.RemoteAddr()), "refused", l.mu.refused)...)
 		l.mu.logged, l.mu.refused = now, 0
 	}
 }

@@ -140,3 +140,15 @@ func TestWrappedBurstFromManyHostsIsNoFlood(t *testing.T) {
 		t.Errorf("%d of %d connections are left, although nobody has asked for their hosts", open, 2*spared)
 	}
 }
+
+// A side port also closes connections that are in use, such as the stream of a page.
+func TestSidePortSaysWhyItClosesAConnection(t *testing.T) {
+	l, log := listen(t, spared+1)
+	l.GroupByHost().side = true
+	for range spared + 2 {
+		dial(t, l)
+	}
+	if got := log.String(); strings.Contains(got, "no call") || !strings.Contains(got, "address="+l.Addr().String()) {
+		t.Errorf("the log must name the port, and must not call the connection unused: %s", got)
+	}
+}

@@ -54,16 +54,28 @@ func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err
 		prommetrics.NewMember(m), prommetrics.NewGRPC(m),
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
-	mux := http.NewServeMux()
-	mux.Handle("/{$}", m.StatusHandler())
-	mux.Handle("/metrics", m.ProtectMetrics(metricsHandler(registry)))
-	mux.Handle("/health", m.HealthHandler())
-	var handler http.Handler = mux
+	var handler http.Handler = paths{
+		"/":        m.StatusHandler(),
+		"/metrics": m.ProtectMetrics(metricsHandler(registry)),
+		"/health":  m.HealthHandler(),
+	}
 	secure := m.StatusTLS()
 	if secure == nil && !s.cfg.Insecure {
-		handler = onlyLocalNames(mux)
+		handler = onlyLocalNames(handler)
 	}
 	return listenHTTP("--listen-http", s.http, secure, maxPageHeaders, handler, log)
+}
+
+// paths serves exact paths. A ServeMux would answer "//x" with a redirect that repeats
+// the path. Strangers who do not read such answers could fill the memory.
+type paths map[string]http.Handler
+
+func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if handler, ok := p[r.URL.Path]; ok {
+		handler.ServeHTTP(w, r)
+		return
+	}
+	http.NotFound(w, r)
 }
 
 // metricsHandler frees a scrape's place before it sends the answer. So scrapers that do not

@@ -84,6 +84,24 @@ func TestHTTPRefusesLargeHeaders(t *testing.T) {
 	c.stop("n1")
 }
 
+// An answer that is not read stays in memory, so a stranger must not choose its size.
+func TestHTTPDoesNotRepeatALongPath(t *testing.T) {
+	t.Parallel()
+	addr := testport.Reserve(t)
+	c := newCrew(t, 1, "--listen-http", addr)
+	c.start("n1")
+	c.ready("n1")
+	req, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+addr+"//"+strings.Repeat("&", 30<<10), nil)
+	noError(t, err)
+	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	noError(t, err)
+	noError(t, answer.Body.Close())
+	if answer.StatusCode != http.StatusNotFound {
+		t.Errorf("status %d, with a location of %d bytes", answer.StatusCode, len(answer.Header.Get("Location")))
+	}
+	c.stop("n1")
+}
+
 func TestServeHTTPWithTheTLSOfClients(t *testing.T) {
 	t.Parallel()
 	addr, files := testport.Reserve(t), certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})

@@ -120,7 +120,7 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certific
 	if len(shown) > 0 && rules.ClientAuth >= tls.VerifyClientCertIfGiven {
 		// What the handshake has verified comes first. The rest may be junk that takes 100 ms to check.
 		var err error
-		if checked.VerifiedChains, err = chainsOf(shown[0], slices.Concat(state.VerifiedChains...), rules.ClientCAs); err != nil {
+		if checked.VerifiedChains, err = chainsOf(shown[0], withoutCopies(slices.Concat(state.VerifiedChains...)), rules.ClientCAs); err != nil {
 			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules.ClientCAs)
 		}
 		if err != nil {
@@ -135,6 +135,19 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certific
 	var who guard.Call
 	who.SetTLS(&checked)
 	return who.Certificate, nil
+}
+
+// withoutCopies keeps one certificate for each signed content. Anybody can make valid copies
+// of a certificate that differ in their other bytes, and each copy would be checked.
+func withoutCopies(all []*x509.Certificate) (distinct []*x509.Certificate) {
+	seen := map[string]bool{}
+	for _, cert := range all {
+		if !seen[string(cert.RawTBSCertificate)] {
+			seen[string(cert.RawTBSCertificate)] = true
+			distinct = append(distinct, cert)
+		}
+	}
+	return distinct
 }
 
 // chainsOf returns the chains from a client's certificate to the roots, through some of via.

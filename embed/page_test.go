@@ -207,6 +207,46 @@ func TestPageEndsTheConnectionOfARetiredCA(t *testing.T) {
 	}
 }
 
+// pageWith returns the page of a member whose client port follows these rules.
+func pageWith(t *testing.T, rules *tls.Config) http.Handler {
+	t.Helper()
+	cfg := newSite(t, "n1").config("n1")
+	cfg.ListenClient, cfg.ClientTLS = "127.0.0.1:0", rules
+	return openMember(t, cfg).StatusHandler()
+}
+
+// chainVia returns a client's certificate and the intermediate that has issued it.
+func chainVia(t *testing.T, ca *certtest.CA, leaf certtest.Leaf) []*x509.Certificate {
+	t.Helper()
+	chain, err := x509.ParseCertificates(slices.Concat(ca.ViaIntermediate(t, leaf, true).Certificate...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return chain
+}
+
+// A certificate stays valid if bytes are added after its signature. So a client can make the
+// handshake verify 50 chains.
+func TestPageChecksOnlyOneCopyOfACertificate(t *testing.T) {
+	t.Parallel()
+	ca, checked := certtest.NewCA(t, "ca"), 0
+	rules := ca.Mutual(t, "n1")
+	rules.VerifyConnection = func(state tls.ConnectionState) error {
+		checked = len(state.VerifiedChains)
+		return nil
+	}
+	chain := chainVia(t, ca, certtest.Leaf{Name: "billing"})
+	state := &tls.ConnectionState{PeerCertificates: chain}
+	for i := range byte(40) {
+		padded := *chain[1]
+		padded.Raw = append(slices.Clone(padded.Raw), i)
+		state.VerifiedChains = append(state.VerifiedChains, []*x509.Certificate{chain[0], &padded})
+	}
+	if code := visit(pageWith(t, rules), here, state, "").Code; code != http.StatusOK || checked != 1 {
+		t.Errorf("status %d, after checking %d chains", code, checked)
+	}
+}
+
 func TestCallerOverItsRateGetsTooManyRequests(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t, 1, `{"auditor": {"look": ["*"], "limits": {"calls_per_second": 1}}}`)

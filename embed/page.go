@@ -25,7 +25,7 @@ type page struct {
 func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 	m.page = page{insecure: cfg.Insecure, gate: gate, locks: m.node.Client()}
 	m.page.handler = statuspage.New(statuspage.Config{
-		ClientOf:     func(r *http.Request) (overview.Source, error) { return m.clientOf(r) },
+		ClientOf:     func(w http.ResponseWriter, r *http.Request) (overview.Source, error) { return m.clientOf(w, r) },
 		AllowRelease: cfg.PageRelease, Done: m.Done(),
 	})
 }
@@ -51,7 +51,7 @@ func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 // administer: the metrics count all locks.
 func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller, err := m.clientOf(r)
+		caller, err := m.clientOf(w, r)
 		if err == nil {
 			err = caller.MaySeeCounts()
 		}
@@ -83,13 +83,13 @@ func (m *Member) StatusTLS() *tls.Config {
 }
 
 // clientOf returns a client with the permissions of a request's sender.
-func (m *Member) clientOf(r *http.Request) (guard.Remote, error) {
+func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote, error) {
 	var who guard.Call
 	who.From = r.RemoteAddr
 	var err error
 	switch {
 	case m.certs.client != nil:
-		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS)
+		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS, w.Header())
 	case r.TLS == nil && !m.page.insecure && !isLoopback(r.RemoteAddr):
 		err = errors.New("without TLS, this member shows itself only to its own machine: use TLS, or set Insecure")
 	case r.TLS == nil && !m.page.insecure && !isLoopback(r.Host) && !isLoopback(r.Host+":80"):
@@ -106,7 +106,8 @@ func (m *Member) clientOf(r *http.Request) (guard.Remote, error) {
 
 // verifyClient checks a connection by the rules of the client port. The host's HTTP server
 // may trust other CAs, or ask for no certificate. It returns the verified certificate, if any.
-func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certificate, error) {
+// If the result of the handshake is out of date, it makes the answer end the connection.
+func verifyClient(rules *tls.Config, state *tls.ConnectionState, answer http.Header) (*x509.Certificate, error) {
 	if state == nil {
 		return nil, errors.New("this member's clients must use TLS: use https")
 	}
@@ -121,6 +122,9 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState) (*x509.Certific
 		// What the handshake has verified comes first. The rest may be junk that takes 100 ms to check.
 		var err error
 		if checked.VerifiedChains, err = chainsOf(shown[0], withoutCopies(slices.Concat(state.VerifiedChains...)), rules.ClientCAs); err != nil {
+			if len(state.VerifiedChains) > 0 {
+				answer.Set("Connection", "close")
+			}
 			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules.ClientCAs)
 		}
 		if err != nil {

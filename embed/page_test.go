@@ -247,6 +247,27 @@ func TestPageChecksOnlyOneCopyOfACertificate(t *testing.T) {
 	}
 }
 
+// After a change of the CA, a chain can be valid through a certificate that the handshake did
+// not use. Finding that one means checking all junk, so it must not be repeated.
+func TestPageEndsAConnectionWhoseHandshakeIsOutOfDate(t *testing.T) {
+	t.Parallel()
+	ca := certtest.NewCA(t, "ca")
+	page, chain := pageWith(t, ca.Mutual(t, "n1")), chainVia(t, ca, certtest.Leaf{Name: "billing"})
+	for name, test := range map[string]struct {
+		verified   [][]*x509.Certificate
+		connection string
+	}{
+		"still valid":  {[][]*x509.Certificate{chain}, ""},
+		"not verified": {nil, ""},
+		"out of date":  {[][]*x509.Certificate{chain[:1]}, "close"},
+	} {
+		answer := visit(page, here, &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: test.verified}, "")
+		if got := answer.Header().Get("Connection"); answer.Code != http.StatusOK || got != test.connection {
+			t.Errorf("%s: status %d, Connection: %q", name, answer.Code, got)
+		}
+	}
+}
+
 func TestCallerOverItsRateGetsTooManyRequests(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t, 1, `{"auditor": {"look": ["*"], "limits": {"calls_per_second": 1}}}`)

@@ -24,7 +24,7 @@ func guardedPage(t *testing.T, check func(access.Call) error) http.Handler {
 	gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
 		return access.Rights{Identity: "ada", Look: []string{"*"}}, check(call)
 	}, nil)
-	return New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
+	return New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
 	}})
 }
@@ -71,7 +71,7 @@ func TestOneIdentityLeavesPlacesForOthers(t *testing.T) {
 		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
 			return access.Rights{Identity: call.From}, nil
 		}, nil)
-		page := New(Config{ClientOf: func(r *http.Request) (overview.Source, error) {
+		page := New(Config{ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			var who guard.Call
 			who.From = r.Header.Get("Who")
 			return guard.NewRemote(r.Context(), gate, locks, who)
@@ -99,7 +99,7 @@ func limitedPage(t *testing.T) http.Handler {
 	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
 		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
 	}, nil)
-	return New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
+	return New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
 	}})
 }
@@ -161,7 +161,7 @@ func TestReleasesAreBounded(t *testing.T) {
 		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
 			return access.Rights{Identity: call.From, Force: []string{"*"}}, nil
 		}, nil)
-		page := New(Config{AllowRelease: true, ClientOf: func(r *http.Request) (overview.Source, error) {
+		page := New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			var who guard.Call
 			who.From = r.Header.Get("Who")
 			return guard.NewRemote(r.Context(), gate, cluster.Node(0).Client(), who)

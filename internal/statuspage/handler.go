@@ -19,8 +19,8 @@ import (
 // Config says whom the page serves.
 type Config struct {
 	// ClientOf returns a client with the permissions of a request's sender. An error
-	// refuses the request, and its text is the answer.
-	ClientOf func(*http.Request) (overview.Source, error)
+	// refuses the request, and its text is the answer. It may set headers.
+	ClientOf func(http.ResponseWriter, *http.Request) (overview.Source, error)
 	// AllowRelease adds a button to each lock that releases it by force.
 	AllowRelease bool
 	// Done ends all streams when it is closed.
@@ -69,7 +69,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Security-Policy", h.policy)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
-	caller, err := h.cfg.ClientOf(r)
+	caller, err := h.cfg.ClientOf(w, r)
 	if err != nil {
 		Refuse(w, err)
 		return
@@ -186,7 +186,7 @@ func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overvi
 			return
 		}
 		if view.StatusError != "" && !view.RateLimited() {
-			if _, err := h.cfg.ClientOf(r); err != nil {
+			if _, err := h.cfg.ClientOf(w, r); err != nil {
 				return
 			}
 		}

@@ -30,7 +30,7 @@ func withLock(t *testing.T, cfg Config, test func(t *testing.T, page http.Handle
 		if err != nil {
 			t.Fatal(err)
 		}
-		cfg.ClientOf = func(r *http.Request) (overview.Source, error) {
+		cfg.ClientOf = func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			if r.Header.Get("Stranger") != "" {
 				return nil, errors.New("who are you")
 			}
@@ -97,7 +97,7 @@ func TestViewersAreBoundedAndEndWithTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.New(t, 1)
 		node := cluster.Node(0)
-		page := New(Config{Done: node.Done(), ClientOf: func(*http.Request) (overview.Source, error) { return node.Client(), nil }})
+		page := New(Config{Done: node.Done(), ClientOf: func(http.ResponseWriter, *http.Request) (overview.Source, error) { return node.Client(), nil }})
 		var viewers sync.WaitGroup
 		for range maxViewers {
 			viewers.Go(func() {

@@ -121,11 +121,11 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState, answer http.Hea
 	if len(shown) > 0 && rules.ClientAuth >= tls.VerifyClientCertIfGiven {
 		// What the handshake has verified comes first. The rest may be junk that takes 100 ms to check.
 		var err error
-		if checked.VerifiedChains, err = chainsOf(shown[0], withoutCopies(slices.Concat(state.VerifiedChains...)), rules.ClientCAs); err != nil {
+		if checked.VerifiedChains, err = chainsOf(shown[0], withoutCopies(slices.Concat(state.VerifiedChains...)), rules); err != nil {
 			if len(state.VerifiedChains) > 0 {
 				answer.Set("Connection", "close")
 			}
-			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules.ClientCAs)
+			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("this member does not accept the certificate: %w", err)
@@ -155,8 +155,11 @@ func withoutCopies(all []*x509.Certificate) (distinct []*x509.Certificate) {
 }
 
 // chainsOf returns the chains from a client's certificate to the roots, through some of via.
-func chainsOf(leaf *x509.Certificate, via []*x509.Certificate, roots *x509.CertPool) ([][]*x509.Certificate, error) {
-	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+func chainsOf(leaf *x509.Certificate, via []*x509.Certificate, rules *tls.Config) ([][]*x509.Certificate, error) {
+	options := x509.VerifyOptions{Roots: rules.ClientCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	if rules.Time != nil {
+		options.CurrentTime = rules.Time()
+	}
 	for _, cert := range via {
 		options.Intermediates.AddCert(cert)
 	}
@@ -164,7 +167,8 @@ func chainsOf(leaf *x509.Certificate, via []*x509.Certificate, roots *x509.CertP
 }
 
 func verifyByCallbacks(rules *tls.Config, state tls.ConnectionState) error {
-	if rules.VerifyPeerCertificate != nil {
+	mayAsk := rules.ClientAuth != tls.NoClientCert || rules.GetConfigForClient != nil
+	if mayAsk && rules.VerifyPeerCertificate != nil { // otherwise TLS calls it only for a server's certificate
 		var raw [][]byte
 		for _, cert := range state.PeerCertificates {
 			raw = append(raw, cert.Raw)

@@ -268,6 +268,22 @@ func TestPageEndsAConnectionWhoseHandshakeIsOutOfDate(t *testing.T) {
 	}
 }
 
+func TestPageAdmitsWhomTheClientPortAdmits(t *testing.T) {
+	t.Parallel()
+	ca := certtest.NewCA(t, "ca")
+	pinning := ca.OneSided(t, "n1") // instances that run as clients dial with it, too
+	pinning.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { return io.EOF }
+	if answer := visit(pageWith(t, pinning), here, &tls.ConnectionState{}, ""); answer.Code != http.StatusOK {
+		t.Errorf("without ClientAuth: %s", answer.Body)
+	}
+	earlier := ca.Mutual(t, "n1")
+	earlier.Time = func() time.Time { return time.Now().Add(-48 * time.Hour) }
+	chain := chainVia(t, ca, certtest.Leaf{Name: "billing", Expires: time.Now().Add(-time.Hour)})
+	if answer := visit(pageWith(t, earlier), here, &tls.ConnectionState{PeerCertificates: chain}, ""); answer.Code != http.StatusOK {
+		t.Errorf("with a clock of its own: %s", answer.Body)
+	}
+}
+
 func TestCallerOverItsRateGetsTooManyRequests(t *testing.T) {
 	t.Parallel()
 	g := newGuarded(t, 1, `{"auditor": {"look": ["*"], "limits": {"calls_per_second": 1}}}`)

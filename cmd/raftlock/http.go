@@ -136,9 +136,20 @@ func listenHTTP(flag, addr string, secure *tls.Config, maxHeaders int, handler h
 // newHTTPServer returns a server that gives up on slow clients.
 func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler: handler, ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute,
+		Handler: dropHeaders(handler), DisableGeneralOptionsHandler: true, // "OPTIONS *" must pass dropHeaders, too
+		ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute,
 		ReadTimeout:  30 * time.Second,                                  // for a request with its body; it does not end the page's stream
 		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
 		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log
 	}
+}
+
+// dropHeaders frees the parsed parts of a request when next returns. If a large body is unread,
+// net/http keeps the request for another 500 ms. It does so even after the port has closed
+// the connection, so the limit on connections does not bound that memory.
+func dropHeaders(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(w, r)
+		r.Header, r.Trailer, r.Form = nil, nil, nil
+	})
 }

@@ -81,11 +81,30 @@ func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // metricsHandler frees a scrape's place before it sends the answer. So scrapers that do not
 // read cannot keep others out.
 func metricsHandler(from prometheus.Gatherer) http.Handler {
-	limited := promhttp.HandlerFor(from, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})
+	limited := inOrder(promhttp.HandlerFor(from, promhttp.HandlerOpts{}))
 	buffered := http.TimeoutHandler(limited, scrapeLimit, "the metrics could not be read in time\n")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// net/http also cancels the request of a scraper that has only closed its sending half.
 		buffered.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
+	})
+}
+
+// inOrder runs maxScrapes scrapes at a time. The others wait: if they were refused, one busy
+// scraper could keep Prometheus out. A wait ends when the port closes its connection. So the
+// limit on connections bounds the queue.
+func inOrder(next http.Handler) http.Handler {
+	places := make(chan struct{}, maxScrapes)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+		select {
+		case places <- struct{}{}:
+			defer func() { <-places }()
+			next.ServeHTTP(w, r)
+			return
+		case <-connlimit.GoneAt(local):
+		case <-r.Context().Done():
+		}
+		http.Error(w, "too many scrapes are waiting", http.StatusServiceUnavailable)
 	})
 }
 

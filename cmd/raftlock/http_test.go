@@ -22,6 +22,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/testport"
 )
 
@@ -227,6 +228,52 @@ func TestScrapersThatDoNotReadBlockNobody(t *testing.T) {
 		metrics.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 		if answer.Code != http.StatusOK || !strings.Contains(answer.Body.String(), "\nlarge 0") {
 			t.Errorf("status %d: %.200s", answer.Code, answer.Body)
+		}
+	})
+}
+
+// A refusal would let one busy scraper keep Prometheus out. But waiting scrapes must not
+// pile up after the port has closed their connections.
+func TestScrapeWaitsForAPlaceWhileItsConnectionIsOpen(t *testing.T) {
+	t.Parallel()
+	plain, err := net.Listen("tcp", "127.0.0.1:0")
+	noError(t, err)
+	port := connlimit.NewSide(plain, nil)
+	defer port.Close()
+	near, err := net.Dial("tcp", plain.Addr().String())
+	noError(t, err)
+	defer near.Close()
+	closed, err := port.Accept()
+	noError(t, err)
+	noError(t, closed.Close())
+
+	synctest.Test(t, func(t *testing.T) {
+		registry, finish := prometheus.NewRegistry(), make(chan struct{})
+		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "slow"}, func() float64 {
+			<-finish
+			return 0
+		}))
+		metrics, codes := metricsHandler(registry), make(chan int, maxScrapes+2)
+		scrape := func(ctx context.Context) {
+			answer := httptest.NewRecorder()
+			metrics.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+			codes <- answer.Code
+		}
+		for range maxScrapes + 1 {
+			go scrape(t.Context())
+		}
+		synctest.Wait()
+		go scrape(context.WithValue(t.Context(), http.LocalAddrContextKey, closed.LocalAddr()))
+		synctest.Wait()
+		if len(codes) != 1 || <-codes != http.StatusServiceUnavailable {
+			t.Error("want a refusal only for the scrape of the closed connection")
+		}
+		close(finish)
+		synctest.Wait()
+		for range len(codes) {
+			if code := <-codes; code != http.StatusOK {
+				t.Errorf("a scrape gets status %d", code)
+			}
 		}
 	})
 }

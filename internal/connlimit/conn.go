@@ -167,6 +167,14 @@ func (c *Conn) CountCalls(n int64) (open bool) { return c == nil || c.meter == n
 // Gone is closed with the connection.
 func (c *Conn) Gone() <-chan struct{} { return c.gone }
 
+// GoneAt is Gone of the connection with this LocalAddr. It is nil if that does not come from a Listener.
+func GoneAt(local net.Addr) <-chan struct{} {
+	if addr, ok := local.(localAddr); ok {
+		return addr.conn.gone
+	}
+	return nil
+}
+
 // Close implements net.Conn.
 func (c *Conn) Close() error {
 	c.listener.mu.Lock()

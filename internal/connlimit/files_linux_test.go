@@ -123,3 +123,31 @@ func takeKeptFiles(t *testing.T) {
 		t.Cleanup(func() { _ = unix.Close(number) })
 	}
 }
+
+// A client that leaves frees a low number. The check of the next one must not visit all connections above it.
+func TestCheckOfAWrappedConnectionCostsNoMoreWithManyFiles(t *testing.T) {
+	const many = 16 * maxKept
+	if fileLimit() < 2*many {
+		t.Skip("this process may open too few files")
+	}
+	tcp, _ := listen(t, MaxOpen)
+	cost := func() float64 { // each poll allocates its list
+		return testing.AllocsPerRun(20, func() { filesRunLow(nil, tcp.Addr()) })
+	}
+	before := cost()
+	gap, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range many {
+		number, err := unix.FcntlInt(gap.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = unix.Close(number) })
+	}
+	_ = gap.Close()
+	if after := cost(); after > before+1 {
+		t.Errorf("a check allocates %v times with %d open files, and %v times without them", after, many, before)
+	}
+}

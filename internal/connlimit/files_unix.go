@@ -60,12 +60,16 @@ func nextNumber(limit uint64) (number uint64, ok bool) {
 
 // freeNumbers yields the numbers in [from, to) that no file has. It opens no file, because the
 // log may need one meanwhile. If the system does not answer, the numbers count as free.
+//
+// It begins with the highest numbers, because clients keep none of these. From below, each
+// accept would poll all open connections.
 func freeNumbers(from, to uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		for first := from; first < to; first += maxKept {
-			files := make([]unix.PollFd, min(to-first, maxKept))
+		for next := to; next > from; {
+			files := make([]unix.PollFd, min(next-from, maxKept))
 			for i := range files {
-				files[i] = unix.PollFd{Fd: int32(first) + int32(i), Events: unix.POLLIN}
+				next--
+				files[i] = unix.PollFd{Fd: int32(next), Events: unix.POLLIN}
 			}
 			_, err := unix.Poll(files, 0)
 			for errors.Is(err, unix.EINTR) {

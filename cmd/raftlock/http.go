@@ -166,9 +166,10 @@ func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 // dropHeaders frees the parsed parts of a request when next returns. If a large body is unread,
 // net/http keeps the request for another 500 ms. It does so even after the port has closed
 // the connection, so the limit on connections does not bound that memory.
+// The first line of the request stays: net/http keeps it for itself.
 func dropHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r)
-		r.Header, r.Trailer, r.Form = nil, nil, nil
+		r.Header, r.Trailer, r.URL, r.Form = nil, nil, nil, nil
 	})
 }

@@ -185,7 +185,7 @@ func TestHTTPKeepsNoHeadersOfAnAnsweredRequest(t *testing.T) {
 			defer near.Close()
 			var parsed []weak.Pointer[string]
 			server := newHTTPServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				parsed = append(parsed, weak.Make(&r.Header["A"][0]))
+				parsed = append(parsed, weak.Make(&r.Header["A"][0]), weak.Make(&r.URL.Path))
 				if r.FormValue("a") != "" {
 					parsed = append(parsed, weak.Make(&r.Form["a"][0]))
 				}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -90,22 +91,67 @@ func metricsHandler(from prometheus.Gatherer) http.Handler {
 }
 
 // inOrder runs maxScrapes scrapes at a time. The others wait: if they were refused, one busy
-// scraper could keep Prometheus out. A wait ends when the port closes its connection. So the
-// limit on connections bounds the queue.
+// scraper could keep Prometheus out. Each host has a queue of its own before the shared one.
+// So a scrape waits behind only a few of each other host.
 func inOrder(next http.Handler) http.Handler {
-	places := make(chan struct{}, maxScrapes)
+	shared := make(scrapePlaces, maxScrapes)
+	hosts := scrapeHosts{byName: map[string]*scrapeHost{}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
-			next.ServeHTTP(w, r)
-			return
-		case <-connlimit.GoneAt(local):
-		case <-r.Context().Done():
-		}
-		http.Error(w, "too many scrapes are waiting", http.StatusServiceUnavailable)
+		own, leave := hosts.join(r.RemoteAddr)
+		defer leave()
+		own.serve(w, r, func() {
+			shared.serve(w, r, func() { next.ServeHTTP(w, r) })
+		})
 	})
+}
+
+// scrapePlaces has a token for each place that is taken.
+type scrapePlaces chan struct{}
+
+// serve waits for a place, and calls run. The wait ends when the port closes the connection.
+// So the limit on connections bounds the queue.
+func (p scrapePlaces) serve(w http.ResponseWriter, r *http.Request, run func()) {
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	select {
+	case p <- struct{}{}:
+		defer func() { <-p }()
+		run()
+		return
+	case <-connlimit.GoneAt(local):
+	case <-r.Context().Done():
+	}
+	http.Error(w, "too many scrapes are waiting", http.StatusServiceUnavailable)
+}
+
+// scrapeHosts has the hosts whose scrapes run or wait.
+type scrapeHosts struct {
+	mu     sync.Mutex
+	byName map[string]*scrapeHost
+}
+
+type scrapeHost struct {
+	places  scrapePlaces
+	scrapes int
+}
+
+// join returns the places of the host at addr. Call leave when the scrape is over.
+func (s *scrapeHosts) join(addr string) (_ scrapePlaces, leave func()) {
+	name, _, _ := net.SplitHostPort(addr) // empty if it has none
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	host := s.byName[name]
+	if host == nil {
+		host = &scrapeHost{places: make(scrapePlaces, maxScrapes)}
+		s.byName[name] = host
+	}
+	host.scrapes++
+	return host.places, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if host.scrapes--; host.scrapes == 0 {
+			delete(s.byName, name)
+		}
+	}
 }
 
 // onlyLocalNames refuses requests for other host names than the loopback's. Otherwise

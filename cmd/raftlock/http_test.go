@@ -12,6 +12,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -274,6 +275,39 @@ func TestScrapeWaitsForAPlaceWhileItsConnectionIsOpen(t *testing.T) {
 			if code := <-codes; code != http.StatusOK {
 				t.Errorf("a scrape gets status %d", code)
 			}
+		}
+	})
+}
+
+// With many waiters, a scrape is slow. Behind hundreds of them, Prometheus would time out.
+func TestScrapeDoesNotWaitBehindTheQueueOfAnotherHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const busy, other = "192.0.2.1", "192.0.2.2"
+		started, finish := make(chan string, 100), make(chan struct{})
+		limited := inOrder(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			started <- r.RemoteAddr
+			<-finish
+		}))
+		defer close(finish)
+		scrape := func(host string, port int) {
+			r := httptest.NewRequest("GET", "/", nil)
+			r.RemoteAddr = net.JoinHostPort(host, strconv.Itoa(port))
+			go limited.ServeHTTP(httptest.NewRecorder(), r)
+			synctest.Wait()
+		}
+		for port := range cap(started) - 1 {
+			scrape(busy, port)
+		}
+		scrape(other, 1)
+		if len(started) != maxScrapes {
+			t.Fatalf("%d scrapes run at a time", len(started))
+		}
+		for range maxScrapes {
+			<-started
+		}
+		finish <- struct{}{}
+		if next := <-started; next != other+":1" {
+			t.Errorf("the free place goes to %s, whose host has all others", next)
 		}
 	})
 }

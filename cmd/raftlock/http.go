@@ -57,7 +57,7 @@ func (s *serving) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err
 	)
 	var handler http.Handler = paths{
 		"/":        m.StatusHandler(),
-		"/metrics": m.ProtectMetrics(metricsHandler(registry)),
+		"/metrics": metricsHandler(registry, m.ProtectMetrics),
 		"/health":  m.HealthHandler(),
 	}
 	secure := m.StatusTLS()
@@ -80,9 +80,9 @@ func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // metricsHandler frees a scrape's place before it sends the answer. So scrapers that do not
-// read cannot keep others out.
-func metricsHandler(from prometheus.Gatherer) http.Handler {
-	limited := inOrder(promhttp.HandlerFor(from, promhttp.HandlerOpts{}))
+// read cannot keep others out. protect runs after the queue, because a key may be revoked meanwhile.
+func metricsHandler(from prometheus.Gatherer, protect func(http.Handler) http.Handler) http.Handler {
+	limited := inOrder(protect(promhttp.HandlerFor(from, promhttp.HandlerOpts{})))
 	buffered := http.TimeoutHandler(limited, scrapeLimit, "the metrics could not be read in time\n")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// net/http also cancels the request of a scraper that has only closed its sending half.

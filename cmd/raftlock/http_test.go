@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -214,7 +215,7 @@ func TestScrapersThatDoNotReadBlockNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "large", Help: strings.Repeat("a", 20_000)}))
-		metrics := metricsHandler(registry)
+		metrics := metricsHandler(registry, unprotected)
 		for range maxScrapes {
 			near, far := net.Pipe()
 			defer near.Close()
@@ -254,7 +255,7 @@ func TestScrapeWaitsForAPlaceWhileItsConnectionIsOpen(t *testing.T) {
 			<-finish
 			return 0
 		}))
-		metrics, codes := metricsHandler(registry), make(chan int, maxScrapes+2)
+		metrics, codes := metricsHandler(registry, unprotected), make(chan int, maxScrapes+2)
 		scrape := func(ctx context.Context) {
 			answer := httptest.NewRecorder()
 			metrics.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
@@ -346,4 +347,38 @@ func TestLoopbackNamesNeedNoPort(t *testing.T) {
 			t.Errorf("%s gets status %d, want %d", host, answer.Code, want)
 		}
 	}
+}
+
+func unprotected(next http.Handler) http.Handler { return next }
+
+func TestScrapeThatIsRevokedInTheQueueIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		registry, finish := prometheus.NewRegistry(), make(chan struct{})
+		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "slow"}, func() float64 {
+			<-finish
+			return 0
+		}))
+		var revoked atomic.Bool
+		metrics := metricsHandler(registry, func(next http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if revoked.Load() {
+					w.WriteHeader(http.StatusForbidden)
+					return
+				}
+				next.ServeHTTP(w, r)
+			})
+		})
+		var last *httptest.ResponseRecorder
+		for range maxScrapes + 1 {
+			last = httptest.NewRecorder()
+			go metrics.ServeHTTP(last, httptest.NewRequest("GET", "/", nil))
+			synctest.Wait()
+		}
+		revoked.Store(true)
+		close(finish)
+		synctest.Wait()
+		if last.Code != http.StatusForbidden {
+			t.Errorf("the scrape that waited gets status %d", last.Code)
+		}
+	})
 }

@@ -60,7 +60,7 @@ func (c *call) cost() int64 {
 
 func (c *call) header(name, value string) {
 	c.headers += itemCost + int64(len(name)+len(value))
-	if name == ":path" && strings.Contains(value, "grpc.reflection.") {
+	if name == ":path" && strings.HasSuffix(value, "/ServerReflectionInfo") {
 		c.headers += reflectionCost
 	}
 }

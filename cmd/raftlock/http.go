@@ -216,6 +216,7 @@ func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 func dropHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r)
-		r.Header, r.Trailer, r.URL, r.Form = nil, nil, nil, nil
+		r.Header, r.Trailer, r.URL = nil, nil, nil
+		r.Form, r.PostForm, r.MultipartForm = nil, nil, nil // the page's forms are too small for temporary files
 	})
 }

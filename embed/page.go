@@ -48,18 +48,22 @@ func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
 // ProtectMetrics applies the rules of StatusHandler to your handler of this member's
 // metrics. With Authorize, the caller must be allowed to look at all locks, or to
-// administer: the metrics count all locks.
+// administer: the metrics count all locks. If the caller loses that permission, the
+// request's context ends. Its cause is then client.ErrPermissionDenied.
 func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := m.clientOf(w, r)
-		if err == nil {
-			err = caller.MaySeeCounts()
-		}
 		if err != nil {
 			statuspage.Refuse(w, err)
 			return
 		}
-		next.ServeHTTP(w, r)
+		ctx, stop, err := caller.WhileMaySeeCounts(r.Context())
+		if err != nil {
+			statuspage.Refuse(w, err)
+			return
+		}
+		defer stop()
+		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 

@@ -1,6 +1,7 @@
 package embed_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
@@ -307,4 +309,19 @@ func TestScrapeCountsAsOneCall(t *testing.T) {
 	if answer := visit(metrics, here, connectionOf(t, g.ca, "prometheus"), ""); answer.Code != http.StatusOK {
 		t.Errorf("the first scrape gets status %d: %s", answer.Code, answer.Body)
 	}
+}
+
+func TestScrapeEndsWithItsPermission(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"prometheus": {"look": ["*"]}}`)
+	var why error
+	metrics := g.members["n1"].ProtectMetrics(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		g.setPolicy(`{"prometheus": {"look": ["invoices/*"]}}`)
+		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		defer cancel()
+		<-ctx.Done()
+		why = context.Cause(ctx)
+	}))
+	visit(metrics, here, connectionOf(t, g.ca, "prometheus"), "")
+	wantError(t, "the end of the scrape", why, client.ErrPermissionDenied)
 }

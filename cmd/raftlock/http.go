@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -15,8 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/statuspage"
 	"github.com/raftlock/raftlock/prommetrics"
 )
 
@@ -80,9 +83,10 @@ func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // metricsHandler frees a scrape's place before it sends the answer. So scrapers that do not
-// read cannot keep others out. protect runs after the queue, because a key may be revoked meanwhile.
+// read cannot keep others out. protect runs before the queue: a refusal waits for the audit log,
+// and must not keep a place meanwhile. It ends the context of a scrape whose key is revoked.
 func metricsHandler(from prometheus.Gatherer, protect func(http.Handler) http.Handler) http.Handler {
-	limited := inOrder(protect(promhttp.HandlerFor(from, promhttp.HandlerOpts{})))
+	limited := protect(inOrder(promhttp.HandlerFor(from, promhttp.HandlerOpts{})))
 	buffered := http.TimeoutHandler(limited, scrapeLimit, "the metrics could not be read in time\n")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// net/http also cancels the request of a scraper that has only closed its sending half.
@@ -119,6 +123,10 @@ func (p scrapePlaces) serve(w http.ResponseWriter, r *http.Request, run func()) 
 		return
 	case <-connlimit.GoneAt(local):
 	case <-r.Context().Done():
+	}
+	if why := context.Cause(r.Context()); errors.Is(why, client.ErrPermissionDenied) {
+		statuspage.Refuse(w, why)
+		return
 	}
 	http.Error(w, "too many scrapes are waiting", http.StatusServiceUnavailable)
 }

@@ -14,7 +14,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,6 +21,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/certs"
 	"github.com/raftlock/raftlock/internal/certtest"
 	"github.com/raftlock/raftlock/internal/connlimit"
@@ -388,14 +388,10 @@ func TestScrapeThatIsRevokedInTheQueueIsRefused(t *testing.T) {
 			<-finish
 			return 0
 		}))
-		var revoked atomic.Bool
+		allowed, revoke := context.WithCancelCause(t.Context())
 		metrics := metricsHandler(registry, func(next http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if revoked.Load() {
-					w.WriteHeader(http.StatusForbidden)
-					return
-				}
-				next.ServeHTTP(w, r)
+				next.ServeHTTP(w, r.WithContext(allowed))
 			})
 		})
 		var last *httptest.ResponseRecorder
@@ -404,11 +400,37 @@ func TestScrapeThatIsRevokedInTheQueueIsRefused(t *testing.T) {
 			go metrics.ServeHTTP(last, httptest.NewRequest("GET", "/", nil))
 			synctest.Wait()
 		}
-		revoked.Store(true)
+		revoke(client.ErrPermissionDenied)
+		synctest.Wait()
 		close(finish)
 		synctest.Wait()
 		if last.Code != http.StatusForbidden {
 			t.Errorf("the scrape that waited gets status %d", last.Code)
+		}
+	})
+}
+
+// A refusal waits for the audit log. If its disk hangs, the metrics must still tell the operator.
+func TestRefusedScrapesThatHangBlockNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		audited := make(chan struct{})
+		defer close(audited)
+		metrics := metricsHandler(prometheus.NewRegistry(), func(next http.Handler) http.Handler {
+			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/refused" {
+					<-audited
+					return
+				}
+				next.ServeHTTP(w, r)
+			})
+		})
+		for range maxScrapes {
+			go metrics.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/refused", nil))
+		}
+		synctest.Wait()
+		answer := httptest.NewRecorder()
+		if metrics.ServeHTTP(answer, httptest.NewRequest("GET", "/", nil)); answer.Code != http.StatusOK {
+			t.Errorf("an allowed scrape gets status %d: %s", answer.Code, answer.Body)
 		}
 	})
 }

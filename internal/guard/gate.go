@@ -122,6 +122,8 @@ func (c *caller) check(rights *access.Rights) error {
 	switch {
 	case !ok:
 		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "the method %s has no rule", c.call.Method)
+	case c.call.metrics && !rights.Administer && !seesAll(rights):
+		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"look\" for all locks", c.identity)
 	case len(rule.verbs) == 0 || slices.ContainsFunc(rule.verbs, allowed):
 		return nil
 	case rule.verbs[0] == access.Administer:

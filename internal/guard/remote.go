@@ -72,14 +72,18 @@ func callAs[Q, R any](ctx context.Context, r Remote, method, lock string, call f
 // Identity is the caller's name in the policy, "" if there is no policy.
 func (r Remote) Identity() string { return r.first.identity }
 
-// MaySeeCounts returns an error unless the caller may see the counts over all locks.
-// It uses the rights that NewRemote has found, and does not count as another call.
-func (r Remote) MaySeeCounts() error {
-	c := r.first
-	if c.identity == "" || c.latest.Administer || seesAll(c.latest) {
-		return nil
+// WhileMaySeeCounts fails unless the caller may see the counts over all locks. Otherwise it is
+// WhileAllowed for that permission. It does not count as another call.
+func (r Remote) WhileMaySeeCounts(ctx context.Context) (_ context.Context, stop func(), _ error) {
+	c := &caller{gate: r.gate, call: r.first.call, identity: r.first.identity, latest: r.first.latest}
+	c.call.metrics = true
+	if c.identity != "" {
+		if err := c.check(c.latest); err != nil {
+			return nil, nil, err
+		}
 	}
-	return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"look\" for all locks", c.identity)
+	ctx, stop = WhileAllowed(context.WithValue(ctx, callerKey{}, c))
+	return ctx, stop, nil
 }
 
 // GetStatus describes the member.

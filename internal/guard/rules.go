@@ -83,6 +83,7 @@ var rules = map[string]rule{
 type Call struct {
 	access.Call
 	Force   bool // a Release of somebody else's grant
+	metrics bool // it reads the counts over all locks
 	counted bool // an earlier call has counted for it in calls_per_second
 }
 

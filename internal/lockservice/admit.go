@@ -25,13 +25,26 @@ func (s *Service) admit(ctx context.Context, method string, request any) (_ cont
 // serve runs a unary call: decode it, run the server's interceptors, ask the gate, check the
 // cluster, run the method. The gate comes after the interceptors, so they can tell it who
 // calls, and cannot change a request that it has checked. serve sets known as admit does.
+//
+// The interceptors see a broken request, too, as an empty one. Otherwise the gate would count
+// it for a caller that they refuse.
 func (s *Service) serve(ctx context.Context, name string, known *bool, run runner, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
 	var broken error
-	answer, err := run(ctx, func(v any) error {
+	return run(ctx, func(v any) error {
 		broken = decoder(decode)(v)
-		return broken
+		if part, ok := v.(proto.Message); ok && broken != nil {
+			proto.Reset(part)
+		}
+		return nil
 	}, func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
 		admitted := func(ctx context.Context, request any) (_ any, err error) {
+			if broken != nil { // it counts as a call, and an unknown caller is told nothing about it
+				refused := s.gate.Count(ctx, guard.CallOf(ctx, name, nil))
+				if *known = !errors.Is(refused, guard.ErrUnknownCaller); !*known {
+					return nil, statusOf(s.detailOf(refused))
+				}
+				return nil, broken
+			}
 			if ctx, *known, err = s.admit(ctx, name, request); err != nil {
 				return nil, err
 			}
@@ -45,13 +58,6 @@ func (s *Service) serve(ctx context.Context, name string, known *bool, run runne
 		}
 		return outer(ctx, request, info, admitted)
 	})
-	if broken != nil { // it counts as a call, and an unknown caller is told nothing about it
-		refused := s.gate.Count(ctx, guard.CallOf(ctx, name, nil))
-		if *known = !errors.Is(refused, guard.ErrUnknownCaller); !*known {
-			err = statusOf(s.detailOf(refused))
-		}
-	}
-	return answer, err
 }
 
 // runner is the generated handler of a method, bound to its server.

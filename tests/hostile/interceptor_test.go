@@ -1,0 +1,76 @@
+package hostile
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// checkPassword is a host's interceptor.
+func checkPassword(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	if !slices.Contains(metadata.ValueFromIncomingContext(ctx, "password"), "right") {
+		return nil, status.Error(codes.Unauthenticated, "wrong password")
+	}
+	return next(ctx, request)
+}
+
+// sendBroken sends an Acquire whose lock_id is not UTF-8, on a new connection. That stays open.
+func sendBroken(ctx context.Context, t *testing.T, m *member) (*grpc.ClientConn, error) {
+	t.Helper()
+	conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn, conn.Invoke(ctx, acquire, wrapperspb.Bytes([]byte{0xff}), new(pb.AcquireResponse))
+}
+
+// The listener never displaces a claimed connection. So strangers could take all of them.
+func TestBrokenRequestOfAStrangerClaimsNoConnection(t *testing.T) {
+	var claimed atomic.Bool
+	look := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		claimed.Store(connlimit.Of(ctx).Claim(func() (func(), bool) { return nil, false }))
+		return next(ctx, request)
+	}
+	m := openMember(t, nil, grpc.ChainUnaryInterceptor(look, checkPassword))
+	conn, _ := sendBroken(t.Context(), t, m)
+	if _, err := pb.NewRaftLockClient(conn).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != codes.Unauthenticated {
+		t.Fatalf("a ping without the password: %v", err)
+	}
+	if claimed.Load() {
+		t.Error("the stranger has claimed its connection")
+	}
+}
+
+func TestBrokenRequestOfAStrangerCountsForNoIdentity(t *testing.T) {
+	m := openMemberWith(t, embed.Config{
+		ListenClient: "127.0.0.1:0", ServerOptions: []grpc.ServerOption{grpc.UnaryInterceptor(checkPassword)},
+		Authorize: func(context.Context, access.Call) (access.Rights, error) { // only billing has the password
+			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 1}}, nil
+		},
+	})
+	if _, err := sendBroken(t.Context(), t, m); status.Code(err) != codes.Unauthenticated {
+		t.Errorf("a broken request without the password: %v", err)
+	}
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "password", "right")
+	conn, err := sendBroken(ctx, t, m)
+	if status.Code(err) != codes.InvalidArgument {
+		t.Errorf("a broken request with the password: %v", err)
+	}
+	if _, err := pb.NewRaftLockClient(conn).Ping(ctx, &pb.PingRequest{}); err != nil {
+		t.Errorf("the first connection of billing: %v", err)
+	}
+}

@@ -1,7 +1,6 @@
 package lockservice
 
 import (
-	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -23,7 +22,7 @@ func spanOf(field string, d *durationpb.Duration) (time.Duration, error) {
 		return 0, nil
 	}
 	if err := d.CheckValid(); err != nil {
-		return 0, badField(field, fmt.Sprintf("is not a duration: %d s and %d ns", d.GetSeconds(), d.GetNanos()))
+		return 0, badTime(field, "duration", d.GetSeconds(), d.GetNanos())
 	}
 	return d.AsDuration(), nil
 }
@@ -34,7 +33,7 @@ func instantOf(field string, t *timestamppb.Timestamp) (*time.Time, error) {
 		return nil, nil
 	}
 	if err := t.CheckValid(); err != nil {
-		return nil, badField(field, fmt.Sprintf("is not a time: %d s and %d ns", t.GetSeconds(), t.GetNanos()))
+		return nil, badTime(field, "time", t.GetSeconds(), t.GetNanos())
 	}
 	instant := t.AsTime()
 	return &instant, nil

@@ -103,7 +103,7 @@ func TestTimesThatAreNone(t *testing.T) {
 	past := &timestamppb.Timestamp{Seconds: math.MinInt64}
 	refused := func(name string, err error) {
 		t.Helper()
-		if got := detail(t, err); status.Code(err) != codes.InvalidArgument || got.GetDetails()["field"] != name {
+		if got := detail(t, err); status.Code(err) != codes.InvalidArgument || got.GetDetails()["field"] != name || got.GetDetails()["value"] == "" {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -3,6 +3,7 @@ package lockservice
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -175,10 +176,20 @@ func codeOf(err error) pb.ErrorCode {
 }
 
 // badField is the refusal of a message before any client has seen it.
-func badField(field, why string) error {
-	return statusOf(&pb.ErrorDetail{
+func badField(field, why string) error { return statusOf(fieldDetail(field, why)) }
+
+// badTime is badField for a duration or a time that is none.
+func badTime(field, kind string, seconds int64, nanos int32) error {
+	value := fmt.Sprintf("%d s and %d ns", seconds, nanos)
+	detail := fieldDetail(field, "is not a "+kind+": "+value)
+	detail.Details["value"] = value
+	return statusOf(detail)
+}
+
+func fieldDetail(field, why string) *pb.ErrorDetail {
+	return &pb.ErrorDetail{
 		Code:    pb.ErrorCode_INVALID_ARGUMENT,
 		Message: client.ErrInvalidArgument.Error() + ": " + client.NewValidationError(field, nil, field+" "+why).Error(),
 		Details: map[string]string{"field": field, detailOutcome: outcomeNotProposed},
-	})
+	}
 }

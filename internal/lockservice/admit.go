@@ -30,7 +30,7 @@ func (s *Service) admit(ctx context.Context, method string, request any) (_ cont
 // it for a caller that they refuse.
 func (s *Service) serve(ctx context.Context, name string, known *bool, run runner, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
 	var broken error
-	return run(ctx, func(v any) error {
+	answer, err := run(ctx, func(v any) error {
 		broken = decoder(decode)(v)
 		if part, ok := v.(proto.Message); ok && broken != nil {
 			proto.Reset(part)
@@ -58,6 +58,10 @@ func (s *Service) serve(ctx context.Context, name string, known *bool, run runne
 		}
 		return outer(ctx, request, info, admitted)
 	})
+	if broken != nil && err == nil { // an interceptor has answered the empty request
+		return nil, broken
+	}
+	return answer, err
 }
 
 // runner is the generated handler of a method, bound to its server.

@@ -74,3 +74,15 @@ func TestBrokenRequestOfAStrangerCountsForNoIdentity(t *testing.T) {
 		t.Errorf("the first connection of billing: %v", err)
 	}
 }
+
+// An interceptor may answer by itself, from a cache for example. Its answer to the empty
+// request is not one to the request that was sent.
+func TestInterceptorCannotAnswerABrokenRequest(t *testing.T) {
+	cache := func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
+		return new(pb.AcquireResponse), nil
+	}
+	m := openMember(t, nil, grpc.UnaryInterceptor(cache))
+	if _, err := sendBroken(t.Context(), t, m); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("a broken request has ended with %v, want InvalidArgument", err)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -28,7 +29,7 @@ func (s *Service) admit(ctx context.Context, method string, request any) (_ cont
 //
 // The interceptors see a broken request, too, as an empty one. Otherwise the gate would count
 // it for a caller that they refuse.
-func (s *Service) serve(ctx context.Context, name string, known *bool, run runner, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
+func (s *Service) serve(ctx context.Context, name string, known *atomic.Bool, run runner, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
 	var broken error
 	answer, err := run(ctx, func(v any) error {
 		broken = decoder(decode)(v)
@@ -37,15 +38,18 @@ func (s *Service) serve(ctx context.Context, name string, known *bool, run runne
 		}
 		return nil
 	}, func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
-		admitted := func(ctx context.Context, request any) (_ any, err error) {
+		admitted := func(ctx context.Context, request any) (any, error) {
 			if broken != nil { // it counts as a call, and an unknown caller is told nothing about it
 				refused := s.gate.Count(ctx, guard.CallOf(ctx, name, nil))
-				if *known = !errors.Is(refused, guard.ErrUnknownCaller); !*known {
+				if errors.Is(refused, guard.ErrUnknownCaller) {
 					return nil, statusOf(s.detailOf(refused))
 				}
+				known.Store(true)
 				return nil, broken
 			}
-			if ctx, *known, err = s.admit(ctx, name, request); err != nil {
+			ctx, isKnown, err := s.admit(ctx, name, request)
+			known.Store(isKnown)
+			if err != nil {
 				return nil, err
 			}
 			if err := s.checkCluster(ctx); err != nil {

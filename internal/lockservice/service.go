@@ -150,7 +150,8 @@ func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) g
 			keepPlain(ctx)       // an interceptor may send the headers
 			defer keepPlain(ctx) // or choose a compressor
 		}
-		known := s.gate.AdmitsAll()
+		var known atomic.Bool // an interceptor may return while the call runs on another goroutine
+		known.Store(s.gate.AdmitsAll())
 		defer func() {
 			if p := recover(); p != nil {
 				answer, err = nil, s.panicked(p)
@@ -158,7 +159,7 @@ func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) g
 			if _, locks := srv.(*Service); locks && err != nil && !isOurs(ctx) {
 				err = forOthers(err)
 			}
-			if known {
+			if known.Load() {
 				s.sign(ctx)
 			}
 		}()

@@ -86,3 +86,22 @@ func TestInterceptorCannotAnswerABrokenRequest(t *testing.T) {
 		t.Errorf("a broken request has ended with %v, want InvalidArgument", err)
 	}
 }
+
+// An interceptor that enforces a timeout returns while the call still runs. Only the race
+// detector can fail this test.
+func TestInterceptorMayLeaveACallRunning(t *testing.T) {
+	ended := make(chan struct{})
+	giveUp := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		go func() {
+			defer close(ended)
+			_, _ = next(ctx, request)
+		}()
+		return nil, status.Error(codes.DeadlineExceeded, "too slow")
+	}
+	m := openMember(t, nil, grpc.UnaryInterceptor(giveUp))
+	locks := pb.NewRaftLockClient(dialGRPC(t, m, insecure.NewCredentials()))
+	if _, err := locks.Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != codes.DeadlineExceeded {
+		t.Fatalf("the ping has ended with %v, want the interceptor's error", err)
+	}
+	<-ended
+}

@@ -114,6 +114,9 @@ type Config struct {
 	//   - With StreamOn, do not raise the window, and use no compressor but gzip. The member
 	//     would count too much, and could close the connections of idle clients.
 	//
+	// Unary interceptors do not see the streams of health and reflection. If Authorize
+	// relies on them, it must refuse a call that they have not checked.
+	//
 	// grpc.WriteBufferSize, grpc.RPCCompressor and a forced codec have no effect.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for

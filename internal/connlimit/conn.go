@@ -21,6 +21,7 @@ const (
 )
 
 // Conn is a connection of a Listener. It is unclaimed until a call on it is accepted.
+// Without Authorize, calls of gRPC's health and reflection do not count.
 type Conn struct {
 	net.Conn
 	listener *Listener

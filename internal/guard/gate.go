@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/raftlock/raftlock/access"
@@ -84,7 +85,10 @@ func (g *Gate) Count(ctx context.Context, call Call) error {
 func (g *Gate) count(ctx context.Context, call Call) (*caller, error) {
 	c := &caller{gate: g, call: call}
 	if g.AdmitsAll() {
-		connlimit.Of(ctx).Claim(func() (func(), bool) { return func() {}, true })
+		// Health and reflection claim nothing: a host's check of credentials often misses them.
+		if !strings.HasPrefix(call.Method, "/grpc.") {
+			connlimit.Of(ctx).Claim(func() (func(), bool) { return func() {}, true })
+		}
 		return c, nil
 	}
 	rights, err := c.ask(ctx)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -27,6 +28,14 @@ func checkPassword(ctx context.Context, request any, _ *grpc.UnaryServerInfo, ne
 	return next(ctx, request)
 }
 
+// noteClaim notes whether the connection of a call was claimed before it.
+func noteClaim(claimed *atomic.Bool) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		claimed.Store(connlimit.Of(ctx).Claim(func() (func(), bool) { return nil, false }))
+		return next(ctx, request)
+	}
+}
+
 // sendBroken sends an Acquire whose lock_id is not UTF-8, on a new connection. That stays open.
 func sendBroken(ctx context.Context, t *testing.T, m *member) (*grpc.ClientConn, error) {
 	t.Helper()
@@ -41,11 +50,7 @@ func sendBroken(ctx context.Context, t *testing.T, m *member) (*grpc.ClientConn,
 // The listener never displaces a claimed connection. So strangers could take all of them.
 func TestBrokenRequestOfAStrangerClaimsNoConnection(t *testing.T) {
 	var claimed atomic.Bool
-	look := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		claimed.Store(connlimit.Of(ctx).Claim(func() (func(), bool) { return nil, false }))
-		return next(ctx, request)
-	}
-	m := openMember(t, nil, grpc.ChainUnaryInterceptor(look, checkPassword))
+	m := openMember(t, nil, grpc.ChainUnaryInterceptor(noteClaim(&claimed), checkPassword))
 	conn, _ := sendBroken(t.Context(), t, m)
 	if _, err := pb.NewRaftLockClient(conn).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != codes.Unauthenticated {
 		t.Fatalf("a ping without the password: %v", err)
@@ -104,4 +109,24 @@ func TestInterceptorMayLeaveACallRunning(t *testing.T) {
 		t.Fatalf("the ping has ended with %v, want the interceptor's error", err)
 	}
 	<-ended
+}
+
+// Unary interceptors do not see the streams of health and reflection.
+func TestWatchOfAStrangerClaimsNoConnection(t *testing.T) {
+	var claimed atomic.Bool
+	m := openMember(t, nil, grpc.ChainUnaryInterceptor(noteClaim(&claimed), checkPassword))
+	conn := dialGRPC(t, m, insecure.NewCredentials())
+	watch, err := healthpb.NewHealthClient(conn).Watch(t.Context(), &healthpb.HealthCheckRequest{})
+	if err == nil {
+		_, err = watch.Recv()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := pb.NewRaftLockClient(conn).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != codes.Unauthenticated {
+		t.Fatalf("a ping without the password: %v", err)
+	}
+	if claimed.Load() {
+		t.Error("the stranger has claimed its connection")
+	}
 }

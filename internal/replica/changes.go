@@ -120,6 +120,11 @@ func (ch *changes) skipTo(index uint64) (exits []exit) {
 
 // stepDown returns the requests for the next leader.
 func (ch *changes) stepDown() []exit {
+	if f := ch.flight; f != nil && f.call != nil && f.call.from != 0 {
+		// This member would not hear that the caller leaves, and may lead again. If a further
+		// step is wanted, the caller's member asks for it.
+		f.call.state.Store(callLeft)
+	}
 	exits := retryChange(ch.handing)
 	ch.handing = nil
 	return append(exits, failAll(ch.takeWaiting(), nil)...)

@@ -193,3 +193,29 @@ func TestRemovalStopsWhenItsCallerLeaves(t *testing.T) {
 		})
 	}
 }
+
+// A leader that steps down no longer hears that a follower's caller has left. It may be elected again.
+func TestRemovalStopsWhenItsCallerLeavesDuringAnElection(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, asked := l.nodes[0], l.nodes[1]
+	l.nodes[2].mayEnd = true
+	l.elect(leader)
+	l.pass(2 * testElection)
+	c := l.ask(asked, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+	for i := 0; leader.r.changes.flight == nil; i++ {
+		if i == 100 {
+			t.Fatal("the first step is not proposed")
+		}
+		l.turn(l.nodes[i%3], 0)
+	}
+	leader.r.resign(asked.id)
+	if c.Cancel() {
+		asked.r.Leave(c, frame.Cancelled)
+	}
+	l.settle()
+	l.elect(leader)
+	l.pass(10 * testElection)
+	if m := leader.r.roster.Find("n3"); m == nil || !m.Voter {
+		t.Errorf("the members are %+v, want n3 as a voter", leader.r.roster.Members)
+	}
+}

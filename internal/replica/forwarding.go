@@ -148,6 +148,18 @@ func (r *Replica) Unsent(ids ...uint64) {
 	}
 }
 
+// expireForwards ends the calls whose answers are overdue. A change may still wait for its turn
+// at the leader, where its time began later.
+func (r *Replica) expireForwards() {
+	exits := r.forwards.expire(r.moment)
+	for _, e := range exits {
+		if e.call.Change != nil {
+			r.tell(r.lead, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: frame.Cancelled})
+		}
+	}
+	r.dispatch(exits)
+}
+
 // failForwards ends the calls that were sent to a leader whose answers may be lost.
 // Those that were not sent are routed again: the next leader may be of an older build.
 func (r *Replica) failForwards(leader uint64) {

@@ -219,3 +219,24 @@ func TestRemovalStopsWhenItsCallerLeavesDuringAnElection(t *testing.T) {
 		t.Errorf("the members are %+v, want n3 as a voter", leader.r.roster.Members)
 	}
 }
+
+// A follower has held a change for long. So its time ends there before it ends at the leader.
+func TestChangeThatHasTimedOutAtAFollowerIsNotMade(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, asked := l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	l.pass(testElection)
+	l.nodes[1].diskHung, l.nodes[2].diskHung = true, true
+	l.ask(leader, membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"})
+	c := l.ask(asked, membership.Change{Kind: membership.Add, Name: "n5", Address: "elsewhere"})
+	c.Spent = asked.r.requestTimeout - testTick
+	l.pass(testElection)
+	if f := c.Reply.Failure; f != failure.TimedOut {
+		t.Fatalf("the caller is told: %+v", f)
+	}
+	l.nodes[1].diskHung, l.nodes[2].diskHung = false, false
+	l.pass(testElection)
+	if roster := leader.r.roster; roster.Find("n4") == nil || roster.Find("n5") != nil {
+		t.Errorf("the members are %+v, want n4 but not n5", roster.Members)
+	}
+}

@@ -234,7 +234,7 @@ func (r *Replica) Tick(given, done uint64) {
 		r.beat = r.ticks // raft counts alike
 	}
 	r.dispatch(r.proposals.expire(r.moment))
-	r.dispatch(r.forwards.expire(r.moment))
+	r.expireForwards()
 	r.expireReads()
 	r.dispatch(r.changes.expire(r.moment))
 	r.changes.noteCommit(r.commit, r.ticks, r.cfg.ElectionTicks)

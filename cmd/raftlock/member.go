@@ -264,10 +264,11 @@ func mayBeMade(said *status.Status) bool {
 // unconnected is how gRPC tells that a connection has failed before it could carry a call.
 var unconnected = regexp.MustCompile(`Error while dialing|authentication handshake failed|error reading server preface`)
 
-// isFinal reports whether a call was refused or not admitted. It says nothing about earlier attempts.
+// isFinal reports whether a call was refused, or has failed at a member that answers. It says
+// nothing about earlier attempts.
 func isFinal(said *status.Status) bool {
 	code := said.Code()
-	return isRefusal(said) || code == codes.PermissionDenied || code == codes.ResourceExhausted || code == codes.Unauthenticated
+	return isRefusal(said) || code != codes.OK && code != codes.Unavailable && code != codes.Unimplemented && code != codes.DeadlineExceeded
 }
 
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.

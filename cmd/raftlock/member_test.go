@@ -236,6 +236,8 @@ func TestChangeWhoseAnswerIsLostIsNotRefused(t *testing.T) {
 		codes.Unauthenticated:   "the token has expired",
 		codes.Unavailable:       "EOF",
 		codes.Unimplemented:     "unknown service",
+		codes.Internal:          "internal error",
+		codes.Unknown:           "an interceptor has failed",
 	} {
 		s := &session{t: t, endpoints: failing(t, codes.Unavailable, "EOF") + "," + failing(t, code, text)}
 		s.run("member", "remove", "n2")

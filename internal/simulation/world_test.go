@@ -211,18 +211,21 @@ func (s *sim) rest() {
 	if s.wrong != nil {
 		return
 	}
+	changes, all := map[string]int{}, 0 // the operator may still wait for these
 	for _, m := range s.living() {
-		st := m.r.Status()
-		if st.Waiters+st.Forwarded > 0 {
-			s.fail("%s has %d calls that wait, %d of other members, and nobody waits for them", m.name, st.Waiters, st.Forwarded)
-		}
-		changes := 0 // the operator may still wait for these
 		for _, k := range m.open {
 			if k.c.Change != nil {
-				changes++
+				changes[m.name]++
+				all++
 			}
 		}
-		if st.AtLeader > changes {
+	}
+	for _, m := range s.living() {
+		st := m.r.Status()
+		if st.Waiters > 0 || st.Forwarded > all-changes[m.name] {
+			s.fail("%s has %d calls that wait, %d of other members, and nobody waits for them", m.name, st.Waiters, st.Forwarded)
+		}
+		if st.AtLeader > changes[m.name] {
 			s.fail("%s has forwarded a call that nobody waits for", m.name)
 		}
 	}

@@ -217,7 +217,12 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 		unsure = unsure || changes && mayBeMade(said)
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
-	if closed == len(cfg.Endpoints) {
+	return noEndpointError(failures, closed == len(cfg.Endpoints), unsure)
+}
+
+// noEndpointError says why no endpoint has taken a call of askMembers.
+func noEndpointError(failures []string, allClosed, unsure bool) error {
+	if allClosed {
 		return errors.New("no endpoint lets clients see or change the members: restart one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
 	}
 	if unsure {

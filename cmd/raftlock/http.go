@@ -195,36 +195,29 @@ func listenHTTP(flag, addr string, secure *tls.Config, maxHeaders int, handler h
 	log.Info("listening for HTTP", "flag", flag, "url", scheme+plain.Addr().String())
 	server := newHTTPServer(handler, log)
 	server.MaxHeaderBytes = maxHeaders
+	return serveOn(server, l), nil
+}
+
+// serveOn serves until it is stopped.
+func serveOn(server *http.Server, l net.Listener) (stop func()) {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = server.Serve(l) // it ends when it is closed
+		_ = server.Serve(pausingListener{l}) // it ends when it is closed
 	}()
 	return func() {
 		_ = server.Close() // nothing is lost with it
 		<-served
-	}, nil
+	}
 }
 
 // newHTTPServer returns a server that gives up on slow clients.
 func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler: dropHeaders(handler), DisableGeneralOptionsHandler: true, // "OPTIONS *" must pass dropHeaders, too
+		Handler:           handler,
 		ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute,
 		ReadTimeout:  30 * time.Second,                                  // for a request with its body; it does not end the page's stream
 		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
 		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log
 	}
-}
-
-// dropHeaders frees the parsed parts of a request when next returns. If a large body is unread,
-// net/http keeps the request for another 500 ms. It does so even after the port has closed
-// the connection, so the limit on connections does not bound that memory.
-// The first line of the request stays: net/http keeps it for itself.
-func dropHeaders(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r)
-		r.Header, r.Trailer, r.URL = nil, nil, nil
-		r.Form, r.PostForm, r.MultipartForm = nil, nil, nil // the page's forms are too small for temporary files
-	})
 }

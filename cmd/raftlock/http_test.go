@@ -11,13 +11,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"regexp"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-	"weak"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -176,69 +174,6 @@ func TestHTTPEndsASlowBodyButNoStream(t *testing.T) {
 			}
 		})
 	}
-}
-
-// After a request with a large unread body, net/http pauses. No limit counts that request
-// once the port has closed its connection.
-func TestHTTPKeepsNoHeadersOfAnAnsweredRequest(t *testing.T) {
-	for _, start := range []string{"POST /?a=b", "OPTIONS *"} {
-		synctest.Test(t, func(t *testing.T) {
-			near, far := net.Pipe()
-			defer near.Close()
-			var parsed []weak.Pointer[string]
-			server := newHTTPServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				parsed = append(parsed, weak.Make(&r.Header["A"][0]), weak.Make(&r.URL.Path))
-				if r.FormValue("a") != "" {
-					parsed = append(parsed, weak.Make(&r.Form["a"][0]))
-				}
-			}), slog.New(slog.DiscardHandler))
-			_ = server.Serve(&oneConn{conn: far}) // it returns after the connection is accepted
-			_, err := io.WriteString(near, start+" HTTP/1.1\r\nHost: a\r\nA: b\r\nContent-Length: 9999999\r\n\r\n")
-			noError(t, err)
-			go io.Copy(io.Discard, near)
-			synctest.Wait()
-			runtime.GC()
-			if len(parsed) == 0 {
-				t.Errorf("%s: net/http handles the request itself, and keeps it", start)
-			}
-			for _, value := range parsed {
-				if value.Value() != nil {
-					t.Errorf("%s: a parsed value is still in memory", start)
-				}
-			}
-			<-time.After(time.Minute) // until the pause is over
-		})
-	}
-}
-
-// The page reads the form of a release. Its 8 KiB can take 20 times as much when they are parsed.
-func TestHTTPKeepsNoFormOfAnAnsweredRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		defer near.Close()
-		var parsed []weak.Pointer[string]
-		server := newHTTPServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			if r.PostFormValue("a") != "" {
-				parsed = append(parsed, weak.Make(&r.PostForm["a"][0]), weak.Make(&r.MultipartForm.Value["a"][0]))
-			}
-		}), slog.New(slog.DiscardHandler))
-		_ = server.Serve(&oneConn{conn: far}) // it returns after the connection is accepted
-		_, err := io.WriteString(near, "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9999999\r\nContent-Type: multipart/form-data; boundary=x\r\n\r\n"+
-			"--x\r\nContent-Disposition: form-data; name=a\r\n\r\nb\r\n--x--\r\n")
-		noError(t, err)
-		go io.Copy(io.Discard, near)
-		synctest.Wait()
-		runtime.GC()
-		if len(parsed) == 0 {
-			t.Error("the form was not read")
-		}
-		for _, value := range parsed {
-			if value.Value() != nil {
-				t.Error("a parsed value is still in memory")
-			}
-		}
-		<-time.After(time.Minute) // until the pause is over
-	})
 }
 
 func TestScrapersThatDoNotReadBlockNobody(t *testing.T) {

@@ -218,7 +218,7 @@ func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) {
 			return
 		}
 		oldest := largest.Front().Value.(*Conn)
-		why := "room runs out, and it has made no call"
+		why := "room runs out, and it has not used a lock yet"
 		if l.side { // nothing claims these connections, so it may be in use
 			why = "room runs out, and it is the oldest of its host"
 		}

@@ -9,7 +9,7 @@
 //     are for the log, the other members and the host;
 //   - MaxOpen connections are open already, since each takes memory.
 //
-// Before that, it closes connections that have made no call, so that a few hosts that only
+// Before that, it closes connections that are not claimed, so that a few hosts that only
 // connect cannot keep others out: see Conn.Group. Many hosts can, since each may keep 16.
 // Hosts share that room evenly. So beside a flood, another host's burst gets only half of it.
 //

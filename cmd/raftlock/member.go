@@ -272,8 +272,11 @@ var unconnected = regexp.MustCompile(`Error while dialing|authentication handsha
 // isFinal reports whether a call was refused, or has failed at a member that answers. It says
 // nothing about earlier attempts.
 func isFinal(said *status.Status) bool {
-	code := said.Code()
-	return isRefusal(said) || code != codes.OK && code != codes.Unavailable && code != codes.Unimplemented && code != codes.DeadlineExceeded
+	switch said.Code() {
+	case codes.OK, codes.Unavailable, codes.Unimplemented, codes.DeadlineExceeded:
+		return isRefusal(said)
+	}
+	return true
 }
 
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.

@@ -86,12 +86,34 @@ func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // read cannot keep others out. protect runs before the queue: a refusal waits for the audit log,
 // and must not keep a place meanwhile. It ends the context of a scrape whose key is revoked.
 func metricsHandler(from prometheus.Gatherer, protect func(http.Handler) http.Handler) http.Handler {
-	limited := protect(inOrder(promhttp.HandlerFor(from, promhttp.HandlerOpts{})))
+	limited := protect(inOrder(scrapeOf(from)))
 	buffered := http.TimeoutHandler(limited, scrapeLimit, "the metrics could not be read in time\n")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// net/http also cancels the request of a scraper that has only closed its sending half.
 		buffered.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
 	})
+}
+
+// scrapeOf reads the metrics, and sends them unless the key was revoked meanwhile. At a busy
+// member, the read takes seconds.
+func scrapeOf(from prometheus.Gatherer) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		read := prometheus.GathererFunc(sync.OnceValues(from.Gather))
+		_, _ = read() // promhttp gets the same result, and reports the error
+		if !refuseRevoked(w, r) {
+			promhttp.HandlerFor(read, promhttp.HandlerOpts{}).ServeHTTP(w, r)
+		}
+	})
+}
+
+// refuseRevoked answers a scrape that has lost its permission, and reports whether it did.
+func refuseRevoked(w http.ResponseWriter, r *http.Request) bool {
+	why := context.Cause(r.Context())
+	if !errors.Is(why, client.ErrPermissionDenied) {
+		return false
+	}
+	statuspage.Refuse(w, why)
+	return true
 }
 
 // inOrder runs maxScrapes scrapes at a time. The others wait: if they were refused, one busy
@@ -124,11 +146,9 @@ func (p scrapePlaces) serve(w http.ResponseWriter, r *http.Request, run func()) 
 	case <-connlimit.GoneAt(local):
 	case <-r.Context().Done():
 	}
-	if why := context.Cause(r.Context()); errors.Is(why, client.ErrPermissionDenied) {
-		statuspage.Refuse(w, why)
-		return
+	if !refuseRevoked(w, r) {
+		http.Error(w, "too many scrapes are waiting", http.StatusServiceUnavailable)
 	}
-	http.Error(w, "too many scrapes are waiting", http.StatusServiceUnavailable)
 }
 
 // scrapeHosts has the hosts whose scrapes run or wait.

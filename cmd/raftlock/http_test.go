@@ -369,3 +369,24 @@ func TestRefusedScrapesThatHangBlockNobody(t *testing.T) {
 		}
 	})
 }
+
+// A busy member takes seconds to answer a scrape, but a revocation must apply within one.
+func TestScrapeThatIsRevokedWhileItRunsIsRefused(t *testing.T) {
+	allowed, revoke := context.WithCancelCause(t.Context())
+	defer revoke(nil)
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "secret"}, func() float64 {
+		revoke(client.ErrPermissionDenied)
+		return 0
+	}))
+	metrics := metricsHandler(registry, func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			next.ServeHTTP(w, r.WithContext(allowed))
+		})
+	})
+	answer := httptest.NewRecorder()
+	metrics.ServeHTTP(answer, httptest.NewRequest("GET", "/", nil))
+	if answer.Code != http.StatusForbidden || strings.Contains(answer.Body.String(), "secret") {
+		t.Errorf("status %d: %s", answer.Code, answer.Body)
+	}
+}

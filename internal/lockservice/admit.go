@@ -3,7 +3,6 @@ package lockservice
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -112,7 +111,7 @@ func (s *admittedStream) RecvMsg(m any) error {
 		return err
 	}
 	if request, ok := m.(proto.Message); ok && proto.Size(request) > maxStreamRequest {
-		return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", proto.Size(request), maxStreamRequest))
+		return tooLarge(proto.Size(request), maxStreamRequest)
 	}
 	if s.received {
 		return s.again()

@@ -46,7 +46,7 @@ func decoder(receive func(any) error) func(any) error {
 			return badField("request", "must be sent as protobuf")
 		}
 		if len(got.b) > maxMessage {
-			return badField("request", fmt.Sprintf("has %d bytes, at most %d are allowed", len(got.b), maxMessage))
+			return tooLarge(len(got.b), maxMessage)
 		}
 		if err := unmarshal(got.b, message); err != nil {
 			return badField("request", err.Error())

@@ -83,6 +83,15 @@ func TestMessagesThatCannotBeDecoded(t *testing.T) {
 	}
 }
 
+func TestRequestThatIsTooLargeIsToldTheLimit(t *testing.T) {
+	d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+	b := field(1, strings.Repeat("a", 4<<20))
+	_, err := send(within(t), d, "Acquire", b)
+	if got := detail(t, err).GetDetails(); got["value"] != fmt.Sprint(len(b)) || got["min"] != "0" || got["max"] != "4194304" {
+		t.Errorf("%v, with the details %v", err, got)
+	}
+}
+
 // Headers are kept for as long as a call waits, and there may be thousands that do.
 func TestHeadersAreBounded(t *testing.T) {
 	d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -183,6 +184,13 @@ func badTime(field, kind string, seconds int64, nanos int32) error {
 	value := fmt.Sprintf("%d s and %d ns", seconds, nanos)
 	detail := fieldDetail(field, "is not a "+kind+": "+value)
 	detail.Details["value"] = value
+	return statusOf(detail)
+}
+
+// tooLarge is badField for a request of too many bytes.
+func tooLarge(size, limit int) error {
+	detail := fieldDetail("request", fmt.Sprintf("has %d bytes, at most %d are allowed", size, limit))
+	detail.Details["value"], detail.Details["min"], detail.Details["max"] = strconv.Itoa(size), "0", strconv.Itoa(limit)
 	return statusOf(detail)
 }
 

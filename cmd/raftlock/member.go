@@ -198,7 +198,7 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 			failures = append(failures, endpoint+": no answer in time")
 			continue
 		}
-		err = call(ctx, members)
+		err = callWithinLimit(ctx, members, call)
 		if e := conn.Close(); err == nil { // not joined: a status would read otherwise
 			err = e
 		}
@@ -218,6 +218,21 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 		failures = append(failures, endpoint+": "+dialling.ReplaceAllString(said.Message(), "$1"))
 	}
 	return noEndpointError(failures, closed == len(cfg.Endpoints), unsure)
+}
+
+// callWithinLimit repeats a call once if a limit has refused it. The read of isSilent may have
+// used the caller's only call of this second.
+func callWithinLimit(ctx context.Context, m pb.MembersClient, call func(context.Context, pb.MembersClient) error) error {
+	err := call(ctx, m)
+	if said := status.Convert(err); said.Code() != codes.ResourceExhausted || detailOf(said, "outcome") == "unknown" {
+		return err
+	}
+	select {
+	case <-time.After(time.Second):
+		return call(ctx, m)
+	case <-ctx.Done():
+		return err
+	}
 }
 
 // noEndpointError says why no endpoint has taken a call of askMembers.

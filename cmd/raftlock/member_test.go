@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -303,4 +304,32 @@ func TestChangeThatWasNeverSentIsNotInDoubt(t *testing.T) {
 	if said := s.said.String(); strings.Contains(said, "may have been made") || !strings.Contains(said, "handshake") {
 		t.Error(said)
 	}
+}
+
+// With "calls_per_second": 1, the read that tests an endpoint leaves no room for the change.
+func TestChangeOutlastsTheLimitThatItsOwnReadHasUsed(t *testing.T) {
+	t.Parallel()
+	limited := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &frugal{}) })
+	s := &session{t: t, endpoints: limited + ",127.0.0.1:1"}
+	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+		t.Error(s.said.String())
+	}
+}
+
+// frugal is a member that refuses the call after a read.
+type frugal struct {
+	pb.UnimplementedMembersServer
+	spent atomic.Bool
+}
+
+func (f *frugal) List(context.Context, *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+	f.spent.Store(true)
+	return &pb.ListMembersResponse{}, nil
+}
+
+func (f *frugal) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	if f.spent.Swap(false) {
+		return nil, status.Error(codes.ResourceExhausted, "request rate limited")
+	}
+	return &pb.RemoveMemberResponse{}, nil
 }

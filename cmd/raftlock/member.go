@@ -294,6 +294,14 @@ func isFinal(said *status.Status) bool {
 	return true
 }
 
+// brokeOff reports whether a call was sent, and has failed without a word about its outcome. A
+// proxy may have reset the stream, or an interceptor may have failed after the handler.
+func brokeOff(said *status.Status) bool {
+	code := said.Code()
+	failed := code == codes.Internal || code == codes.Unknown || code == codes.Canceled
+	return failed && detailOf(said, "outcome") == "" && !strings.Contains(said.Message(), "error while marshaling")
+}
+
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.
 func isVerdict(said *status.Status) bool { return detailOf(said, "change") != "" }
 
@@ -316,6 +324,8 @@ func membersError(err error, changes bool) error {
 		return fmt.Errorf("no answer in time: %s", said.Message())
 	case said.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("no answer in time: %s; the change may have been made, and to make it again is safe", said.Message())
+	case changes && brokeOff(said):
+		return fmt.Errorf("%s; the change may have been made, and to make it again is safe", said.Message())
 	}
 	return errors.New(said.Message())
 }

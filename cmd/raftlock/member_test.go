@@ -333,3 +333,25 @@ func (f *frugal) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMem
 	}
 	return &pb.RemoveMemberResponse{}, nil
 }
+
+// A proxy may reset the stream, or an interceptor may fail, after the member has made the change.
+func TestChangeThatBreaksOffIsInDoubt(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		code  codes.Code
+		name  string
+		doubt bool
+	}{
+		{codes.Internal, "n2", true},
+		{codes.Unknown, "n2", true},
+		{codes.Canceled, "n2", true},
+		{codes.PermissionDenied, "n2", false},
+		{codes.Internal, "\xff", false}, // it cannot be sent
+	} {
+		s := &session{t: t, endpoints: failing(t, c.code, "it has failed")}
+		s.run("member", "remove", c.name)
+		if said := s.said.String(); strings.Contains(said, "may have been made") != c.doubt {
+			t.Errorf("%v: %s", c.code, said)
+		}
+	}
+}

@@ -74,6 +74,8 @@ func (p *planner) add(c membership.Change, m *membership.Member) step {
 		return step{action: doPropose, change: c}
 	case m.Address == c.Address:
 		return step{action: doNothing}
+	case m.Address == "":
+		return refuse(failure.RefusedChange(failure.ChangeExists, pb.ErrorCode_INVALID_ARGUMENT, "there is a member %q already: it is one of the first members", c.Name))
 	}
 	return refuse(failure.RefusedChange(failure.ChangeExists, pb.ErrorCode_INVALID_ARGUMENT, "there is a member %q already, added with address %q", c.Name, m.Address))
 }

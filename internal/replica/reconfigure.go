@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
-	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/membership"
 )
 
@@ -27,7 +26,7 @@ func (r *Replica) processChanges() {
 	ch.dirty = false
 	if c := ch.handing; c != nil && !r.leader.handingOver {
 		ch.handing = nil
-		r.answer(c, Reply{Failure: r.leadsStill()})
+		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
 	}
 	for _, c := range ch.takeWaiting() {
 		switch {
@@ -61,7 +60,7 @@ func (r *Replica) process(c *Call) bool {
 		// it came too late, two requests could pass the leadership back and forth for ever.
 		return false
 	case next.action == doTransfer && plan.isNew && r.hasLost(next.target):
-		r.answer(c, Reply{Failure: r.leadsStill()})
+		r.answer(c, Reply{Failure: notNow("a hand-over has just failed, so %s leads still: try again", r.roster.NameOf(r.cfg.Self))})
 	case next.action == doNothing, next.action == doRefuse:
 		r.answer(c, Reply{Failure: next.refusal})
 	case !c.take():
@@ -85,11 +84,6 @@ func (r *Replica) process(c *Call) bool {
 func (r *Replica) hasLost(target uint64) bool {
 	to, recent := r.changes.handedTo, r.ticks-r.changes.handedAt <= stallTimeouts*r.cfg.ElectionTicks
 	return recent && (target == 0 || target == to) && r.links.reaches(to, r.ticks)
-}
-
-// leadsStill refuses a request whose hand-over has failed.
-func (r *Replica) leadsStill() *failure.Failure {
-	return notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))
 }
 
 // behind returns the members that lack entries which were committed long ago. A member that

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"strings"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -238,5 +239,26 @@ func TestChangeThatHasTimedOutAtAFollowerIsNotMade(t *testing.T) {
 	l.pass(testElection)
 	if roster := leader.r.roster; roster.Find("n4") == nil || roster.Find("n5") != nil {
 		t.Errorf("the members are %+v, want n4 but not n5", roster.Members)
+	}
+}
+
+// A leader that has just failed to hand over asks nobody. Its refusal must not say that it did.
+func TestRefusalAfterAFailedHandOverNamesThatOne(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.nodes[0]
+	l.elect(leader)
+	leader.r.changes.handedTo, leader.r.changes.handedAt = l.nodes[1].id, leader.r.ticks
+	c := l.ask(leader, membership.Change{Kind: membership.Remove, Name: "n1", Since: leader.r.roster.Find("n1").Since})
+	l.pass(testElection / 2)
+	if f := waitFor(c).Failure; f == nil || !strings.Contains(f.Message, "has just failed") {
+		t.Errorf("the caller is told: %+v", f)
+	}
+}
+
+func TestRefusalOfAFirstMembersNameHasNoEmptyAddress(t *testing.T) {
+	p := planner{roster: &membership.Roster{Members: []membership.Member{{Name: "n1"}}}}
+	got := p.next(&membership.Request{Change: membership.Change{Kind: membership.Add, Name: "n1", Address: "elsewhere"}})
+	if got.action != doRefuse || strings.Contains(got.refusal.Message, `""`) {
+		t.Errorf("action %d, refusal %+v", got.action, got.refusal)
 	}
 }

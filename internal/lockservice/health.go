@@ -2,6 +2,7 @@ package lockservice
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -64,8 +66,9 @@ func (s *Service) addProblem(health *client.HealthStatus) {
 // 200 when it serves, otherwise 503, and the reason as text.
 func (s *Service) HealthHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// net/http also cancels the request of a probe that has only closed its sending half.
-		found := s.look(context.WithoutCancel(r.Context()))
+		ctx, cancel := whileConnected(r)
+		defer cancel()
+		found := s.look(ctx)
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		w.Header().Set("Cache-Control", "no-store")
 		if found.Status != client.HealthStatusServing {
@@ -73,6 +76,22 @@ func (s *Service) HealthHandler() http.Handler {
 		}
 		_, _ = w.Write([]byte(found.Message + "\n")) // who asked may be gone
 	})
+}
+
+// whileConnected returns a context that ends when the port closes the connection of r. So the limit
+// on connections bounds the probes that wait for a busy member. The context of r would not do:
+// net/http also cancels it for a probe that has only closed its sending half.
+func whileConnected(r *http.Request) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
+	local, _ := ctx.Value(http.LocalAddrContextKey).(net.Addr)
+	go func() {
+		select {
+		case <-connlimit.GoneAt(local):
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }
 
 // healthService is grpc.health.v1 as the member really is: nothing keeps a

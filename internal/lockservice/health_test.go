@@ -16,8 +16,10 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -248,6 +250,36 @@ func TestHealthHandlerAnswersAProbeThatHasClosedItsHalf(t *testing.T) {
 		d.service.HealthHandler().ServeHTTP(answer, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 		if answer.Code != http.StatusOK {
 			t.Errorf("status %d: %s", answer.Code, answer.Body)
+		}
+	})
+}
+
+// stuck is a member whose loop is busy.
+type stuck struct{ fake }
+
+func (*stuck) Health(ctx context.Context, _ *client.HealthRequest) (*client.HealthStatus, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// A probe keeps its headers while it waits. The port's limit counts only open connections.
+func TestProbeEndsWhenThePortClosesItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pipes := bufconn.Listen(1)
+		port := connlimit.NewSide(pipes, nil)
+		defer port.Close()
+		go pipes.Dial()
+		conn, err := port.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		const closedAfter = time.Millisecond
+		time.AfterFunc(closedAfter, port.CloseConns)
+		service := lockservice.New(lockservice.Config{Client: &stuck{}, Cluster: none, Leader: nobody})
+		ctx, begun := context.WithValue(t.Context(), http.LocalAddrContextKey, conn.LocalAddr()), time.Now()
+		service.HealthHandler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		if kept := time.Since(begun); kept != closedAfter {
+			t.Errorf("the probe is kept for %v, its connection for %v", kept, closedAfter)
 		}
 	})
 }

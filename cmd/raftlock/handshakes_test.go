@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -147,4 +148,40 @@ func TestHTTPSClosesWithoutWaitingForAClientThatDoesNotRead(t *testing.T) {
 			t.Errorf("Close has waited %v", took)
 		}
 	})
+}
+
+// TLS answers a request for new keys while it reads. A deadline for reads does not end that write.
+func TestHTTPSGivesUpOnAClientThatAsksForKeysAndDoesNotRead(t *testing.T) {
+	for requests, limit := range []time.Duration{headerLimit, idleLimit + headerLimit} {
+		synctest.Test(t, func(t *testing.T) {
+			ca, log := certtest.NewCA(t, "ca"), slog.New(slog.DiscardHandler)
+			port := pipePort{conns: make(chan net.Conn)}
+			defer serveOn(newHTTPServer(http.NotFoundHandler(), log), listenTLS(connlimit.NewSide(port, log), ca.OneSided(t, "n1"), log))()
+			near, far := net.Pipe()
+			defer near.Close()
+			port.conns <- far
+			var keyLog bytes.Buffer
+			conn := tls.Client(near, &tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1", KeyLogWriter: &keyLog})
+			noError(t, conn.Handshake())
+			if conn.ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
+				t.Skip("this machine prefers another cipher")
+			}
+			for range requests {
+				_, err := io.WriteString(conn, "HEAD / HTTP/1.1\r\nHost: n1\r\n\r\n")
+				noError(t, err)
+				_, err = conn.Read(make([]byte, 4<<10))
+				noError(t, err)
+			}
+			synctest.Wait()
+			askForKeys := []byte{24, 0, 0, 1, 1}
+			_, err := near.Write(certtest.HandshakeRecords(t, keyLog.String(), byte(requests), askForKeys))
+			noError(t, err)
+			const farewell = 5 * time.Second // TLS tries that long to say that it closes
+			time.Sleep(limit + farewell)
+			synctest.Wait()
+			if _, err := near.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+				t.Errorf("after %d requests, the connection outlasts its limit of %v", requests, limit)
+			}
+		})
+	}
 }

@@ -32,6 +32,9 @@ const scrapeLimit = 30 * time.Second
 // headerLimit is how long a client may take for its TLS handshake, and for the headers of a request.
 const headerLimit = 5 * time.Second
 
+// idleLimit is how long a connection stays open between two requests.
+const idleLimit = time.Minute
+
 // How many bytes the headers of a request may have; net/http allows up to 8 KiB more. Parsed headers
 // can take 25 times their size. A browser may send cookies, but a probe needs few headers.
 const maxPageHeaders, maxProbeHeaders = 32 << 10, 4 << 10
@@ -234,10 +237,21 @@ func serveOn(server *http.Server, l net.Listener) (stop func()) {
 // newHTTPServer returns a server that gives up on slow clients.
 func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 	return &http.Server{
-		Handler:           handler,
-		ReadHeaderTimeout: headerLimit, IdleTimeout: time.Minute,
+		Handler: handler, ConnState: limitWrites,
+		ReadHeaderTimeout: headerLimit, IdleTimeout: idleLimit,
 		ReadTimeout:  30 * time.Second,                                  // for a request with its body; it does not end the page's stream
 		WriteTimeout: time.Minute,                                       // the page's stream moves its own deadline
 		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug), // strangers must not fill the log
+	}
+}
+
+// limitWrites sets a deadline for writes until the next request, because net/http sets none. TLS writes
+// while it reads if a client asks for new keys. That would wait without end for one that does not read.
+func limitWrites(conn net.Conn, state http.ConnState) {
+	switch state {
+	case http.StateNew:
+		_ = conn.SetWriteDeadline(time.Now().Add(headerLimit)) // it fails if conn is closed
+	case http.StateIdle:
+		_ = conn.SetWriteDeadline(time.Now().Add(idleLimit + headerLimit)) // as above
 	}
 }

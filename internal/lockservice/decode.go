@@ -48,7 +48,10 @@ func decoder(receive func(any) error) func(any) error {
 		if len(got.b) > maxMessage {
 			return tooLarge(len(got.b), maxMessage)
 		}
-		if err := unmarshal(got.b, message); err != nil {
+		switch err := unmarshal(got.b, message); {
+		case errors.Is(err, errTooManyFields): // counting the rest would cost time
+			return overLimit(err.Error(), fmt.Sprint("more than ", maxFields), maxFields)
+		case err != nil:
 			return badField("request", err.Error())
 		}
 		return nil

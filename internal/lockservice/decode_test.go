@@ -284,5 +284,8 @@ func TestRequestWithTooManyFieldsIsRefused(t *testing.T) {
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "fields") {
 			t.Errorf("%s: got %v, want INVALID_ARGUMENT for its fields", method, err)
 		}
+		if got := detail(t, err).GetDetails(); got["value"] != "more than 8192" || got["min"] != "0" || got["max"] != "8192" {
+			t.Errorf("%s: the details are %v", method, got)
+		}
 	}
 }

@@ -189,8 +189,13 @@ func badTime(field, kind string, seconds int64, nanos int32) error {
 
 // tooLarge is badField for a request of too many bytes.
 func tooLarge(size, limit int) error {
-	detail := fieldDetail("request", fmt.Sprintf("has %d bytes, at most %d are allowed", size, limit))
-	detail.Details["value"], detail.Details["min"], detail.Details["max"] = strconv.Itoa(size), "0", strconv.Itoa(limit)
+	return overLimit(fmt.Sprintf("has %d bytes, at most %d are allowed", size, limit), strconv.Itoa(size), limit)
+}
+
+// overLimit is badField for a request that has too much of something.
+func overLimit(why, value string, limit int) error {
+	detail := fieldDetail("request", why)
+	detail.Details["value"], detail.Details["min"], detail.Details["max"] = value, "0", strconv.Itoa(limit)
 	return statusOf(detail)
 }
 

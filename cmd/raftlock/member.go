@@ -224,7 +224,7 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 // used the caller's only call of this second.
 func callWithinLimit(ctx context.Context, m pb.MembersClient, call func(context.Context, pb.MembersClient) error) error {
 	err := call(ctx, m)
-	if said := status.Convert(err); said.Code() != codes.ResourceExhausted || detailOf(said, "outcome") == "unknown" {
+	if said := status.Convert(err); said.Code() != codes.ResourceExhausted || detailOf(said, "outcome") == "unknown" || brokeOff(said) {
 		return err
 	}
 	select {
@@ -298,7 +298,8 @@ func isFinal(said *status.Status) bool {
 // proxy may have reset the stream, or an interceptor may have failed after the handler.
 func brokeOff(said *status.Status) bool {
 	code := said.Code()
-	failed := code == codes.Internal || code == codes.Unknown || code == codes.Canceled
+	reset := strings.Contains(said.Message(), "RST_STREAM") // gRPC gives some resets the codes of refusals
+	failed := reset || code == codes.Internal || code == codes.Unknown || code == codes.Canceled
 	return failed && detailOf(said, "outcome") == "" && !strings.Contains(said.Message(), "error while marshaling")
 }
 

@@ -3,14 +3,17 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -354,4 +357,44 @@ func TestChangeThatBreaksOffIsInDoubt(t *testing.T) {
 			t.Errorf("%v: %s", c.code, said)
 		}
 	}
+}
+
+// gRPC reports some resets of a stream with the codes of refusals.
+func TestChangeWhoseStreamIsResetIsInDoubt(t *testing.T) {
+	t.Parallel()
+	for _, code := range []http2.ErrCode{http2.ErrCodeEnhanceYourCalm, http2.ErrCodeFlowControl, http2.ErrCodeInadequateSecurity} {
+		var calls atomic.Int32
+		s := &session{t: t, endpoints: resetting(t, code, &calls)}
+		s.run("member", "remove", "n2")
+		if said := s.said.String(); !strings.Contains(said, "may have been made") || calls.Load() != 1 {
+			t.Errorf("%v, %d calls: %s", code, calls.Load(), said)
+		}
+	}
+}
+
+// resetting returns the address of a proxy that reads each request, and resets its stream.
+func resetting(t *testing.T, code http2.ErrCode, calls *atomic.Int32) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var proxy sync.WaitGroup
+	t.Cleanup(func() { _ = l.Close(); proxy.Wait() })
+	proxy.Go(func() {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		defer func() { _ = conn.Close() }()
+		frames := http2.NewFramer(conn, conn)
+		_, _ = io.CopyN(io.Discard, conn, int64(len(http2.ClientPreface))) // an error ends the loop, too
+		_ = frames.WriteSettings()
+		for f, err := frames.ReadFrame(); err == nil; f, err = frames.ReadFrame() {
+			if data, ok := f.(*http2.DataFrame); ok && data.StreamEnded() {
+				calls.Add(1)
+				_ = frames.WriteRSTStream(data.StreamID, code)
+			}
+		}
+	})
+	return l.Addr().String()
 }

@@ -193,9 +193,9 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 			return misuse("--endpoints: %w", err)
 		}
 		members := pb.NewMembersClient(conn)
-		if i < len(cfg.Endpoints)-1 && isSilent(ctx, members, patience) {
+		if why := whySkip(ctx, members, patience, i == len(cfg.Endpoints)-1); why != "" {
 			_ = conn.Close() // it was asked for no change
-			failures = append(failures, endpoint+": no answer in time")
+			failures = append(failures, endpoint+": "+why)
 			continue
 		}
 		err = callWithinLimit(ctx, members, call)
@@ -220,7 +220,7 @@ func (c *connection) askMembers(ctx context.Context, changes bool, call func(con
 	return noEndpointError(failures, closed == len(cfg.Endpoints), unsure)
 }
 
-// callWithinLimit repeats a call once if a limit has refused it. The read of isSilent may have
+// callWithinLimit repeats a call once if a limit has refused it. The read of whySkip may have
 // used the caller's only call of this second.
 func callWithinLimit(ctx context.Context, m pb.MembersClient, call func(context.Context, pb.MembersClient) error) error {
 	err := call(ctx, m)
@@ -257,24 +257,38 @@ func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error)
 	return source.Credentials(nil), nil
 }
 
-// isSilent reports whether a member does not answer a read in time: it hangs, or reaches no
-// majority. The change itself has no such limit, because it may take long at a healthy member.
-func isSilent(ctx context.Context, m pb.MembersClient, patience time.Duration) bool {
+// whySkip tests a member with a read, unless it is the last one. It says why the next one should
+// be asked instead, or "". The change itself has no such time limit, because it may take long at
+// a healthy member.
+func whySkip(ctx context.Context, m pb.MembersClient, patience time.Duration, last bool) string {
+	if last {
+		return ""
+	}
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	_, err := m.List(limited, &pb.ListMembersRequest{})
-	return err != nil && ctx.Err() == nil && (limited.Err() != nil || status.Code(err) == codes.DeadlineExceeded)
-}
-
-// detailOf returns a detail of a member's error, or "".
-func detailOf(said *status.Status, key string) string {
-	for _, d := range said.Details() {
-		if detail, ok := d.(*pb.ErrorDetail); ok {
-			return detail.GetDetails()[key]
-		}
+	switch said := status.Convert(err); {
+	case err == nil || ctx.Err() != nil:
+	case limited.Err() != nil || said.Code() == codes.DeadlineExceeded:
+		return "no answer in time"
+	case errorDetail(said).GetCode() == pb.ErrorCode_NO_LEADER:
+		return said.Message()
 	}
 	return ""
 }
+
+// errorDetail returns what a member adds to its errors, or nil.
+func errorDetail(said *status.Status) *pb.ErrorDetail {
+	for _, d := range said.Details() {
+		if detail, ok := d.(*pb.ErrorDetail); ok {
+			return detail
+		}
+	}
+	return nil
+}
+
+// detailOf returns a detail of a member's error, or "".
+func detailOf(said *status.Status, key string) string { return errorDetail(said).GetDetails()[key] }
 
 // mayBeMade reports whether a call that found a member unavailable may have made its change.
 func mayBeMade(said *status.Status) bool {

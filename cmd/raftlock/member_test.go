@@ -398,3 +398,19 @@ func resetting(t *testing.T, code http2.ErrCode, calls *atomic.Int32) string {
 	})
 	return l.Addr().String()
 }
+
+// With a long --timeout, a member that is cut off says so before its time is up. A change would
+// wait there as long again, and use up the time of the other endpoints.
+func TestChangeLeavesAnEndpointWithoutALeader(t *testing.T) {
+	t.Parallel()
+	said, err := status.New(codes.Unavailable, "no leader is known").WithDetails(&pb.ErrorDetail{Code: pb.ErrorCode_NO_LEADER})
+	if err != nil {
+		t.Fatal(err)
+	}
+	alone := &register{refuse: said.Err()}
+	first := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, alone) })
+	s := &session{t: t, endpoints: first + "," + failing(t, codes.OK, "")}
+	if code, _ := s.run("member", "remove", "n1"); code != exitDone || strings.Join(alone.asked, ", ") != "list" {
+		t.Errorf("the first endpoint was asked for %v:\n%s", alone.asked, s.said.String())
+	}
+}

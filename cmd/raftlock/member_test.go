@@ -309,6 +309,18 @@ func TestChangeThatWasNeverSentIsNotInDoubt(t *testing.T) {
 	}
 }
 
+func TestChangeAtAMemberThatNeverGreetsIsNotInDoubt(t *testing.T) {
+	t.Parallel()
+	hangs, err := net.Listen("tcp", "127.0.0.1:0") // it accepts nobody
+	noError(t, err)
+	defer func() { _ = hangs.Close() }()
+	s := &session{t: t, endpoints: hangs.Addr().String()}
+	s.run("member", "remove", "n2", "--timeout", "100ms")
+	if said := s.said.String(); strings.Contains(said, "may have been made") || !strings.Contains(said, "no answer in time") {
+		t.Error(said)
+	}
+}
+
 // With "calls_per_second": 1, the read that tests an endpoint leaves no room for the change.
 func TestChangeOutlastsTheLimitThatItsOwnReadHasUsed(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,233 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/pb"
+)
+
+const inDoubt = "the change may have been made, and to make it again is safe"
+
+// memberCall is one call of the service raftlock.Members.
+type memberCall func(context.Context, pb.MembersClient) error
+
+// askMembers makes a call at one endpoint after the other, until one can be reached.
+// Any member takes any call, and to make one again is safe.
+func (c *connection) askMembers(ctx context.Context, call memberCall) error {
+	cfg, err := c.config()
+	if err != nil {
+		return err
+	}
+	secured, err := credentialsOf(&cfg)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
+	defer cancel()
+	var tried failedAttempts
+	patience := cfg.RequestTimeout / time.Duration(len(cfg.Endpoints))
+	for i, endpoint := range cfg.Endpoints {
+		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(secured), grpc.WithNoProxy(), grpc.WithStatsHandler(changeTracker{}))
+		if err != nil {
+			return misuse("--endpoints: %w", err)
+		}
+		members := pb.NewMembersClient(conn)
+		var last *attempt
+		if i < len(cfg.Endpoints)-1 {
+			last = testEndpoint(ctx, members, patience)
+		}
+		if last == nil {
+			last = callWithinLimit(ctx, members, call)
+		}
+		_ = conn.Close() // it fails only if it is closed already
+		if last.said.Code() == codes.OK {
+			return nil
+		}
+		if !last.leavesHope() || ctx.Err() != nil {
+			return tried.endWith(last)
+		}
+		tried.add(endpoint, last)
+	}
+	return tried.noEndpoint()
+}
+
+func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {
+	if cfg.TLS == nil {
+		return insecure.NewCredentials(), nil
+	}
+	source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+	if err != nil {
+		return nil, err
+	}
+	return source.Credentials(nil), nil
+}
+
+// testEndpoint makes a read. It returns nil, or why the next endpoint should be asked instead.
+// The change itself has no such time limit, because it may take long at a healthy member.
+func testEndpoint(ctx context.Context, m pb.MembersClient, patience time.Duration) *attempt {
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_, err := m.List(limited, &pb.ListMembersRequest{})
+	switch said := status.Convert(err); {
+	case err == nil || ctx.Err() != nil:
+	case limited.Err() != nil || said.Code() == codes.DeadlineExceeded:
+		return &attempt{said: status.New(codes.Unavailable, "no answer in time")}
+	case errorDetail(said).GetCode() == pb.ErrorCode_NO_LEADER:
+		return &attempt{said: said}
+	}
+	return nil
+}
+
+// callWithinLimit repeats a call once if a limit has refused it. The read of testEndpoint may have
+// used the caller's only call of this second.
+func callWithinLimit(ctx context.Context, m pb.MembersClient, call memberCall) *attempt {
+	first := makeAttempt(ctx, m, call)
+	if first.said.Code() != codes.ResourceExhausted || first.mayBeMade() {
+		return first
+	}
+	select {
+	case <-time.After(time.Second):
+		return makeAttempt(ctx, m, call)
+	case <-ctx.Done():
+		return first
+	}
+}
+
+// attempt is how one call has ended.
+type attempt struct {
+	said *status.Status
+	// gRPC also makes up a status when a connection fails or a stream is reset. Its code can
+	// be that of a refusal. So changeTracker notes what has happened on the wire.
+	changeSent, answered atomic.Bool
+}
+
+type attemptKey struct{}
+
+func makeAttempt(ctx context.Context, m pb.MembersClient, call memberCall) *attempt {
+	a := new(attempt)
+	a.said = status.Convert(call(context.WithValue(ctx, attemptKey{}, a), m))
+	return a
+}
+
+// mayBeMade reports whether a failed attempt may have changed the members. A change that was
+// sent is in doubt, unless the other end has refused it.
+func (a *attempt) mayBeMade() bool {
+	if !a.changeSent.Load() {
+		return false
+	}
+	if outcome := detailOf(a.said, "outcome"); outcome != "" {
+		return outcome == "unknown"
+	}
+	switch a.said.Code() {
+	case codes.InvalidArgument, codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated, codes.ResourceExhausted, codes.Unimplemented:
+		return !a.answered.Load()
+	}
+	return true
+}
+
+// isVerdict reports whether the cluster has judged a change. Other members would say the same.
+func (a *attempt) isVerdict() bool { return detailOf(a.said, "change") != "" }
+
+// leavesHope reports whether another endpoint may do better.
+func (a *attempt) leavesHope() bool {
+	return a.said.Code() == codes.Unimplemented || a.said.Code() == codes.Unavailable && !a.isVerdict()
+}
+
+// errorDetail returns what a member adds to its errors, or nil.
+func errorDetail(said *status.Status) *pb.ErrorDetail {
+	for _, d := range said.Details() {
+		if detail, ok := d.(*pb.ErrorDetail); ok {
+			return detail
+		}
+	}
+	return nil
+}
+
+// detailOf returns a detail of a member's error, or "".
+func detailOf(said *status.Status, key string) string { return errorDetail(said).GetDetails()[key] }
+
+// changeTracker is a stats.Handler that fills in the attempt of a change.
+type changeTracker struct{}
+
+func (changeTracker) TagRPC(ctx context.Context, info *stats.RPCTagInfo) context.Context {
+	if info.FullMethodName == pb.Members_List_FullMethodName {
+		return context.WithValue(ctx, attemptKey{}, new(attempt)) // nobody asks what a read has changed
+	}
+	return ctx
+}
+
+func (changeTracker) HandleRPC(ctx context.Context, event stats.RPCStats) {
+	a := ctx.Value(attemptKey{}).(*attempt)
+	switch event.(type) {
+	case *stats.OutPayload:
+		a.changeSent.Store(true)
+	case *stats.InTrailer:
+		a.answered.Store(true)
+	}
+}
+
+func (changeTracker) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+
+func (changeTracker) HandleConn(context.Context, stats.ConnStats) {}
+
+// failedAttempts has the endpoints that have not taken a call, and words the error.
+type failedAttempts struct {
+	reasons []string
+	closed  int  // endpoints without the service
+	unsure  bool // one of them may have made the change
+}
+
+func (f *failedAttempts) add(endpoint string, a *attempt) {
+	why := dialling.ReplaceAllString(a.said.Message(), "$1")
+	if a.said.Code() == codes.Unimplemented {
+		f.closed++
+		why = "it does not let clients see or change the members"
+	}
+	f.reasons = append(f.reasons, endpoint+": "+why)
+	f.unsure = f.unsure || a.mayBeMade()
+}
+
+// noEndpoint is the error if no endpoint is left.
+func (f *failedAttempts) noEndpoint() error {
+	if f.closed == len(f.reasons) {
+		return errors.New("no endpoint lets clients see or change the members: restart one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
+	}
+	text := strings.Join(f.reasons, "; ")
+	if f.unsure {
+		text += "; " + inDoubt
+	}
+	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
+}
+
+// endWith is the error if last ends the command.
+func (f *failedAttempts) endWith(last *attempt) error {
+	text, code := last.said.Message(), last.said.Code()
+	switch {
+	case f.unsure && last.answered.Load() && code != codes.DeadlineExceeded:
+		return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(f.reasons, "; "), text)
+	case last.isVerdict() && last.mayBeMade():
+		return errors.New(text) // the name has a new place, which a repeat would remove
+	case code == codes.DeadlineExceeded:
+		text = "no answer in time: " + text
+	case last.isVerdict(), code == codes.InvalidArgument:
+		text = "the cluster refuses this: " + reason(errors.New(text))
+	}
+	if f.unsure || last.mayBeMade() {
+		text += "; " + inDoubt
+	}
+	return errors.New(text)
+}

@@ -426,3 +426,19 @@ func TestChangeLeavesAnEndpointWithoutALeader(t *testing.T) {
 		t.Errorf("the first endpoint was asked for %v:\n%s", alone.asked, s.said.String())
 	}
 }
+
+// A member that knows no leader has been reached. To check --endpoints would not help.
+func TestChangeAtAClusterWithoutALeaderSaysSo(t *testing.T) {
+	t.Parallel()
+	said, err := status.New(codes.Unavailable, "no leader available").WithDetails(&pb.ErrorDetail{
+		Code: pb.ErrorCode_NO_LEADER, Details: map[string]string{"outcome": "not_proposed"},
+	})
+	noError(t, err)
+	alone := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &register{refuse: said.Err()}) })
+	for _, endpoints := range []string{alone, alone + ",127.0.0.1:1", "127.0.0.1:1," + alone} {
+		s := &session{t: t, endpoints: endpoints}
+		if code, _ := s.run("member", "remove", "n2"); code != exitNoCluster || !strings.Contains(s.said.String(), "a majority must be up") {
+			t.Error(s.said.String())
+		}
+	}
+}

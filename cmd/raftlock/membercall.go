@@ -186,9 +186,10 @@ func (changeTracker) HandleConn(context.Context, stats.ConnStats) {}
 
 // failedAttempts has the endpoints that have not taken a call, and words the error.
 type failedAttempts struct {
-	reasons []string
-	closed  int  // endpoints without the service
-	unsure  bool // one of them may have made the change
+	reasons  []string
+	closed   int  // endpoints without the service
+	unsure   bool // one of them may have made the change
+	noLeader bool // one of them has answered that it knows no leader
 }
 
 func (f *failedAttempts) add(endpoint string, a *attempt) {
@@ -199,6 +200,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 	}
 	f.reasons = append(f.reasons, endpoint+": "+why)
 	f.unsure = f.unsure || a.mayBeMade()
+	f.noLeader = f.noLeader || errorDetail(a.said).GetCode() == pb.ErrorCode_NO_LEADER
 }
 
 // noEndpoint is the error if no endpoint is left.
@@ -209,6 +211,9 @@ func (f *failedAttempts) noEndpoint() error {
 	text := strings.Join(f.reasons, "; ")
 	if f.unsure {
 		text += "; " + inDoubt
+	}
+	if f.noLeader {
+		return explain(fmt.Errorf("%w: %s", client.ErrLeaderUnavailable, text))
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
 }

@@ -78,6 +78,9 @@ func report(ctx context.Context, err error, path string, parsed bool, errOut io.
 	case own && e.code != exitUsage:
 		printError(errOut, err)
 		return e.code
+	case errors.Is(err, errInterruptedChange):
+		printError(errOut, err)
+		return exitInterrupted
 	case ctx.Err() != nil:
 		fmt.Fprintln(errOut, "raftlock: interrupted")
 		return exitInterrupted

@@ -442,3 +442,36 @@ func TestChangeAtAClusterWithoutALeaderSaysSo(t *testing.T) {
 		}
 	}
 }
+
+// A change goes on after ^C if the leader has begun it.
+func TestInterruptedChangeIsInDoubt(t *testing.T) {
+	t.Parallel()
+	for _, sent := range []bool{true, false} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		endpoints := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, interruptedMember{interrupt: interrupt}) })
+		if !sent {
+			endpoints += ",127.0.0.1:1" // so a read comes first
+		}
+		var said strings.Builder
+		code := run(ctx, []string{"member", "remove", "n2", "--endpoints", endpoints}, &said, &said)
+		if code != exitInterrupted || strings.Contains(said.String(), "may have been made") != sent {
+			t.Errorf("sent: %t, exit code %d: %s", sent, code, said.String())
+		}
+	}
+}
+
+// interruptedMember is a member whose user presses ^C during each call.
+type interruptedMember struct {
+	cutOff
+	interrupt func()
+}
+
+func (i interruptedMember) List(ctx context.Context, req *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+	i.interrupt()
+	return i.cutOff.List(ctx, req)
+}
+
+func (i interruptedMember) Remove(ctx context.Context, req *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	i.interrupt()
+	return i.cutOff.Remove(ctx, req)
+}

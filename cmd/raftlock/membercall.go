@@ -22,6 +22,9 @@ import (
 
 const inDoubt = "the change may have been made, and to make it again is safe"
 
+// errInterruptedChange ends a command whose change was under way when a signal came.
+var errInterruptedChange = errors.New("interrupted; " + inDoubt)
+
 // memberCall is one call of the service raftlock.Members.
 type memberCall func(context.Context, pb.MembersClient) error
 
@@ -56,6 +59,9 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 		_ = conn.Close() // it fails only if it is closed already
 		if last.said.Code() == codes.OK {
 			return nil
+		}
+		if errors.Is(ctx.Err(), context.Canceled) && (tried.unsure || last.mayBeMade()) {
+			return errInterruptedChange
 		}
 		if !last.leavesHope() || ctx.Err() != nil {
 			return tried.endWith(last)

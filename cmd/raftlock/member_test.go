@@ -475,3 +475,13 @@ func (i interruptedMember) Remove(ctx context.Context, req *pb.RemoveMemberReque
 	i.interrupt()
 	return i.cutOff.Remove(ctx, req)
 }
+
+// An address is any text that Add was given.
+func TestAddressForgesNoMember(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	noError(t, printMembers(&out, []memberEntry{{Name: "n4", Peer: "a\nn5\tleader\tb:1", Client: "\x1bc:1"}}))
+	if strings.Count(out.String(), "\n") != 2 || strings.Contains(out.String(), "\x1b") {
+		t.Errorf("%q", out.String())
+	}
+}

@@ -139,7 +139,8 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 }
 
 // RemoveMember takes a member out of the cluster for good: the one that is there
-// when it is called, under this name. If it runs it ends with ErrRemoved. A leader
+// when it is called, under this name. If it runs it ends with ErrRemoved. A new one whose
+// storage is still empty may wait for a place instead: stop it yourself. A leader
 // that is to be removed hands the leadership over first. Errors: ErrNoSuchMember,
 // ErrChangeRefused if without it no majority could be reached, and those of
 // AddMember that are common to all changes. If the name was replaced or added again

@@ -189,7 +189,7 @@ func (x *ListMembersResponse) GetMembers() []*Member {
 // AddMemberRequest makes a place for a new member.
 type AddMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name, which no member has or had.
+	// Its name, which no member has. The name of a removed member may be used again.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Where its peers will reach it, host:port.
 	PeerAddress   string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`

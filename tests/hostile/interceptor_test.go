@@ -47,19 +47,6 @@ func sendBroken(ctx context.Context, t *testing.T, m *member) (*grpc.ClientConn,
 	return conn, conn.Invoke(ctx, acquire, wrapperspb.Bytes([]byte{0xff}), new(pb.AcquireResponse))
 }
 
-// The listener never displaces a claimed connection. So strangers could take all of them.
-func TestBrokenRequestOfAStrangerClaimsNoConnection(t *testing.T) {
-	var claimed atomic.Bool
-	m := openMember(t, nil, grpc.ChainUnaryInterceptor(noteClaim(&claimed), checkPassword))
-	conn, _ := sendBroken(t.Context(), t, m)
-	if _, err := pb.NewRaftLockClient(conn).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != codes.Unauthenticated {
-		t.Fatalf("a ping without the password: %v", err)
-	}
-	if claimed.Load() {
-		t.Error("the stranger has claimed its connection")
-	}
-}
-
 func TestBrokenRequestOfAStrangerCountsForNoIdentity(t *testing.T) {
 	m := openMemberWith(t, embed.Config{
 		ListenClient: "127.0.0.1:0", ServerOptions: []grpc.ServerOption{grpc.UnaryInterceptor(checkPassword)},
@@ -111,7 +98,8 @@ func TestInterceptorMayLeaveACallRunning(t *testing.T) {
 	<-ended
 }
 
-// Unary interceptors do not see the streams of health and reflection.
+// Unary interceptors do not see the streams of health and reflection. The listener never
+// displaces a claimed connection, so strangers could take all of them.
 func TestWatchOfAStrangerClaimsNoConnection(t *testing.T) {
 	var claimed atomic.Bool
 	m := openMember(t, nil, grpc.ChainUnaryInterceptor(noteClaim(&claimed), checkPassword))

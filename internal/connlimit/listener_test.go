@@ -148,7 +148,7 @@ func TestSidePortSaysWhyItClosesAConnection(t *testing.T) {
 	for range spared + 2 {
 		dial(t, l)
 	}
-	if got := log.String(); strings.Contains(got, "no call") || !strings.Contains(got, "address="+l.Addr().String()) {
+	if got := log.String(); !strings.Contains(got, "oldest of its host") || !strings.Contains(got, "address="+l.Addr().String()) {
 		t.Errorf("the log must name the port, and must not call the connection unused: %s", got)
 	}
 }

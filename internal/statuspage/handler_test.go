@@ -158,3 +158,12 @@ func TestFormThatIsTooLargeIsToldSo(t *testing.T) {
 		}
 	})
 }
+
+// A caller that is refused may get its rights back only with a new handshake.
+func TestRefusalEndsTheConnection(t *testing.T) {
+	w := httptest.NewRecorder()
+	Refuse(w, client.ErrPermissionDenied)
+	if w.Code != http.StatusForbidden || w.Header().Get("Connection") != "close" {
+		t.Errorf("status %d, headers %v", w.Code, w.Header())
+	}
+}

@@ -485,3 +485,14 @@ func TestAddressForgesNoMember(t *testing.T) {
 		t.Errorf("%q", out.String())
 	}
 }
+
+// A member without a leader says so only after the default --timeout. Until then it is silent.
+func TestChangeAtAMemberThatWaitsForALeaderBlamesNoEndpoint(t *testing.T) {
+	t.Parallel()
+	waits := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, cutOff{}) })
+	s := &session{t: t, endpoints: waits + strings.Repeat(",127.0.0.1:1", 60)} // so many make each endpoint's time short
+	code, _ := s.run("member", "remove", "n2")
+	if said := s.said.String(); code != exitNoCluster || strings.Contains(said, "no member can be reached") || !strings.Contains(said, "a majority must be up") {
+		t.Error(said)
+	}
+}

@@ -91,7 +91,7 @@ func testEndpoint(ctx context.Context, m pb.MembersClient, patience time.Duratio
 	switch said := status.Convert(err); {
 	case err == nil || ctx.Err() != nil:
 	case limited.Err() != nil || said.Code() == codes.DeadlineExceeded:
-		return &attempt{said: status.New(codes.Unavailable, "no answer in time")}
+		return &attempt{said: status.New(codes.Unavailable, "no answer in time"), silent: true}
 	case errorDetail(said).GetCode() == pb.ErrorCode_NO_LEADER:
 		return &attempt{said: said}
 	}
@@ -115,7 +115,8 @@ func callWithinLimit(ctx context.Context, m pb.MembersClient, call memberCall) *
 
 // attempt is how one call has ended.
 type attempt struct {
-	said *status.Status
+	said   *status.Status
+	silent bool // testEndpoint has got no answer in time
 	// gRPC also makes up a status when a connection fails or a stream is reset. Its code can
 	// be that of a refusal. So changeTracker notes what has happened on the wire.
 	changeSent, answered atomic.Bool
@@ -196,6 +197,7 @@ type failedAttempts struct {
 	closed   int  // endpoints without the service
 	unsure   bool // one of them may have made the change
 	noLeader bool // one of them has answered that it knows no leader
+	silent   bool // one of them has not answered in time: it may wait for a leader
 }
 
 func (f *failedAttempts) add(endpoint string, a *attempt) {
@@ -206,6 +208,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 	}
 	f.reasons = append(f.reasons, endpoint+": "+why)
 	f.unsure = f.unsure || a.mayBeMade()
+	f.silent = f.silent || a.silent
 	f.noLeader = f.noLeader || errorDetail(a.said).GetCode() == pb.ErrorCode_NO_LEADER
 }
 
@@ -220,6 +223,10 @@ func (f *failedAttempts) noEndpoint() error {
 	}
 	if f.noLeader {
 		return explain(fmt.Errorf("%w: %s", client.ErrLeaderUnavailable, text))
+	}
+	if f.silent {
+		why := reason(errors.New(text))
+		return &exit{exitNoCluster, fmt.Errorf("no answer from the cluster: %s; a majority must be up, and `raftlock status` shows who is", why)}
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
 }

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -193,6 +194,25 @@ func TestStatusOfAllMembersOutlivesItsClient(t *testing.T) {
 		status, err := cl.GetStatus(t.Context(), &client.GetStatusRequest{IncludeMembers: true})
 		if err != nil || len(status.Members) != 3 {
 			t.Errorf("%+v, %v; want all members", status, err)
+		}
+	})
+}
+
+// The cluster cannot tell whether a new member is down, or runs and cannot be reached.
+func TestStatusOfANewcomerThatCannotBeReached(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.LoseDisk(2)
+		if err := c.Node(0).ReplaceMember(limit(t, time.Minute), name(2)); err != nil {
+			t.Fatal(err)
+		}
+		c.Isolate(2)
+		c.Restart(2)
+		status, err := c.ClientOn(0).GetStatus(t.Context(), &client.GetStatusRequest{IncludeMembers: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if problem := status.Members[2].Problem; !strings.Contains(problem, "peer address") {
+			t.Errorf("%s runs, and the status says: %s", name(2), problem)
 		}
 	})
 }

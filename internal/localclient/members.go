@@ -123,7 +123,7 @@ func (m *Member) ask(member membership.Member) (theirs report) {
 	case member.Name == m.cfg.Name:
 		theirs = m.report()
 	case member.Node == 0:
-		return report{Problem: "it was added or replaced, and has not been started yet"}
+		return report{Problem: "it was added or replaced, and has not joined yet: start it, or check its log and peer address"}
 	default:
 		ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, reportLimit)
 		defer cancel()

@@ -117,8 +117,15 @@ func explain(err error) error {
 		return &exit{exitNoCluster, fmt.Errorf("no member can be reached: %s; see --endpoints, and `raftlock serve` starts a member", reason(err))}
 	case errors.Is(err, client.ErrLeaderUnavailable):
 		return &exit{exitNoCluster, fmt.Errorf("the cluster has no leader: %s; a majority must be up, and `raftlock status` shows who is", reason(err))}
+	case errors.Is(err, client.ErrTimeout):
+		return noAnswer(reason(err))
 	}
 	return errors.New(reason(err))
+}
+
+// noAnswer is the error of a call that has run out of time. A member may hang, or wait for a leader.
+func noAnswer(why string) error {
+	return &exit{exitNoCluster, fmt.Errorf("no answer from the cluster: %s; a majority must be up, and `raftlock status` shows who is", why)}
 }
 
 // notAdmitted reports whether a member has answered, and has not admitted the caller.

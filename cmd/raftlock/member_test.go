@@ -316,8 +316,22 @@ func TestChangeAtAMemberThatNeverGreetsIsNotInDoubt(t *testing.T) {
 	defer func() { _ = hangs.Close() }()
 	s := &session{t: t, endpoints: hangs.Addr().String()}
 	s.run("member", "remove", "n2", "--timeout", "100ms")
-	if said := s.said.String(); strings.Contains(said, "may have been made") || !strings.Contains(said, "no answer in time") {
+	if said := s.said.String(); strings.Contains(said, "may have been made") || !strings.Contains(said, "no answer") {
 		t.Error(said)
+	}
+}
+
+// Exit code 1 also means "not found". A script must not take an outage for that.
+func TestTimeoutSaysThatTheClusterCannotServe(t *testing.T) {
+	t.Parallel()
+	hangs, err := net.Listen("tcp", "127.0.0.1:0") // it accepts nobody
+	noError(t, err)
+	defer func() { _ = hangs.Close() }()
+	for _, command := range []string{"ls", "get a", "release --force a", "member list", "member remove n2"} {
+		s := &session{t: t, endpoints: hangs.Addr().String()}
+		if code, _ := s.run(strings.Fields(command + " --timeout 100ms")...); code != exitNoCluster {
+			t.Error(s.said.String())
+		}
 	}
 }
 

@@ -225,8 +225,7 @@ func (f *failedAttempts) noEndpoint() error {
 		return explain(fmt.Errorf("%w: %s", client.ErrLeaderUnavailable, text))
 	}
 	if f.silent {
-		why := reason(errors.New(text))
-		return &exit{exitNoCluster, fmt.Errorf("no answer from the cluster: %s; a majority must be up, and `raftlock status` shows who is", why)}
+		return noAnswer(reason(errors.New(text)))
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
 }
@@ -239,13 +238,14 @@ func (f *failedAttempts) endWith(last *attempt) error {
 		return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(f.reasons, "; "), text)
 	case last.isVerdict() && last.mayBeMade():
 		return errors.New(text) // the name has a new place, which a repeat would remove
-	case code == codes.DeadlineExceeded:
-		text = "no answer in time: " + text
 	case last.isVerdict(), code == codes.InvalidArgument:
 		text = "the cluster refuses this: " + reason(errors.New(text))
 	}
 	if f.unsure || last.mayBeMade() {
 		text += "; " + inDoubt
+	}
+	if code == codes.DeadlineExceeded {
+		return noAnswer(text)
 	}
 	return errors.New(text)
 }

@@ -76,9 +76,6 @@ func (w *watching) run(cmd *cobra.Command, args []string) (err error) {
 // no lock matches.
 func reach(ctx context.Context, locks client.RaftLockClient, pattern string) error {
 	_, err := locks.GetLocks(ctx, &client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: pattern}, Limit: 1})
-	if errors.Is(err, client.ErrTimeout) {
-		return &exit{exitNoCluster, fmt.Errorf("no member has answered within --timeout: %s", reason(err))}
-	}
 	return explain(err)
 }
 

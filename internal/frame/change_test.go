@@ -17,13 +17,37 @@ func TestForwardedAddIsBoundedAsAddMember(t *testing.T) {
 		want          error
 	}{{64, 512, nil}, {65, 1, codec.ErrMalformed}, {1, 513, codec.ErrMalformed}, {1, 0, codec.ErrMalformed}} {
 		add := membership.Change{Kind: membership.Add, Name: strings.Repeat("n", c.name), Address: strings.Repeat("a", c.address)}
-		f := Frame{Forwards: []Forward{{Kind: Change, ID: 1, Change: &membership.Request{Change: add}}}}
-		b, err := f.Encode(command.NewestFormat)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := Decode(b, command.NewestFormat); !errors.Is(err, c.want) {
+		if err := decodeForwarded(t, add); !errors.Is(err, c.want) {
 			t.Errorf("a name of %d bytes and an address of %d: %v, want %v", c.name, c.address, err, c.want)
 		}
 	}
+}
+
+// The leader puts a change into its log as it comes. An entry that fits no frame stops all commits.
+func TestOnlyAForwardedAddHasAnAddress(t *testing.T) {
+	for _, c := range []membership.Change{
+		{Kind: membership.Remove, Name: "n2", Since: 1},
+		{Kind: membership.Replace, Name: "n2", Since: 1},
+		{Kind: membership.Bind, Name: "n2", Since: 1, Node: 7},
+	} {
+		if err := decodeForwarded(t, c); err != nil {
+			t.Errorf("kind %d without an address: %v", c.Kind, err)
+		}
+		c.Address = "a"
+		if err := decodeForwarded(t, c); !errors.Is(err, codec.ErrMalformed) {
+			t.Errorf("kind %d with an address: %v", c.Kind, err)
+		}
+	}
+}
+
+// decodeForwarded returns the error of a leader that gets a change from a follower.
+func decodeForwarded(t *testing.T, c membership.Change) error {
+	t.Helper()
+	f := Frame{Forwards: []Forward{{Kind: Change, ID: 1, Change: &membership.Request{Change: c}}}}
+	b, err := f.Encode(command.NewestFormat)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = Decode(b, command.NewestFormat)
+	return err
 }

@@ -107,14 +107,15 @@ func DecodeChange(b []byte) (Change, error) {
 }
 
 // Wanted reports whether a change is one that a member may ask the leader for.
+// The leader logs the address as it comes, so a peer must not choose its size.
 func (c *Change) Wanted() bool {
 	switch c.Kind {
 	case Add:
 		return c.Since == 0 && c.Node == 0 && BadName(c.Name) == "" && c.Address != "" && len(c.Address) <= MaxAddressBytes
 	case Remove, Replace:
-		return c.Since != 0 && c.Node == 0
+		return c.Since != 0 && c.Node == 0 && c.Address == ""
 	case Bind:
-		return c.Node != 0
+		return c.Node != 0 && c.Address == ""
 	}
 	return false
 }

@@ -40,6 +40,14 @@ func TestOnlyAForwardedAddHasAnAddress(t *testing.T) {
 	}
 }
 
+// gRPC sends no text that is not UTF-8. With such an address, no client could list the members.
+func TestForwardedAddressMustBeUTF8(t *testing.T) {
+	add := membership.Change{Kind: membership.Add, Name: "n4", Address: "host\xff:7101"}
+	if err := decodeForwarded(t, add); !errors.Is(err, codec.ErrMalformed) {
+		t.Errorf("got %v, want %v", err, codec.ErrMalformed)
+	}
+}
+
 // decodeForwarded returns the error of a leader that gets a change from a follower.
 func decodeForwarded(t *testing.T, c membership.Change) error {
 	t.Helper()

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"unicode/utf8"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -111,7 +112,8 @@ func DecodeChange(b []byte) (Change, error) {
 func (c *Change) Wanted() bool {
 	switch c.Kind {
 	case Add:
-		return c.Since == 0 && c.Node == 0 && BadName(c.Name) == "" && c.Address != "" && len(c.Address) <= MaxAddressBytes
+		return c.Since == 0 && c.Node == 0 && BadName(c.Name) == "" &&
+			c.Address != "" && len(c.Address) <= MaxAddressBytes && utf8.ValidString(c.Address)
 	case Remove, Replace:
 		return c.Since != 0 && c.Node == 0 && c.Address == ""
 	case Bind:

@@ -510,3 +510,19 @@ func TestChangeAtAMemberThatWaitsForALeaderBlamesNoEndpoint(t *testing.T) {
 		t.Error(said)
 	}
 }
+
+// Exit code 69 tells a script to try again. That cannot help if an endpoint is no address.
+func TestMemberRefusesAMalformedEndpoint(t *testing.T) {
+	t.Parallel()
+	up := failing(t, codes.OK, "")
+	if code, out := (&session{t: t, endpoints: up}).run("member", "list"); code != exitDone {
+		t.Fatalf("a good endpoint: exit code %d: %s", code, out)
+	}
+	// gRPC would dial the last one, which has passed the check for other machines without TLS.
+	for _, endpoints := range []string{"127.0.0.1", "127.0.0.1:99999", "127.0.0.1," + up, strings.Replace(up, ":", "%3A", 1)} {
+		s := &session{t: t, endpoints: endpoints}
+		if code, _ := s.run("member", "list"); code != exitUsage || !strings.Contains(s.said.String(), "must be host:port") {
+			t.Errorf("%s: %s", endpoints, s.said.String())
+		}
+	}
+}

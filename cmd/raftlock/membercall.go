@@ -35,6 +35,9 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	if err != nil {
 		return err
 	}
+	if err := checkEndpoints(cfg.Endpoints); err != nil {
+		return err
+	}
 	secured, err := credentialsOf(&cfg)
 	if err != nil {
 		return err
@@ -69,6 +72,15 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 		tried.add(endpoint, last)
 	}
 	return tried.noEndpoint()
+}
+
+// checkEndpoints refuses the endpoints that the other commands refuse. It connects to none.
+func checkEndpoints(endpoints []string) error {
+	unused, err := dial(client.Config{Endpoints: endpoints})
+	if err != nil {
+		return err
+	}
+	return unused.Close()
 }
 
 func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {

@@ -526,3 +526,14 @@ func TestMemberRefusesAMalformedEndpoint(t *testing.T) {
 		}
 	}
 }
+
+// The percent sign of a zone must not count as an escape in gRPC's target.
+func TestMemberTakesAnEndpointWithAZone(t *testing.T) {
+	t.Parallel()
+	_, port, err := net.SplitHostPort(failing(t, codes.OK, ""))
+	noError(t, err)
+	s := &session{t: t, endpoints: net.JoinHostPort("::ffff:127.0.0.1%lo", port)}
+	if code, _ := s.run("member", "list", "--insecure"); code != exitDone {
+		t.Error(s.said.String())
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -47,7 +48,7 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	var tried failedAttempts
 	patience := cfg.RequestTimeout / time.Duration(len(cfg.Endpoints))
 	for i, endpoint := range cfg.Endpoints {
-		conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(secured), grpc.WithNoProxy(), grpc.WithStatsHandler(changeTracker{}))
+		conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), grpc.WithTransportCredentials(secured), grpc.WithNoProxy(), grpc.WithStatsHandler(changeTracker{}))
 		if err != nil {
 			return misuse("--endpoints: %w", err)
 		}

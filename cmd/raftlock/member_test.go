@@ -537,3 +537,12 @@ func TestMemberTakesAnEndpointWithAZone(t *testing.T) {
 		t.Error(s.said.String())
 	}
 }
+
+// A peer port lacks the service, too. To restart the member with more permissions would not help.
+func TestMemberAtAPeerPortPointsToTheEndpoints(t *testing.T) {
+	t.Parallel()
+	s := &session{t: t, endpoints: serve(t, func(*grpc.Server) {})}
+	if s.run("member", "list"); !strings.Contains(s.said.String(), "client addresses") {
+		t.Error(s.said.String())
+	}
+}

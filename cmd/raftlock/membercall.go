@@ -228,7 +228,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 // noEndpoint is the error if no endpoint is left.
 func (f *failedAttempts) noEndpoint() error {
 	if f.closed == len(f.reasons) {
-		return errors.New("no endpoint lets clients see or change the members: restart one with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
+		return errors.New("no endpoint lets clients see or change the members: check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
 	}
 	text := strings.Join(f.reasons, "; ")
 	if f.unsure {

@@ -1,6 +1,7 @@
 package raftlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,8 +67,11 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	members, err := loop.Look(ctx, n.loop, func(r *replica.Replica) (list []Member) {
 		st := r.Status()
 		for _, m := range st.Roster.Members {
+			// Ask now: after the second read, the name may be gone or have another address.
+			address, _ := n.peers.Address(m.Name) // empty if a peer has told of its removal already
 			list = append(list, Member{
 				Name: m.Name, NodeID: m.Node, Voter: m.Voter,
+				PeerAddress: cmp.Or(address, m.Address), ClientAddress: n.peers.ClientAddress(m.Name),
 				Leader: m.Node != 0 && m.Node == st.Lead, Up: r.Connected(m.Node),
 			})
 		}
@@ -80,11 +84,6 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	// a second read only when that promotion survives a power cut.
 	if err := n.local.CatchUp(ctx, op); err != nil {
 		return nil, err
-	}
-	for i := range members {
-		m := &members[i]
-		m.PeerAddress, _ = n.peers.Address(m.Name) // empty if none is known
-		m.ClientAddress = n.peers.ClientAddress(m.Name)
 	}
 	return members, nil
 }

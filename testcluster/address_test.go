@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -351,6 +352,32 @@ func TestOutdatedPeerDoesNotMisleadAMemberThatWasCutOff(t *testing.T) {
 		c.Crash(outdated)
 		if _, err := c.Node(away).Members(limit(t, 3*time.Second)); err != nil {
 			t.Fatalf("it does not find the leader: %v", err)
+		}
+	})
+}
+
+// A member is removed while a list is on its way. The list may still have it, but then with its address.
+func TestListHasTheAddressOfAMemberThatIsRemovedMeanwhile(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		follower := (leader + 1) % 3
+		c.Delay(leader, follower, 10*time.Millisecond, 0)
+		for after := time.Duration(0); after < 30*time.Millisecond; after += 3 * time.Millisecond {
+			if err := c.Node(follower).AddMember(t.Context(), "x", "somewhere"); err != nil {
+				t.Fatal(err)
+			}
+			removed := make(chan error)
+			go func() {
+				time.Sleep(after)
+				removed <- c.Node(leader).RemoveMember(t.Context(), "x")
+			}()
+			members, err := c.Node(follower).Members(t.Context())
+			if err = errors.Join(err, <-removed); err != nil {
+				t.Fatal(err)
+			}
+			if last := members[len(members)-1]; last.Name == "x" && last.PeerAddress != "somewhere" {
+				t.Errorf("with a removal after %v, the list has %+v", after, last)
+			}
 		}
 	})
 }

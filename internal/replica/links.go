@@ -22,6 +22,13 @@ type link struct {
 
 func (l link) open() bool { return l.out && l.in != 0 }
 
+// lower notes that a stream has ended. A peer without streams leaves no entry: it may be removed.
+func lower(links map[uint64]link, peer uint64, left link) {
+	if links[peer] = left; left == (link{}) {
+		delete(links, peer)
+	}
+}
+
 func newLinks(electionTicks int) links {
 	return links{electionTicks: electionTicks, raft: map[uint64]link{}, calls: map[uint64]link{}, heard: map[uint64]int{}}
 }
@@ -64,13 +71,13 @@ func (r *Replica) OutboundUp(peer uint64, carries Cargo, reads command.Format) {
 // OutboundDown takes the news that such a stream has ended. Its last frames may be lost.
 func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 	if carries.Calls {
-		r.links.calls[peer] = link{false, r.links.calls[peer].in}
+		lower(r.links.calls, peer, link{in: r.links.calls[peer].in})
 		if peer == r.lead {
 			r.failForwards(peer)
 		}
 	}
 	if carries.Raft {
-		r.links.raft[peer] = link{false, r.links.raft[peer].in}
+		lower(r.links.raft, peer, link{in: r.links.raft[peer].in})
 		r.raw.ReportUnreachable(peer)
 	}
 }
@@ -102,14 +109,14 @@ func (r *Replica) InboundUp(peer, session uint64, carries Cargo, reads command.F
 // that came over it, and answers to this member's calls may be lost.
 func (r *Replica) InboundDown(peer, session uint64) {
 	if old := r.links.calls[peer]; old.in == session {
-		r.links.calls[peer] = link{out: old.out}
+		lower(r.links.calls, peer, link{out: old.out})
 		if peer == r.lead {
 			r.failForwards(peer)
 		}
 	}
 	r.dropStream(peer, session)
 	if old := r.links.raft[peer]; old.in == session {
-		r.links.raft[peer] = link{out: old.out}
+		lower(r.links.raft, peer, link{out: old.out})
 	}
 }
 

@@ -262,3 +262,22 @@ func TestRefusalOfAFirstMembersNameHasNoEmptyAddress(t *testing.T) {
 		t.Errorf("action %d, refusal %+v", got.action, got.refusal)
 	}
 }
+
+// Each replacement brings a new node id. So what is kept by id must go with its member.
+func TestRemovedMemberLeavesNoEntries(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, gone := l.nodes[0], l.nodes[2]
+	gone.mayEnd = true
+	l.elect(leader)
+	l.ask(gone, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+	l.pass(2 * testElection)
+	r := leader.r
+	if r.roster.Find("n3") != nil {
+		t.Fatal("n3 is still a member")
+	}
+	r.OutboundDown(gone.id, Cargo{Raft: true, Calls: true})
+	r.InboundDown(gone.id, r.links.calls[gone.id].in)
+	if len(r.links.raft) != 1 || len(r.links.calls) != 1 || len(r.waiters.ofMember) != 0 {
+		t.Errorf("raft streams %v, call streams %v, calls %v; want only the streams of n2", r.links.raft, r.links.calls, r.waiters.ofMember)
+	}
+}

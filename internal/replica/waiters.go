@@ -153,7 +153,9 @@ func (w *waiters) remember(c *Call) {
 func (w *waiters) forget(c *Call) {
 	if key := (forwardedID{c.from, c.id}); w.forwarded[key] == c {
 		delete(w.forwarded, key)
-		w.ofMember[c.from]--
+		if w.ofMember[c.from]--; w.ofMember[c.from] == 0 {
+			delete(w.ofMember, c.from)
+		}
 	}
 }
 

@@ -51,11 +51,31 @@ func TestForwardedAddressMustBeUTF8(t *testing.T) {
 // decodeForwarded returns the error of a leader that gets a change from a follower.
 func decodeForwarded(t *testing.T, c membership.Change) error {
 	t.Helper()
-	f := Frame{Forwards: []Forward{{Kind: Change, ID: 1, Change: &membership.Request{Change: c}}}}
+	return decodeRequest(t, &membership.Request{Change: c})
+}
+
+func decodeRequest(t *testing.T, req *membership.Request) error {
+	t.Helper()
+	f := Frame{Forwards: []Forward{{Kind: Change, ID: 1, Change: req}}}
 	b, err := f.Encode(command.NewestFormat)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = Decode(b, command.NewestFormat)
 	return err
+}
+
+// The leader quotes an unknown name in its answer, which must fit a frame.
+func TestForwardedNameIsBounded(t *testing.T) {
+	long := strings.Repeat("n", 65)
+	for _, req := range []membership.Request{
+		{Transfer: long},
+		{Change: membership.Change{Kind: membership.Remove, Name: long, Since: 1}},
+		{Change: membership.Change{Kind: membership.Replace, Name: long, Since: 1}},
+		{Change: membership.Change{Kind: membership.Bind, Name: long, Since: 1, Node: 7}},
+	} {
+		if err := decodeRequest(t, &req); !errors.Is(err, codec.ErrMalformed) {
+			t.Errorf("%+v: %v", req, err)
+		}
+	}
 }

@@ -154,7 +154,7 @@ func (m *Forward) check() error {
 	case Failed:
 		bad = m.Failure == nil
 	case Change:
-		bad = m.Change == nil || m.Change.Transfer == "" && !m.Change.Change.Wanted()
+		bad = m.Change == nil || !m.Change.Wanted()
 	case Result:
 		bad = m.Remaining < 0 || m.Result.Position < 0 || m.Result.Lock.Waiters < 0
 	case Index:

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"fmt"
 	"unicode/utf8"
 
@@ -107,26 +108,29 @@ func DecodeChange(b []byte) (Change, error) {
 	return c, nil
 }
 
-// Wanted reports whether a change is one that a member may ask the leader for.
-// The leader logs the address as it comes, so a peer must not choose its size.
-func (c *Change) Wanted() bool {
-	switch c.Kind {
-	case Add:
-		return c.Since == 0 && c.Node == 0 && BadName(c.Name) == "" &&
-			c.Address != "" && len(c.Address) <= MaxAddressBytes && utf8.ValidString(c.Address)
-	case Remove, Replace:
-		return c.Since != 0 && c.Node == 0 && c.Address == ""
-	case Bind:
-		return c.Node != 0 && c.Address == ""
-	}
-	return false
-}
-
 // Request is what a caller wants: a change of the members, or another leader. It
 // names the goal and not the steps, so it is safe to repeat.
 type Request struct {
 	Change   Change
 	Transfer string // the member that is to lead; then there is no change
+}
+
+// Wanted reports whether a member may ask the leader for this. The leader logs the name
+// and the address, or quotes them in its answer. So a peer must not choose their size.
+func (r *Request) Wanted() bool {
+	c := &r.Change
+	if BadName(cmp.Or(r.Transfer, c.Name)) != "" {
+		return false
+	}
+	switch c.Kind {
+	case Add:
+		return c.Since == 0 && c.Node == 0 && c.Address != "" && len(c.Address) <= MaxAddressBytes && utf8.ValidString(c.Address)
+	case Remove, Replace:
+		return c.Since != 0 && c.Node == 0 && c.Address == ""
+	case Bind:
+		return c.Node != 0 && c.Address == ""
+	}
+	return r.Transfer != ""
 }
 
 // Vacates reports whether the request removes or replaces a member.

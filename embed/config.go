@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 
@@ -225,6 +226,8 @@ func (c *Config) validate() error {
 		addr := c.InitialCluster[name]
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			fault("InitialCluster", "address of member %q: %v", name, err)
+		} else if !utf8.ValidString(addr) { // gRPC could not send the list of members
+			fault("InitialCluster", "address %q of member %q is not UTF-8", addr, name)
 		} else if c.peersNeedTLS() && !isLoopback(addr) {
 			fault("PeerTLS", "is required, as member %q is at %s: without TLS only loopback addresses are allowed (or set Insecure)", name, addr)
 		}
@@ -290,6 +293,8 @@ func (c *Config) validateClient(fault func(field, format string, args ...any)) {
 	if a := c.AdvertiseClient; a != "" {
 		if host, port, err := net.SplitHostPort(a); err != nil {
 			fault("AdvertiseClient", "%v", err)
+		} else if !utf8.ValidString(a) { // gRPC could not send the status, or the list of members
+			fault("AdvertiseClient", "address %q is not UTF-8", a)
 		} else if isWildcard(host) || port == "" || port == "0" {
 			fault("AdvertiseClient", "clients cannot connect to %s: give the host and port that they reach this member at", a)
 		}

@@ -49,6 +49,8 @@ func TestOpenNamesTheFieldThatIsWrong(t *testing.T) {
 		"not among the members":    {func(c *embed.Config) { c.Name = "n4" }, []string{"InitialCluster"}},
 		"an address without port":  {func(c *embed.Config) { c.InitialCluster["n2"] = "127.0.0.1" }, []string{"InitialCluster"}},
 		"no address":               {func(c *embed.Config) { c.InitialCluster["n2"] = "" }, []string{"InitialCluster"}},
+		"an address not in UTF-8":  {func(c *embed.Config) { c.InitialCluster["n2"] = "127.0.0.1:\xff" }, []string{"InitialCluster"}},
+		"advertising not in UTF-8": {func(c *embed.Config) { c.AdvertiseClient = "\xff:7001" }, []string{"AdvertiseClient"}},
 		"a peer far away":          {func(c *embed.Config) { c.InitialCluster["n2"] = "192.0.2.1:1" }, []string{"PeerTLS"}},
 		"a peer by name":           {func(c *embed.Config) { c.InitialCluster["n2"] = "n2.example:1" }, []string{"PeerTLS"}},
 		"listening on a wildcard":  {func(c *embed.Config) { c.ListenPeer = ":0" }, []string{"PeerTLS"}},

@@ -2,12 +2,15 @@ package frame
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/codec"
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // Every hello names all members and their addresses. If they do not fit, no stream opens again.
@@ -76,6 +79,24 @@ func TestForwardedNameIsBounded(t *testing.T) {
 	} {
 		if err := decodeRequest(t, &req); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%+v: %v", req, err)
+		}
+	}
+}
+
+// Thousands of changes can be refused at once, each with a quoted address. A frame that is too
+// large ends the stream. The follower then repeats them all, and other calls lose their answers.
+func TestCutCountsChangesAndFailures(t *testing.T) {
+	const fill = 2 << 20
+	add := membership.Change{Kind: membership.Add, Name: "n4", Address: strings.Repeat("\x01", membership.MaxAddressBytes)}
+	for name, m := range map[string]Forward{
+		"change":  {Kind: Change, Change: &membership.Request{Change: add}},
+		"message": {Kind: Failed, Failure: failure.RefusedChange(failure.ChangeExists, pb.ErrorCode_INVALID_ARGUMENT, "%q", add.Address)},
+		"details": {Kind: Failed, Failure: &failure.Failure{Details: map[string]string{"value": strings.Repeat("v", 2000)}}},
+	} {
+		queue := Frame{Forwards: slices.Repeat([]Forward{m}, 16_384)}
+		f := queue.Cut(fill)
+		if b, err := f.Encode(command.NewestFormat); err != nil || len(b) > fill+4096 {
+			t.Errorf("%s: a frame that was cut at %d bytes has %d: %v", name, fill, len(b), err)
 		}
 	}
 }

@@ -58,10 +58,23 @@ type Forward struct {
 	Yields bool
 }
 
+// failureBytes is about how much memory a forward with a failure takes, without its texts.
+const failureBytes = 768
+
 // Size is about how many bytes a forward takes.
 func (m *Forward) Size() int {
 	l := &m.Result.Lock
-	return m.Cmd.Size() + (&command.Command{Lock: l.ID, Client: l.Owner, Request: l.Request, Metadata: l.Metadata}).Size()
+	size := m.Cmd.Size() + (&command.Command{Lock: l.ID, Client: l.Owner, Request: l.Request, Metadata: l.Metadata}).Size()
+	if req := m.Change; req != nil {
+		size += len(req.Transfer) + len(req.Change.Name) + len(req.Change.Address)
+	}
+	if f := m.Failure; f != nil {
+		size += failureBytes + len(f.Message)
+		for key, value := range f.Details {
+			size += len(key) + len(value)
+		}
+	}
+	return size
 }
 
 // IsCall reports whether a forward is a call, and not about one.

@@ -118,6 +118,7 @@ func (r *Replica) InboundDown(peer, session uint64) {
 	if old := r.links.raft[peer]; old.in == session {
 		lower(r.links.raft, peer, link{out: old.out})
 	}
+	r.forgetNode(peer) // a message that came after its removal has left an entry
 }
 
 // hearFrom notes a sign of a member: a message of raft, a new stream, or a call that waits.

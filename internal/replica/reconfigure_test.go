@@ -275,8 +275,15 @@ func TestRemovedMemberLeavesNoEntries(t *testing.T) {
 	if r.roster.Find("n3") != nil {
 		t.Fatal("n3 is still a member")
 	}
+	// It has not heard of its removal yet.
+	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: &gone.id, To: &leader.id, Term: new(r.term)}); err != nil {
+		t.Fatal(err)
+	}
 	r.OutboundDown(gone.id, Cargo{Raft: true, Calls: true})
 	r.InboundDown(gone.id, r.links.calls[gone.id].in)
+	if len(r.links.heard) != 1 {
+		t.Errorf("last heard %v, want only n2", r.links.heard)
+	}
 	if len(r.links.raft) != 1 || len(r.links.calls) != 1 || len(r.waiters.ofMember) != 0 {
 		t.Errorf("raft streams %v, call streams %v, calls %v; want only the streams of n2", r.links.raft, r.links.calls, r.waiters.ofMember)
 	}

@@ -58,13 +58,15 @@ type Forward struct {
 	Yields bool
 }
 
-// failureBytes is about how much memory a forward with a failure takes, without its texts.
-const failureBytes = 768
+const (
+	forwardBytes = 288 // of a Forward itself, beyond what its command and its result count
+	failureBytes = 480 // of a failure, without its texts
+)
 
-// Size is about how many bytes a forward takes.
+// Size is about how much memory a forward takes. On the wire it takes less.
 func (m *Forward) Size() int {
 	l := &m.Result.Lock
-	size := m.Cmd.Size() + (&command.Command{Lock: l.ID, Client: l.Owner, Request: l.Request, Metadata: l.Metadata}).Size()
+	size := forwardBytes + m.Cmd.Size() + (&command.Command{Lock: l.ID, Client: l.Owner, Request: l.Request, Metadata: l.Metadata}).Size()
 	if req := m.Change; req != nil {
 		size += len(req.Transfer) + len(req.Change.Name) + len(req.Change.Address)
 	}

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"io"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -63,6 +64,16 @@ func TestAnswersThatNobodyReadsAreBounded(t *testing.T) {
 	}
 	if o.mu.room > maxAnswerBytes+20_000 || !ended {
 		t.Errorf("%d bytes wait, the stream has ended: %t", o.mu.room, ended)
+	}
+}
+
+// An answer without any text takes memory, too.
+func TestSmallAnswersCountAsTheirMemory(t *testing.T) {
+	o := &outbox{wake: make(chan struct{}, 1)}
+	o.mu.up = true
+	o.forward([]frame.Forward{{Kind: frame.Index}})
+	if takes := int(reflect.TypeFor[frame.Forward]().Size()); o.mu.room < takes {
+		t.Errorf("an answer counts as %d bytes, and takes %d", o.mu.room, takes)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"syscall"
 
@@ -79,7 +80,9 @@ func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 // BadAddress tells Node.AddMember why no dial to an address can succeed; "" if one can.
 func (*Transport) BadAddress(addr string) string {
 	_, port, err := net.SplitHostPort(addr)
-	if number, _ := net.LookupPort("tcp", port); err != nil || number == 0 { // 0 after an error
+	number, _ := net.LookupPort("tcp", port)      // 0 after an error
+	_, overflow := strconv.ParseInt(port, 10, 32) // LookupPort takes 4294967376 for 80
+	if err != nil || number == 0 || errors.Is(overflow, strconv.ErrRange) {
 		return "must be host:port, with a port from 1 to 65535"
 	}
 	return ""

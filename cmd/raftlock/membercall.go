@@ -67,7 +67,7 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 		if errors.Is(ctx.Err(), context.Canceled) && (tried.unsure || last.mayBeMade()) {
 			return errInterruptedChange
 		}
-		if !last.leavesHope() || ctx.Err() != nil {
+		if !last.worthAnotherEndpoint() || ctx.Err() != nil {
 			return tried.endWith(last)
 		}
 		tried.add(endpoint, last)
@@ -162,8 +162,8 @@ func (a *attempt) mayBeMade() bool {
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.
 func (a *attempt) isVerdict() bool { return detailOf(a.said, "change") != "" }
 
-// leavesHope reports whether another endpoint may do better.
-func (a *attempt) leavesHope() bool {
+// worthAnotherEndpoint reports whether another endpoint may do better.
+func (a *attempt) worthAnotherEndpoint() bool {
 	return a.said.Code() == codes.Unimplemented || a.said.Code() == codes.Unavailable && !a.isVerdict()
 }
 

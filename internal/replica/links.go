@@ -22,8 +22,8 @@ type link struct {
 
 func (l link) open() bool { return l.out && l.in != 0 }
 
-// lower notes that a stream has ended. A peer without streams leaves no entry: it may be removed.
-func lower(links map[uint64]link, peer uint64, left link) {
+// keepLink notes which streams are left. A peer without any leaves no entry: it may be removed.
+func keepLink(links map[uint64]link, peer uint64, left link) {
 	if links[peer] = left; left == (link{}) {
 		delete(links, peer)
 	}
@@ -71,13 +71,13 @@ func (r *Replica) OutboundUp(peer uint64, carries Cargo, reads command.Format) {
 // OutboundDown takes the news that such a stream has ended. Its last frames may be lost.
 func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 	if carries.Calls {
-		lower(r.links.calls, peer, link{in: r.links.calls[peer].in})
+		keepLink(r.links.calls, peer, link{in: r.links.calls[peer].in})
 		if peer == r.lead {
 			r.failForwards(peer)
 		}
 	}
 	if carries.Raft {
-		lower(r.links.raft, peer, link{in: r.links.raft[peer].in})
+		keepLink(r.links.raft, peer, link{in: r.links.raft[peer].in})
 		r.raw.ReportUnreachable(peer)
 	}
 }
@@ -109,14 +109,14 @@ func (r *Replica) InboundUp(peer, session uint64, carries Cargo, reads command.F
 // that came over it, and answers to this member's calls may be lost.
 func (r *Replica) InboundDown(peer, session uint64) {
 	if old := r.links.calls[peer]; old.in == session {
-		lower(r.links.calls, peer, link{out: old.out})
+		keepLink(r.links.calls, peer, link{out: old.out})
 		if peer == r.lead {
 			r.failForwards(peer)
 		}
 	}
 	r.dropStream(peer, session)
 	if old := r.links.raft[peer]; old.in == session {
-		lower(r.links.raft, peer, link{out: old.out})
+		keepLink(r.links.raft, peer, link{out: old.out})
 	}
 	r.forgetNode(peer) // a message that came after its removal has left an entry
 }

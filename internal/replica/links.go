@@ -80,6 +80,7 @@ func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 		keepLink(r.links.raft, peer, link{in: r.links.raft[peer].in})
 		r.raw.ReportUnreachable(peer)
 	}
+	r.forgetNode(peer) // the stream may have come up after its removal
 }
 
 // InboundUp takes the news that a peer has opened a stream. Later streams have greater

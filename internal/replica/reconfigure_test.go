@@ -8,7 +8,9 @@ import (
 
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
 // A follower has passed a change on, the leader makes it, and its answer is lost. Nobody
@@ -286,5 +288,24 @@ func TestRemovedMemberLeavesNoEntries(t *testing.T) {
 	}
 	if len(r.links.raft) != 1 || len(r.links.calls) != 1 || len(r.waiters.ofMember) != 0 {
 		t.Errorf("raft streams %v, call streams %v, calls %v; want only the streams of n2", r.links.raft, r.links.calls, r.waiters.ofMember)
+	}
+}
+
+// A peer tells its format in its answer to a hello, even if it never sends anything else.
+func TestRemovedMemberThatOnlyAnsweredLeavesNoEntry(t *testing.T) {
+	const gone = 9
+	both := Cargo{Raft: true, Calls: true}
+	l := newHarness(t, 3)
+	r := l.nodes[0].r
+	r.OutboundUp(gone, both, r.formats.own)
+	r.OutboundDown(gone, both)
+	if _, kept := r.formats.announced[gone]; kept {
+		t.Error("the entry stays after the end of a stream that came up after the removal")
+	}
+
+	r.peerReads(gone, r.formats.own)
+	r.restore(&fsm.Loaded{Header: &snapshot.Header{Index: 77, Term: 5, Members: *r.roster}, Table: NewTable()})
+	if _, kept := r.formats.announced[gone]; kept {
+		t.Error("the entry stays after a snapshot that lacks the member")
 	}
 }

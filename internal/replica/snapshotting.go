@@ -200,5 +200,8 @@ func (r *Replica) restore(s *fsm.Loaded) {
 	for node := range r.links.heard {
 		r.forgetNode(node)
 	}
+	for node := range r.formats.announced { // it may only have answered a hello
+		r.forgetNode(node)
+	}
 	r.agreeOnFormat()
 }

@@ -615,3 +615,28 @@ func TestStrangersLead(t *testing.T) {
 		})
 	}
 }
+
+// A newcomer needs a snapshot, and here the next change is made before one is written.
+func TestNewcomerCatchesUpWhileOtherPlacesChange(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		for i := range 3 {
+			c.DelayDisk(i, 2*tick, 0)
+		}
+		n := c.Node(follower(c))
+		newcomer := c.Node(c.Add())
+		for range 30 {
+			if err := n.AddMember(t.Context(), "other", "mem://other"); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.RemoveMember(t.Context(), "other"); err != nil {
+				t.Fatal(err)
+			}
+			select {
+			case <-newcomer.Ready():
+				return
+			default:
+			}
+		}
+		t.Error("the newcomer is not ready after 60 changes")
+	})
+}

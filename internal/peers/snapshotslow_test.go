@@ -114,10 +114,7 @@ func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil { // it needs a snapshot with all locks now
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
+		c.outdateSnapshots(t) // the next one has all locks
 		c.disks[leader].readTakes.Store(int64(35 * time.Second))
 		c.network.Rejoin(behind)
 		c.requireReads(t, behind, 5*time.Minute)
@@ -198,10 +195,7 @@ func TestSnapshotThatIsSentSlowlyArrives(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := leader.AddMember(t.Context(), "n6", "n6"); err != nil { // it needs a snapshot with all locks now
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
+		c.outdateSnapshots(t) // the next one has all locks
 		c.sendTakes.Store(int64(38 * time.Second))
 		for _, name := range c.names[3:] { // the majority needs the snapshot
 			c.network.Isolate(name)

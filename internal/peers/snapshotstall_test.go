@@ -55,6 +55,7 @@ func (d *badFiles) OpenSnapshot(index uint64) (raftlock.SnapshotFile, error) {
 // fiveMembers is a cluster whose first member leads at the start.
 type fiveMembers struct {
 	network *memnet.Network
+	tick    time.Duration
 	names   []string
 	nodes   map[string]*raftlock.Node
 	disks   map[string]*badFiles
@@ -72,7 +73,7 @@ func newPatientMembers(t *testing.T) *fiveMembers {
 
 func openFiveMembers(t *testing.T, tick time.Duration) *fiveMembers {
 	c := &fiveMembers{
-		network: memnet.New(), names: []string{"n1", "n2", "n3", "n4", "n5"},
+		network: memnet.New(), tick: tick, names: []string{"n1", "n2", "n3", "n4", "n5"},
 		nodes: map[string]*raftlock.Node{}, disks: map[string]*badFiles{},
 	}
 	addresses, mended := map[string]string{}, make(chan struct{})
@@ -107,6 +108,25 @@ func (c *fiveMembers) acquire(ctx context.Context, at, lock string) error {
 	defer cancel()
 	_, err := c.nodes[at].Client().Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: "me", TTL: time.Hour})
 	return err
+}
+
+// outdateSnapshots lets a member come and go. The leader sends no snapshot from before that.
+func (c *fiveMembers) outdateSnapshots(t *testing.T) {
+	leader := c.nodes[c.names[0]]
+	if err := leader.AddMember(t.Context(), "n6", "n6"); err != nil {
+		t.Fatal(err)
+	}
+	n, err := raftlock.Open(raftlock.Config{
+		Name: "n6", InitialCluster: map[string]string{c.names[0]: c.names[0], "n6": "n6"}, Logger: slog.New(slog.DiscardHandler),
+		Storage: raftlock.NewMemoryStorage(), Transport: c.network.Transport("n6"), TickInterval: c.tick,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(time.Second)
+	if err := errors.Join(n.Close(), leader.RemoveMember(t.Context(), "n6")); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // leaveBehind isolates members, and writes until they need a snapshot.
@@ -145,10 +165,7 @@ func TestLeaderWithoutASnapshotHandsOver(t *testing.T) {
 				leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
 				c.leaveBehind(t, behind...)
 				fault(c.disks[leader])
-				if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil { // the last snapshot is of no use now
-					t.Fatal(err)
-				}
-				time.Sleep(time.Second)
+				c.outdateSnapshots(t)
 				c.network.Isolate(lost)
 				c.network.Rejoin(behind[0])
 				c.network.Rejoin(behind[1])
@@ -193,10 +210,7 @@ func TestLeaderWithoutASnapshotAndASuccessorStepsDown(t *testing.T) {
 		leader, behind := c.names[0], c.names[1:3]
 		c.leaveBehind(t, behind...)
 		c.disks[leader].full.Store(true)
-		if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
+		c.outdateSnapshots(t)
 		c.cutOff(leader, c.names[3:], behind)
 		c.requireServes(t, c.names[3], 5*time.Minute) // it may win an election again
 	})
@@ -267,9 +281,7 @@ func TestLeaderWithABadDiskDoesNotKeepAMemberBehind(t *testing.T) {
 				c.leaveBehind(t, behind)
 				fault(c.disks[leader])
 				if c.disks[leader].full.Load() {
-					if err := c.nodes[leader].AddMember(t.Context(), "n6", "n6"); err != nil { // the last snapshot is of no use now
-						t.Fatal(err)
-					}
+					c.outdateSnapshots(t)
 				}
 				c.network.Rejoin(behind)
 				for begun := time.Now(); time.Since(begun) < 3*time.Minute; time.Sleep(time.Second) {

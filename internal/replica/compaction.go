@@ -82,8 +82,9 @@ func (p *compactionPolicy) restart(size uint64) {
 // bytes go to the peer straight from the disk.
 type logStore struct {
 	*raft.MemoryStorage
-	// floor is the index of the last membership change. A member that was added since
-	// would refuse an older snapshot, and be sent it again for ever.
+	// floor is at least the index at which the newest member came. That one would refuse an
+	// older snapshot, and be sent it again for ever. Other changes do not raise the floor:
+	// while they go on, each snapshot could be too old before it is written.
 	floor uint64
 	// corrupt is the index of a snapshot that cannot be read back.
 	corrupt uint64

@@ -158,7 +158,10 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 		return nil
 	}
 	r.conf = r.raw.ApplyConfChange(cc)
-	r.roster, r.log.floor = next, next.Index
+	r.roster = next
+	if c.Kind == membership.Bind {
+		r.log.floor = next.Index
+	}
 	r.cfg.Logger.Info(c.Describe(), "changed", c.Name, "address", c.Address, "index", e.GetIndex())
 	// With the next entry, a majority has on disk that this one is committed. An idle
 	// cluster would forget it in a power cut, and need its old majority again.

@@ -93,6 +93,38 @@ func TestMovedMemberIsNotSoughtWhereItWasAdded(t *testing.T) {
 	})
 }
 
+// A member has moved, and is added again at its first address. A follower applies the removal
+// and the addition in one turn. Its rosters before and after look like a replacement.
+func TestNameComesBackAtItsFirstAddress(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const slow = 1
+		added := c.Add()
+		votes(t, c, 4)
+		first := "mem://" + name(added)
+		c.Crash(added)
+		c.Move(added)
+		c.Crash(slow)
+		c.Configure(slow, 0, 1, 2, added)
+		c.Restart(slow)
+		<-c.Node(slow).Ready()
+		c.TransferLeadership(0)
+		n := c.Node(0)
+		if err := n.ReplaceMember(limit(t, time.Minute), name(added)); err != nil { // so two are a majority
+			t.Fatal(err)
+		}
+
+		c.HangDisk(slow)
+		if err := errors.Join(n.RemoveMember(limit(t, time.Minute), name(added)), n.AddMember(limit(t, time.Minute), name(added), first)); err != nil {
+			t.Fatal(err)
+		}
+		c.MendDisk(slow)
+		members, err := c.Node(slow).Members(limit(t, time.Minute))
+		if err != nil || members[added].PeerAddress != first {
+			t.Errorf("members: %+v, %v", members, err)
+		}
+	})
+}
+
 // A member has moved and was replaced. One that missed the replacement first hears of it from
 // a peer that still has the old address. It must not keep that address when all know the new one.
 func TestOutdatedAddressFromPeerDoesNotStay(t *testing.T) {

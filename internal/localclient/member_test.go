@@ -29,6 +29,7 @@ import (
 // noNetwork is the network of a cluster of one.
 type noNetwork struct{ loop.Network }
 
+func (noNetwork) NoteRemoval(string)          {}
 func (noNetwork) AddPeers(*membership.Roster) {}
 
 func (noNetwork) Send([]*raftpb.Message) {}

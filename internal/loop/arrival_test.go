@@ -101,6 +101,7 @@ func (noDisk) Append(*raftpb.HardState, []*raftpb.Entry) error { return nil }
 // answerNetwork hands the answers to forwarded calls to the test.
 type answerNetwork chan frame.Forward
 
+func (answerNetwork) NoteRemoval(string)             {}
 func (answerNetwork) AddPeers(*membership.Roster)    {}
 func (answerNetwork) RemovePeers()                   {}
 func (answerNetwork) Send([]*raftpb.Message)         {}

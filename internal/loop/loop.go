@@ -37,6 +37,9 @@ type Network interface {
 	// RemovePeers closes the streams to members that the last roster does not have. It
 	// first sends what they were given.
 	RemovePeers()
+	// NoteRemoval says that a name has lost its place. No roster shows that if the name is
+	// added again in the same turn.
+	NoteRemoval(name string)
 	// Send sends raft's messages, or drops them. Other goroutines call it, too.
 	Send(messages []*raftpb.Message)
 	// Forward sends messages about calls. It returns the ids of calls that it cannot send.
@@ -264,6 +267,9 @@ func (l *Loop) turn(r *replica.Replica, in *arrivals) error {
 // carryOut is the one place that sends. Messages to peers leave while the same entries
 // are written.
 func (l *Loop) carryOut(out *replica.Output, members *membership.Roster) {
+	for _, name := range out.Removed {
+		l.peers.NoteRemoval(name)
+	}
 	if members != l.members {
 		l.members = members
 		l.peers.AddPeers(members)

@@ -125,6 +125,16 @@ func (p *Peers) RemovePeers() {
 	}
 }
 
+// NoteRemoval implements loop.Network. The configured address of the name counts no more.
+func (p *Peers) NoteRemoval(name string) {
+	next := *p.directory.Load()
+	if !p.loop.IsReady() || next.startTold {
+		return // the removal may be older than the configuration
+	}
+	next.atStart.Members = slices.DeleteFunc(slices.Clone(next.atStart.Members), func(m membership.Member) bool { return m.Name == name })
+	p.directory.Store(&next)
+}
+
 // Address is where a peer is reached: where the configuration says, or what the
 // log has for a name that the configuration lacks, or that was added again since.
 func (p *Peers) Address(name string) (string, error) {

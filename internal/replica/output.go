@@ -14,6 +14,7 @@ type Output struct {
 	Forwards []Outgoing        // to peers
 	Sends    []SendOrder       // snapshots to peers, each on a stream of its own
 	Snapshot *TakenSnapshot    // to the disk, beside the log; nil if there is none
+	Removed  []string          // names that have lost their places; they may have new ones by now
 
 	// Committed is what the replica applies next. Only a simulation touches it, to
 	// look at the state after each entry.

@@ -169,6 +169,9 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	if c.Kind == membership.Promote && r.leader.stage != leaderNone {
 		r.leader.promoted = e.GetIndex()
 	}
+	if c.Kind == membership.Remove {
+		r.out.Removed = append(r.out.Removed, c.Name)
+	}
 	if c.Kind == membership.Demote {
 		r.dispatch(retryChange(asker)) // the removal follows
 	} else if asker != nil {

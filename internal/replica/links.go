@@ -80,7 +80,6 @@ func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 		keepLink(r.links.raft, peer, link{in: r.links.raft[peer].in})
 		r.raw.ReportUnreachable(peer)
 	}
-	r.forgetNode(peer) // the stream may have come up after its removal
 }
 
 // InboundUp takes the news that a peer has opened a stream. Later streams have greater
@@ -119,7 +118,6 @@ func (r *Replica) InboundDown(peer, session uint64) {
 	if old := r.links.raft[peer]; old.in == session {
 		keepLink(r.links.raft, peer, link{out: old.out})
 	}
-	r.forgetNode(peer) // a message that came after its removal has left an entry
 }
 
 // hearFrom notes a sign of a member: a message of raft, a new stream, or a call that waits.

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -177,11 +178,8 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	} else if asker != nil {
 		r.answer(asker, Reply{})
 	}
-	if c.Node != 0 && r.KnownMembers().ByNode(c.Node) == nil { // a newcomer may have taken its place again since
-		if c.Node == r.cfg.Self {
-			return r.removed(c.Kind == membership.Replace)
-		}
-		r.forgetNode(c.Node)
+	if c.Node == r.cfg.Self && r.KnownMembers().ByNode(c.Node) == nil { // a newcomer may have taken its place again since
+		return r.removed(c.Kind == membership.Replace)
 	}
 	r.agreeOnFormat()
 	return nil
@@ -202,17 +200,19 @@ func (r *Replica) removed(placeKept bool) error {
 	return nil
 }
 
-// forgetNode drops what is known about a node, unless this member still talks to it. A newcomer
-// can take its place again with the same id, and a peer may have told of that already.
-func (r *Replica) forgetNode(node uint64) {
-	if r.KnownMembers().ByNode(node) != nil {
-		return
-	}
-	delete(r.links.heard, node)
-	delete(r.snapshots.failures, node)
-	delete(r.snapshots.unreadable, node)
-	delete(r.formats.announced, node)
-	delete(r.notices.peers, node)
+// forgetFormerMembers drops what is known about nodes that this member no longer talks to. It
+// comes with every tick, because their messages and streams outlast their removal.
+func (r *Replica) forgetFormerMembers() {
+	members := r.KnownMembers()
+	keepMembers(r.links.heard, members)
+	keepMembers(r.snapshots.failures, members)
+	keepMembers(r.snapshots.unreadable, members)
+	keepMembers(r.formats.announced, members)
+	keepMembers(r.notices.peers, members)
+}
+
+func keepMembers[V any](byNode map[uint64]V, members *membership.Roster) {
+	maps.DeleteFunc(byNode, func(node uint64, _ V) bool { return members.ByNode(node) == nil })
 }
 
 // KnownMembers is whom this member talks to: the members by its own log, or by a peer

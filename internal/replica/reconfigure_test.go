@@ -8,9 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
-	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/membership"
-	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
 // A follower has passed a change on, the leader makes it, and its answer is lost. Nobody
@@ -283,29 +281,12 @@ func TestRemovedMemberLeavesNoEntries(t *testing.T) {
 	}
 	r.OutboundDown(gone.id, Cargo{Raft: true, Calls: true})
 	r.InboundDown(gone.id, r.links.calls[gone.id].in)
-	if len(r.links.heard) != 1 {
-		t.Errorf("last heard %v, want only n2", r.links.heard)
+	r.peerReads(gone.id, r.formats.own) // its answer to a hello comes late, too
+	r.Tick(0, 0)
+	if _, kept := r.formats.announced[gone.id]; kept || len(r.links.heard) != 1 {
+		t.Errorf("formats %v, last heard %v; want nothing of n3", r.formats.announced, r.links.heard)
 	}
 	if len(r.links.raft) != 1 || len(r.links.calls) != 1 || len(r.waiters.ofMember) != 0 {
 		t.Errorf("raft streams %v, call streams %v, calls %v; want only the streams of n2", r.links.raft, r.links.calls, r.waiters.ofMember)
-	}
-}
-
-// A peer tells its format in its answer to a hello, even if it never sends anything else.
-func TestRemovedMemberThatOnlyAnsweredLeavesNoEntry(t *testing.T) {
-	const gone = 9
-	both := Cargo{Raft: true, Calls: true}
-	l := newHarness(t, 3)
-	r := l.nodes[0].r
-	r.OutboundUp(gone, both, r.formats.own)
-	r.OutboundDown(gone, both)
-	if _, kept := r.formats.announced[gone]; kept {
-		t.Error("the entry stays after the end of a stream that came up after the removal")
-	}
-
-	r.peerReads(gone, r.formats.own)
-	r.restore(&fsm.Loaded{Header: &snapshot.Header{Index: 77, Term: 5, Members: *r.roster}, Table: NewTable()})
-	if _, kept := r.formats.announced[gone]; kept {
-		t.Error("the entry stays after a snapshot that lacks the member")
 	}
 }

@@ -243,6 +243,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.watchHandOver()
 	r.watchCommits()
 	r.watchOwnSnapshots()
+	r.forgetFormerMembers()
 	r.tidyEnds()
 }
 

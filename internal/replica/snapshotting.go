@@ -197,11 +197,5 @@ func (r *Replica) restore(s *fsm.Loaded) {
 	if w := r.cfg.Watchers; w != nil {
 		w.Reset(r.table.Revision())
 	}
-	for node := range r.links.heard {
-		r.forgetNode(node)
-	}
-	for node := range r.formats.announced { // it may only have answered a hello
-		r.forgetNode(node)
-	}
 	r.agreeOnFormat()
 }

@@ -234,7 +234,7 @@ func TestAddMemberRefusesAnAddressThatCannotBeDialled(t *testing.T) {
 		s := newSite(t, "n1")
 		s.adjust = func(c *embed.Config) { c.Insecure = insecure }
 		node := s.start("n1")["n1"].Node()
-		for _, addr := range []string{"127.0.0.1:99999", "127.0.0.1:4294967376", "127.0.0.1:0", "127.0.0.1:", "127.0.0.1"} {
+		for _, addr := range []string{"127.0.0.1:99999", "127.0.0.1:4294967376", "127.0.0.1: 7101", "127.0.0.1:+80", "127.0.0.1:0", "127.0.0.1:", "127.0.0.1"} {
 			if err := node.AddMember(t.Context(), "n2", addr); !errors.Is(err, client.ErrInvalidArgument) {
 				t.Errorf("%s, Insecure %v: %v", addr, insecure, err)
 			}

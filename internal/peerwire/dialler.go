@@ -77,12 +77,11 @@ func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 	return link, nil
 }
 
-// BadAddress tells Node.AddMember why no dial to an address can succeed; "" if one can.
+// BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
+// The port must be digits. What other texts mean depends on each member's resolver.
 func (*Transport) BadAddress(addr string) string {
-	_, port, err := net.SplitHostPort(addr)
-	number, _ := net.LookupPort("tcp", port)      // 0 after an error
-	_, overflow := strconv.ParseInt(port, 10, 32) // LookupPort takes 4294967376 for 80
-	if err != nil || number == 0 || errors.Is(overflow, strconv.ErrRange) {
+	_, port, _ := net.SplitHostPort(addr) // empty after an error
+	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
 		return "must be host:port, with a port from 1 to 65535"
 	}
 	return ""

@@ -640,3 +640,19 @@ func TestNewcomerCatchesUpWhileOtherPlacesChange(t *testing.T) {
 		t.Error("the newcomer is not ready after 60 changes")
 	})
 }
+
+// The others dial a new member as soon as it has its place, and it refuses them until it has
+// heard of that. Nothing is misconfigured then.
+func TestJoinIsNotCountedAsAMismatch(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		for i := range 3 {
+			c.DelayDisk(i, 10*time.Millisecond, 0)
+		}
+		added := c.Add()
+		c.DelayDisk(added, 200*time.Millisecond, 0)
+		votes(t, c, 4)
+		if refusals := c.Node(added).Metrics(t.Context()).PeerRefusals; refusals["mismatch"] != 0 || refusals["not_started"] == 0 {
+			t.Errorf("the new member has counted the refusals %v, want only not_started", refusals)
+		}
+	})
+}

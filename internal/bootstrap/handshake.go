@@ -152,6 +152,10 @@ func countParts(text []byte) (parts int) {
 // peer. It is tried again: a configuration may be mended while members run.
 var ErrRefused = errors.New("refused")
 
+// ErrNotFormed refuses data while one side has no cluster. That is usual while a member joins:
+// the others may hear of its admission before it does.
+var ErrNotFormed = Refused("the cluster is not formed yet")
+
 func Refused(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
@@ -199,7 +203,7 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 		return Refused("%s was given the initial members %v, this member %v", theirs.Name, theirs.Initial, h.Initial)
 	}
 	if theirs.CarriesData() && (h.Members == nil || theirs.Members == nil) {
-		return Refused("the cluster is not formed yet")
+		return ErrNotFormed
 	}
 	return nil
 }

@@ -163,6 +163,30 @@ func TestHealthyClusterLogsNoWarnings(t *testing.T) {
 	})
 }
 
+// The others dial a new member before it has heard of its admission. Nobody has to look at that.
+func TestHealthyJoinLogsNoRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &recorder{TB: t}
+		c := testcluster.New(r, 3)
+		for i := range 3 {
+			c.DelayDisk(i, 10*time.Millisecond, 0)
+		}
+		added := c.Add()
+		c.DelayDisk(added, 50*time.Millisecond, 0)
+		votes(t, c, 4)
+		if c.Node(added).Metrics(t.Context()).PeerRefusals["not_started"] == 0 {
+			t.Error("the new member has refused nobody, so the test shows nothing")
+		}
+		r.Errorf("show the log")
+		r.end()
+		for line := range strings.Lines(r.text.String()) {
+			if strings.Contains(line, "level=WARN") && strings.Contains(line, "refused") {
+				t.Error(line)
+			}
+		}
+	})
+}
+
 func TestLogIsBounded(t *testing.T) {
 	r := &recorder{TB: t}
 	j := testcluster.NewJournal()

@@ -3,7 +3,9 @@ package testcluster_test
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -653,6 +655,34 @@ func TestJoinIsNotCountedAsAMismatch(t *testing.T) {
 		votes(t, c, 4)
 		if refusals := c.Node(added).Metrics(t.Context()).PeerRefusals; refusals["mismatch"] != 0 || refusals["not_started"] == 0 {
 			t.Errorf("the new member has counted the refusals %v, want only not_started", refusals)
+		}
+	})
+}
+
+// A follower has missed a replacement, and dials the new member as if it were the old one.
+// The new member must not ask for another replacement.
+func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const outdated, replaced = 1, 2
+		r := &recorder{TB: t}
+		c := testcluster.New(r, 5)
+		c.TransferLeadership(0)
+		c.Partition([]int{outdated, replaced}, []int{0, 3, 4})
+		c.LoseDisk(replaced)
+		replace(t, c, 0, replaced)
+		c.Restart(replaced)
+		time.Sleep(15 * time.Second)
+		if refusals := c.Node(replaced).Metrics(t.Context()).PeerRefusals; refusals["mismatch"] != 0 || refusals["not_started"] == 0 {
+			t.Errorf("the new member has counted the refusals %v, want only not_started", refusals)
+		}
+		c.Heal()
+		votes(t, c, 5)
+		r.Errorf("show the log")
+		r.end()
+		for line := range strings.Lines(r.text.String()) {
+			if strings.Contains(line, "member="+name(replaced)) && strings.Contains(line, "ReplaceMember") {
+				t.Error(line)
+			}
 		}
 	})
 }

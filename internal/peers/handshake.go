@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/lifetime"
 	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/observe"
 	"github.com/raftlock/raftlock/internal/replica"
 )
@@ -342,6 +343,10 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		refused = errNotStarted
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
 		return answer, refused
+	}
+	if errors.Is(refused, membership.ErrDiskLost) && mine.Members == nil {
+		// The peer may have missed a replacement. This member finds out by asking all of them.
+		return answer, errNotStarted
 	}
 	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil {
 		caughtUp := p.catchUp()

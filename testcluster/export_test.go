@@ -3,6 +3,7 @@ package testcluster
 import (
 	"crypto/tls"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -96,6 +97,16 @@ func NewJournal() *Journal { return &journal{} }
 
 // Show is show.
 func (j *journal) Show(tb testing.TB) { j.show(tb) }
+
+// LogText returns what the members have logged lately.
+func (c *Cluster) LogText() string {
+	if !c.isAlive("LogText") {
+		return ""
+	}
+	c.journal.mu.Lock()
+	defer c.journal.mu.Unlock()
+	return string(slices.Concat(c.journal.mu.lines...))
+}
 
 // Logged is what is in the log of a member that is down: how many entries, and the
 // term that it knows.

@@ -216,3 +216,35 @@ func TestStatusOfANewcomerThatCannotBeReached(t *testing.T) {
 		}
 	})
 }
+
+// statusOfAll asks member i about all members.
+func statusOfAll(t *testing.T, c *testcluster.Cluster, i int) *client.ClusterStatus {
+	t.Helper()
+	status, err := c.ClientOn(i).GetStatus(t.Context(), &client.GetStatusRequest{IncludeMembers: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return status
+}
+
+// A member that is behind can follow a leader whose addition it has not applied.
+func TestLeaderThatTheLogLacksIsNamed(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		behind := follower(c)
+		c.HangDisk(behind)
+		defer c.MendDisk(behind)
+		added := c.Add()
+		votes(t, c, 4)
+		c.TransferLeadership(added)
+		until(t, "it follows the new leader", func() bool {
+			leader, _ := c.Node(behind).Leader()
+			return leader == name(added)
+		})
+		if got := statusOfAll(t, c, behind).RaftStatus.LeaderID; got != name(added) {
+			t.Errorf("the status names the leader %q, want %s", got, name(added))
+		}
+		if strings.Contains(c.LogText(), `leader=""`) {
+			t.Error("the log tells of a leader without a name")
+		}
+	})
+}

@@ -202,7 +202,7 @@ func (m *Member) raftStatus(r *replica.Replica) *client.RaftStatus {
 		NodeID:        m.cfg.Name,
 		Role:          roleName(st.Role),
 		Term:          st.Term,
-		LeaderID:      st.Roster.NameOf(st.Lead),
+		LeaderID:      r.NameOf(st.Lead),
 		LastLogIndex:  lastIndex,
 		LastLogTerm:   lastTerm,
 		CommitIndex:   st.Commit,

@@ -41,10 +41,10 @@ func (r *Replica) refresh() {
 	switch {
 	case r.lead == old.lead:
 	case r.lead == 0:
-		r.cfg.Logger.Info("there is no leader: calls wait for the next one", "term", r.term, "was", r.roster.NameOf(old.lead))
+		r.cfg.Logger.Info("there is no leader: calls wait for the next one", "term", r.term, "was", r.NameOf(old.lead))
 	default:
 		r.cfg.Recorder.NewLeader()
-		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.roster.NameOf(r.lead))
+		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.NameOf(r.lead))
 	}
 	r.retryHeld()
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -222,6 +223,11 @@ func (r *Replica) KnownMembers() *membership.Roster {
 		return r.told
 	}
 	return r.roster
+}
+
+// NameOf is a node's name, also if only a peer has told of it; "" if it is unknown.
+func (r *Replica) NameOf(node uint64) string {
+	return cmp.Or(r.roster.NameOf(node), r.KnownMembers().NameOf(node))
 }
 
 // LearnMembers takes the members as a peer knows them, and reports whether that is news.

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -245,6 +246,25 @@ func TestLeaderThatTheLogLacksIsNamed(t *testing.T) {
 		}
 		if strings.Contains(c.LogText(), `leader=""`) {
 			t.Error("the log tells of a leader without a name")
+		}
+	})
+}
+
+// Until its first snapshot, a new member does not know who votes.
+func TestNewcomerCallsNoVoterALearner(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		newcomer := follower(c)
+		replaceHung(t, c, newcomer)
+		defer c.MendDisk(newcomer)
+		time.Sleep(time.Second)
+		for at := range 3 {
+			var roles []string
+			for _, m := range statusOfAll(t, c, at).Members {
+				roles = append(roles, m.Role)
+			}
+			if slices.Sort(roles); !slices.Equal(roles, []string{"Follower", "Leader", "Learner"}) {
+				t.Errorf("%s tells the roles %q", name(at), roles)
+			}
 		}
 	})
 }

@@ -76,6 +76,10 @@ func (m *Member) report() report {
 func (m *Member) raftReport(r *replica.Replica) report {
 	st := r.Status()
 	own := report{Role: roleName(st.Role), Term: st.Term, Problem: m.notServing(&st), Warnings: pauseNote(r)}
+	// Each member says this itself. One that asks may be behind, and not know who votes.
+	if self := st.Roster.Find(m.cfg.Name); self == nil || !self.Voter {
+		own.Role = "Learner"
+	}
 	if st.Leads() {
 		own.Lags = map[string]uint64{m.cfg.Name: 0}
 		for _, p := range r.Progress() {
@@ -163,9 +167,6 @@ func (s *survey) statuses() (list []*client.MemberStatus) {
 		status := &client.MemberStatus{
 			Name: member.Name, Role: r.Role, Answers: r.answered, Problem: r.Problem, Warnings: slices.Clone(r.Warnings),
 			DiskLatency: r.Disk, Version: r.Version,
-		}
-		if r.Role != "" && !member.Voter {
-			status.Role = "Learner"
 		}
 		status.Lag, status.LagKnown = leader.Lags[member.Name]
 		list = append(list, status)

@@ -39,7 +39,8 @@ type Member struct {
 type Raft struct {
 	HasLeader, IsLeader             bool
 	Term, CommitIndex, AppliedIndex uint64
-	Voters, Learners                int
+	// Voters and Learners are both 0 until a new member has heard who votes.
+	Voters, Learners int
 	// Pending is the number of calls that wait for a commit or for a leader.
 	Pending int
 	// LeaderChanges counts the new leaders that this member has seen, the first included.

@@ -268,3 +268,21 @@ func TestNewcomerCallsNoVoterALearner(t *testing.T) {
 		}
 	})
 }
+
+// The dashboard adds the highest count of voters to the highest count of learners.
+func TestNewcomerCountsNoVoterAsALearner(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		newcomer := follower(c)
+		replaceHung(t, c, newcomer)
+		defer c.MendDisk(newcomer)
+		time.Sleep(time.Second)
+		voters, learners := 0, 0
+		for at := range 3 {
+			raft := c.Node(at).Metrics(t.Context()).Raft
+			voters, learners = max(voters, raft.Voters), max(learners, raft.Learners)
+		}
+		if voters != 2 || learners != 1 {
+			t.Errorf("the metrics count up to %d voters and %d learners, want 2 and 1", voters, learners)
+		}
+	})
+}

@@ -14,13 +14,11 @@ func (r *Replica) Measure(m *metrics.Member) {
 	for _, p := range r.Progress() {
 		lags[p.Node] = p.Lag
 	}
+	if voters := r.roster.Voters(); voters > 0 { // a new member does not know yet who votes
+		m.Raft.Voters, m.Raft.Learners = voters, len(r.roster.Members)-voters
+	}
 	m.Peers = map[string]metrics.Peer{}
 	for _, member := range r.roster.Members {
-		if member.Voter {
-			m.Raft.Voters++
-		} else {
-			m.Raft.Learners++
-		}
 		if member.Node != r.cfg.Self {
 			m.Peers[member.Name] = metrics.Peer{Active: r.inContact(member.Node), Lag: lags[member.Node]}
 		}

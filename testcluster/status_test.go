@@ -286,3 +286,16 @@ func TestNewcomerCountsNoVoterAsALearner(t *testing.T) {
 		}
 	})
 }
+
+func TestNewcomerWarnsOfNoLostMajority(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		newcomer, down := (c.Leader()+1)%5, (c.Leader()+2)%5
+		replaceHung(t, c, newcomer)
+		defer c.MendDisk(newcomer)
+		c.Crash(down)
+		time.Sleep(5 * time.Second)
+		if log := c.LogText(); !strings.Contains(log, `"a member cannot be reached" member=`+name(newcomer)) || strings.Contains(log, "has no majority") {
+			t.Error("three of four voters are up: the new member must warn only of the fourth")
+		}
+	})
+}

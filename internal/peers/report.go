@@ -43,10 +43,10 @@ func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
 // warnUnreachable logs a peer that is gone. It may be this member that is cut off, so the
 // line says nothing about the others.
 func (p *Peers) warnUnreachable(name, why string) {
-	majority, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).ReachesMajority)
+	cutOff, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).LacksMajority)
 	switch {
 	case err != nil: // the member has ended
-	case majority:
+	case !cutOff:
 		p.life.Logger.Warn("a member cannot be reached", "peer", name, "reason", why)
 	default:
 		p.life.Logger.Warn("a member cannot be reached, and this member has no majority: it cannot serve", "peer", name, "reason", why)

@@ -34,8 +34,9 @@ func (r *Replica) inContact(peer uint64) bool {
 	return r.links.connected(peer)
 }
 
-// ReachesMajority reports whether this member is connected to a majority of the voters.
-func (r *Replica) ReachesMajority() bool {
+// LacksMajority reports whether this member is connected to no majority of the voters. A new
+// member does not know yet who votes, and reports false.
+func (r *Replica) LacksMajority() bool {
 	voters, reached := r.voters()
-	return reached > voters/2
+	return voters > 0 && reached <= voters/2
 }

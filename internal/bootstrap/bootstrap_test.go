@@ -513,9 +513,9 @@ func TestVerifyByPlaceInTheLog(t *testing.T) {
 		want         error // of a, who judges b
 	}{
 		"the same":                             {at(self("a", 1), 1, old), at(self("b", 2), 1, old), nil},
-		"one of whom I do not know yet":        {at(self("a", 1), 1, removed), at(self("b", 2), 5, old), ErrRefused},
-		"one who has come since":               {at(self("a", 1), 1, old), at(self("b", 7), 5, replaced), ErrRefused},
-		"one for whom I keep a place yet":      {at(self("a", 1), 4, vacant), at(self("b", 7), 5, replaced), ErrRefused},
+		"one of whom I do not know yet":        {at(self("a", 1), 1, removed), at(self("b", 2), 5, old), ErrTooEarly},
+		"one who has come since":               {at(self("a", 1), 1, old), at(self("b", 7), 5, replaced), ErrTooEarly},
+		"one for whom I keep a place yet":      {at(self("a", 1), 4, vacant), at(self("b", 7), 5, replaced), ErrTooEarly},
 		"one who was removed since":            {at(self("a", 1), 5, removed), at(self("b", 2), 1, old), errPeerRemoved},
 		"one who was replaced since":           {at(self("a", 1), 5, replaced), at(self("b", 2), 1, old), errPeerRemoved},
 		"one whose place is empty by now":      {at(self("a", 1), 5, vacant), at(self("b", 2), 1, old), errPeerRemoved},

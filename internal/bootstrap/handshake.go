@@ -152,9 +152,9 @@ func countParts(text []byte) (parts int) {
 // peer. It is tried again: a configuration may be mended while members run.
 var ErrRefused = errors.New("refused")
 
-// ErrNotFormed refuses data while one side has no cluster. That is usual while a member joins:
-// the others may hear of its admission before it does.
-var ErrNotFormed = Refused("the cluster is not formed yet")
+// ErrTooEarly is in a refusal that is usual while a member starts or joins. Members hear of
+// that one after the other.
+var ErrTooEarly = fmt.Errorf("%w", ErrRefused)
 
 func Refused(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
@@ -203,7 +203,7 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 		return Refused("%s was given the initial members %v, this member %v", theirs.Name, theirs.Initial, h.Initial)
 	}
 	if theirs.CarriesData() && (h.Members == nil || theirs.Members == nil) {
-		return ErrNotFormed
+		return fmt.Errorf("%w: the cluster is not formed yet", ErrTooEarly)
 	}
 	return nil
 }
@@ -260,7 +260,7 @@ func (h *Hello) verifyUs(theirs *Hello) error {
 	case theirs.MembersAt > h.MembersAt:
 		return fmt.Errorf("%w, says %s: %s", membership.ErrRemoved, theirs.Name, membership.RemovedRemedy)
 	}
-	return Refused("%s does not know this member yet", theirs.Name)
+	return fmt.Errorf("%w: %s does not know this member yet", ErrTooEarly, theirs.Name)
 }
 
 // verifyThem looks at what this member knows of a peer.
@@ -280,7 +280,7 @@ func (h *Hello) verifyThem(theirs *Hello) error {
 	case h.MembersAt > theirs.MembersAt:
 		return fmt.Errorf("%w: the member %q of this data directory was removed or replaced", errPeerRemoved, theirs.Name)
 	}
-	return Refused("this member does not know %s yet", theirs.Name)
+	return fmt.Errorf("%w: this member does not know %s yet", ErrTooEarly, theirs.Name)
 }
 
 // In the error of verify: that the peer has lost its disk, that it was removed,

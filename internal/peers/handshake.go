@@ -146,7 +146,7 @@ func (p *Peers) Accept(stream Stream) {
 	})
 	if errors.Is(err, bootstrap.ErrSplit) {
 		p.life.End(err) // it asks nobody itself, and grants locks that the first cluster has granted
-	} else if err != nil && !isStarting(err) && p.life.Ctx.Err() == nil {
+	} else if err != nil && !errors.Is(err, bootstrap.ErrTooEarly) && p.life.Ctx.Err() == nil {
 		why := err.Error()
 		why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
 		if p.logLimitFor(theirs.Name, err).isNew(why) {
@@ -278,12 +278,7 @@ func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
 }
 
 // errNotStarted refuses a peer for a moment: members start one after the other.
-var errNotStarted = bootstrap.Refused("this member is not started yet")
-
-// isStarting reports whether a refusal is usual while a member starts or joins.
-func isStarting(refused error) bool {
-	return errors.Is(refused, errNotStarted) || errors.Is(refused, bootstrap.ErrNotFormed)
-}
+var errNotStarted = fmt.Errorf("%w: this member is not started yet", bootstrap.ErrTooEarly)
 
 // certified is a stream that knows the certificate of its peer.
 type certified interface {

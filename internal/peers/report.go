@@ -33,7 +33,7 @@ func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
 		p.cfg.Recorder.PeerRefused(observe.DiskLost)
 	case r.Removed:
 		p.cfg.Recorder.PeerRefused(observe.Removed)
-	case r.Vacant || isStarting(refused):
+	case r.Vacant || errors.Is(refused, bootstrap.ErrTooEarly):
 		p.cfg.Recorder.PeerRefused(observe.NotStarted)
 	default:
 		p.cfg.Recorder.PeerRefused(observe.Mismatch)

@@ -686,3 +686,21 @@ func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
 		}
 	})
 }
+
+// "A member was added: start it" is no advice for one who restarts a member weeks later.
+func TestRestartLogsNoOldChanges(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		restarted := follower(c)
+		n := c.Node(restarted)
+		if err := errors.Join(n.AddMember(t.Context(), "x", "mem://x"), n.RemoveMember(t.Context(), "x")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		c.Crash(restarted)
+		c.Restart(restarted)
+		<-c.Node(restarted).Ready()
+		if lines := strings.Count(c.LogText(), "a member was added"); lines != 3 {
+			t.Errorf("three members log one addition %d times", lines)
+		}
+	})
+}

@@ -164,7 +164,9 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	if c.Kind == membership.Bind {
 		r.log.floor = next.Index
 	}
-	r.cfg.Logger.Info(c.Describe(), "changed", c.Name, "address", c.Address, "index", e.GetIndex())
+	if e.GetIndex() > r.snapshots.policy.replay { // else it is from before this start
+		r.cfg.Logger.Info(c.Describe(), "changed", c.Name, "address", c.Address, "index", e.GetIndex())
+	}
 	// With the next entry, a majority has on disk that this one is committed. An idle
 	// cluster would forget it in a power cut, and need its old majority again.
 	r.leader.stampWanted = r.leader.stampWanted || r.leader.stage != leaderNone

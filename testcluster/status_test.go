@@ -299,3 +299,24 @@ func TestNewcomerWarnsOfNoLostMajority(t *testing.T) {
 		}
 	})
 }
+
+// A member that is behind must not advise to start its own leader.
+func TestStatusAsksAMemberThatOnlyAPeerHasToldOf(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		behind := follower(c)
+		added, addedName, addr := c.Enter()
+		if err := c.Node(behind).AddMember(t.Context(), addedName, addr); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		c.HangDisk(behind)
+		defer c.MendDisk(behind)
+		c.Restart(added)
+		votes(t, c, 4)
+		c.TransferLeadership(added)
+		time.Sleep(time.Second)
+		if m := statusOfAll(t, c, behind).Members[added]; m.Role != "Leader" || m.Problem != "" {
+			t.Errorf("the status of the leader is %+v", m)
+		}
+	})
+}

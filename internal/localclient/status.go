@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/internal/loop"
-	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -52,7 +51,7 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 	}
 	var members []*client.MemberStatus
 	if req.IncludeMembers { // first, so that the rest is not a second old
-		roster, err := lookFor(ctx, c, op, func(r *replica.Replica) *membership.Roster { return r.Status().Roster })
+		roster, err := lookFor(ctx, c, op, (*replica.Replica).KnownMembers)
 		if err != nil {
 			return nil, err
 		}

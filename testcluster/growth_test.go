@@ -704,3 +704,21 @@ func TestRestartLogsNoOldChanges(t *testing.T) {
 		}
 	})
 }
+
+// A new member is not told of the empty places. So it cannot tell another new one from a stranger.
+func TestNewcomerTakesNoOtherNewcomerForAStranger(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const first, second, leader = 0, 1, 2 // the second asks the first before all others
+		c.TransferLeadership(leader)
+		c.LoseDisk(second)
+		replace(t, c, leader, second)
+		replaceHung(t, c, first)
+		defer c.MendDisk(first)
+		time.Sleep(time.Second)
+		c.Restart(second)
+		<-c.Node(second).Ready()
+		if refusals := c.Node(first).Metrics(t.Context()).PeerRefusals; refusals["mismatch"] != 0 {
+			t.Errorf("the first new member has counted the refusals %v", refusals)
+		}
+	})
+}

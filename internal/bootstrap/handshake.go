@@ -269,6 +269,8 @@ func (h *Hello) verifyThem(theirs *Hello) error {
 	switch {
 	case h.Members == nil || known && m.Incarnation == theirs.Incarnation:
 		return nil
+	case theirs.Members == nil && !known && h.told:
+		return fmt.Errorf("%w: this member has not caught up, and does not know whether %q has a place", ErrTooEarly, theirs.Name)
 	case theirs.Members == nil && !known:
 		return h.Stranger(theirs)
 	case theirs.Members == nil && m.Incarnation == 0:

@@ -722,3 +722,24 @@ func TestNewcomerTakesNoOtherNewcomerForAStranger(t *testing.T) {
 		}
 	})
 }
+
+// A follower forwards an admission. The leader's answer can come before the follower has applied it.
+func TestJoinThroughAFollowerLogsNoWarning(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const asked, leader = 0, 1 // a new member asks in the order of the names
+		c.TransferLeadership(leader)
+		c.DelayDisk(asked, 20*time.Millisecond, 0)
+		added, addedName, addr := c.Enter()
+		if err := c.Node(leader).AddMember(t.Context(), addedName, addr); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second / 2)
+		c.Restart(added)
+		votes(t, c, 4)
+		for line := range strings.Lines(c.LogText()) {
+			if strings.Contains(line, "level=WARN") {
+				t.Error(line)
+			}
+		}
+	})
+}

@@ -370,7 +370,10 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 func (p *Peers) fillPlace(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	admitted := p.admit(theirs)
 	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
-	if refused != nil && admitted != nil {
+	if errors.Is(refused, bootstrap.ErrVacant) && admitted == nil {
+		refused = fmt.Errorf("%w: %s has not applied the admission yet", bootstrap.ErrTooEarly, p.cfg.Boot.Name)
+		answer.Refusal.Text = refused.Error()
+	} else if refused != nil && admitted != nil {
 		refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
 		answer.Refusal.Text = refused.Error()
 	}

@@ -210,8 +210,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if b, err = answer.Encode(); err != nil {
 		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}
-	if err := stream.Send(b); err != nil {
-		return bootstrap.Hello{}, fmt.Errorf("send hello: %w", err)
+	if err := stream.Send(b); err != nil && refused == nil { // the peer warns if it wanted the answer
+		p.life.Logger.Debug("a connection from another member has ended", "peer", theirs.Name, "reason", err)
+		return bootstrap.Hello{}, nil
 	}
 	if refused != nil {
 		_, _ = stream.Recv() // until the peer has read the answer and goes

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -166,6 +167,22 @@ func TestStrangerWhoTellsAnAddressHidesNoWarningAboutAMember(t *testing.T) {
 		n.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(bootstrap.Asks)}})
 		if got := n.log.count("not somewhere"); got != 1 {
 			t.Errorf("%d lines say why n2 is refused, want 1", got)
+		}
+	})
+}
+
+// hungUp is a peer that has gone before it gets its answer.
+type hungUp struct{ recited }
+
+func (*hungUp) Send([]byte) error { return io.ErrClosedPipe }
+
+// Members stop dialing an empty place when it is taken, also in the middle of a handshake.
+func TestMemberThatHangsUpCausesNoWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		b.node.peers.Accept(&hungUp{recited{frames: b.says(bootstrap.Asks)}})
+		if b.node.log.count("was refused, or is broken") != 0 {
+			t.Errorf("the log is %q", b.node.log.lines)
 		}
 	})
 }

@@ -30,6 +30,9 @@ var (
 	// RemoveMember or ReplaceMember, perhaps while it was away. Its data directory
 	// is of no use any more. To have a member of that name again, start it with an
 	// empty one, after AddMember where it was removed.
+	//
+	// A member that was away hears of its removal only at the peer addresses that it knows.
+	// If no member is left at any of them, it goes on without serving: stop it yourself.
 	ErrRemoved = membership.ErrRemoved
 
 	// ErrWrongCluster is in the error of Open when the data directory belongs

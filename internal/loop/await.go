@@ -136,8 +136,8 @@ func (l *Loop) awaitRunning(ctx context.Context, patience time.Duration) (*failu
 }
 
 // ChangeMembers takes a request to the leader. It repeats it while the outcome is unknown,
-// until ctx ends. When it succeeds, the network knows of the change. Its results are
-// those of await.
+// until ctx ends. When it succeeds at the leader, the network knows of the change. A follower
+// may know it only after CatchUp. Its results are those of await.
 func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*failure.Failure, error) {
 	// A transfer's outcome is always unsure: it may have succeeded while its call waits for the new leader.
 	// So is a removal's: it waits again after its first step, which has taken the member's vote.

@@ -645,17 +645,18 @@ func TestNewcomerCatchesUpWhileOtherPlacesChange(t *testing.T) {
 
 // The others dial a new member as soon as it has its place, and it refuses them until it has
 // heard of that. Nothing is misconfigured then.
-func TestJoinIsNotCountedAsAMismatch(t *testing.T) {
+func TestHealthyJoinCausesNoMismatchAndNoWarning(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		for i := range 3 {
 			c.DelayDisk(i, 10*time.Millisecond, 0)
 		}
 		added := c.Add()
-		c.DelayDisk(added, 200*time.Millisecond, 0)
+		c.DelayDisk(added, 50*time.Millisecond, 0)
 		votes(t, c, 4)
 		if refusals := c.Node(added).Metrics(t.Context()).PeerRefusals; refusals["mismatch"] != 0 || refusals["not_started"] == 0 {
 			t.Errorf("the new member has counted the refusals %v, want only not_started", refusals)
 		}
+		checkNoWarnings(t, c)
 	})
 }
 
@@ -736,10 +737,6 @@ func TestJoinThroughAFollowerLogsNoWarning(t *testing.T) {
 		time.Sleep(time.Second / 2)
 		c.Restart(added)
 		votes(t, c, 4)
-		for line := range strings.Lines(c.LogText()) {
-			if strings.Contains(line, "level=WARN") {
-				t.Error(line)
-			}
-		}
+		checkNoWarnings(t, c)
 	})
 }

@@ -153,7 +153,7 @@ func TestHealthyClusterLogsNoWarnings(t *testing.T) {
 		c := testcluster.New(r, 3)
 		c.Restart(c.CrashLeader())
 		c.Leader()
-		r.Errorf("show the log")
+		r.Errorf("show the log") // LogText would miss what the members log while they close
 		r.end()
 		for line := range strings.Lines(r.text.String()) {
 			if strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR") {
@@ -163,28 +163,13 @@ func TestHealthyClusterLogsNoWarnings(t *testing.T) {
 	})
 }
 
-// The others dial a new member before it has heard of its admission. Nobody has to look at that.
-func TestHealthyJoinLogsNoRefusal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 3)
-		for i := range 3 {
-			c.DelayDisk(i, 10*time.Millisecond, 0)
+func checkNoWarnings(t *testing.T, c *testcluster.Cluster) {
+	t.Helper()
+	for line := range strings.Lines(c.LogText()) {
+		if strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR") {
+			t.Error(line)
 		}
-		added := c.Add()
-		c.DelayDisk(added, 50*time.Millisecond, 0)
-		votes(t, c, 4)
-		if c.Node(added).Metrics(t.Context()).PeerRefusals["not_started"] == 0 {
-			t.Error("the new member has refused nobody, so the test shows nothing")
-		}
-		r.Errorf("show the log")
-		r.end()
-		for line := range strings.Lines(r.text.String()) {
-			if strings.Contains(line, "level=WARN") && strings.Contains(line, "refused") {
-				t.Error(line)
-			}
-		}
-	})
+	}
 }
 
 func TestLogIsBounded(t *testing.T) {

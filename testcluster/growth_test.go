@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -663,10 +662,8 @@ func TestHealthyJoinCausesNoMismatchAndNoWarning(t *testing.T) {
 // A follower has missed a replacement, and dials the new member as if it were the old one.
 // The new member must not ask for another replacement.
 func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const outdated, replaced = 1, 2
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 5)
 		c.TransferLeadership(0)
 		c.Partition([]int{outdated, replaced}, []int{0, 3, 4})
 		c.LoseDisk(replaced)
@@ -678,9 +675,7 @@ func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
 		}
 		c.Heal()
 		votes(t, c, 5)
-		r.Errorf("show the log")
-		r.end()
-		for line := range strings.Lines(r.text.String()) {
+		for line := range strings.Lines(c.LogText()) {
 			if strings.Contains(line, "member="+name(replaced)) && strings.Contains(line, "ReplaceMember") {
 				t.Error(line)
 			}

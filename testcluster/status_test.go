@@ -266,16 +266,7 @@ func TestNewcomerCallsNoVoterALearner(t *testing.T) {
 				t.Errorf("%s tells the roles %q", name(at), roles)
 			}
 		}
-	})
-}
-
-// The dashboard adds the highest count of voters to the highest count of learners.
-func TestNewcomerCountsNoVoterAsALearner(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		newcomer := follower(c)
-		replaceHung(t, c, newcomer)
-		defer c.MendDisk(newcomer)
-		time.Sleep(time.Second)
+		// The dashboard adds the highest count of voters to the highest count of learners.
 		voters, learners := 0, 0
 		for at := range 3 {
 			raft := c.Node(at).Metrics(t.Context()).Raft

@@ -331,6 +331,7 @@ func (p *Peers) refuseCertificate(theirs *bootstrap.Hello, why error) *bootstrap
 // reply is the answer to a peer's hello, and the error that its refusal says.
 func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	p.learn(theirs)
+	p.lookForPlace(theirs)
 	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
 	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)
@@ -365,6 +366,20 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		answer.Addresses = p.addresses()
 	}
 	return answer, refused
+}
+
+// lookForPlace catches up before a follower calls a newcomer a stranger: the leader may have
+// made its place already. Strangers can cause this, so only one hello waits at a time.
+func (p *Peers) lookForPlace(theirs *bootstrap.Hello) {
+	known := p.directory.Load().roster
+	if theirs.Members != nil || known.Find(theirs.Name) != nil || known.Voters() == 0 {
+		return
+	}
+	if st := p.loop.Leader(); st.Lead == 0 || st.Leads || !p.looking.CompareAndSwap(false, true) {
+		return
+	}
+	defer p.looking.Store(false)
+	p.catchUp() // if that fails, the hello is judged by what this member knows
 }
 
 // fillPlace admits a newcomer, and answers it.

@@ -59,6 +59,7 @@ type Peers struct {
 	suspects  suspects
 	hellos    helloTurns
 	admitting atomic.Int32 // admissions that go on
+	looking   atomic.Bool  // a hello waits in lookForPlace
 
 	logLimit, strangerLogLimit logLimiter
 	askLogLimit                logLimiter // a stranger at a member's address chooses these texts

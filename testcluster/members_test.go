@@ -890,3 +890,26 @@ func TestOldHandOverRefusesNoTransfer(t *testing.T) {
 		})
 	}
 }
+
+// No answer reaches a removed member. So a grant for its waiter must not keep its TTL.
+func TestWaiterOfARemovedMemberBlocksNoLock(t *testing.T) {
+	const leader, removed = 0, 1
+	for _, delay := range []time.Duration{0, 5 * time.Millisecond} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(leader)
+			cl := c.ClientOn(leader)
+			held := hold(t, cl, "a", "holder")
+			done := waiting(t.Context(), c.Node(removed).Client(), client.AcquireRequest{LockID: "a", ClientID: "waiter", TTL: time.Minute})
+			c.Delay(leader, removed, delay, 0)
+			if err := c.Node(leader).RemoveMember(t.Context(), name(removed)); err != nil {
+				t.Fatal(err)
+			}
+			give(t, cl, held)
+			got := ended(t, done, 10*time.Second)
+			time.Sleep(3 * time.Second)
+			if owner := look(t, cl, "a").OwnerID; got.err != nil && owner != "" {
+				t.Errorf("%q holds the lock, but its call has ended with: %v", owner, got.err)
+			}
+		})
+	}
+}

@@ -29,7 +29,10 @@ import (
 func TestForwardedRenewalCountsFromItsArrival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, answers := runLeader(t)
-		l.DoInOrder(func(r *replica.Replica) { r.InboundUp(2, 1, replica.Cargo{Calls: true}, command.NewestFormat) })
+		l.DoInOrder(func(r *replica.Replica) {
+			r.LearnMembers(&membership.Roster{Index: 9, Members: []membership.Member{{Name: "n1", Node: 1}, {Name: "n2", Node: 2}}})
+			r.InboundUp(2, 1, replica.Cargo{Calls: true}, command.NewestFormat)
+		})
 		forward := func(cmd command.Command) command.Result {
 			l.Receive(&loop.Stream{Peer: 2, Session: 1}, frame.Frame{Forwards: []frame.Forward{{Kind: frame.Call, ID: 1, Cmd: cmd}}}, 1)
 			return (<-answers).Result

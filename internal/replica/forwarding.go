@@ -27,6 +27,9 @@ func (r *Replica) forwardCalls() {
 // Receive takes a message about a call. It came from a member, over the stream session, and
 // has waited for this turn since arrived.
 func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forward) {
+	if m.Cmd.Kind == command.Acquire && r.KnownMembers().ByNode(from) == nil {
+		return // its member is removed, and would not hear of a grant
+	}
 	// A call from an old stream or term is late: its sender repeats it. Older members send no term.
 	if undoesIfLate(&m) && (session != r.links.calls[from].in || m.Term != 0 && m.Term < r.term) {
 		r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})

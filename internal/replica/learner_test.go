@@ -40,6 +40,15 @@ func harnessWithLearner(t *testing.T, voters uint64) *harness {
 	return l
 }
 
+// listLearner puts the learner into the rosters of three voters.
+func (l *harness) listLearner() {
+	for _, at := range l.nodes[:3] {
+		told := *at.r.roster
+		told.Members = append(append([]membership.Member(nil), told.Members...), membership.Member{Name: "n4", Since: snapshot.FirstIndex, Node: 4, Incarnation: 4})
+		at.r.roster = &told
+	}
+}
+
 // A member that has no vote is not given the leadership, and no vote before what
 // it lacks of the log is on its way.
 func TestLearnerIsNoSuccessorAndIsPromotedWhenItHasTheLog(t *testing.T) {
@@ -61,11 +70,7 @@ func TestLearnerIsNoSuccessorAndIsPromotedWhenItHasTheLog(t *testing.T) {
 	for range promoteBehind + 10 {
 		l.acquire(n, "a", "me", time.Hour)
 	}
-	for _, at := range l.nodes[:3] {
-		told := *at.r.roster
-		told.Members = append(append([]membership.Member(nil), told.Members...), membership.Member{Name: "n4", Since: snapshot.FirstIndex, Node: 4, Incarnation: 4})
-		at.r.roster = &told
-	}
+	l.listLearner()
 	tend := func() {
 		n.r.Begin(l.now)
 		n.r.links.heard[4] = n.r.ticks
@@ -104,6 +109,7 @@ func TestLearnerKnowsThatThereIsNoLeader(t *testing.T) {
 	l.node(2).cut = false
 	l.leader()
 	l.pass(testElection)
+	l.listLearner()
 	l.acquire(learner, "a", "me", time.Hour)
 }
 

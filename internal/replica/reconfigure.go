@@ -181,6 +181,9 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	} else if asker != nil {
 		r.answer(asker, Reply{})
 	}
+	if c.Kind == membership.Remove || c.Kind == membership.Replace {
+		r.dropStream(c.Node, r.links.calls[c.Node].in) // no answer reaches it after this turn
+	}
 	if c.Node == r.cfg.Self && r.KnownMembers().ByNode(c.Node) == nil { // a newcomer may have taken its place again since
 		return r.removed(c.Kind == membership.Replace)
 	}

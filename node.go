@@ -1,6 +1,7 @@
 package raftlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,9 +125,12 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
 		ElectionTimeout: network.ElectionTimeout,
 	})
-	if err := found.CheckNames(boot); err != nil && !n.peers.AnyAnswer(found.IsBehind) {
-		n.life.End(err)
-		return nil, nil, err
+	if misfit := found.CheckNames(boot); misfit != nil {
+		if behind, removed := n.peers.AnyAnswer(found.IsBehind); !behind {
+			err := cmp.Or(removed, misfit)
+			n.life.End(err)
+			return nil, nil, err
+		}
 	}
 	if cfg.Transport != nil {
 		if err := cfg.Transport.Serve(func(s PeerStream) { n.peers.Accept(s) }); err != nil {

@@ -97,6 +97,29 @@ func TestRestartWithAnotherConfig(t *testing.T) {
 	}
 }
 
+// A member was replaced while it was down, and the list has changed, too. It must hear of
+// its removal, and not be sent to start members that run.
+func TestReplacedMemberWithTheUpdatedListIsToldOfItsRemoval(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, names(3)...)
+	members := s.start(names(3)...)
+	if err := members["n3"].Close(); err != nil {
+		t.Fatal(err)
+	}
+	node := members["n1"].Node()
+	if err := errors.Join(node.ReplaceMember(t.Context(), "n3"), node.AddMember(t.Context(), "n4", "127.0.0.1:1")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := node.Members(t.Context()); err != nil { // a follower has applied both after that
+		t.Fatal(err)
+	}
+	refusesOpen(t, func() embed.Config {
+		cfg := s.config("n3")
+		cfg.InitialCluster["n4"] = "127.0.0.1:1"
+		return cfg
+	}, raftlock.ErrRemoved, "empty one")
+}
+
 func TestDataDirInUse(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

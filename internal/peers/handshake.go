@@ -100,10 +100,10 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 }
 
 // AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.
-// It blocks at most GreetLimit.
-func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) bool {
-	ctx, cancel := context.WithCancel(p.life.Ctx)
-	defer cancel()
+// If a peer says that this member was removed, it returns that error. It blocks at most GreetLimit.
+func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
+	ctx, cancel := context.WithCancelCause(p.life.Ctx)
+	defer cancel(nil)
 	var asking sync.WaitGroup
 	var found atomic.Bool
 	for name := range p.cfg.Boot.InitialCluster {
@@ -116,16 +116,21 @@ func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) bool {
 				if err == nil {
 					_ = stream.Close() // it has answered
 				}
-				if fits(&answer) { // also with an error: this member may not know the peer yet
+				if errors.Is(err, membership.ErrRemoved) {
+					cancel(err)
+				} else if fits(&answer) { // also with an error: this member may not know the peer yet
 					found.Store(true)
-					cancel()
+					cancel(nil)
 				}
 				return nil
 			})
 		})
 	}
 	asking.Wait()
-	return found.Load()
+	if why := context.Cause(ctx); errors.Is(why, membership.ErrRemoved) {
+		return false, why
+	}
+	return found.Load(), nil
 }
 
 // Accept serves one stream of a peer: its hello, then its frames, until it ends.

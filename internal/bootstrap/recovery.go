@@ -236,12 +236,12 @@ func (r *Recovered) CheckNames(cfg *Config) error {
 	}
 	return fmt.Errorf("%w: InitialCluster names %s, the member was first started with %s, and the cluster has %s by now, as far as this member knows. "+
 		"If the members changed while it was down, start the others first, or start it once with the old list%s",
-		membership.ErrWrongCluster, membership.NameList(names), membership.NameList(first), membership.NameList(next), howToGrow(cfg.InitialCluster, next))
+		membership.ErrWrongCluster, membership.NameList(names), membership.NameList(first), membership.NameList(next), howToGrow(cfg.Name, cfg.InitialCluster, next))
 }
 
 // howToGrow says what to do when a configuration names all present members, and new
-// ones; otherwise it is empty.
-func howToGrow(wanted map[string]string, present []string) string {
+// ones; otherwise it is empty. A member that is not present itself cannot follow that advice.
+func howToGrow(self string, wanted map[string]string, present []string) string {
 	var stay []string
 	more := membership.Names(wanted)
 	for _, name := range present {
@@ -251,7 +251,7 @@ func howToGrow(wanted map[string]string, present []string) string {
 		stay = append(stay, name+"="+wanted[name])
 		more = slices.DeleteFunc(more, func(one string) bool { return one == name })
 	}
-	if len(more) == 0 {
+	if len(more) == 0 || slices.Contains(more, self) {
 		return ""
 	}
 	return fmt.Sprintf(". If %s was removed, take it out of InitialCluster. To add %s: start this member with InitialCluster %s, run `raftlock member add %s %s` (Node.AddMember), and start %s. Add one member after the other",

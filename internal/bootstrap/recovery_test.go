@@ -48,6 +48,18 @@ func TestStartsWithTheNamesBeforeAndAfterTheLastChange(t *testing.T) {
 	}
 }
 
+// The last entry of a removed member is usually its removal. It cannot start with a list
+// that lacks its own name.
+func TestRemovedMemberIsNotAdvisedToAddItself(t *testing.T) {
+	before := &membership.Roster{Members: []membership.Member{{Name: "n1"}, {Name: "n2"}}}
+	known := Recovered{now: before, next: &membership.Roster{Members: before.Members[1:]}}
+	known.Identity = &storage.Identity{Name: "n1", Members: memberIDs(before)}
+	err := known.CheckNames(&Config{Name: "n1", InitialCluster: map[string]string{"n1": "x", "n2": "y", "n3": "z"}})
+	if !errors.Is(err, membership.ErrWrongCluster) || strings.Contains(err.Error(), "start this member with InitialCluster n2=y,") {
+		t.Errorf("error is %v", err)
+	}
+}
+
 // A member restarts in the first start and forgets its cluster. Others have started in it
 // after all, and have changed the members, so it joins. Its log in memory must begin where
 // that on its disk does: the disk refuses the entries that follow the first snapshot.

@@ -3,7 +3,9 @@ package testcluster_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -912,4 +914,34 @@ func TestWaiterOfARemovedMemberBlocksNoLock(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A try of a removed member may be at the leader already, and be applied after the removal.
+func TestTryOfARemovedMemberBlocksNoLock(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const leader, removed = 0, 1
+		c.TransferLeadership(leader)
+		c.Delay(testcluster.Everyone, testcluster.Everyone, 2*time.Millisecond, 0)
+		cl := c.Node(removed).Client()
+		var tries sync.WaitGroup
+		errs := make([]error, 40)
+		for i := range errs {
+			tries.Go(func() {
+				time.Sleep(time.Duration(i) * time.Millisecond)
+				_, errs[i] = cl.Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me", TTL: time.Minute})
+			})
+		}
+		if err := c.Node(leader).RemoveMember(t.Context(), name(removed)); err != nil {
+			t.Error(err)
+		}
+		tries.Wait()
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		for i, ended := range errs {
+			info, err := c.Node(leader).Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: fmt.Sprint(i)})
+			if held := err == nil && info.OwnerID != ""; held != (ended == nil) {
+				t.Errorf("lock %d is held: %t, but its call has ended with: %v", i, held, ended)
+			}
+		}
+	})
 }

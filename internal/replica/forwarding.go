@@ -27,8 +27,8 @@ func (r *Replica) forwardCalls() {
 // Receive takes a message about a call. It came from a member, over the stream session, and
 // has waited for this turn since arrived.
 func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forward) {
-	if m.Cmd.Kind == command.Acquire && r.KnownMembers().ByNode(from) == nil {
-		return // its member is removed, and would not hear of a grant
+	if r.isAcquireOfRemoved(&m.Cmd, from) {
+		return
 	}
 	// A call from an old stream or term is late: its sender repeats it. Older members send no term.
 	if undoesIfLate(&m) && (session != r.links.calls[from].in || m.Term != 0 && m.Term < r.term) {
@@ -65,6 +65,12 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	default:
 		r.receiveAnswer(from, &m)
 	}
+}
+
+// isAcquireOfRemoved reports whether a command is an Acquire that a removed member has
+// forwarded. That member would not hear of a grant.
+func (r *Replica) isAcquireOfRemoved(cmd *command.Command, from uint64) bool {
+	return from != 0 && cmd.Kind == command.Acquire && r.KnownMembers().ByNode(from) == nil
 }
 
 // undoesIfLate reports whether a call may undo what its caller has done after its repeat.

@@ -153,7 +153,7 @@ func countParts(text []byte) (parts int) {
 var ErrRefused = errors.New("refused")
 
 // ErrTooEarly is in a refusal that is usual while a member starts or joins. Members hear of
-// that one after the other.
+// that one after the other. It adds no words to ErrRefused: the refusal itself says why.
 var ErrTooEarly = fmt.Errorf("%w", ErrRefused)
 
 func Refused(format string, args ...any) error {

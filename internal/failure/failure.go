@@ -66,6 +66,7 @@ var (
 	TimedOut     = New(pb.ErrorCode_TIMEOUT, OutcomeUnknown, "no answer within the request time-out")
 	ReadTimedOut = New(pb.ErrorCode_TIMEOUT, OutcomeNotProposed, "no answer within the request time-out")
 	LeaderLost   = New(pb.ErrorCode_UNAVAILABLE, OutcomeUnknown, "the leader was lost before it answered")
+	AskerRemoved = New(pb.ErrorCode_UNAVAILABLE, OutcomeUnknown, "this member was removed from the cluster during the call")
 	DiskHangs    = New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, diskHangs).Because(diskHangs)
 	MemberClosed = ended(OutcomeUnknown, "the member was closed before the call was answered")
 	MemberGone   = ended(OutcomeNotProposed, "the member is closed")

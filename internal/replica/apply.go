@@ -204,7 +204,7 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 		r.answer(c, Reply{Failure: failure.WaitInterrupted})
 	case r.isAcquireOfRemoved(&c.Cmd, c.from):
 		// The answer may still get through in this turn. So it must not show a grant that is cut short.
-		r.answer(c, Reply{Failure: failure.LeaderLost})
+		r.answer(c, Reply{Failure: failure.AskerRemoved})
 		r.Unheard(res)
 	default:
 		leaving := c.leaving // the caller may reuse the call as soon as it has the answer

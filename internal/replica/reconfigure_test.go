@@ -263,6 +263,27 @@ func TestRefusalOfAFirstMembersNameHasNoEmptyAddress(t *testing.T) {
 	}
 }
 
+// A try is applied right after the removal of its member. The leader is still there, so the
+// caller must not read that it was lost.
+func TestTryOfARemovedMemberIsToldWhy(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, gone := l.nodes[0], l.nodes[2]
+	l.elect(leader)
+	l.pass(testElection)
+	gone.refuses = raftpb.MsgApp // it does not hear of its removal
+	l.ask(leader, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+	for i := 0; i < 60 && (leader.r.roster.Voters() == 3 || leader.r.changes.flight == nil); i++ { // until the last step is proposed
+		l.turn(l.nodes[i%3], 0)
+	}
+	c := l.submit(gone, acquireOf("a", "me"))
+	l.turn(gone, 0)
+	l.turn(leader, 0)
+	l.pass(HoldLimit + testElection)
+	if got := waitFor(c).Failure; got != failure.AskerRemoved {
+		t.Errorf("the caller is told: %+v", got)
+	}
+}
+
 // Each replacement brings a new node id. So what is kept by id must go with its member.
 func TestRemovedMemberLeavesNoEntries(t *testing.T) {
 	l := newHarness(t, 3)

@@ -738,18 +738,20 @@ func TestJoinThroughAFollowerLogsNoWarning(t *testing.T) {
 
 // A new member starts as soon as AddMember has returned. The follower has not applied its place yet.
 func TestFollowerThatIsBehindTakesNoNewcomerForAStranger(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		const asked, leader = 0, 1 // a new member asks in the order of the names
-		c.TransferLeadership(leader)
-		c.DelayDisk(asked, 20*time.Millisecond, 0)
-		added, addedName, addr := c.Enter()
-		if err := c.Node(asked).AddMember(t.Context(), addedName, addr); err != nil {
-			t.Fatal(err)
-		}
-		c.Restart(added)
-		votes(t, c, 4)
-		if refusals := c.Node(asked).Metrics(t.Context()).PeerRefusals; refusals["mismatch"] != 0 {
-			t.Errorf("the follower has counted the refusals %v", refusals)
-		}
-	})
+	for _, opts := range [][]testcluster.Option{nil, {testcluster.WithPeerCertificates()}} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			const asked, leader = 0, 1 // a new member asks in the order of the names
+			c.TransferLeadership(leader)
+			c.DelayDisk(asked, 20*time.Millisecond, 0)
+			added, addedName, addr := c.Enter()
+			if err := c.Node(asked).AddMember(t.Context(), addedName, addr); err != nil {
+				t.Fatal(err)
+			}
+			c.Restart(added)
+			votes(t, c, 4)
+			if refusals := c.Node(asked).Metrics(t.Context()).PeerRefusals; refusals["mismatch"]+refusals["certificate"] != 0 {
+				t.Errorf("the follower has counted the refusals %v", refusals)
+			}
+		}, opts...)
+	}
 }

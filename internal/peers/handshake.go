@@ -197,6 +197,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if theirs.Client != nil {
 		return bootstrap.Hello{}, p.answerClient(stream, &theirs)
 	}
+	p.lookForPlace(&theirs) // first: the place has the address that the certificate must fit
 	answer, refused := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
 	if refused == nil {
 		answer, refused = p.reply(&theirs)
@@ -336,7 +337,6 @@ func (p *Peers) refuseCertificate(theirs *bootstrap.Hello, why error) *bootstrap
 // reply is the answer to a peer's hello, and the error that its refusal says.
 func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	p.learn(theirs)
-	p.lookForPlace(theirs)
 	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
 	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)

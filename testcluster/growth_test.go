@@ -755,3 +755,18 @@ func TestFollowerThatIsBehindTakesNoNewcomerForAStranger(t *testing.T) {
 		}, opts...)
 	}
 }
+
+// A member that has not caught up lacks the address of a later place. It cannot check a certificate.
+func TestNewcomerCountsNoBadCertificateOfALaterNewcomer(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const first, leader = 0, 2 // the later one asks the first before all others
+		c.TransferLeadership(leader)
+		replaceHung(t, c, first)
+		defer c.MendDisk(first)
+		time.Sleep(time.Second)
+		<-c.Node(c.Add()).Ready()
+		if refusals := c.Node(first).Metrics(t.Context()).PeerRefusals; refusals["certificate"] != 0 {
+			t.Errorf("the first new member has counted the refusals %v", refusals)
+		}
+	}, testcluster.WithPeerCertificates())
+}

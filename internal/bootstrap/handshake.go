@@ -188,6 +188,14 @@ func (h *Hello) Stranger(theirs *Hello) error {
 	return Refused("%q is not another member of this cluster %v", theirs.Name, h.Initial)
 }
 
+// Unknown refuses a peer of whose place this member knows nothing.
+func (h *Hello) Unknown(theirs *Hello) error {
+	if theirs.Members == nil && h.told {
+		return fmt.Errorf("%w: this member has not caught up, and does not know whether %q has a place", ErrTooEarly, theirs.Name)
+	}
+	return h.Stranger(theirs)
+}
+
 func (h *Hello) verifyMembers(theirs *Hello) error {
 	if h.Members != nil && theirs.Members != nil && h.ClusterID != theirs.ClusterID {
 		return h.verifyForeign(theirs)
@@ -269,10 +277,8 @@ func (h *Hello) verifyThem(theirs *Hello) error {
 	switch {
 	case h.Members == nil || known && m.Incarnation == theirs.Incarnation:
 		return nil
-	case theirs.Members == nil && !known && h.told:
-		return fmt.Errorf("%w: this member has not caught up, and does not know whether %q has a place", ErrTooEarly, theirs.Name)
 	case theirs.Members == nil && !known:
-		return h.Stranger(theirs)
+		return h.Unknown(theirs)
 	case theirs.Members == nil && m.Incarnation == 0:
 		return fmt.Errorf("%w: member %q has not come yet", ErrVacant, theirs.Name)
 	case theirs.Members == nil && !h.Started:

@@ -203,7 +203,11 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		answer, refused = p.reply(&theirs)
 		p.observe(&theirs, &answer, refused)
 	} else {
-		p.cfg.Recorder.PeerRefused(observe.Certificate)
+		reason := observe.Certificate
+		if errors.Is(refused, bootstrap.ErrTooEarly) {
+			reason = observe.NotStarted
+		}
+		p.cfg.Recorder.PeerRefused(reason)
 		answer.Refusal = p.refuseCertificate(&theirs, refused)
 	}
 	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {
@@ -315,7 +319,7 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 	}
 	if addr == "" {
 		mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
-		return mine.Stranger(theirs)
+		return mine.Unknown(theirs)
 	}
 	if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
 		p.learn(theirs)

@@ -141,7 +141,9 @@ func (l *lease) refresh(ctx context.Context, o *offer) error {
 		case err == nil:
 		case isRefusal(err):
 			return expiredError(err)
-		case errors.Is(err, ErrClientClosed), wasEndedBy(ctx, err):
+		case errors.Is(err, ErrClientClosed):
+			return stillUnknown(ctx, err) // a closed client cannot release the grant
+		case wasEndedBy(ctx, err):
 			return err
 		case l.clock.SleptSince(asked) > 0: // the sleep may have broken the call
 		case l.remaining(o) > margin(o.span):

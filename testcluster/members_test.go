@@ -945,3 +945,42 @@ func TestTryOfARemovedMemberBlocksNoLock(t *testing.T) {
 		}
 	})
 }
+
+// A waiter gets its lock just before its member is removed. That member can neither confirm the
+// grant nor release it. So Hold must not say that nothing was proposed.
+func TestHoldAtARemovedMemberAdmitsItsGrant(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const leader, removed = 0, 1
+		c.TransferLeadership(leader)
+		cl := c.Node(leader).Client()
+		first := make([]*client.Lock, 20)
+		for i := range first {
+			first[i] = hold(t, cl, fmt.Sprint(i), "first")
+		}
+		c.Delay(testcluster.Everyone, testcluster.Everyone, 2*time.Millisecond, 0)
+		var calls sync.WaitGroup
+		errs := make([]error, len(first))
+		for i, l := range first {
+			calls.Go(func() {
+				errs[i] = client.Do(t.Context(), c.Node(removed).Client(), l.LockID, func(context.Context, int64) error { return nil })
+			})
+			calls.Go(func() {
+				time.Sleep(time.Second + time.Duration(i)*time.Millisecond)
+				if _, err := cl.Release(t.Context(), releaseOf(l)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if err := c.Node(leader).RemoveMember(t.Context(), name(removed)); err != nil {
+			t.Error(err)
+		}
+		calls.Wait()
+		time.Sleep(3 * time.Second)
+		for i, err := range errs {
+			if look(t, cl, first[i].LockID).OwnerID != "" && err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
+				t.Errorf("lock %d is held, but its call has ended with: %v", i, err)
+			}
+		}
+	})
+}

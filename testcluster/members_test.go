@@ -536,6 +536,32 @@ func TestIdleClusterRefusesARemovalWhileADiskHangs(t *testing.T) {
 	}
 }
 
+// A member writes an entry, and then its disk hangs. The slower disks of the others have not
+// committed that entry when the removal comes. It proves nothing about that member.
+func TestEarlierWriteAllowsNoRemoval(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const leader, hung, gone = 0, 1, 2
+		c.TransferLeadership(leader)
+		c.DelayDisk(leader, 5*tick, 0)
+		c.DelayDisk(gone, 5*tick, 0)
+		time.Sleep(time.Second)
+		n, acquired := c.Node(leader), make(chan error, 1)
+		go func() {
+			_, err := n.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "owner", TTL: time.Minute})
+			acquired <- err
+		}()
+		time.Sleep(tick)
+		c.HangDisk(hung)
+		if err := n.RemoveMember(limit(t, 5*time.Second), name(gone)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the removal: %v", err)
+		}
+		if err := <-acquired; err != nil {
+			t.Error(err)
+		}
+		hold(t, c.ClientOn(leader), "b", "owner")
+	})
+}
+
 // A removal has two steps. A caller that gives up between them must not hear that nothing was done.
 func TestRemovalThatTimesOutHalfwayIsUnknown(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

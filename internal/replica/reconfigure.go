@@ -105,7 +105,7 @@ func (r *Replica) untested(c *Call) map[uint64]bool {
 		return nil
 	}
 	if c.probe == 0 {
-		c.probe = r.commit + 1
+		c.probe = r.applied + uint64(len(r.proposals.flight)) + 1 // those in flight may be written already
 		r.leader.wantStamp()
 	}
 	nodes := map[uint64]bool{}

@@ -1,9 +1,11 @@
 package testcluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -383,6 +385,32 @@ func TestOpposedTransfersOverSlowLinksEnd(t *testing.T) {
 		if err := errors.Join(<-done, <-done); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// Two members are to be removed, and each is the other's successor. Both removals wait for a
+// slow disk. The two must not pass the leadership back and forth meanwhile.
+func TestRemovalsOfTwoSuccessorsEnd(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		byID := []int{0, 1, 2, 3, 4} // among equals, the lowest id is the successor
+		slices.SortFunc(byID, func(a, b int) int { return cmp.Compare(memberOf(t, c, a).NodeID, memberOf(t, c, b).NodeID) })
+		gone, asked, slow, down := byID[:2], c.Node(byID[2]), byID[3], byID[4]
+		c.TransferLeadership(gone[0])
+		c.Crash(down)
+		c.DelayDisk(byID[2], 2*tick, 0)
+		c.DelayDisk(slow, 65*time.Millisecond, 0)
+		time.Sleep(time.Second)
+		var removals sync.WaitGroup
+		for _, i := range gone {
+			removals.Go(func() {
+				err := asked.RemoveMember(limit(t, 10*time.Second), name(i))
+				if err != nil && !errors.Is(err, raftlock.ErrChangeRefused) { // the slow member may count as behind
+					t.Errorf("the removal of %s: %v", name(i), err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		removals.Wait()
 	})
 }
 

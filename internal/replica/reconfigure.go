@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -30,10 +31,16 @@ func (r *Replica) processChanges() {
 		ch.handing = nil
 		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
 	}
+	// The leader's own removal comes last. A hand-over would make the other removals begin
+	// again, and two members that are to go could pass the leadership back and forth for ever.
+	self := r.roster.NameOf(r.cfg.Self)
+	othersFirst := slices.ContainsFunc(ch.waiting, func(c *Call) bool { return c.Change.Vacates() && c.Change.Change.Name != self })
 	for _, c := range ch.takeWaiting() {
 		switch {
 		case r.givenUp(c):
 			r.abandon(c)
+		case othersFirst && c.Change.Vacates() && c.Change.Change.Name == self:
+			ch.waiting = append(ch.waiting, c)
 		case !r.mayChange() || !r.process(c):
 			ch.waiting = append(ch.waiting, c)
 		}

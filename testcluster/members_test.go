@@ -590,6 +590,25 @@ func TestEarlierWriteAllowsNoRemoval(t *testing.T) {
 	})
 }
 
+// The leader's disk has just begun to hang, and one member hears only that leader. The three
+// others can elect the next leader, but only if none of them is removed.
+func TestLeaderWhoseDiskHangsRemovesNobody(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const leader, cutOff, asked, gone = 0, 1, 2, 3
+		c.TransferLeadership(leader)
+		time.Sleep(time.Second)
+		for i := asked; i < 5; i++ {
+			c.Cut(i, cutOff)
+			c.Cut(cutOff, i)
+		}
+		c.HangDisk(leader)
+		if err := c.Node(asked).RemoveMember(limit(t, 10*time.Second), name(gone)); !errors.Is(err, raftlock.ErrChangeRefused) {
+			t.Fatalf("the removal: %v", err)
+		}
+		hold(t, c.ClientOn(asked), "lock", "owner")
+	})
+}
+
 // A removal has two steps. A caller that gives up between them must not hear that nothing was done.
 func TestRemovalThatTimesOutHalfwayIsUnknown(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

@@ -118,8 +118,9 @@ func (p *planner) remove(c membership.Change, m *membership.Member) step {
 	if m.Node == p.self {
 		return step{action: doTransfer}
 	}
-	if m.Voter && !p.othersWrite(m) {
-		return step{action: doWait} // until they do, or are behind
+	// A leader whose disk hangs is about to step down. Its successor may reach other members.
+	if m.Voter && (!p.othersWrite(m) || p.untested[p.self]) {
+		return step{action: doWait} // until they write, or are behind
 	}
 	c.Node = m.Node
 	if m.Voter && p.demotes {

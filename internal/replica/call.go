@@ -61,6 +61,7 @@ type Call struct {
 	asked   bool            // an Acquire that a round of reads did not refuse
 	claims  bool            // an Acquire that the table awaits: it passes the other acquires
 	probe   uint64          // a removal: the entry that the members who stay must have written
+	probed  uint64          // the term of that entry
 	waiter  uint64          // at stageAttached: the waiter's number
 	slot    int             // at stageAttached: its index among the calls of that waiter
 	leaving frame.Departure // how its caller left while it was proposed; 0 if it has not

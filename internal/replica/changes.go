@@ -127,11 +127,7 @@ func (ch *changes) stepDown() []exit {
 	}
 	exits := retryChange(ch.handing)
 	ch.handing = nil
-	exits = append(exits, failAll(ch.takeWaiting(), nil)...)
-	for _, e := range exits {
-		e.call.probe = 0 // if this member leads again, its log may be shorter
-	}
-	return exits
+	return append(exits, failAll(ch.takeWaiting(), nil)...)
 }
 
 // expire ends the requests whose time is up while their step is under way.

@@ -111,7 +111,8 @@ func (r *Replica) untested(c *Call) map[uint64]bool {
 	if !c.Change.Vacates() {
 		return nil
 	}
-	if c.probe == 0 {
+	if c.probed != r.term { // the probe of an earlier term may be overwritten, or long ago
+		c.probed = r.term
 		c.probe = r.applied + uint64(len(r.proposals.flight)) + 1 // those in flight may be written already
 		r.leader.wantStamp()
 	}

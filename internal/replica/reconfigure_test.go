@@ -263,6 +263,25 @@ func TestRefusalOfAFirstMembersNameHasNoEmptyAddress(t *testing.T) {
 	}
 }
 
+// A removal outlasts two elections. What members wrote before them says nothing any more.
+func TestRemovalTestsTheMembersAgainInANewTerm(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, other := l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	c := &Call{Change: &membership.Request{Change: membership.Change{Kind: membership.Remove, Name: "n3"}}}
+	for range 2 {
+		if !leader.r.untested(c)[other.id] {
+			t.Fatalf("in term %d, n2 counts before it has written", leader.r.term)
+		}
+		l.settle()
+		if leader.r.untested(c)[other.id] {
+			t.Fatalf("in term %d, n2 has written and does not count", leader.r.term)
+		}
+		l.elect(other)
+		l.elect(leader)
+	}
+}
+
 // A try is applied right after the removal of its member. The leader is still there, so the
 // caller must not read that it was lost.
 func TestTryOfARemovedMemberIsToldWhy(t *testing.T) {

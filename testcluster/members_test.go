@@ -414,6 +414,35 @@ func TestRemovalsOfTwoSuccessorsEnd(t *testing.T) {
 	})
 }
 
+// The leader's own removal lets others go first. Requests that keep coming must not starve it.
+func TestLaterRemovalsDoNotStarveTheLeadersOwn(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const leader, asked = 0, 1
+		c.TransferLeadership(leader)
+		for i := range 3 {
+			c.DelayDisk(i, tick, 0)
+		}
+		n := c.Node(asked)
+		ctx, stop := context.WithCancel(t.Context())
+		var others sync.WaitGroup
+		defer others.Wait()
+		defer stop()
+		for _, place := range []string{"a", "b", "c"} {
+			if err := n.AddMember(ctx, place, "mem://"+place); err != nil {
+				t.Fatal(err)
+			}
+			others.Go(func() {
+				for n.ReplaceMember(ctx, place) == nil {
+				}
+			})
+		}
+		time.Sleep(10 * tick)
+		if err := n.RemoveMember(limit(t, 5*time.Second), name(leader)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // The followers count on while the leader waits for its disk, and holds the renewal back.
 func TestRenewalInTimeSurvivesASlowHandOver(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

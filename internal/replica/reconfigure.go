@@ -31,10 +31,11 @@ func (r *Replica) processChanges() {
 		ch.handing = nil
 		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
 	}
-	// The leader's own removal comes last. A hand-over would make the other removals begin
+	// A new leader's own removal comes last. A hand-over would make the other removals begin
 	// again, and two members that are to go could pass the leadership back and forth for ever.
-	self := r.roster.NameOf(r.cfg.Self)
-	othersFirst := slices.ContainsFunc(ch.waiting, func(c *Call) bool { return c.Change.Vacates() && c.Change.Change.Name != self })
+	// Later it takes its turn, or requests that keep coming would starve it.
+	self, early := r.roster.NameOf(r.cfg.Self), r.ticks-r.leader.since <= stallTimeouts*r.cfg.ElectionTicks
+	othersFirst := early && slices.ContainsFunc(ch.waiting, func(c *Call) bool { return c.Change.Vacates() && c.Change.Change.Name != self })
 	for _, c := range ch.takeWaiting() {
 		switch {
 		case r.givenUp(c):

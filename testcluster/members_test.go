@@ -443,6 +443,31 @@ func TestLaterRemovalsDoNotStarveTheLeadersOwn(t *testing.T) {
 	})
 }
 
+// A learner that has caught up gets its vote, even if some request always waits.
+func TestRequestsDoNotStarveAPromotion(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		for i := range 3 {
+			c.DelayDisk(i, tick, 0)
+		}
+		n := c.Node(0)
+		ctx, stop := context.WithCancel(t.Context())
+		var others sync.WaitGroup
+		defer others.Wait()
+		defer stop()
+		for _, place := range []string{"a", "b", "c", "d"} {
+			others.Go(func() {
+				for n.AddMember(ctx, place, "mem://"+place) == nil && n.RemoveMember(ctx, place) == nil {
+				}
+			})
+		}
+		c.Add()
+		time.Sleep(2 * time.Second)
+		if _, voters := memberList(t, n); voters != 4 {
+			t.Errorf("%d members vote, want 4", voters)
+		}
+	})
+}
+
 // The followers count on while the leader waits for its disk, and holds the renewal back.
 func TestRenewalInTimeSurvivesASlowHandOver(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

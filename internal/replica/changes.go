@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/failure"
@@ -63,6 +65,11 @@ func (ch *changes) add(c *Call) {
 func (ch *changes) takeWaiting() (waiting []*Call) {
 	waiting, ch.waiting = ch.waiting, nil
 	return waiting
+}
+
+// vacates reports whether a request waits to remove or replace a member.
+func (ch *changes) vacates(name string) bool {
+	return slices.ContainsFunc(ch.waiting, func(c *Call) bool { return c.Change.Vacates() && c.Change.Change.Name == name })
 }
 
 func (ch *changes) idle() bool { return len(ch.waiting) == 0 && ch.flight == nil && ch.handing == nil }

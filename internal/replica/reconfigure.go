@@ -31,6 +31,9 @@ func (r *Replica) processChanges() {
 		ch.handing = nil
 		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
 	}
+	if r.mayChange() {
+		r.promoteLearner() // first, or requests that keep coming would starve it
+	}
 	// A new leader's own removal comes last. A hand-over would make the other removals begin
 	// again, and two members that are to go could pass the leadership back and forth for ever.
 	// Later it takes its turn, or requests that keep coming would starve it.
@@ -45,9 +48,6 @@ func (r *Replica) processChanges() {
 		case !r.mayChange() || !r.process(c):
 			ch.waiting = append(ch.waiting, c)
 		}
-	}
-	if r.mayChange() {
-		r.promoteLearner()
 	}
 }
 
@@ -145,7 +145,7 @@ func (r *Replica) promoteLearner() {
 	r.raw.WithProgress(func(node uint64, kind raft.ProgressType, pr tracker.Progress) {
 		if kind == raft.ProgressTypeLearner && pr.State == tracker.StateReplicate && pr.Match >= needed &&
 			r.changes.isClose(pr.Match, r.commit, r.ticks, r.cfg.ElectionTicks) &&
-			r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) {
+			r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) && !r.changes.vacates(r.roster.NameOf(node)) {
 			ready = node
 		}
 	})

@@ -388,6 +388,39 @@ func TestOpposedTransfersOverSlowLinksEnd(t *testing.T) {
 	})
 }
 
+// At each new leader, other changes take longer than an election timeout. The transfer that
+// is fulfilled must not wait behind them, and behind the opposed one.
+func TestOpposedTransfersBehindOtherChangesEnd(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(2)
+		for i := range 3 {
+			c.DelayDisk(i, 2*tick, 0)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		var others, transfers sync.WaitGroup
+		defer others.Wait()
+		defer stop()
+		for i := range 16 {
+			n, place := c.Node(i%2), fmt.Sprint("place", i)
+			if err := n.AddMember(ctx, place, "mem://"+place); err != nil {
+				t.Fatal(err)
+			}
+			others.Go(func() {
+				for n.ReplaceMember(ctx, place) == nil {
+				}
+			})
+		}
+		for i := range 2 {
+			transfers.Go(func() {
+				if err := c.Node(i).TransferLeadership(limit(t, 5*time.Second), name(1-i)); err != nil {
+					t.Errorf("the transfer to %s: %v", name(1-i), err)
+				}
+			})
+		}
+		transfers.Wait()
+	})
+}
+
 // Two members are to be removed, and each is the other's successor. Both removals wait for a
 // slow disk. The two must not pass the leadership back and forth meanwhile.
 func TestRemovalsOfTwoSuccessorsEnd(t *testing.T) {

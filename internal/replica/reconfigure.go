@@ -43,12 +43,20 @@ func (r *Replica) processChanges() {
 		switch {
 		case r.givenUp(c):
 			r.abandon(c)
+		case r.fulfilsTransfer(c):
+			r.answer(c, Reply{}) // at once: before its turn, another request could take the leadership away again
 		case othersFirst && c.Change.Vacates() && c.Change.Change.Name == self:
 			ch.waiting = append(ch.waiting, c)
 		case !r.mayChange() || !r.process(c):
 			ch.waiting = append(ch.waiting, c)
 		}
 	}
+}
+
+// fulfilsTransfer reports whether a request asks for this member as the leader, and it is that.
+func (r *Replica) fulfilsTransfer(c *Call) bool {
+	m := r.roster.Find(c.Change.Transfer)
+	return m != nil && m.Node == r.cfg.Self && r.leader.serving() && !r.leader.handingOver
 }
 
 // mayChange reports whether a change may be proposed now.

@@ -188,6 +188,17 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	return true
 }
 
+// retryTakeOver shows raft a request to take over again, after entries were applied. raft ignores
+// it while a committed change of the members is not applied, and the leader asks only once.
+func (r *Replica) retryTakeOver() error {
+	m := r.takeOver
+	r.takeOver = nil
+	if m == nil || m.GetTerm() != r.term { // a later term: raft has taken it, or it is too late
+		return nil
+	}
+	return r.Step(m)
+}
+
 // noteHandOver tells the clock of a hand-over to another member. That one may fail, and this
 // member may win the next election. Only a successor's request for a vote has a context.
 func (r *Replica) noteHandOver(m *raftpb.Message) {

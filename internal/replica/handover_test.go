@@ -256,3 +256,23 @@ func TestHandOverAsksOneMemberAtATime(t *testing.T) {
 		t.Errorf("members %v are asked to take over", asked)
 	}
 }
+
+// The successor's disk answers the leader first. So the request to take over comes before the
+// successor has applied a change of the members, and raft ignores it.
+func TestTransferRightAfterAChange(t *testing.T) {
+	l := newHarness(t, 3)
+	old, next := l.nodes[0], l.nodes[1]
+	l.elect(old)
+	l.pass(2 * testElection)
+	next.diskHung = true
+	add := &membership.Request{Change: membership.Change{Kind: membership.Add, Name: "n4", Address: "there"}}
+	old.r.Submit(&Call{Change: add, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now})
+	askForTransfer(l, old, "n2")
+	next.diskHung = false
+	l.flush(next)
+	l.turn(old, 0)
+	l.settle()
+	if !next.r.leads() {
+		t.Error("n2 has not taken over")
+	}
+}

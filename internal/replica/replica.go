@@ -80,6 +80,8 @@ type Replica struct {
 	endErr     error  // with what it ends
 	askedTerm  uint64 // the last term in which its requests for votes have left
 
+	takeOver *raftpb.Message // a request to take over that raft may have ignored; see retryTakeOver
+
 	applied       uint64         // the index of the last applied entry
 	stampTerm     uint64         // the term of the last applied entry with a stamp
 	newestApplied command.Format // the newest format of the applied entries
@@ -273,6 +275,9 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) {
 		return fmt.Errorf("step %v: %w", m.GetType(), err)
 	}
+	if m.GetType() == raftpb.MsgTimeoutNow && r.applied < r.raw.BasicStatus().GetCommit() {
+		r.takeOver = m
+	}
 	if err := r.learnCommit(m); err != nil {
 		return err
 	}
@@ -336,6 +341,9 @@ func (r *Replica) Advance(emit func(*Output)) error {
 			if err := r.apply(m); err != nil {
 				return err
 			}
+		}
+		if err := r.retryTakeOver(); err != nil {
+			return err
 		}
 	}
 }

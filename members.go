@@ -164,10 +164,13 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 }
 
 // TransferLeadership hands the leadership to a member that votes and can be
-// reached, and returns when it leads. Calls wait meanwhile, for some milliseconds
+// reached, and returns when it leads. New calls wait meanwhile, for some milliseconds
 // if it has caught up, otherwise for up to an election time-out. A member that was
 // just handed the leadership serves for an election time-out before it hands it on.
 // Errors: ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
+//
+// A call that a follower has just passed on may lose its answer. Its client repeats it after
+// the backoff of its RetryPolicy. Without retries, it ends with client.ErrOutcomeUnknown.
 //
 // If that member is slow, is paused or fails just as it takes over, there is an election, now
 // or when it goes on. So the leader may change although the call returns ErrChangeRefused.

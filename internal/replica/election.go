@@ -185,6 +185,9 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 		r.handedTerm = m.GetTerm() + 1
 		r.clock.handedOver()
 	}
+	if r.applied < r.raw.BasicStatus().GetCommit() {
+		r.takeOver = m
+	}
 	return true
 }
 

@@ -275,9 +275,6 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) {
 		return fmt.Errorf("step %v: %w", m.GetType(), err)
 	}
-	if m.GetType() == raftpb.MsgTimeoutNow && r.applied < r.raw.BasicStatus().GetCommit() {
-		r.takeOver = m
-	}
 	if err := r.learnCommit(m); err != nil {
 		return err
 	}

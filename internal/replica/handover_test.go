@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/snapshot"
 )
 
 // renewalOf takes lock "a" for ttl, and returns a renewal of it.
@@ -274,5 +275,27 @@ func TestTransferRightAfterAChange(t *testing.T) {
 	l.settle()
 	if !next.r.leads() {
 		t.Error("n2 has not taken over")
+	}
+}
+
+// A leader ends while a promotion is under way, and chooses the new voter. That one must hear
+// that it votes before it is asked to take over.
+func TestHandOverToAMemberThatIsJustPromoted(t *testing.T) {
+	l := newHarness(t, 3)
+	old, next := l.nodes[0], l.nodes[1]
+	l.elect(old)
+	l.pass(2 * testElection)
+	old.r.proposeChange(&membership.Change{Kind: membership.Demote, Name: "n2", Since: snapshot.FirstIndex, Node: next.id}, nil)
+	for i := 0; old.r.roster.Voters() == 3 || old.r.changes.flight == nil; i++ { // until it proposes the promotion
+		if i == 100 {
+			t.Fatalf("the members stay %+v", old.r.roster)
+		}
+		l.turn(l.nodes[i%3], 0)
+	}
+	old.r.PrepareToEnd()
+	l.turn(old, 0)
+	l.pass(2 * testTick)
+	if !next.r.leads() {
+		t.Errorf("n2 has not taken over; n1 has asked node %d", old.r.leader.transferee)
 	}
 }

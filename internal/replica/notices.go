@@ -35,6 +35,10 @@ func (n *commitNotices) toPeer(m *raftpb.Message, now time.Time, out *Output) {
 		}
 		delete(n.peers, m.GetTo())
 	}
+	if notice := n.peers[m.GetTo()]; notice != nil && m.GetType() == raftpb.MsgTimeoutNow {
+		out.Messages = append(out.Messages, notice) // it may commit the promotion of this successor
+		delete(n.peers, m.GetTo())
+	}
 	out.Messages = append(out.Messages, m)
 }
 

@@ -1144,3 +1144,23 @@ func TestHoldAtARemovedMemberAdmitsItsGrant(t *testing.T) {
 		}
 	})
 }
+
+// A member is back, and the leader reaches it. The others have dialled it in vain for longer, and
+// pause. Their votes must not be lost for that.
+func TestTransferToAMemberThatHasJustComeBack(t *testing.T) {
+	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+		const leader, back = 0, 4
+		c.Crash(back)
+		time.Sleep(1300 * time.Millisecond) // the longest pause has just begun
+		c.Crash(leader)
+		c.Restart(leader) // its pauses are short again
+		c.TransferLeadership(leader)
+		c.Restart(back)
+		<-c.Node(back).Ready()
+		until(t, "the leader reaches it", func() bool { return memberOf(t, c, back).Up })
+		time.Sleep(5 * tick) // it answers a heartbeat
+		if err := c.Node(leader).TransferLeadership(limit(t, time.Minute), name(back)); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -456,6 +456,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
 	announce := func() {
 		p.met(&theirs)
+		o.noteInbound()
 		p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
 	}
 	if !o.inbound.add(session, stream, carries, announce) {

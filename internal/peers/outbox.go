@@ -33,7 +33,9 @@ type outbox struct {
 	peer  bootstrap.Hello   // as it answered; belongs to run
 	wake  chan struct{}     // room for one token; never closed
 
-	inbound inbound // the streams from the same peer; unused in the outbox for calls
+	// These two are unused in the outbox for calls.
+	inbound inbound       // the streams from the same peer
+	came    chan struct{} // has a token if the peer has opened one of them; never closed
 
 	// ctx is that of run; it ends with the peer's membership too.
 	ctx    context.Context
@@ -79,7 +81,7 @@ const (
 )
 
 func newOutbox(p *Peers, name string, id uint64) *outbox {
-	o := &outbox{name: name, id: id, peers: p, why: bootstrap.SendsRaft, wake: make(chan struct{}, 1)}
+	o := &outbox{name: name, id: id, peers: p, why: bootstrap.SendsRaft, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
 	o.ctx, o.cancel = context.WithCancel(p.life.Ctx)
 	o.calls = &outbox{name: name, id: id, peers: p, why: bootstrap.SendsCalls, wake: make(chan struct{}, 1)}
 	o.calls.ctx, o.calls.cancel = context.WithCancel(o.ctx)
@@ -203,13 +205,31 @@ func (o *outbox) run(ctx context.Context) {
 			return
 		}
 		o.tell(&away, err)
-		timer := o.peers.life.Clock.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		}
-		timer.Stop()
+		o.awaitRedial(ctx, pause)
 		pause = min(2*pause, maxRedial)
+	}
+}
+
+// awaitRedial waits for the pause, or until the peer shows that it is back: it may soon ask for
+// a vote. It always waits for minRedial, or two members could wake each other without a pause.
+func (o *outbox) awaitRedial(ctx context.Context, pause time.Duration) {
+	if o.peers.life.Pause(ctx, minRedial) != nil || pause == minRedial {
+		return
+	}
+	timer := o.peers.life.Clock.NewTimer(pause - minRedial)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	case <-o.came:
+	}
+}
+
+// noteInbound takes the news that the peer has opened a stream; it does not block.
+func (o *outbox) noteInbound() {
+	select {
+	case o.came <- struct{}{}:
+	default:
 	}
 }
 

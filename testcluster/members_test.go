@@ -1164,3 +1164,25 @@ func TestTransferToAMemberThatHasJustComeBack(t *testing.T) {
 		}
 	})
 }
+
+// The member that goes may never confirm a read that is under way. The last voter needs nobody.
+func TestLastVoterServesTheReadsThatWait(t *testing.T) {
+	for after := tick / 2; after < 5*tick; after += tick {
+		bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
+			leader := c.Leader()
+			node := c.Node(leader)
+			c.Delay(testcluster.Everyone, testcluster.Everyone, tick/2, 0)
+			removed := make(chan error, 1)
+			go func() { removed <- node.RemoveMember(limit(t, time.Minute), name(1-leader)) }()
+			time.Sleep(after)
+			begun := time.Now()
+			_, err := node.Members(limit(t, time.Minute))
+			if took := time.Since(begun); err != nil || took > 5*tick {
+				t.Errorf("a read %v after the request took %v: %v", after, took, err)
+			}
+			if err := <-removed; err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

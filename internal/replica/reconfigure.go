@@ -177,6 +177,9 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 		return nil
 	}
 	r.conf = r.raw.ApplyConfChange(cc)
+	if r.leads() && r.roster.Voters() > 1 && next.Voters() == 1 {
+		r.dispatch(r.reads.takeAll()) // ask again: raft confirms a waiting read only when a peer answers
+	}
 	r.roster = next
 	if c.Kind == membership.Bind {
 		r.log.floor = next.Index

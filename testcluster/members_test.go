@@ -1137,10 +1137,18 @@ func TestHoldAtARemovedMemberAdmitsItsGrant(t *testing.T) {
 		}
 		calls.Wait()
 		time.Sleep(3 * time.Second)
+		left := 0
 		for i, err := range errs {
-			if look(t, cl, first[i].LockID).OwnerID != "" && err != nil && !errors.Is(err, client.ErrOutcomeUnknown) {
+			if look(t, cl, first[i].LockID).OwnerID == "" || err == nil {
+				continue
+			}
+			left++
+			if !errors.Is(err, client.ErrOutcomeUnknown) {
 				t.Errorf("lock %d is held, but its call has ended with: %v", i, err)
 			}
+		}
+		if left == 0 {
+			t.Error("no failed call has left a grant behind, so this test shows nothing")
 		}
 	})
 }

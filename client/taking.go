@@ -95,8 +95,8 @@ func (o *holdOptions) claimAfter(ctx context.Context, k *claim, err error, spent
 	return k
 }
 
-// stillUnknown is the error of a repeat after a call of unknown outcome. A client in process
-// tells only of the repeat, and may say that nothing was proposed.
+// stillUnknown is the error of a call after one that may have left a grant. A client in process
+// tells only of the later call, and may say that nothing was proposed.
 func stillUnknown(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*ClientError](err)
 	if !ok || e.Details[detailOutcome] != outcomeNotProposed {

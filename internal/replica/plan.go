@@ -120,7 +120,7 @@ func (p *planner) remove(c membership.Change, m *membership.Member) step {
 	}
 	// A leader whose disk hangs is about to step down. Its successor may reach other members.
 	if m.Voter && (!p.othersWrite(m) || p.untested[p.self]) {
-		return step{action: doWait} // until they write, or are behind
+		return step{action: doWait} // until they write, others are behind, or the leader steps down
 	}
 	c.Node = m.Node
 	if m.Voter && p.demotes {

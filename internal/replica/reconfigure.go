@@ -114,8 +114,8 @@ func (r *Replica) behind() map[uint64]bool {
 	return nodes
 }
 
-// untested returns the members that have written nothing since a removal was asked for. It
-// asks for an entry: in an idle cluster, nothing else shows that a disk hangs.
+// untested returns the members that have written nothing since a removal came up in this
+// term. It asks for an entry: in an idle cluster, nothing else shows that a disk hangs.
 func (r *Replica) untested(c *Call) map[uint64]bool {
 	if !c.Change.Vacates() {
 		return nil

@@ -31,18 +31,22 @@ func smallDisk(t *testing.T, size int) string {
 // fill takes all the room of a disk but spare bytes, and returns how to give it back.
 func fill(t *testing.T, dir string, spare int64) (remove func()) {
 	t.Helper()
-	var fs syscall.Statfs_t
-	if err := syscall.Statfs(dir, &fs); err != nil {
-		t.Fatal(err)
-	}
 	ballast := filepath.Join(dir, "ballast")
 	f, err := os.Create(ballast)
-	if err == nil {
-		err = syscall.Fallocate(int(f.Fd()), 0, 0, int64(fs.Bavail)*fs.Bsize-spare)
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	eventually(t, "the disk is filled", func() bool {
+		var fs syscall.Statfs_t
+		if err := syscall.Statfs(dir, &fs); err != nil {
+			t.Fatal(err)
+		}
+		err := syscall.Fallocate(int(f.Fd()), 0, 0, int64(fs.Bavail)*fs.Bsize-spare)
+		if err != nil && !errors.Is(err, syscall.ENOSPC) { // a snapshot may take room after it was measured
+			t.Fatal(err)
+		}
+		return err == nil
+	})
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}

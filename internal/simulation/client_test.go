@@ -231,8 +231,19 @@ func (c *simClient) hold(lock string, token int64) {
 			c.next() // forgotten: it ends by itself
 		default:
 			c.release(lock, token, c.next)
+			s.loseWaiters(lock)
 		}
 	})
+}
+
+// loseWaiters lets waiters vanish while a release is on its way. One may get the lock after it has gone.
+// It takes those for which watchLocks can judge that moment: at the leader, with a long TTL.
+func (s *sim) loseWaiters(lock string) {
+	for _, c := range s.clients {
+		if r := c.last; r != nil && r.cmd.Wait && r.cmd.Lock == lock && r.cmd.TTL > simKeeps && r.call.m == s.leader() {
+			s.after(s.delay(), func() { c.vanish(r) })
+		}
+	}
 }
 
 func (c *simClient) release(lock string, token int64, then func()) {

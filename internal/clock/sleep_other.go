@@ -1,10 +1,10 @@
-//go:build !linux
+//go:build !linux && !darwin
 
 package clock
 
 import "time"
 
-// machineSlept would be how long the machine has been suspended. Here it is not
-// known: a holder on a machine that slept is told by its next renewal, and its
-// token is refused.
+// machineSlept would be the time that Go's monotonic clock has missed in a suspend.
+// On Windows that clock goes on, so nothing is missed. Elsewhere it is not known:
+// a holder is told by its next renewal, and its token is refused.
 func machineSlept() time.Duration { return 0 }

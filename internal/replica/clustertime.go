@@ -45,7 +45,7 @@ import (
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.
 // After a jump or a suspend the clock has missed time, and another entry must be committed
-// first (3). Only Linux tells of a suspend, so followers do not count a long silence either (2).
+// first (3). Not every system tells of a suspend, so followers do not count a long silence either (2).
 type clusterClock struct {
 	maxJump time.Duration // two election time-outs
 

@@ -384,3 +384,25 @@ func keepByRenewer(ctx context.Context, t *testing.T, cl client.Client, lock str
 	}
 	renewer.Start(ctx)
 }
+
+// The caller of a forced release may have lost its permission. Any other release only does good.
+func TestForcedReleaseThatWaitsAtTheLeaderEndsWithItsCaller(t *testing.T) {
+	for force, want := range map[bool]string{true: "me", false: ""} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			cl, asked := c.ClientOn(c.Leader()), c.ClientOn(follower(c))
+			held := hold(t, cl, "a", "me")
+			for i := range 3 {
+				c.DelayDisk(i, 4*tick, 0)
+			}
+			waiting(t.Context(), cl, client.AcquireRequest{LockID: "b", ClientID: "me"}) // the release waits for this entry
+			req := &client.ReleaseRequest{LockID: "a", ClientID: "me", Version: held.Version, Force: force, Reason: "test"}
+			if _, err := asked.Release(limit(t, tick), req); !errors.Is(err, client.ErrOutcomeUnknown) {
+				t.Fatalf("force %t: %v", force, err)
+			}
+			time.Sleep(time.Second)
+			if owner := look(t, cl, "a").OwnerID; owner != want {
+				t.Errorf("force %t: the holder is %q, want %q", force, owner, want)
+			}
+		})
+	}
+}

@@ -27,6 +27,11 @@ const maxAttempt = 1 << 30
 // the attempt that was answered, to be released by the caller, or the error and
 // the outcome that its details tell.
 func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) (a *replica.Call, outcome string, err error) {
+	return c.runForced(ctx, op, cmd, false)
+}
+
+// runForced is run for a command that may be a forced release.
+func (c *localClient) runForced(ctx context.Context, op string, cmd *command.Command, forced bool) (a *replica.Call, outcome string, err error) {
 	if c.closed.Load() {
 		return nil, clientClosed.Outcome(), ErrorOf(op, clientClosed, nil)
 	}
@@ -37,6 +42,7 @@ func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) 
 	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, first: cmd.Attempt, patience: m.loop.Patience()}
 	for {
 		a = r.newAttempt(cmd)
+		a.Forced = forced
 		before := m.loop.Slept()
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil && r.cutShort(&a.Reply.Result, cmd) {

@@ -165,7 +165,7 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 		return &client.ReleaseResult{Error: detail}, err
 	}
 	cmd := command.Command{Kind: command.Release, Lock: req.LockID, Client: req.ClientID, Version: req.Version}
-	a, _, err := c.run(ctx, op, &cmd)
+	a, _, err := c.runForced(ctx, op, &cmd, req.Force)
 	if err != nil {
 		return &client.ReleaseResult{Error: detailOf(err)}, err
 	}

@@ -30,6 +30,8 @@ type Call struct {
 	Read        ReadKind            // 0 if the call is no read
 	WithWaiters bool                // ReadLock: the reply lists the queue
 	Change      *membership.Request // nil if the call does not change the members
+	// Forced marks a forced release. It must not outlive its caller, who may have lost the permission.
+	Forced bool
 	// Refusal is what this member's limits say against cmd. It counts only if this
 	// member leads.
 	Refusal *failure.Failure

@@ -42,7 +42,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 			c.Patience = r.unheardPatience()
 		}
 		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
-		if r.admitForwarded(c, arrived) && c.waits() {
+		if r.admitForwarded(c, arrived) && (c.waits() || isForced(&m)) {
 			r.waiters.remember(c)
 			r.hearFrom(from) // or dropSilent would send it back at every tick
 		}
@@ -78,8 +78,11 @@ func (r *Replica) isAcquireOfRemoved(cmd *command.Command, from uint64) bool {
 func undoesIfLate(m *frame.Forward) bool {
 	kind := m.Cmd.Kind
 	undoes := kind == command.Enqueue || kind == command.Cancel || kind == command.Acquire && m.Cmd.Request == ""
-	return m.Kind == frame.Change || m.Kind == frame.Call && undoes
+	return m.Kind == frame.Change || m.Kind == frame.Call && (undoes || isForced(m))
 }
+
+// isForced reports whether a call is a forced release. No other release is sent with its term.
+func isForced(m *frame.Forward) bool { return m.Cmd.Kind == command.Release && m.Term != 0 }
 
 // admitForwarded submits a call of another member, and reports whether it is still open.
 // A call is never forwarded twice: its own member knows the leader better, or soon will.
@@ -157,12 +160,12 @@ func (r *Replica) Unsent(ids ...uint64) {
 	}
 }
 
-// expireForwards ends the calls whose answers are overdue. A change may still wait for its turn
-// at the leader, where its time began later.
+// expireForwards ends the calls whose answers are overdue. A change or a forced release may
+// still wait at the leader, where its time began later.
 func (r *Replica) expireForwards() {
 	exits := r.forwards.expire(r.moment)
 	for _, e := range exits {
-		if e.call.Change != nil {
+		if e.call.Change != nil || e.call.Forced {
 			r.tell(r.lead, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: frame.Cancelled})
 		}
 	}

@@ -66,7 +66,7 @@ func (f *forwards) send(leader, term uint64, now time.Time, out *Output) (exits 
 			if c.Change != nil {
 				m = frame.Forward{Kind: frame.Change, ID: c.id, Change: c.Change}
 			}
-			if undoesIfLate(&m) {
+			if c.Forced || undoesIfLate(&m) {
 				m.Term = term
 			}
 			out.Forwards = append(out.Forwards, Outgoing{leader, m})

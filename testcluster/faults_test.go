@@ -484,3 +484,29 @@ func TestLeaderOverSlowLinks(t *testing.T) {
 		c.Leader()
 	})
 }
+
+// Remote waiters leave a member that names no leader. They would lose their places there.
+func TestFollowerThatIsNotHeardDoesNotServe(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, muted := c.Leader(), follower(c)
+		check := func(when string, want bool) {
+			t.Helper()
+			_, err := c.ClientOn(muted).Health(t.Context(), &client.HealthRequest{})
+			if named, _ := c.Node(muted).Leader(); (err == nil) != want || (named != "") != want {
+				t.Errorf("%s: the leader is %q, and the health check says %v", when, named, err)
+			}
+		}
+		c.Pause(muted)
+		time.Sleep(3 * time.Second)
+		c.Delay(muted, leader, tick, 0)
+		c.Resume(muted)
+		time.Sleep(tick / 2)
+		check("after a pause", true)
+		c.Cut(muted, leader)
+		time.Sleep(1500 * time.Millisecond)
+		check("during the cut", false)
+		c.Mend(muted, leader)
+		time.Sleep(3 * time.Second)
+		check("after the cut", true)
+	})
+}

@@ -33,7 +33,7 @@ func (r *Replica) refresh() {
 		r.changes.handedTo = 0
 	}
 	if r.lead != old.lead {
-		r.leadSince = r.ticks
+		r.leadSince, r.mutedAt = r.ticks, 0
 	}
 	if old.lead != 0 && old.lead != r.cfg.Self && old.lead != r.lead {
 		r.failForwards(old.lead)

@@ -1,6 +1,10 @@
 package replica
 
 import (
+	"cmp"
+
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/command"
 )
 
@@ -130,3 +134,26 @@ func (r *Replica) hearFrom(member uint64) {
 	}
 	r.links.heard[member] = r.ticks
 }
+
+// tellSilence marks a leader's message to a follower that it does not hear. The follower cannot
+// find that out: its streams may seem to be up. raft does not use Reject in these messages,
+// and older builds ignore it.
+func (r *Replica) tellSilence(m *raftpb.Message) {
+	fromLeader := m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat
+	if fromLeader && r.links.silence(m.GetTo(), r.ticks) > r.cfg.ElectionTicks {
+		m.Reject = new(true)
+	}
+}
+
+// noteSilence takes a message of this member's leader, with or without that mark.
+func (r *Replica) noteSilence(m *raftpb.Message) {
+	if m.GetReject() {
+		r.mutedAt = cmp.Or(r.mutedAt, r.ticks, 1)
+	} else {
+		r.mutedAt = 0
+	}
+}
+
+// isMuted reports whether this follower hears its leader, but is not heard. A mark alone does not
+// show that: after a pause or an election, the follower's first answer is still on its way.
+func (r *Replica) isMuted() bool { return r.mutedAt != 0 && r.ticks-r.mutedAt > r.cfg.ElectionTicks }

@@ -58,6 +58,7 @@ func (r *Replica) send(m *raftpb.Message) {
 		r.notices.toPeer(m, r.now, &r.out)
 	default:
 		r.tellHoldingBack(m)
+		r.tellSilence(m)
 		r.notices.toPeer(m, r.now, &r.out)
 	}
 }

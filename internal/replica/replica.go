@@ -73,6 +73,7 @@ type Replica struct {
 	raftState     // as raft told it last
 	beat      int // the tick of the last heartbeat: sent by a leader, received by a follower
 	leadSince int // the tick at which lead has changed last
+	mutedAt   int // the tick since which lead says that it does not hear this member; else 0
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
 	retiredAt  int    // the tick at which it last retired, or missed time while retired; 0 if never
@@ -285,6 +286,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		r.refresh()
 		if m.GetFrom() == r.lead && m.GetTerm() == r.term {
 			r.beat = r.ticks
+			r.noteSilence(m)
 			// A leader counts from its first entry on. The time before that entry
 			// is time without a leader.
 			if r.stampTerm == r.term && !saysHoldingBack(m) {

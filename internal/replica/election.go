@@ -176,7 +176,8 @@ func (r *Replica) giveUpHandOver() {
 // takesOver notes a leader's request to take over, and reports whether raft may see it.
 func (r *Replica) takesOver(m *raftpb.Message) bool {
 	if r.disk.hangs {
-		return false // it would lead without a disk
+		r.takeOver = m // the next tick may find that the disk answers again
+		return false   // it would lead without a disk
 	}
 	if r.retired() {
 		return false // it would hand back before it serves, and be asked again
@@ -191,8 +192,9 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 	return true
 }
 
-// retryTakeOver shows raft a request to take over again, after entries were applied. raft ignores
-// it while a committed change of the members is not applied, and the leader asks only once.
+// retryTakeOver shows raft a request to take over again, after entries were applied or the disk
+// has recovered. raft ignores it while a committed change of the members is not applied, and the
+// leader asks only once.
 func (r *Replica) retryTakeOver() error {
 	m := r.takeOver
 	r.takeOver = nil
@@ -335,6 +337,10 @@ func (r *Replica) watchDisk(given, done uint64) {
 		r.cfg.Logger.Warn("disk: a write does not end", "leads", r.leads(), "waiting", given-done)
 	} else if changed {
 		r.cfg.Logger.Warn("disk: it answers again", "leads", r.leads(), "waiting", given-done)
+		_ = r.retryTakeOver() // raft takes or ignores it
+	}
+	if r.disk.hangs {
+		r.takeOver = nil // the leader gives up soon, and must not be deposed after that
 	}
 	switch {
 	case r.disk.hangs && r.leads():

@@ -299,3 +299,25 @@ func TestHandOverToAMemberThatIsJustPromoted(t *testing.T) {
 		t.Errorf("n2 has not taken over; n1 has asked node %d", old.r.leader.transferee)
 	}
 }
+
+// A member finds out only at a tick that its disk answers again. It keeps a request to take over
+// until then, but no longer: the leader gives up, and a late successor would depose it.
+func TestTakeOverJustAfterADiskHasRecovered(t *testing.T) {
+	for hangsOn, leads := range map[time.Duration]bool{0: true, testTick: false} {
+		l := newHarness(t, 3)
+		old, next := l.leader(), l.node(2)
+		next.diskHung = true
+		l.acquire(old, "a", "me", time.Hour)
+		l.pass(3 * testElection)
+		next.inbox = append(next.inbox, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &old.id, To: &next.id, Term: new(old.r.term)})
+		l.settle()
+		l.pass(hangsOn)
+		next.diskHung = false
+		l.flush(next)
+		l.settle()
+		l.pass(2 * testTick)
+		if next.r.leads() != leads {
+			t.Errorf("the disk hangs for another %v: n2 leads: %t", hangsOn, next.r.leads())
+		}
+	}
+}

@@ -18,6 +18,8 @@ type planner struct {
 	untested map[uint64]bool
 	// isNew: this leader may not have heard from all members that are up.
 	isNew bool
+	// isEarly: a member that is behind may still finish a write that began before the request.
+	isEarly bool
 	// demotes: all members know Demote.
 	demotes bool
 }
@@ -112,7 +114,10 @@ func (p *planner) remove(c membership.Change, m *membership.Member) step {
 	if m == nil || m.Since != c.Since {
 		return step{action: doNothing}
 	}
-	if f := p.losesQuorum(m); f != nil {
+	if f := p.losesQuorum(m, p.behind); f != nil {
+		if p.isEarly && p.losesQuorum(m, nil) == nil {
+			return step{action: doWait}
+		}
 		return p.unlessNew(f)
 	}
 	if m.Node == p.self {
@@ -152,8 +157,8 @@ func (p *planner) unlessNew(f *failure.Failure) step {
 	return refuse(f)
 }
 
-// losesQuorum refuses to remove a member if no majority of the others is up.
-func (p *planner) losesQuorum(gone *membership.Member) *failure.Failure {
+// losesQuorum refuses to remove a member if no majority of the others is up, and not behind.
+func (p *planner) losesQuorum(gone *membership.Member, behind map[uint64]bool) *failure.Failure {
 	if !gone.Voter {
 		return nil
 	}
@@ -164,7 +169,7 @@ func (p *planner) losesQuorum(gone *membership.Member) *failure.Failure {
 			continue
 		}
 		left++
-		if m.Node == p.self || p.links.reaches(m.Node, p.tick) && !p.behind[m.Node] {
+		if m.Node == p.self || p.links.reaches(m.Node, p.tick) && !behind[m.Node] {
 			here++
 		}
 	}

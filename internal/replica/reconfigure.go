@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -69,6 +70,7 @@ func (r *Replica) process(c *Call) bool {
 	plan := planner{
 		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(), untested: r.untested(c),
 		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
+		isEarly: r.now.Sub(c.since) <= 2*time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick,
 	}
 	switch next := plan.next(c.Change); {
 	case next.action == doWait:

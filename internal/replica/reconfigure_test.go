@@ -3,6 +3,7 @@ package replica
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -328,5 +329,23 @@ func TestRemovedMemberLeavesNoEntries(t *testing.T) {
 	}
 	if len(r.links.raft) != 1 || len(r.links.calls) != 1 || len(r.waiters.ofMember) != 0 {
 		t.Errorf("raft streams %v, call streams %v, calls %v; want only the streams of n2", r.links.raft, r.links.calls, r.waiters.ofMember)
+	}
+}
+
+// The leader hears only with a member's next write that it has caught up.
+func TestRemovalWaitsForAMemberThatIsAboutToCatchUp(t *testing.T) {
+	for hangsOn, removed := range map[time.Duration]bool{testElection: true, 3 * testElection: false} {
+		l := newHarness(t, 3)
+		leader, slow := l.leader(), l.node(2)
+		slow.diskHung, l.node(3).mayEnd = true, true
+		l.acquire(leader, "a", "me", time.Hour)
+		l.pass(5 * testElection)
+		c := l.ask(leader, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+		l.pass(hangsOn)
+		slow.diskHung = false
+		l.pass(2 * testElection)
+		if rep, ok := repliedTo(c); !ok || (rep.Failure == nil) != removed {
+			t.Errorf("the disk hangs for another %v: answered %t, %+v", hangsOn, ok, rep.Failure)
+		}
 	}
 }

@@ -35,6 +35,10 @@ const maxPendingBytes = 64 << 20
 // a refused one for only a few seconds. Then its grant stays for the TTL.
 const minWithdrawals = 4096
 
+// minChanges is the same for changes of the members. Each list of the members takes a place
+// there, too. So a program that polls could keep a new member out.
+const minChanges = 256
+
 // Withdrawals is how many withdrawals may be under way.
 func (l *Limits) Withdrawals() int { return max(l.Pending, minWithdrawals) }
 
@@ -90,6 +94,9 @@ func (in *intake) admit(c *Call, limits *Limits) bool {
 	}
 	if c.lane == laneWithdrawals {
 		limit = limits.Withdrawals()
+	}
+	if c.lane == laneChanges {
+		limit = max(limit, minChanges)
 	}
 	load := &in.load[c.lane]
 	if load.full(limit) {

@@ -634,3 +634,14 @@ func TestWithdrawalsAndRepeatsLeaveEachOtherTheirPlaces(t *testing.T) {
 		}
 	}
 }
+
+// A program that polls the members must not keep a new one from its place.
+func TestChangesHaveRoomUnderASmallLimit(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	n.limits.Pending = 1
+	poll := &Call{Read: ReadIndex, Done: make(chan struct{}, 1), Patience: HoldLimit}
+	poll.Arrive(l.now)
+	n.r.Submit(poll)
+	l.change(n, membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"})
+}

@@ -756,6 +756,23 @@ func TestFollowerThatIsBehindTakesNoNewcomerForAStranger(t *testing.T) {
 	}
 }
 
+// A follower that cannot ask its leader does not know whether a newcomer has a place.
+func TestFollowerThatIsCutOffTakesNoNewcomerForAStranger(t *testing.T) {
+	for cutFor, opts := range map[time.Duration][]testcluster.Option{0: nil, 2 * time.Second: {testcluster.WithPeerCertificates()}} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			const asked, leader = 0, 1 // a new member asks in the order of the names
+			c.TransferLeadership(leader)
+			c.Cut(leader, asked)
+			time.Sleep(cutFor)
+			<-c.Node(c.Add()).Ready()
+			time.Sleep(2 * time.Second)
+			if refusals := c.Node(asked).Metrics(t.Context()).PeerRefusals; refusals["mismatch"]+refusals["certificate"] != 0 {
+				t.Errorf("after a cut of %v, the follower has counted the refusals %v", cutFor, refusals)
+			}
+		}, opts...)
+	}
+}
+
 // A member that has not caught up lacks the address of a later place. It cannot check a certificate.
 func TestNewcomerCountsNoBadCertificateOfALaterNewcomer(t *testing.T) {
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {

@@ -197,8 +197,11 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if theirs.Client != nil {
 		return bootstrap.Hello{}, p.answerClient(stream, &theirs)
 	}
-	p.lookForPlace(&theirs) // first: the place has the address that the certificate must fit
-	answer, refused := bootstrap.Hello{}, p.speaksFor(stream, &theirs)
+	// First: the place has the address that the certificate must fit.
+	answer, refused := bootstrap.Hello{}, p.lookForPlace(&theirs)
+	if refused == nil {
+		refused = p.speaksFor(stream, &theirs)
+	}
 	if refused == nil {
 		answer, refused = p.reply(&theirs)
 		p.observe(&theirs, &answer, refused)
@@ -379,16 +382,28 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 
 // lookForPlace catches up before a follower calls a newcomer a stranger: the leader may have
 // made its place already. Strangers can cause this, so only one hello waits at a time.
-func (p *Peers) lookForPlace(theirs *bootstrap.Hello) {
-	known := p.directory.Load().roster
-	if theirs.Members != nil || known.Find(theirs.Name) != nil || known.Voters() == 0 {
-		return
+// If this member cannot tell, it returns a refusal that blames nobody.
+func (p *Peers) lookForPlace(theirs *bootstrap.Hello) error {
+	if !p.mayLackPlace(theirs) || p.asksLeader() || !p.mayLackPlace(theirs) { // the place may have come meanwhile
+		return nil
 	}
-	if st := p.loop.Leader(); st.Lead == 0 || st.Leads || !p.looking.CompareAndSwap(false, true) {
-		return
+	return fmt.Errorf("%w: this member could not ask a leader, and does not know whether %q has a place", bootstrap.ErrTooEarly, theirs.Name)
+}
+
+// mayLackPlace reports whether a hello fits a newcomer of this cluster, whose name this follower does not know.
+func (p *Peers) mayLackPlace(theirs *bootstrap.Hello) bool {
+	known, boot := p.directory.Load().roster, p.cfg.Boot
+	fits := theirs.Members == nil && theirs.ClusterName == boot.ClusterName && theirs.Target == boot.Name
+	return fits && known.Find(theirs.Name) == nil && known.Voters() > 0 && !p.loop.Leader().Leads
+}
+
+// asksLeader is catchUp for one hello at a time. False means that this member may be behind.
+func (p *Peers) asksLeader() bool {
+	if p.loop.Leader().Lead == 0 || !p.looking.CompareAndSwap(false, true) {
+		return false
 	}
 	defer p.looking.Store(false)
-	p.catchUp() // if that fails, the hello is judged by what this member knows
+	return p.catchUp()
 }
 
 // fillPlace admits a newcomer, and answers it.

@@ -152,13 +152,28 @@ func (p *Peers) Accept(stream Stream) {
 	if errors.Is(err, bootstrap.ErrSplit) {
 		p.life.End(err) // it asks nobody itself, and grants locks that the first cluster has granted
 	} else if err != nil && !errors.Is(err, bootstrap.ErrTooEarly) && p.life.Ctx.Err() == nil {
-		why := err.Error()
-		why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
-		if p.logLimitFor(theirs.Name, err).isNew(why) {
-			p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
-		}
+		p.logFailure(theirs.Name, err)
 	}
 }
+
+// logFailure logs why a stream of a peer was refused, or has ended.
+func (p *Peers) logFailure(name string, err error) {
+	why := err.Error()
+	why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
+	if !p.logLimitFor(name, err).isNew(why) {
+		return
+	}
+	if _, ok := errors.AsType[formerMemberError](err); ok {
+		p.life.Logger.Info("a connection from a former member was refused", "reason", why)
+		return
+	}
+	p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
+}
+
+// formerMemberError refuses a peer that was removed. That is no fault: it may hear of its removal this way.
+type formerMemberError struct{ error }
+
+func (e formerMemberError) Unwrap() error { return e.error }
 
 // logLimitFor returns the limit for warnings about who has this name. Strangers have their
 // own, so that they cannot hide the warnings about members. Only a known address tells the two
@@ -205,6 +220,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	if refused == nil {
 		answer, refused = p.reply(&theirs)
 		p.observe(&theirs, &answer, refused)
+		if r := answer.Refusal; r != nil && r.Removed {
+			refused = formerMemberError{refused}
+		}
 	} else {
 		reason := observe.Certificate
 		if errors.Is(refused, bootstrap.ErrTooEarly) {
@@ -464,7 +482,7 @@ func (p *Peers) judgesByOldMembers(mine *bootstrap.Hello, refused error) bool {
 func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uint64) error {
 	o := p.outboxOf(&theirs)
 	if o == nil {
-		return bootstrap.Refused("%q is not a member", theirs.Name)
+		return formerMemberError{bootstrap.Refused("%q is not a member", theirs.Name)}
 	}
 	defer context.AfterFunc(o.ctx, func() { _ = stream.Close() })()
 	id := p.bootstrap.Identity()

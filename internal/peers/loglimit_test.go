@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -183,6 +184,34 @@ func TestMemberThatHangsUpCausesNoWarning(t *testing.T) {
 		b.node.peers.Accept(&hungUp{recited{frames: b.says(bootstrap.Asks)}})
 		if b.node.log.count("was refused, or is broken") != 0 {
 			t.Errorf("the log is %q", b.node.log.lines)
+		}
+	})
+}
+
+// removedMeanwhile is a peer that is removed while it gets its answer.
+type removedMeanwhile struct {
+	recited
+	remove func()
+}
+
+func (r *removedMeanwhile) Send([]byte) error {
+	r.remove()
+	return nil
+}
+
+// A removed member may hear of its removal only when it dials again.
+func TestRemovedMemberCausesNoWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		b.node.peers.Accept(&removedMeanwhile{recited{frames: b.says(bootstrap.SendsRaft)}, func() {
+			removal := membership.Change{Kind: membership.Remove, Name: "n2", Since: b.node.peers.directory.Load().roster.Find("n2").Since}
+			if f, _ := b.node.loop.ChangeMembers(t.Context(), &membership.Request{Change: removal}); f != nil {
+				t.Error(f.Message)
+			}
+		}})
+		b.node.peers.Accept(&recited{frames: b.says(bootstrap.SendsRaft)})
+		if log := &b.node.log; log.count("level=WARN") != 0 || log.count("is not a member") != 1 || log.count("was removed or replaced") != 1 {
+			t.Errorf("the log is %q", log.lines)
 		}
 	})
 }

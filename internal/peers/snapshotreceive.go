@@ -71,7 +71,7 @@ func (in *incoming) release() {
 func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 	o := p.outboxOf(theirs)
 	if o == nil {
-		return bootstrap.Refused("%q is not a member", theirs.Name)
+		return formerMemberError{bootstrap.Refused("%q is not a member", theirs.Name)}
 	}
 	ctx, cancel := context.WithCancel(o.ctx)
 	defer cancel()

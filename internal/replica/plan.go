@@ -142,7 +142,7 @@ func (p *planner) transfer(to string) step {
 	case m.Node == p.self:
 		return step{action: doNothing}
 	case !m.Voter:
-		return refuse(notNow("member %q does not vote yet, and cannot lead", to))
+		return refuse(notNow("member %q does not vote, and cannot lead", to))
 	case !p.links.reaches(m.Node, p.tick):
 		return p.unlessNew(notNow("member %q cannot be reached by the leader", to))
 	}

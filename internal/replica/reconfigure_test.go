@@ -349,3 +349,11 @@ func TestRemovalWaitsForAMemberThatIsAboutToCatchUp(t *testing.T) {
 		}
 	}
 }
+
+// A member without a vote may be a newcomer, or on its way out.
+func TestRefusedTransferPromisesNoVote(t *testing.T) {
+	p := planner{roster: &membership.Roster{Members: []membership.Member{{Name: "n2", Node: 2}}}}
+	if got := p.transfer("n2"); got.action != doRefuse || strings.Contains(got.refusal.Message, "yet") {
+		t.Errorf("action %d, refusal %+v", got.action, got.refusal)
+	}
+}

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -80,11 +82,27 @@ func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 // BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
 // The port must be digits. What other texts mean depends on each member's resolver.
 func (*Transport) BadAddress(addr string) string {
-	_, port, _ := net.SplitHostPort(addr) // empty after an error
+	host, port, _ := net.SplitHostPort(addr) // empty after an error
 	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
 		return "must be host:port, with a port from 1 to 65535"
 	}
+	if _, err := netip.ParseAddr(host); err != nil && host != "" && !isHostName(host) { // "" is this machine
+		return "must have an IP address or a host name before its port"
+	}
 	return ""
+}
+
+// isHostName reports whether a text has the form of a name in DNS. Like Go's resolver, it
+// allows underscores. Digits and dots alone are a mistyped IP address.
+func isHostName(host string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
+	host = strings.TrimSuffix(host, ".")
+	for label := range strings.SplitSeq(host, ".") {
+		if label == "" || len(label) > 63 || strings.Trim(label, allowed) != "" {
+			return false
+		}
+	}
+	return len(host) <= 253 && strings.Trim(host, "0123456789.") != ""
 }
 
 // dialConfig is the transport's TLS config with the address' host as the name

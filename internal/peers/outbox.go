@@ -33,8 +33,7 @@ type outbox struct {
 	peer  bootstrap.Hello   // as it answered; belongs to run
 	wake  chan struct{}     // room for one token; never closed
 
-	// These two are unused in the outbox for calls.
-	inbound inbound       // the streams from the same peer
+	inbound inbound       // the streams from the same peer; unused in the outbox for calls
 	came    chan struct{} // has a token if the peer has opened one of them; never closed
 
 	// ctx is that of run; it ends with the peer's membership too.
@@ -83,7 +82,7 @@ const (
 func newOutbox(p *Peers, name string, id uint64) *outbox {
 	o := &outbox{name: name, id: id, peers: p, why: bootstrap.SendsRaft, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
 	o.ctx, o.cancel = context.WithCancel(p.life.Ctx)
-	o.calls = &outbox{name: name, id: id, peers: p, why: bootstrap.SendsCalls, wake: make(chan struct{}, 1)}
+	o.calls = &outbox{name: name, id: id, peers: p, why: bootstrap.SendsCalls, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
 	o.calls.ctx, o.calls.cancel = context.WithCancel(o.ctx)
 	return o
 }
@@ -227,6 +226,9 @@ func (o *outbox) awaitRedial(ctx context.Context, pause time.Duration) {
 
 // noteInbound takes the news that the peer has opened a stream; it does not block.
 func (o *outbox) noteInbound() {
+	if o.calls != nil {
+		o.calls.noteInbound()
+	}
 	select {
 	case o.came <- struct{}{}:
 	default:

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/codec"
@@ -415,13 +416,16 @@ func (p *Peers) mayLackPlace(theirs *bootstrap.Hello) bool {
 	return fits && known.Find(theirs.Name) == nil && known.Voters() > 0 && !p.loop.Leader().Leads
 }
 
+// askPause bounds how often strangers can make a follower ask. The leader asks all members each time.
+const askPause = 50 * time.Millisecond
+
 // asksLeader is catchUp for one hello at a time. False means that this member may be behind.
 func (p *Peers) asksLeader() bool {
 	if p.loop.Leader().Lead == 0 || !p.looking.CompareAndSwap(false, true) {
 		return false
 	}
 	defer p.looking.Store(false)
-	return p.catchUp()
+	return p.life.Pause(p.life.Ctx, askPause) == nil && p.catchUp()
 }
 
 // fillPlace admits a newcomer, and answers it.

@@ -3,7 +3,9 @@ package peers_test
 import (
 	"log/slog"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/bootstrap"
@@ -66,6 +68,29 @@ func TestStrangerLearnsNothingFromAMemberThatWaits(t *testing.T) {
 		h.MembersAt, h.Frames = 1<<40, true
 		if answer := answerTo(t, stranger, &h); answer.Refusal == nil {
 			t.Errorf("n1 takes raft's messages from the stranger, and knows the members %v", answer.Initial)
+		}
+	})
+}
+
+// Each such hello makes a follower ask the leader, which asks all members.
+func TestStrangerCausesFewQuestionsToTheLeader(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newTrio(t)
+		_, follower := c.roles()
+		stranger := c.network.Transport("n9")
+		defer func() { _ = stranger.Close() }()
+		h := bootstrap.Hello{
+			Protocol: bootstrap.NewestProtocol, Entries: 1, Target: follower,
+			Identity: storage.Identity{Name: "n9", ClusterName: "raftlock", Incarnation: 9},
+		}
+		begun := time.Now()
+		for range 20 {
+			if r := answerTo(t, stranger, &h).Refusal; r == nil || !strings.Contains(r.Text, "is not another member") {
+				t.Fatalf("the refusal is %+v", r)
+			}
+		}
+		if took := time.Since(begun); took < time.Second {
+			t.Errorf("the follower has asked 20 times in %v", took)
 		}
 	})
 }

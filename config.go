@@ -93,8 +93,8 @@ type Limits struct {
 	// Pending is how many calls may be under way that are not yet applied; a
 	// wait in a queue does not count. Default 65 536, at most 1 million.
 	//
-	// Three kinds of calls have as many places of their own: renewals and releases;
-	// repeated acquires, cancels and GetLockInfo; and withdrawals of cancelled calls, which
+	// Four kinds of calls have as many places of their own: renewals and releases;
+	// repeated acquires and cancels; GetLockInfo; and withdrawals of cancelled calls, which
 	// have at least 4 096. Each kind, and all other calls together, may have 64 MiB of commands.
 	//
 	// As many calls of GetLocks may wait for changes. The calls that share a waiter, beyond

@@ -15,7 +15,8 @@ type lane uint8
 
 const (
 	laneNormal      lane = iota // acquires, enqueues, listings
-	laneAgain                   // repeated acquires, which may claim a wait or a grant; cancels; single reads
+	laneAgain                   // repeated acquires, which may claim a wait or a grant; cancels
+	laneLooks                   // reads of one lock
 	laneWithdrawals             // withdrawals; see minWithdrawals
 	laneUrgent                  // renewals, releases
 	laneChanges                 // changes of the members, and the reads of the index before them
@@ -80,7 +81,7 @@ func laneOf(c *Call) lane {
 	if c.Read == ReadIndex {
 		return laneChanges
 	}
-	return laneAgain
+	return laneLooks
 }
 
 // admit counts a call in. False means that its lane is full.

@@ -645,3 +645,23 @@ func TestChangesHaveRoomUnderASmallLimit(t *testing.T) {
 	n.r.Submit(poll)
 	l.change(n, membership.Change{Kind: membership.Add, Name: "n4", Address: "somewhere"})
 }
+
+// A waiter whose claims are refused loses its place. Callers that only look must not cause that.
+func TestLooksLeaveRepeatsAndCancelsTheirPlaces(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	n.limits.Pending = 2
+	for i := range n.limits.Pending + 1 {
+		look := &Call{Cmd: command.Command{Lock: "a"}, Read: ReadLock, Done: make(chan struct{}, 1), Patience: HoldLimit}
+		look.Arrive(l.now)
+		n.r.Submit(look)
+		if _, refused := repliedTo(look); refused != (i == n.limits.Pending) {
+			t.Fatalf("look %d is refused: %t", i+1, refused)
+		}
+	}
+	for _, kind := range []command.Kind{command.Acquire, command.Cancel} {
+		if _, refused := repliedTo(l.submit(n, command.Command{Kind: kind, Lock: "a", Client: "me", Attempt: 2})); refused {
+			t.Errorf("the command of kind %d is refused", kind)
+		}
+	}
+}

@@ -27,11 +27,17 @@ type Outgoing struct {
 	Msg frame.Forward
 }
 
+// maxKeptForwards bounds the room that stays after a burst. Each takes about 400 bytes.
+const maxKeptForwards = 4 * maxBatchCommands
+
 // reset empties an output that was carried out, and returns what is to be applied.
 func (o *Output) reset() (committed []*raftpb.Message) {
 	committed = o.Committed
 	clear(o.Messages)
 	clear(o.Appends)
+	if cap(o.Forwards) > maxKeptForwards {
+		o.Forwards = nil
+	}
 	clear(o.Forwards)
 	*o = Output{Messages: o.Messages[:0], Appends: o.Appends[:0], Forwards: o.Forwards[:0]}
 	return committed

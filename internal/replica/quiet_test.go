@@ -133,6 +133,9 @@ func TestQuietLeaderLetsTheTableForgetABurst(t *testing.T) {
 			if l.pass(50 * time.Second); n.r.commit != before || n.r.table.NextForgetting() == command.Never {
 				t.Fatalf("%d entries before anything is due at %d", n.r.commit-before, n.r.table.NextForgetting())
 			}
+			if rest, due := new(Ticker).Rest(n.r), n.r.clock.until(n.r.table.NextForgetting()); rest != due {
+				t.Errorf("the leader would rest for %v, and must forget in %v", rest, due)
+			}
 			l.pass(time.Minute)
 			if entries := n.r.commit - before; entries < bursts-few/each || entries > 3*bursts || n.r.table.NextForgetting() != command.Never {
 				t.Errorf("after %d entries, the table forgets next at %d", entries, n.r.table.NextForgetting())

@@ -2,6 +2,8 @@ package replica
 
 import (
 	"time"
+
+	"github.com/raftlock/raftlock/internal/command"
 )
 
 // heartbeats is how many heartbeats a leader sends in one election timeout. So a follower
@@ -47,6 +49,9 @@ func (t *Ticker) Sleep(r *Replica) time.Duration {
 func (r *Replica) nextDuty(wait time.Duration) time.Duration {
 	if left, ok := r.nextEnd(); ok {
 		wait = min(wait, left)
+	}
+	if at := r.nextForgetting(); at != command.Never && r.leader.serving() && r.Idle() { // else it ticks anyway
+		wait = min(wait, r.clock.until(at))
 	}
 	if left, ok := r.notices.due(r.now); ok {
 		wait = min(wait, left)

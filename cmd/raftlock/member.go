@@ -73,7 +73,10 @@ func memberCommand() *cobra.Command {
 		Use:   "member",
 		Short: "List and change the members of a cluster",
 		Long: `Lists, adds, replaces and removes members, and moves the leadership. You can ask any
-member. A change is done when a majority has it on disk. It is safe to repeat one.
+member. A change is done when a majority has it on disk.
+
+If a change may have been made, look at the list before you repeat it. The name may
+belong to a new member by then, and remove or replace would end that one.
 
 If members serve other machines without client certificates, start them with
 --allow-member-changes. Otherwise they refuse these commands.`,

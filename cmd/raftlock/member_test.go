@@ -546,3 +546,18 @@ func TestMemberAtAPeerPortPointsToTheEndpoints(t *testing.T) {
 		t.Error(s.said.String())
 	}
 }
+
+// By now the name may belong to a new member, which a repeat would remove.
+func TestChangeInDoubtAdvisesALookBeforeARepeat(t *testing.T) {
+	t.Parallel()
+	lost := failing(t, codes.Unavailable, "EOF")
+	for _, endpoints := range []string{lost, failing(t, codes.Internal, "it has failed"), lost + "," + failing(t, codes.PermissionDenied, "not now")} {
+		for _, change := range []string{"remove", "replace"} {
+			s := &session{t: t, endpoints: endpoints}
+			s.run("member", change, "n2")
+			if said := s.said.String(); strings.Contains(said, "safe") || !strings.Contains(said, "`raftlock member list` before you repeat") {
+				t.Error(said)
+			}
+		}
+	}
+}

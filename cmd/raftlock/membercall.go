@@ -21,7 +21,11 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-const inDoubt = "the change may have been made, and to make it again is safe"
+const (
+	// lookFirst is needed because a name may have a new place by now, which a repeat would remove.
+	lookFirst = "see `raftlock member list` before you repeat it"
+	inDoubt   = "the change may have been made: " + lookFirst
+)
 
 // errInterruptedChange ends a command whose change was under way when a signal came.
 var errInterruptedChange = errors.New("interrupted; " + inDoubt)
@@ -30,7 +34,7 @@ var errInterruptedChange = errors.New("interrupted; " + inDoubt)
 type memberCall func(context.Context, pb.MembersClient) error
 
 // askMembers makes a call at one endpoint after the other, until one can be reached.
-// Any member takes any call, and to make one again is safe.
+// Any member takes any call.
 func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	cfg, err := c.config()
 	if err != nil {
@@ -248,7 +252,7 @@ func (f *failedAttempts) endWith(last *attempt) error {
 	text, code := last.said.Message(), last.said.Code()
 	switch {
 	case f.unsure && last.answered.Load() && code != codes.DeadlineExceeded:
-		return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; see `raftlock member list`", strings.Join(f.reasons, "; "), text)
+		return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; %s", strings.Join(f.reasons, "; "), text, lookFirst)
 	case last.isVerdict() && last.mayBeMade():
 		return errors.New(text) // the name has a new place, which a repeat would remove
 	case last.isVerdict(), code == codes.InvalidArgument:

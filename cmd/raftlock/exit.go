@@ -47,6 +47,17 @@ func (e *exit) Unwrap() error { return e.err }
 // isInterrupt reports whether SIGINT has made lock or once give up. A command's own 130 does not count.
 func (e *exit) isInterrupt() bool { return e.code == exitInterrupted && e.err != nil }
 
+// interruption is an end that a ^C belongs to. The program reports that end, and then dies of SIGINT.
+type interruption struct{ error }
+
+func (i interruption) Unwrap() error { return i.error }
+
+// endsScript reports whether the program must die of SIGINT after err.
+func endsScript(err error) bool {
+	e, own := errors.AsType[*exit](err)
+	return own && e.isInterrupt() || errors.As(err, new(interruption))
+}
+
 // misuse is the error of a command line that makes no sense.
 func misuse(format string, args ...any) error {
 	return &exit{exitUsage, fmt.Errorf(format, args...)}

@@ -1,14 +1,22 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 // After a ^C, bash goes on with its script unless its child has died of that signal.
@@ -69,6 +77,74 @@ func TestEarlySIGTERMIsNoInterrupt(t *testing.T) {
 	for _, line := range []string{"lock a -- true", "once a --every 1h -- true"} {
 		if code, err := execute(ctx, strings.Fields(line), io.Discard, io.Discard); code != 143 {
 			t.Errorf("%s: exit code %d: %v", line, code, err)
+		}
+	}
+}
+
+// The command has ended, so it cannot decide what a ^C means.
+func TestInterruptDuringTheReleaseEndsTheScript(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	conn, err := grpc.NewClient(f.endpoints(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	noError(t, err)
+	defer func() { _ = conn.Close() }()
+	for _, line := range []string{"lock a -- true", "lock a -- false", "once a --every 1h -- false", "once a --every 1h -- true"} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		noError(t, err)
+		p, server := newProgram(t, l.Addr().String(), strings.Fields(line)).start(), grpc.NewServer(grpc.WaitForHandlers(true))
+		pb.RegisterRaftLockServer(server, &interruptingProxy{to: pb.NewRaftLockClient(conn), pid: p.Process.Pid})
+		go func() { _ = server.Serve(l) }() // until Stop
+		if !diesOfInterrupt(p) || f.owner("a") != "" {
+			t.Errorf("%s: it ended with %v, holder %q: %s", line, p.ProcessState, f.owner("a"), &p.err)
+		}
+		server.Stop()
+	}
+}
+
+// interruptingProxy passes calls on to a member. It sends SIGINT to its client during Release.
+type interruptingProxy struct {
+	pb.UnimplementedRaftLockServer
+	to  pb.RaftLockClient
+	pid int
+}
+
+func (i *interruptingProxy) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.AcquireResponse, error) {
+	return i.to.Acquire(ctx, req)
+}
+
+func (i *interruptingProxy) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewResponse, error) {
+	return i.to.Renew(ctx, req)
+}
+
+func (i *interruptingProxy) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (*pb.GetLockInfoResponse, error) {
+	return i.to.GetLockInfo(ctx, req)
+}
+
+func (i *interruptingProxy) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
+	_ = unix.Kill(i.pid, unix.SIGINT) // the exit code shows a failure
+	_ = await(ctx, func() bool { return hasTakenItsSignals(i.pid) })
+	return i.to.Release(ctx, req)
+}
+
+// hasTakenItsSignals reports whether no signal waits for a process.
+func hasTakenItsSignals(pid int) bool {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	return err != nil || strings.Contains(string(status), "ShdPnd:\t0000000000000000")
+}
+
+// The user must hear of the loss, and the script must end.
+func TestInterruptUnderAForcedLockEndsTheScript(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for _, line := range []string{"lock a --ttl 1h", "once a --every 1h --ttl 1h"} {
+		p := f.raftlock(append(strings.Fields(line), "--", "sh", "-c", ": >ready; exec sleep 60")...)
+		p.Dir = t.TempDir()
+		p.start()
+		eventually(t, "the command runs", func() bool { return exists(filepath.Join(p.Dir, "ready")) })
+		f.ends("release a --force", 0, "")
+		send(t, p.Process.Pid, unix.SIGINT)
+		if !diesOfInterrupt(p) || !strings.Contains(p.err.String(), "was lost") {
+			t.Errorf("%s: it ended with %v: %s", line, p.ProcessState, &p.err)
 		}
 	}
 }

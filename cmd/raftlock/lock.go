@@ -202,13 +202,26 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	}
 	signals, terms := make(chan os.Signal, signalRoom), make(chan os.Signal, 1)
 	signal.Notify(signals, heeded(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)...) // Go never inherits an ignored SIGQUIT
-	defer signal.Stop(signals)
 	signal.Notify(terms, syscall.SIGTERM)
-	defer signal.Stop(terms)
 	s := &invocation{cmd: cmd, path: path, witness: newWitness(locks, l.ttl, l.names()...), signals: signals, terms: terms}
-	// Close may withdraw a grant. It runs before Stop, so that a second signal does not cut it off.
-	defer func() { err = l.orInterrupted(s, errors.Join(err, locks.Close())) }()
+	defer func() {
+		// Close may withdraw a grant. It runs before Stop, so that a second signal does not cut it off.
+		err = errors.Join(err, locks.Close())
+		signal.Stop(signals) // now it has every signal that has come
+		signal.Stop(terms)
+		err = s.withLateInterrupt(l.orInterrupted(s, err))
+	}()
 	return body(s)
+}
+
+// withLateInterrupt adds to end a SIGINT that neither the wait nor the command has got.
+func (s *invocation) withLateInterrupt(end error) error {
+	for len(s.signals) > 0 {
+		if <-s.signals == syscall.SIGINT {
+			return interruption{cmp.Or(end, code(exitInterrupted))}
+		}
+	}
+	return end
 }
 
 func (l *locking) names() []string { return append([]string{l.name}, l.and...) }
@@ -234,9 +247,9 @@ func (l *locking) runLocked(s *invocation) error {
 	case err != nil:
 		return s.notRun(err)
 	case result.Reason == supervise.ByItself && loss != nil:
-		return loss
+		return s.withInterrupt(result, loss)
 	}
-	return l.ended(s, result, held)
+	return s.withInterrupt(result, l.ended(s, result, held))
 }
 
 // supervise runs the command.
@@ -425,13 +438,22 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	if !ok || !status.Signaled() {
 		return code(result.State.ExitCode())
 	}
-	if status.Signal() == syscall.SIGINT && s.cmd.Context().Err() != nil {
-		dieOf(syscall.SIGINT)
-	} else if status.Signal() == syscall.SIGINT && result.HadTerminal {
-		interruptJob() // without us, the ^C would have reached the script, too
-		dieOf(syscall.SIGINT)
-	}
 	return code(exitSignal + int(status.Signal()))
+}
+
+// withInterrupt adds to end a ^C that the command has died of.
+func (s *invocation) withInterrupt(result supervise.Result, end error) error {
+	status, ok := result.State.Sys().(syscall.WaitStatus)
+	switch {
+	case !ok || !status.Signaled() || status.Signal() != syscall.SIGINT:
+		return end
+	case s.cmd.Context().Err() != nil:
+		return interruption{end}
+	case result.HadTerminal && result.Reason == supervise.ByItself: // else it may be the answer to our SIGTERM
+		interruptJob() // without us, the ^C would have reached the script, too
+		return interruption{end}
+	}
+	return end
 }
 
 func code(n int) error {

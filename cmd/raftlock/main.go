@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -29,7 +28,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), heeded(os.Interrupt, syscall.SIGTERM)...)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	code, err := execute(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	if e, ok := errors.AsType[*exit](err); ok && e.isInterrupt() {
+	if endsScript(err) {
 		dieOf(syscall.SIGINT)
 	}
 	os.Exit(code)

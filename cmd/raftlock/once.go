@@ -138,15 +138,15 @@ func (o *once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	if err != nil {
 		return s.notRun(err)
 	}
-	end := o.ended(s, result, t) // first: after a ^C, it ends this process
+	end := o.ended(s, result, t)
 	switch {
 	case result.Reason == supervise.ByItself && (lost || s.witness.takenAway()):
-		return &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what())}
-	case !exited:
-		return end
+		end = &exit{exitLost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what())}
+	case exited:
+		sig := <-told
+		end = &exit{exitSignal + number(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name)}
 	}
-	sig := <-told
-	return &exit{exitSignal + number(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name)}
+	return s.withInterrupt(result, end)
 }
 
 // succeeded is the end of a job whose command has succeeded. unrecorded is the error of Once.

@@ -473,3 +473,27 @@ func TestSignalledJobOutlastsAShortOutage(t *testing.T) {
 		time.Sleep(time.Minute) // for the hold's own release
 	})
 }
+
+// The first release of once fails slowly. Its repeats get only the rest of the time.
+func TestSlowlyFailingReleaseCountsForTheExitOfOnce(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		o, begun := &once{locking{name: "a", ttl: time.Hour, log: &log}, time.Hour}, time.Now()
+		turns := make(chan *jobRun)
+		go func() { (<-turns).result <- errNotDone }()
+		_ = o.call(t.Context(), newWitness(&failingSlowly{restarting{back: begun.Add(time.Minute)}}, o.ttl, o.name), turns)
+		if took := time.Since(begun); took > o.releaseTime() || !strings.Contains(log.String(), "could not be released") {
+			t.Errorf("exit after %v, log: %q", took, &log)
+		}
+		time.Sleep(2 * time.Minute) // for the hold's own release
+	})
+}
+
+// failingSlowly is a restarting whose releases take 4 s.
+type failingSlowly struct{ restarting }
+
+func (f *failingSlowly) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	<-time.After(4 * time.Second)
+	return f.restarting.Release(ctx, req)
+}

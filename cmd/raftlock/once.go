@@ -109,7 +109,7 @@ func (o *once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 		return <-t.result
 	}, o.options()...)
 	if ran {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.releaseTime())
+		ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), locks.firstRelease().Add(o.releaseTime()))
 		defer cancel()
 		locks.awaitReleases(ctx)
 		o.warnIfKept(locks)

@@ -28,6 +28,8 @@ type witness struct {
 	kept   map[string]error                 // why the release of such a grant has failed
 	taken  map[string]bool                  // that release was refused before the end of the grant
 	risks  map[client.ReleaseRequest]int    // how many such releases are under way, or may have been applied
+
+	releasing time.Time // when the first release since the last grant began; zero if none has
 }
 
 func newWitness(c client.Client, ttl time.Duration, locks ...string) *witness {
@@ -72,6 +74,7 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 		defer w.mu.Unlock()
 		if _, needed := w.locks[req.LockID]; needed {
 			w.grants[req.LockID] = client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: res.Lock.Version}
+			w.releasing = time.Time{}
 		}
 	}
 	return res, err
@@ -81,6 +84,9 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	w.mu.Lock()
 	w.risks[*req]++
+	if w.releasing.IsZero() && w.grants[req.LockID].Version == req.Version {
+		w.releasing = time.Now()
+	}
 	w.mu.Unlock()
 	res, err := w.Client.Release(ctx, req)
 	w.mu.Lock()
@@ -100,6 +106,13 @@ func (w *witness) Release(ctx context.Context, req *client.ReleaseRequest) (*cli
 		}
 	}
 	return res, err
+}
+
+// firstRelease is when the release of the newest grants began. It is zero if it has not.
+func (w *witness) firstRelease() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.releasing
 }
 
 // takenAway reports whether the release of a lock has shown that somebody took it away.

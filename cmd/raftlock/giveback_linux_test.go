@@ -497,3 +497,33 @@ func (f *failingSlowly) Release(ctx context.Context, req *client.ReleaseRequest)
 	<-time.After(4 * time.Second)
 	return f.restarting.Release(ctx, req)
 }
+
+// A signal ends the wait for the second lock of a set, and the member hangs. The hold's release
+// of the first lock and that of raftlock share one time.
+func TestSignalDuringASetAtAHungMember(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, cmd := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: &log}, lockCommand()
+		cmd.SetContext(t.Context())
+		signals, signalled := make(chan os.Signal, 1), time.Now().Add(time.Minute)
+		time.AfterFunc(time.Until(signalled), func() { signals <- unix.SIGHUP })
+		locks := &hungSet{electingSet{back: signalled.Add(time.Minute)}}
+		err := l.runLocked(&invocation{cmd: cmd, witness: newWitness(locks, l.ttl, l.names()...), signals: signals})
+		if took := time.Since(signalled); took > l.releaseTime() || !strings.Contains(log.String(), "could not be released") {
+			t.Errorf("exit after %v, error: %v, log: %q", took, err, &log)
+		}
+		time.Sleep(2 * time.Minute) // for the hold's own release
+	})
+}
+
+// hungSet is an electingSet that does not answer for its second lock.
+type hungSet struct{ electingSet }
+
+func (h *hungSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req.LockID == "a" {
+		return h.halfSet.Acquire(ctx, req)
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
+}

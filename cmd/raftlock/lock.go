@@ -173,6 +173,7 @@ type invocation struct {
 	terms   chan os.Signal // SIGTERM, which must find room in a flood of others
 	undo    func()         // releases what the wait has won, if no command runs; nil unless it has won
 	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
+	gaveUp  time.Time      // when a signal has ended the wait; zero if none has
 }
 
 // holding is a lock that is held: a *client.Held, or the lock of a job.

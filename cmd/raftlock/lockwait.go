@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,7 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 	if s.undo != nil { // the lock came together with a signal; only its own release is repeated in an outage
 		s.undo()
 	} else {
-		l.releaseRest(s.witness)
+		l.releaseRest(s)
 	}
 	return l.orInterrupted(s, err)
 }
@@ -50,9 +51,11 @@ func (l *locking) orInterrupted(s *invocation, err error) error {
 	return l.interrupted(nil, s)
 }
 
-// releaseRest releases the grants of a wait that has ended without a command.
-func (l *locking) releaseRest(w *witness) {
-	ctx, cancel := context.WithTimeout(context.Background(), l.releaseTime())
+// releaseRest releases the grants of a wait that has ended without a command. After a signal,
+// the hold's own release has used some of the time.
+func (l *locking) releaseRest(s *invocation) {
+	w, begun := s.witness, cmp.Or(s.gaveUp, time.Now())
+	ctx, cancel := context.WithDeadline(context.Background(), begun.Add(l.releaseTime()))
 	defer cancel()
 	w.releaseAll(ctx)
 	w.awaitReleases(ctx)
@@ -94,6 +97,7 @@ func (l *locking) waitFor(s *invocation, take func(context.Context) error) error
 			}
 			continue
 		}
+		s.gaveUp = time.Now()
 		cancel()
 		<-done
 		return l.interrupted(sig, s)

@@ -95,7 +95,7 @@ func (o *once) runJob(s *invocation) error {
 		return err
 	}
 	if t == nil {
-		o.releaseRest(s.witness) // the job is done; at the end of --wait, Once releases in the background
+		o.releaseRest(s) // the job is done; at the end of --wait, Once releases in the background
 		return nil
 	}
 	return o.runTurn(s, t, told, finished, cancel)

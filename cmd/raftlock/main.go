@@ -59,7 +59,13 @@ func execute(ctx context.Context, args []string, out, errOut io.Writer) (code in
 	parsed := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { parsed = true }
 	cmd, err := root.ExecuteContextC(ctx)
-	return report(ctx, err, cmd.CommandPath(), parsed, errOut), err
+	var message strings.Builder
+	code = report(ctx, err, cmd.CommandPath(), parsed, &message)
+	if message.Len() == 0 || writeLast(ctx, errOut, message.String()) {
+		return code, err
+	}
+	code = exitSignal + number(signalOf(ctx))
+	return code, &exit{code, context.Cause(ctx)}
 }
 
 func rootCommand() *cobra.Command {

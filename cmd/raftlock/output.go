@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,27 @@ const (
 	// flushLimit is how long the last lines may keep the process from exiting.
 	flushLimit = time.Second
 )
+
+// writeLast writes the program's last message. The output may be a full pipe. So after the end
+// of ctx, it gives up within flushLimit, and returns false. The write then ends with the process.
+func writeLast(ctx context.Context, to io.Writer, message string) bool {
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		_, _ = io.WriteString(to, message) // nobody is left to be told
+	}()
+	select {
+	case <-written:
+		return true
+	case <-ctx.Done():
+	}
+	select {
+	case <-written:
+		return true
+	case <-time.After(flushLimit):
+		return false
+	}
+}
 
 // withQueuedOutput runs a command that its outputs can neither stop nor end. A member
 // logs from its loop: a full pipe would stop all its locks.

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // An output that nobody reads costs bounded memory. When it is read again, it says
@@ -27,6 +29,27 @@ func TestOutputQueueDropsAndSaysSo(t *testing.T) {
 		want := "first\n" + strings.Repeat(line, 4) + "raftlock: 3 lines are missing here: this output was full\n"
 		if err != nil || string(got) != want {
 			t.Errorf("read %d bytes that end with %q, %v; want %d", len(got), got[max(0, len(got)-70):], err, len(want))
+		}
+	})
+}
+
+// Standard error is a full pipe, as with 2>&1 | less. The first signal must end the program.
+func TestSignalEndsALastMessageThatNobodyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		unread, pipe := io.Pipe()
+		defer func() { _ = unread.Close() }()
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		codes := make(chan int, 1)
+		go func() { codes <- run(ctx, []string{"lock"}, pipe, pipe) }()
+		time.Sleep(time.Hour)
+		if len(codes) > 0 {
+			t.Fatal("it has given its message up without a signal")
+		}
+		interrupt()
+		time.Sleep(flushLimit)
+		if synctest.Wait(); len(codes) == 0 || <-codes != exitInterrupted {
+			t.Error("the signal has not ended it")
 		}
 	})
 }

@@ -505,7 +505,7 @@ func TestChangeAtAMemberThatWaitsForALeaderBlamesNoEndpoint(t *testing.T) {
 	t.Parallel()
 	waits := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, cutOff{}) })
 	s := &session{t: t, endpoints: waits + strings.Repeat(",127.0.0.1:1", 60)} // so many make each endpoint's time short
-	code, _ := s.run("member", "remove", "n2")
+	code, _ := s.run("member", "remove", "n2", "--timeout", "500ms")
 	if said := s.said.String(); code != exitNoCluster || strings.Contains(said, "no member can be reached") || !strings.Contains(said, "a majority must be up") {
 		t.Error(said)
 	}
@@ -560,4 +560,28 @@ func TestChangeInDoubtAdvisesALookBeforeARepeat(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The only member that is up waits for an election. Most of --timeout is left after the others.
+func TestChangeReturnsToAnEndpointThatWasSlow(t *testing.T) {
+	t.Parallel()
+	slow := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, electing{}) })
+	s := &session{t: t, endpoints: slow + strings.Repeat(",127.0.0.1:1", 60)} // so many make each endpoint's time short
+	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+		t.Error(s.said.String())
+	}
+}
+
+// electing is a member that answers a read only if that may take over a second.
+type electing struct{ cutOff }
+
+func (e electing) List(ctx context.Context, req *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) > time.Second {
+		return &pb.ListMembersResponse{}, nil
+	}
+	return e.cutOff.List(ctx, req)
+}
+
+func (electing) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+	return &pb.RemoveMemberResponse{}, nil
 }

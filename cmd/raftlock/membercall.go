@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -34,7 +35,7 @@ var errInterruptedChange = errors.New("interrupted; " + inDoubt)
 type memberCall func(context.Context, pb.MembersClient) error
 
 // askMembers makes a call at one endpoint after the other, until one can be reached.
-// Any member takes any call.
+// Any member takes any call. One that was silent gets a second turn after the others.
 func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	cfg, err := c.config()
 	if err != nil {
@@ -50,33 +51,54 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
 	defer cancel()
 	var tried failedAttempts
-	patience := cfg.RequestTimeout / time.Duration(len(cfg.Endpoints))
-	for i, endpoint := range cfg.Endpoints {
-		conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), grpc.WithTransportCredentials(secured), grpc.WithNoProxy(), grpc.WithStatsHandler(changeTracker{}))
-		if err != nil {
-			return misuse("--endpoints: %w", err)
+	queue := slices.Clone(cfg.Endpoints)
+	for i := 0; i < len(queue); i++ {
+		last, err := askAt(ctx, queue[i], secured, patienceAt(ctx, &cfg, i, len(queue)), call)
+		if err != nil || last.said.Code() == codes.OK {
+			return err
 		}
-		members := pb.NewMembersClient(conn)
-		var last *attempt
-		if i < len(cfg.Endpoints)-1 {
-			last = testEndpoint(ctx, members, patience)
-		}
-		if last == nil {
-			last = callWithinLimit(ctx, members, call)
-		}
-		_ = conn.Close() // it fails only if it is closed already
-		if last.said.Code() == codes.OK {
-			return nil
-		}
-		if errors.Is(ctx.Err(), context.Canceled) && (tried.unsure || last.mayBeMade()) {
+		interrupted := errors.Is(ctx.Err(), context.Canceled)
+		if interrupted && (tried.unsure || last.mayBeMade()) {
 			return errInterruptedChange
 		}
-		if !last.worthAnotherEndpoint() || ctx.Err() != nil {
+		if interrupted || !last.worthAnotherEndpoint() {
 			return tried.endWith(last)
 		}
-		tried.add(endpoint, last)
+		tried.add(queue[i], last)
+		if last.silent && i < len(cfg.Endpoints) {
+			queue = append(queue, queue[i])
+		}
 	}
 	return tried.noEndpoint()
+}
+
+// patienceAt is how long testEndpoint may take in turn i of all turns. The last of the
+// configured endpoints needs no test: that is 0. Second turns share the time that is left.
+func patienceAt(ctx context.Context, cfg *client.Config, i, turns int) time.Duration {
+	switch first := len(cfg.Endpoints); {
+	case i < first-1:
+		return cfg.RequestTimeout / time.Duration(first)
+	case i == first-1:
+		return 0
+	}
+	deadline, _ := ctx.Deadline()
+	return time.Until(deadline) / time.Duration(turns-i)
+}
+
+// askAt makes a call at one endpoint. With a positive patience, it tests the endpoint first.
+func askAt(ctx context.Context, endpoint string, secured credentials.TransportCredentials, patience time.Duration, call memberCall) (*attempt, error) {
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), grpc.WithTransportCredentials(secured), grpc.WithNoProxy(), grpc.WithStatsHandler(changeTracker{}))
+	if err != nil {
+		return nil, misuse("--endpoints: %w", err)
+	}
+	defer func() { _ = conn.Close() }() // it fails only if it is closed already
+	members := pb.NewMembersClient(conn)
+	if patience > 0 {
+		if failed := testEndpoint(ctx, members, patience); failed != nil {
+			return failed, nil
+		}
+	}
+	return callWithinLimit(ctx, members, call), nil
 }
 
 // checkEndpoints refuses the endpoints that the other commands refuse. It connects to none.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -46,7 +47,7 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
-	info, err := locks.GetLockInfo(cmd.Context(), &client.GetLockInfoRequest{LockID: args[0], IncludeWaiters: true}) // for the holders
+	info, err := g.lookUp(cmd, locks, args[0])
 	if errors.Is(err, client.ErrLockNotFound) {
 		return unknownLock(args[0])
 	} else if err != nil {
@@ -60,6 +61,27 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 		return printJSON(cmd.OutOrStdout(), v)
 	}
 	return g.print(cmd.OutOrStdout(), v)
+}
+
+// lookUp asks for a listing, which has the holders. Any holder can block listings. Then it
+// reads only the oldest holder, unless the queue is wanted.
+func (g *getting) lookUp(cmd *cobra.Command, locks client.RaftLockClient, name string) (*client.LockInfo, error) {
+	info, unlisted := locks.GetLockInfo(cmd.Context(), &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
+	if g.waiters || !mayBeBlocked(unlisted) {
+		return info, unlisted
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), silentAfter) // an outage must not take --timeout twice
+	defer cancel()
+	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+	if err == nil && info.OwnerID != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: if the lock is shared, its holders cannot be listed now: %s\n", reason(unlisted))
+	}
+	return info, err
+}
+
+// mayBeBlocked reports whether a listing has failed in a way that a plain read need not.
+func mayBeBlocked(err error) bool {
+	return errors.Is(err, client.ErrRateLimit) || errors.Is(err, client.ErrTimeout)
 }
 
 func unknownLock(name string) error {

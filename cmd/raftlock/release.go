@@ -135,7 +135,7 @@ func (r *releasing) lookUp(ctx context.Context, locks client.RaftLockClient, nam
 	}
 	if r.token == 0 && info.HolderCount > 1 && !r.noListings {
 		all, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
-		if r.noListings = errors.Is(err, client.ErrRateLimit) || errors.Is(err, client.ErrTimeout); !r.noListings {
+		if r.noListings = mayBeBlocked(err); !r.noListings {
 			return all, err
 		}
 	}

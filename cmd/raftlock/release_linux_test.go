@@ -62,6 +62,20 @@ func TestForcedReleaseNeedsNoListing(t *testing.T) {
 	}
 }
 
+// An operator needs get to see who blocks the listings.
+func TestGetNeedsNoListing(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	blockListings(t, f)
+	s := &session{t: t, endpoints: f.endpoints()}
+	if code, out := s.run("get", "large"); code != exitDone || !strings.Contains(out, "0 and 49 more") || !strings.Contains(s.said.String(), "cannot be listed") {
+		t.Error(s.said.String())
+	}
+	if code, _ := s.run("get", "large", "--waiters"); code != exitFailed {
+		t.Errorf("an empty queue would be a lie: %s", s.said.String())
+	}
+}
+
 // failingListings passes all calls on, except listings.
 type failingListings struct {
 	client.RaftLockClient

@@ -139,7 +139,7 @@ func (l *locking) tellHolder(ctx context.Context, locks *witness) {
 	for _, name := range l.names() {
 		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
 		if err == nil && info.OwnerID != "" && !locks.has(name) && !supervise.StopsAtAWrite() {
-			l.say("waiting for the lock %s, which %s has", name, info.OwnerID)
+			l.say("waiting for the lock %s, which %s has", name, harmless(info.OwnerID))
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (l *locking) notAcquired(ctx context.Context, locks client.Client, err erro
 	case errors.Is(err, client.ErrLockHeld) && !errors.Is(err, client.ErrTimeout):
 		holder := "another"
 		if e != nil && e.Details["owner_id"] != "" {
-			holder = e.Details["owner_id"]
+			holder = harmless(e.Details["owner_id"])
 		}
 		return &exit{exitNotAcquired, fmt.Errorf("the lock %s is held by %s, and --try does not wait", l.what(), holder)}
 	case errors.Is(err, client.ErrTimeout) && !isOutage(err):

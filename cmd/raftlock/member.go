@@ -157,7 +157,7 @@ func printMembers(out io.Writer, list []memberEntry) error {
 		case !m.Voter:
 			part = "learner"
 		}
-		rows = append(rows, []string{m.Name, part, orDash(harmless(m.Peer)), orDash(harmless(m.Client))})
+		rows = append(rows, []string{m.Name, part, orDash(m.Peer), orDash(m.Client)})
 	}
 	return table(out, rows)
 }

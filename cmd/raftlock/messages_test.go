@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
@@ -41,5 +42,28 @@ func TestLockTellsWhyItWasNotRenewed(t *testing.T) {
 	err := (&locking{name: "a"}).ended(&invocation{witness: w}, supervise.Result{Reason: supervise.OutOfTime}, nil)
 	if want := "could not be renewed in time (" + refusal.Error() + ")"; !strings.Contains(err.Error(), want) {
 		t.Errorf("got %q, want %q in it", err, want)
+	}
+}
+
+// U+202E makes a terminal show the rest of its line backwards. Names may contain it.
+func TestNamesDoNotReverseALine(t *testing.T) {
+	t.Parallel()
+	const name = "a\u202eb"
+	f := newFleet(t, 1, nil)
+	_, err := f.client().Acquire(t.Context(), &client.AcquireRequest{LockID: name, ClientID: name, TTL: time.Hour, Metadata: map[string]string{"k": name}})
+	noError(t, err)
+	var members, watched strings.Builder
+	noError(t, printMembers(&members, []memberEntry{{Name: name, Peer: name}}))
+	noError(t, (&watching{}).print(&watched, lockView{Lock: name, Held: true, Owner: name}))
+	held := &client.ClientError{Err: client.ErrLockHeld, Details: map[string]string{"owner_id": name}}
+	said := []string{members.String(), watched.String(), (&locking{name: "a"}).notAcquired(t.Context(), nil, held).Error()}
+	for _, line := range []string{"ls", "top", "get " + name, "release --force " + name} {
+		_, out := (&session{t: t, endpoints: f.endpoints()}).run(strings.Fields(line)...)
+		said = append(said, out)
+	}
+	for _, text := range said {
+		if text == "" || strings.Contains(text, name) {
+			t.Errorf("it prints %+q", text)
+		}
 	}
 }

@@ -79,7 +79,7 @@ func (r *releasing) release(cmd *cobra.Command, locks client.RaftLockClient, nam
 	if done.WaiterPromoted {
 		next = "; the next one in its queue has it"
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d%s\n", name, h.ClientID, h.Version, next)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d%s\n", harmless(name), harmless(h.ClientID), h.Version, next)
 	return err
 }
 
@@ -95,7 +95,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	case first.OwnerID == "":
 		return fmt.Errorf("nobody holds the lock %s", name)
 	case len(holders) == 0 && r.listsAll(first):
-		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, first.OwnerID, first.Version)
+		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, harmless(first.OwnerID), first.Version)
 	}
 	info := first
 	for len(holders) > 0 {

@@ -162,7 +162,7 @@ func lockRows(locks []overview.Lock) [][]string {
 // printable keeps names that clients chose from sending commands to the terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
+		if isHarmful(r) {
 			return unicode.ReplacementChar
 		}
 		return r

@@ -135,9 +135,12 @@ func pairs(m map[string]string) string {
 	return strings.Join(list, " ")
 }
 
-// harmless quotes a text that has control characters. They could forge lines, or steer the terminal.
+// isHarmful reports whether a character could forge a line, reverse one, or steer the terminal.
+func isHarmful(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) }
+
+// harmless quotes a text that has harmful characters.
 func harmless(text string) string {
-	if strings.ContainsFunc(text, unicode.IsControl) {
+	if strings.ContainsFunc(text, isHarmful) {
 		return strconv.Quote(text)
 	}
 	return text
@@ -151,12 +154,16 @@ func orDash(text string) string {
 	return text
 }
 
-// table writes rows in columns, the first row being their names.
+// table writes rows in columns, the first row being their names. It makes each cell harmless.
 func table(out io.Writer, rows [][]string) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	for _, row := range rows {
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = harmless(cell)
+		}
 		// A cell that ends its line has no tab: nothing is padded behind it.
-		if _, err := fmt.Fprintln(w, strings.Join(row, "\t")); err != nil {
+		if _, err := fmt.Fprintln(w, strings.Join(cells, "\t")); err != nil {
 			return err
 		}
 	}

@@ -85,9 +85,9 @@ func (w *watching) print(out io.Writer, v lockView) error {
 		e.SetEscapeHTML(false)
 		return e.Encode(v)
 	}
-	line := v.Lock + " is free"
+	line := harmless(v.Lock) + " is free"
 	if v.Held {
-		line = fmt.Sprintf("%s is held by %s, token %d", v.Lock, v.holder(), v.Token)
+		line = fmt.Sprintf("%s is held by %s, token %d", harmless(v.Lock), harmless(v.holder()), v.Token)
 	}
 	if len(v.Metadata) > 0 {
 		line += ", " + pairs(v.Metadata)

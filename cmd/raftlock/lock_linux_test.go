@@ -696,6 +696,29 @@ func TestSignalAfterATimeout(t *testing.T) {
 	}
 }
 
+// A SIGHUP does not end the program's context. It counts all the same.
+func TestHangupAfterATimeout(t *testing.T) {
+	l, cmd := &locking{name: "a", ttl: time.Minute, wait: time.Second}, lockCommand()
+	cmd.SetContext(t.Context())
+	s := &invocation{cmd: cmd, signals: make(chan os.Signal, 1)}
+	s.witness = newWitness(hangingUp{signals: s.signals}, l.ttl, "a")
+	err := l.acquire(s, func(context.Context) error { return client.ErrTimeout })
+	if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitSignal+int(unix.SIGHUP) {
+		t.Errorf("exit code %d: %v", code, err)
+	}
+}
+
+// hangingUp is a client whose look at a lock meets a SIGHUP, and times out.
+type hangingUp struct {
+	client.Client
+	signals chan<- os.Signal
+}
+
+func (h hangingUp) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	h.signals <- unix.SIGHUP
+	return nil, client.ErrTimeout
+}
+
 // interrupting is a client whose look at a lock meets a signal.
 type interrupting struct {
 	client.Client

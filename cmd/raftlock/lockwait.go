@@ -44,7 +44,7 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 // orInterrupted returns err, unless a signal has come since the wait failed. The cleanup
 // can take seconds, and a ^C in that time must end a script, too.
 func (l *locking) orInterrupted(s *invocation, err error) error {
-	if !s.failed || s.cmd.Context().Err() == nil {
+	if !s.failed || s.cmd.Context().Err() == nil && len(s.signals) == 0 { // SIGHUP and SIGQUIT do not end the context
 		return err
 	}
 	s.failed = false

@@ -427,11 +427,12 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	if result.Reason == supervise.LockLost && !grantIsOver(held.Err()) {
 		result.Reason = supervise.OutOfTime // the hold and the watchdog give up at the same time
 	}
+	const over = "the command was ended, unless it had finished by then" // after a stop, this process cannot know
 	switch result.Reason {
 	case supervise.OutOfTime:
-		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time%s; the command was ended", l.what(), s.witness.whyNotRenewed())}
+		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time%s; %s", l.what(), s.witness.whyNotRenewed(), over)}
 	case supervise.LockLost:
-		return &exit{exitLost, fmt.Errorf("the lock %s was lost (%s); the command was ended", l.what(), reason(held.Err()))}
+		return &exit{exitLost, fmt.Errorf("the lock %s was lost (%s); %s", l.what(), reason(held.Err()), over)}
 	case supervise.Unwatched:
 		return &exit{exitOwnFault, errors.New("the watchdog was killed or stopped; the command was ended, as nobody would have ended it in time")}
 	}

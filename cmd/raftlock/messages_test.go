@@ -67,3 +67,11 @@ func TestNamesDoNotReverseALine(t *testing.T) {
 		}
 	}
 }
+
+// If raftlock was stopped beyond the TTL, it cannot know whether the command had finished in time.
+func TestLossDoesNotClaimThatTheCommandWasCutOff(t *testing.T) {
+	err := (&locking{name: "a"}).ended(&invocation{witness: newWitness(nil, 0, "a")}, supervise.Result{Reason: supervise.OutOfTime}, nil)
+	if !strings.HasSuffix(err.Error(), "unless it had finished by then") {
+		t.Error(err)
+	}
+}

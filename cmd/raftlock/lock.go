@@ -171,6 +171,7 @@ type invocation struct {
 	witness *witness
 	signals chan os.Signal // all but SIGTERM, in their order
 	terms   chan os.Signal // SIGTERM, which must find room in a flood of others
+	resumed chan os.Signal // SIGCONT, for the wait
 	undo    func()         // releases what the wait has won, if no command runs; nil unless it has won
 	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
 	gaveUp  time.Time      // when a signal has ended the wait; zero if none has
@@ -204,7 +205,10 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	signals, terms := make(chan os.Signal, signalRoom), make(chan os.Signal, 1)
 	signal.Notify(signals, heeded(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)...) // Go never inherits an ignored SIGQUIT
 	signal.Notify(terms, syscall.SIGTERM)
-	s := &invocation{cmd: cmd, path: path, witness: newWitness(locks, l.ttl, l.names()...), signals: signals, terms: terms}
+	resumed := make(chan os.Signal, 1)
+	signal.Notify(resumed, ofContinue()...)
+	defer signal.Stop(resumed)
+	s := &invocation{cmd: cmd, path: path, witness: newWitness(locks, l.ttl, l.names()...), signals: signals, terms: terms, resumed: resumed}
 	defer func() {
 		// Close may withdraw a grant. It runs before Stop, so that a second signal does not cut it off.
 		err = errors.Join(err, locks.Close())

@@ -29,6 +29,9 @@ const (
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {
 	s.witness.reserve = l.grace + l.guard()
 	err := l.waitFor(s, take)
+	for l.missedItsTurn(s, err) {
+		err = l.waitFor(s, take)
+	}
 	if err == nil {
 		return nil
 	}
@@ -39,6 +42,22 @@ func (l *locking) acquire(s *invocation, take func(context.Context) error) error
 		l.releaseRest(s)
 	}
 	return l.orInterrupted(s, err)
+}
+
+// missedItsTurn reports whether a wait without a limit has lost its grant, and this process was
+// stopped meanwhile. Any other loss ends the wait: a TTL that is too short would repeat it for ever.
+// With --wait, the hold starts over by itself.
+func (l *locking) missedItsTurn(s *invocation, err error) bool {
+	if e, ok := errors.AsType[*exit](err); !ok || e.code != exitLost || l.try || l.wait > 0 {
+		return false
+	}
+	flushSignals()
+	select {
+	case <-s.resumed:
+		return true
+	default:
+		return false
+	}
 }
 
 // orInterrupted returns err, unless a signal has come since the wait failed. The cleanup

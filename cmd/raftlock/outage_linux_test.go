@@ -2,11 +2,15 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/client"
 )
@@ -14,6 +18,7 @@ import (
 // A set has its first lock and waits for the second. The first expires in an outage. No command
 // has run under it, so --wait goes on.
 func TestWaitForASetOutlastsAnOutage(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
 	for name, c := range map[string]struct {
 		wait, outage, takes time.Duration
 		failure             error
@@ -169,5 +174,36 @@ func TestHelpSaysThatALateAnswerGives69(t *testing.T) {
 	code := report(t.Context(), err, "raftlock lock", true, io.Discard)
 	if code != exitNoCluster || !strings.Contains(lockCommand().Long, "no answer came within --wait") {
 		t.Errorf("the help lacks the exit code %d for: %v", code, err)
+	}
+}
+
+// A waiter is stopped, as by ^Z. Its grant comes, and expires. After fg, it must wait again.
+func TestGrantThatExpiresDuringAStop(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	f.occupy("a")
+	f.occupy("b")
+	programs := map[string]*program{}
+	for name, line := range map[string]string{"a": "lock a", "b": "once b --every 1h"} {
+		p := f.raftlock(strings.Fields(line + " --ttl 1s -- true")...).start()
+		eventually(t, "it waits", func() bool { return f.waiters(name) == 1 })
+		send(t, p.Process.Pid, unix.SIGSTOP)
+		eventually(t, "it is stopped", func() bool {
+			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
+			return strings.Contains(string(status), "(stopped)")
+		})
+		owner, token := f.holder(name)
+		_, err := f.client().Release(t.Context(), &client.ReleaseRequest{LockID: name, ClientID: owner, Version: token})
+		noError(t, err)
+		programs[name] = p
+	}
+	for name, p := range programs {
+		eventually(t, "its grant has expired", func() bool { return f.owner(name) == "" })
+		f.occupy(name)
+		send(t, p.Process.Pid, unix.SIGCONT)
+		eventually(t, "it waits again, or has ended", func() bool { return f.waiters(name) == 1 || p.ended() })
+		if p.ended() {
+			t.Errorf("%v: exit code %d: %s", p.Args[1:], p.end(), &p.err)
+		}
 	}
 }

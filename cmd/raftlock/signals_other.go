@@ -18,6 +18,8 @@ func letCommandAskForTerminal() {}
 
 func ofChildren() []os.Signal { return nil }
 
+func ofContinue() []os.Signal { return nil }
+
 func ofWindow() []os.Signal { return nil }
 
 func flushSignals() {}

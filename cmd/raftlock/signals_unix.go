@@ -41,6 +41,9 @@ func letCommandAskForTerminal() {
 // ofChildren is the signal that a child has ended.
 func ofChildren() []os.Signal { return []os.Signal{unix.SIGCHLD} }
 
+// ofContinue is the signal that a stop of this process is over.
+func ofContinue() []os.Signal { return []os.Signal{unix.SIGCONT} }
+
 // ofWindow is the signal that the terminal has a new size.
 func ofWindow() []os.Signal { return []os.Signal{unix.SIGWINCH} }
 

@@ -148,3 +148,43 @@ func TestInterruptUnderAForcedLockEndsTheScript(t *testing.T) {
 		}
 	}
 }
+
+// A SIGQUIT comes while a certificate is read. Go must not answer it with a dump.
+func TestEarlySIGQUITGivesNoDump(t *testing.T) {
+	t.Parallel()
+	fifo := filepath.Join(t.TempDir(), "ca.pem")
+	noError(t, unix.Mkfifo(fifo, 0o600))
+	p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--ca", fifo, "--", "true"}).start()
+	ca, err := os.OpenFile(fifo, os.O_WRONLY, 0) // returns when raftlock reads
+	noError(t, err)
+	send(t, p.Process.Pid, unix.SIGQUIT)
+	eventually(t, "raftlock has got the signal", func() bool { return hasTakenItsSignals(p.Process.Pid) })
+	noError(t, os.Remove(fifo))
+	noError(t, ca.Close())
+	if code := p.end(); code != exitUsage { // the file was empty
+		t.Errorf("exit code %d: %.200s", code, &p.err)
+	}
+}
+
+// A SIGQUIT comes during the last message, which is too long for its pipe.
+func TestLateSIGQUITGivesNoDump(t *testing.T) {
+	t.Parallel()
+	said, log, err := os.Pipe()
+	noError(t, err)
+	defer func() { _ = said.Close() }()
+	size, err := unix.FcntlInt(log.Fd(), unix.F_SETPIPE_SZ, 1)
+	noError(t, err)
+	p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--", strings.Repeat("x", size+1)})
+	p.Stderr = log
+	p.start()
+	noError(t, log.Close())
+	_, err = said.Read(make([]byte, 1))
+	noError(t, err)
+	send(t, p.Process.Pid, unix.SIGQUIT)
+	eventually(t, "raftlock has got the signal", func() bool { return hasTakenItsSignals(p.Process.Pid) })
+	_, err = io.Copy(io.Discard, said)
+	noError(t, err)
+	if code := p.end(); code != exitNotFound {
+		t.Errorf("exit code %d", code)
+	}
+}

@@ -187,6 +187,8 @@ type holding interface {
 // run prepares an invocation and calls body with it.
 func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err error) {
 	l.log = cmd.ErrOrStderr()
+	signals, terms := make(chan os.Signal, signalRoom), make(chan os.Signal, 1)
+	catchQuit(signals)
 	if !supervise.Supported {
 		return &exit{exitOwnFault, supervise.ErrUnsupported}
 	}
@@ -202,8 +204,7 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	if err != nil {
 		return err
 	}
-	signals, terms := make(chan os.Signal, signalRoom), make(chan os.Signal, 1)
-	signal.Notify(signals, heeded(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)...) // Go never inherits an ignored SIGQUIT
+	signal.Notify(signals, heeded(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)...) // Go never inherits an ignored SIGQUIT, and none would mean all
 	signal.Notify(terms, syscall.SIGTERM)
 	resumed := make(chan os.Signal, 1)
 	signal.Notify(resumed, ofContinue()...)
@@ -217,6 +218,13 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 		err = s.withLateInterrupt(l.orInterrupted(s, err))
 	}()
 	return body(s)
+}
+
+// catchQuit sends SIGQUIT to signals. It stays caught after their Stop, until the exit. Otherwise Go
+// would print its goroutines, and exit with 2.
+func catchQuit(signals chan<- os.Signal) {
+	signal.Notify(signals, syscall.SIGQUIT)
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGQUIT)
 }
 
 // withLateInterrupt adds to end a SIGINT that neither the wait nor the command has got.

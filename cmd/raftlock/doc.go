@@ -28,7 +28,7 @@
 // errors are told; connection.go finds the cluster, environment.go has flags read
 // from the environment. lock.go is the command lock, around package supervise,
 // witness.go what it learns from renewals, signals_*.go the signals it takes,
-// sharing.go its flags --shared and --permits.
+// sharing.go its flags --shared and --permits, path.go how it finds a program.
 // once.go, watch.go, ls.go, get.go, release.go, status.go and member.go are the commands of those names, view.go
 // how locks are shown. serve.go runs a member, papers.go reads its certificates,
 // keypair.go reads them again when they are renewed.

@@ -8,9 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -274,29 +272,6 @@ func (l *locking) supervise(s *invocation, held holding) (supervise.Result, erro
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
 	return supervise.Run(l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes))
-}
-
-// find looks for a program in PATH. Unlike a shell, it refuses one in a relative directory of PATH.
-func find(command string) (string, error) {
-	path, err := exec.LookPath(command)
-	if errors.Is(err, exec.ErrNotFound) { // LookPath skips what it cannot execute
-		for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
-			file := filepath.Join(dir, command)
-			if info, err := os.Stat(file); err == nil && !info.IsDir() {
-				return "", &exit{exitNotExecutable, fmt.Errorf("%q cannot be executed: %w", file, fs.ErrPermission)}
-			}
-		}
-	}
-	switch {
-	case err == nil:
-		return path, nil
-	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		return "", &exit{exitNotFound, fmt.Errorf("there is no command %q", command)}
-	}
-	if e, ok := errors.AsType[*exec.Error](err); ok {
-		err = e.Err
-	}
-	return "", &exit{exitNotExecutable, fmt.Errorf("%q cannot be executed: %w", command, err)}
 }
 
 // hearForCommand asks for what the supervisor of a command hears besides the

@@ -849,6 +849,29 @@ func TestCommandInPathThatCannotBeExecuted(t *testing.T) {
 	}
 }
 
+// Behind a symbolic link, .. leads elsewhere than the text of the path suggests.
+//
+// It is not parallel: it sets PATH.
+func TestCommandIsFoundWherePathLeads(t *testing.T) {
+	dir := t.TempDir()
+	noError(t, os.MkdirAll(dir+"/real/sub", 0o700))
+	noError(t, os.Symlink("real/sub", dir+"/link"))
+	noError(t, os.WriteFile(dir+"/real/job", nil, 0o700))
+	t.Chdir(dir + "/real")
+	for path, want := range map[string]int{
+		dir + "/link/..":     exitDone,
+		"/none:" + dir:       exitNotFound,
+		".:" + dir + "/real": exitNotExecutable, // a relative directory is refused
+		":" + dir + "/real":  exitNotExecutable,
+	} {
+		t.Setenv("PATH", path)
+		file, err := find("job")
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != want || err == nil && !exists(file) {
+			t.Errorf("PATH=%s: found %q, exit code %d: %v", path, file, code, err)
+		}
+	}
+}
+
 // helpOfCode is the line of lock's help for an exit code.
 func helpOfCode(code int) string {
 	_, rest, _ := strings.Cut(lockCommand().Long, fmt.Sprintf("\n  %d ", code))

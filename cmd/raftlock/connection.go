@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -141,6 +142,26 @@ var dialling = regexp.MustCompile(`connection error: desc = "transport: Error wh
 // expects.
 var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"`)
 
+// unconnected is how gRPC wraps any other reason why it has no connection.
+var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
+
+// statusPrefix is what gRPC puts before the text of a status.
+var statusPrefix = regexp.MustCompile(`rpc error: code = \S+ desc = `)
+
+// withoutGRPC takes gRPC's wrappings off a text.
+func withoutGRPC(text string) string {
+	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls")
+	text = dialling.ReplaceAllString(text, "$1")
+	text = unconnected.ReplaceAllStringFunc(text, func(wrapped string) string {
+		why, err := strconv.Unquote(unconnected.FindStringSubmatch(wrapped)[1])
+		if err != nil {
+			return wrapped
+		}
+		return harmless(strings.TrimPrefix(why, "transport: ")) // it may have names from a stranger's certificate
+	})
+	return statusPrefix.ReplaceAllString(text, "")
+}
+
 // reason is what a client's error says, without what is for programs.
 func reason(err error) string {
 	if e, ok := errors.AsType[*client.ClientError](err); ok {
@@ -150,8 +171,7 @@ func reason(err error) string {
 	for _, known := range []error{client.ErrUnavailable, client.ErrLeaderUnavailable} { // which the caller has said
 		text = strings.TrimPrefix(text, known.Error()+": ")
 	}
-	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls")
-	return dialling.ReplaceAllString(text, "$1")
+	return withoutGRPC(text)
 }
 
 func isLoopback(address string) bool {

@@ -240,7 +240,7 @@ type failedAttempts struct {
 }
 
 func (f *failedAttempts) add(endpoint string, a *attempt) {
-	why := dialling.ReplaceAllString(a.said.Message(), "$1")
+	why := withoutGRPC(a.said.Message())
 	if a.said.Code() == codes.Unimplemented {
 		f.closed++
 		why = "it does not let clients see or change the members"
@@ -271,7 +271,7 @@ func (f *failedAttempts) noEndpoint() error {
 
 // endWith is the error if last ends the command.
 func (f *failedAttempts) endWith(last *attempt) error {
-	text, code := last.said.Message(), last.said.Code()
+	text, code := withoutGRPC(last.said.Message()), last.said.Code()
 	switch {
 	case f.unsure && last.answered.Load() && code != codes.DeadlineExceeded:
 		return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; %s", strings.Join(f.reasons, "; "), text, lookFirst)

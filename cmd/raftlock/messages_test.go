@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -73,5 +74,29 @@ func TestLossDoesNotClaimThatTheCommandWasCutOff(t *testing.T) {
 	err := (&locking{name: "a"}).ended(&invocation{witness: newWitness(nil, 0, "a")}, supervise.Result{Reason: supervise.OutOfTime}, nil)
 	if !strings.HasSuffix(err.Error(), "unless it had finished by then") {
 		t.Error(err)
+	}
+}
+
+func TestReasonHasNoTextOfGRPC(t *testing.T) {
+	for text, want := range map[string]string{
+		`e:1: connection error: desc = "transport: authentication handshake failed: x509: \"a\" is unknown"; more`: `e:1: authentication handshake failed: x509: "a" is unknown; more`,
+		`connection error: desc = "error reading server preface: http2: frame too large"`:                          "error reading server preface: http2: frame too large",
+		"e:1: rpc error: code = Internal desc = it has failed":                                                     "e:1: it has failed",
+	} {
+		if got := reason(errors.New(text)); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestFailedHandshakeHasNoTextOfGRPC(t *testing.T) {
+	t.Parallel()
+	plain := failing(t, 0, "")
+	for _, command := range []string{"status", "member list"} {
+		s := &session{t: t, endpoints: plain}
+		s.run(strings.Fields(command + " --tls")...)
+		if said := s.said.String(); strings.Contains(said, "desc =") || !strings.Contains(said, "handshake") {
+			t.Error(said)
+		}
 	}
 }

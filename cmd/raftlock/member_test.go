@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -584,4 +585,16 @@ func (e electing) List(ctx context.Context, req *pb.ListMembersRequest) (*pb.Lis
 
 func (electing) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
 	return &pb.RemoveMemberResponse{}, nil
+}
+
+// A member was added, and nobody has started it. The leader sends it nothing yet.
+func TestStatusShowsAMemberThatHasNotJoined(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	noError(t, f.members[0].Node().AddMember(t.Context(), "n4", "127.0.0.1:1"))
+	s, row := &session{t: t, endpoints: f.endpoints()}, regexp.MustCompile(`\nn4 +0 +[1-9][0-9]* +no\n`)
+	eventually(t, "status shows the new member", func() bool {
+		_, out := s.run("status")
+		return row.MatchString(out)
+	})
 }

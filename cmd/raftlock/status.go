@@ -119,17 +119,32 @@ func (s *asking) ask(ctx context.Context, cfg client.Config) (v memberView, err 
 	}
 	v.answered = true
 	v.fill(status)
+	if v.Member == v.Leader && v.Applied != 0 { // a policy hides the peers together with the indexes
+		v.addAbsent(ctx, member)
+	}
 	return v, nil
+}
+
+// addAbsent adds to a leader's peers the members that have not joined. It is a call of its own,
+// because it can take a second. If it fails, the status still stands.
+func (v *memberView) addAbsent(ctx context.Context, leader client.Client) {
+	status, err := leader.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
+	if err != nil {
+		return
+	}
+	for _, m := range status.Members {
+		if _, known := v.Peers[m.Name]; !known && m.Name != v.Member && !m.Answers {
+			v.Peers[m.Name] = peerView{Lag: v.Commit}
+		}
+	}
 }
 
 func (v *memberView) fill(status *client.ClusterStatus) {
 	if raft := status.RaftStatus; raft != nil {
 		v.Member, v.Role, v.Leader, v.Term = raft.NodeID, raft.Role, raft.LeaderID, raft.Term
 		v.Commit, v.Applied, v.Snapshot = raft.CommitIndex, raft.LastApplied, raft.SnapshotIndex
+		v.Peers = map[string]peerView{}
 		for name, peer := range raft.Replication {
-			if v.Peers == nil {
-				v.Peers = map[string]peerView{}
-			}
 			v.Peers[name] = peerView{Match: peer.MatchIndex, Lag: peer.ReplicationLag, Active: peer.IsActive}
 		}
 	}

@@ -34,6 +34,9 @@ type Identity struct {
 	// Configured are the names in InitialCluster when a joined member came, which
 	// may have been others than it was told of.
 	Configured []string `json:"configured,omitempty"`
+	// Forgotten are the ClusterID and Members of each first start that the member has taken
+	// back, oldest first. Others may have served in those. It is nil once the member is Started.
+	Forgotten []Identity `json:"forgotten,omitempty"`
 }
 
 // NodeID is the member's id in raft; 0 before there is a cluster.

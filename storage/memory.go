@@ -144,9 +144,9 @@ func (m *MemoryStorage) SaveIdentity(id Identity) error {
 			}
 		case len(d.kept) > 0:
 			want := *cloneIdentity(*d.identity)
-			want.Started = id.Started
+			want.Started, want.Forgotten = id.Started, id.Forgotten
 			if !sameIdentity(want, id) {
-				return errors.New("raftlock: save identity: only Started may change once there are members")
+				return errors.New("raftlock: save identity: only Started and Forgotten may change once there are members")
 			}
 		}
 		d.identity = cloneIdentity(id)
@@ -157,7 +157,7 @@ func (m *MemoryStorage) SaveIdentity(id Identity) error {
 // unform takes Bootstrap back.
 func (d *memoryDisk) unform(id Identity) error {
 	want := *cloneIdentity(*d.identity)
-	want.ClusterID, want.Members = 0, nil
+	want.ClusterID, want.Members, want.Forgotten = 0, nil, id.Forgotten
 	if d.identity.Started || !sameIdentity(want, id) || len(d.entries) > 0 || d.hard.GetTerm() != 1 || d.hard.GetVote() != 0 {
 		return errors.New("only a member that was never started forgets its members")
 	}
@@ -297,6 +297,10 @@ func cloneHardState(h *raftpb.HardState) *raftpb.HardState {
 
 func cloneIdentity(id Identity) *Identity {
 	id.Members, id.Configured = maps.Clone(id.Members), slices.Clone(id.Configured)
+	id.Forgotten = slices.Clone(id.Forgotten)
+	for i, was := range id.Forgotten {
+		id.Forgotten[i] = *cloneIdentity(was)
+	}
 	return &id
 }
 
@@ -305,5 +309,5 @@ func sameIdentity(a, b Identity) bool {
 	return maps.Equal(a.Members, b.Members) && a.Name == b.Name && a.ClusterName == b.ClusterName &&
 		a.Incarnation == b.Incarnation && a.ClusterID == b.ClusterID &&
 		a.Started == b.Started && a.Joined == b.Joined && a.JoinedAt == b.JoinedAt &&
-		slices.Equal(a.Configured, b.Configured)
+		slices.Equal(a.Configured, b.Configured) && slices.EqualFunc(a.Forgotten, b.Forgotten, sameIdentity)
 }

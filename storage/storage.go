@@ -47,7 +47,7 @@ type Storage interface {
 	// called before Bootstrap or Join with Members unset, and after it only to
 	// set Started, or to unset it as the last call before Close. On a member that was
 	// never started it may also unset ClusterID and Members: that takes Bootstrap back,
-	// which may then be called again.
+	// which may then be called again. Each of these calls may also change Forgotten.
 	SaveIdentity(id Identity) error
 
 	// Bootstrap makes the first state durable: an empty log that begins after

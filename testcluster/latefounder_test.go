@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -34,6 +35,27 @@ func forgetFirstStart(t *testing.T, c *testcluster.Cluster) {
 	c.Restart(other)
 	becomesReady(t, c.Node(lead))
 	c.TransferLeadership(lead)
+}
+
+// The founder knows no disk of the two others any more. They may have granted locks.
+func TestLateFounderMakesNoSecondCluster(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const late = 2
+		forgetFirstStart(t, c)
+		c.LoseDisk(0)
+		c.LoseDisk(1)
+		for i := range 3 {
+			c.Restart(i)
+		}
+		time.Sleep(50 * tick)
+		_, err := c.Node(late).Members(limit(t, time.Second))
+		if err == nil || !strings.Contains(err.Error(), "[n1, n2] had other ones") {
+			t.Errorf("the member says: %v", err)
+		}
+		for i := range 3 {
+			c.Crash(i) // or the cleanup waits for a cluster
+		}
+	})
 }
 
 // addUnheard adds a member that never comes. The follower does not hear that it is committed.

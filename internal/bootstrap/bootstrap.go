@@ -46,6 +46,7 @@ type Bootstrap struct {
 		said     map[uint64]string    // by node: the peer address that a member has told of itself
 		heard    map[string]lastHello // by the name of an initial member
 		servedIn uint64               // the cluster id with which a started peer has dialed, see NoteStarted
+		obstacle string               // see Obstacle
 	}
 }
 
@@ -78,6 +79,7 @@ func (a *Bootstrap) Hello(target string, why Purpose) Hello {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	h.Identity, h.Target = a.mu.identity, target
+	h.Forgotten = nil // no peer needs those members
 	h.Frames, h.Calls, h.Snapshot = why == SendsRaft, why == SendsCalls, why == SendsSnapshot
 	switch {
 	case a.mu.roster != nil:
@@ -249,6 +251,7 @@ func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx c
 		if err != nil && !errors.Is(err, errNotYet) {
 			return err
 		}
+		a.noteObstacle(err)
 		wait.Reset(pause)
 	}
 }
@@ -390,6 +393,9 @@ func (a *Bootstrap) isVoid(mine *storage.Identity, answers map[string]Hello) boo
 // its incarnation: a peer may have started with it meanwhile. See Join.
 func (a *Bootstrap) forget(mine storage.Identity) error {
 	a.strays = nil
+	if !isLastForgotten(&mine, mine.ClusterID) {
+		mine.Forgotten = append(slices.Clip(mine.Forgotten), storage.Identity{ClusterID: mine.ClusterID, Members: mine.Members})
+	}
 	mine.ClusterID, mine.Members = 0, nil
 	return a.save(mine, a.storage.SaveIdentity)
 }
@@ -404,6 +410,9 @@ func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
 	}
 	if !possibleIDs(formed.Members) {
 		return errNotYet // a peer says what no member says
+	}
+	if err := checkMostDisksStay(&formed); err != nil {
+		return err
 	}
 	for _, name := range membership.Names(met) {
 		theirs := met[name]
@@ -463,6 +472,9 @@ func (a *Bootstrap) conclude(mine storage.Identity, met map[string]Hello, missin
 }
 
 func (a *Bootstrap) save(id storage.Identity, save func(storage.Identity) error) error {
+	if id.Started {
+		id.Forgotten = nil // it stays in this cluster for good, and older builds refuse the field
+	}
 	if err := save(id); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}

@@ -14,9 +14,10 @@
 //   - A member neither votes nor stores entries before it is Started. Only because of that may
 //     it forget a first start that cannot end (isVoid). If more than half of the disks are new,
 //     the lost ones may have granted locks, and the operator must decide.
-//   - Forgetting leaves no trace. Until such a member has joined, it cannot tell a cluster that
-//     has lost all other disks from none. And nobody notices if a directory that was replaced
-//     during the first start is put back. Both can give a second cluster.
+//   - A member remembers what it has forgotten until it is Started (forgotten.go). Each later
+//     cluster must keep at least half of those disks.
+//   - Nobody notices if a directory that was replaced during the first start is put back. That
+//     can give a second cluster.
 //   - A member believes that it has lost its disk only from a peer that it has dialed itself.
 //     Anybody could connect and say so.
 //   - The peer first asks a majority: the member may have been replaced meanwhile.

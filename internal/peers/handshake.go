@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -86,7 +87,11 @@ func exchange(ctx context.Context, stream Stream, mine *bootstrap.Hello) (bootst
 func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
 	addr, _ := p.Address(name) // greet has said so if there is none
-	p.loop.Explain(p.missing.note(name, addr, err))
+	obstacle := p.bootstrap.Obstacle()
+	p.loop.Explain(cmp.Or(obstacle, p.missing.note(name, addr, err)))
+	if obstacle != "" && p.askLogLimit.isNew(obstacle) {
+		p.life.Logger.Warn("the first start needs an operator", "reason", obstacle)
+	}
 	if err != nil {
 		if why := plainly(err); p.life.Ctx.Err() == nil && p.askLogLimit.isNew(name+" "+why) {
 			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)

@@ -32,7 +32,7 @@ func logTests() []contractTest {
 		{"the identity survives in each of its steps", identitySteps},
 		{"the identity is copied in and out", identityIsCopied},
 		{"members are set by Bootstrap alone", membersNeedBootstrap},
-		{"after Bootstrap only Started changes", identityIsFixed},
+		{"after Bootstrap only Started and Forgotten change", identityIsFixed},
 		{"a member that was never started takes Bootstrap back", bootstrapTakenBack},
 		{"Bootstrap makes the first state", bootstrapState},
 		{"Bootstrap is refused without an identity", bootstrapNeedsIdentity},
@@ -120,7 +120,7 @@ func Text(found raftlock.Recovered) string {
 	text := fmt.Sprintf("identity %+v\n", found.Identity)
 	if found.Identity != nil {
 		text = fmt.Sprintf("identity %+v\n", *found.Identity)
-		for _, later := range []string{" Configured:[]", " Joined:false JoinedAt:0"} { // than some testdata
+		for _, later := range []string{" Forgotten:[]", " Configured:[]", " Joined:false JoinedAt:0"} { // than some testdata
 			text = strings.Replace(text, later+"}", "}", 1)
 		}
 	}
@@ -254,6 +254,8 @@ func identityIsFixed(t *testing.T, disk Disk) {
 func bootstrapTakenBack(t *testing.T, disk Disk) {
 	s, bare, other, started := Started(t, disk), Bare(), ID(), ID()
 	other.ClusterID++
+	bare.Forgotten = []raftlock.Identity{{ClusterID: ID().ClusterID, Members: ID().Members}}
+	other.Forgotten = bare.Forgotten
 	must(t, "SaveIdentity without members", s.SaveIdentity(bare))
 	refused(t, "Append", s.Append(Hard(2, 0, 1), nil))
 	s = reload(t, s, disk, raftlock.Recovered{Identity: &bare})
@@ -264,7 +266,9 @@ func bootstrapTakenBack(t *testing.T, disk Disk) {
 	want.Identity = &other
 	s = reload(t, s, disk, want)
 	must(t, "SaveIdentity without members", s.SaveIdentity(bare))
-	must(t, "Bootstrap", s.Bootstrap(ID()))
+	again := ID()
+	again.Forgotten = bare.Forgotten
+	must(t, "Bootstrap", s.Bootstrap(again))
 
 	started.Started = true
 	must(t, "SaveIdentity", s.SaveIdentity(started))

@@ -99,6 +99,10 @@ func sameIdentity(a, b raftlock.Identity) bool {
 
 func cloneIdentity(id raftlock.Identity) *raftlock.Identity {
 	id.Members, id.Configured = maps.Clone(id.Members), slices.Clone(id.Configured)
+	id.Forgotten = slices.Clone(id.Forgotten)
+	for i, was := range id.Forgotten {
+		id.Forgotten[i] = *cloneIdentity(was)
+	}
 	return &id
 }
 

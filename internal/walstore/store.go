@@ -213,9 +213,9 @@ func (s *Store) saveIdentity(id raftlock.Identity) error {
 		}
 	} else if s.identity != nil && len(s.identity.Members) > 0 {
 		want := *s.identity
-		want.Started = id.Started
+		want.Started, want.Forgotten = id.Started, id.Forgotten
 		if !sameIdentity(want, id) {
-			return errors.New("save identity: only Started may change once there are members")
+			return errors.New("save identity: only Started and Forgotten may change once there are members")
 		}
 	} else if len(id.Members) > 0 || id.Joined {
 		return errors.New("save identity: members are set by Bootstrap and Join")
@@ -227,7 +227,7 @@ func (s *Store) saveIdentity(id raftlock.Identity) error {
 // counts as unfinished once the identity has no members.
 func (s *Store) unform(id raftlock.Identity) error {
 	want, l := *s.identity, &s.ledger
-	want.ClusterID, want.Members = 0, nil
+	want.ClusterID, want.Members, want.Forgotten = 0, nil, id.Forgotten
 	if s.identity.Started || !sameIdentity(want, id) || l.last != firstIndex || l.term != firstTerm || l.vote != 0 {
 		return errors.New("only a member that was never started forgets its members")
 	}

@@ -1,0 +1,72 @@
+package bootstrap
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/storage"
+)
+
+// play runs a script. "a" lets that member meet the others once. "a=2" restarts it on its second
+// directory, which is empty at first. All begin on their first directory.
+func play(t *testing.T, names, script string) *harness {
+	t.Helper()
+	n := newHarness(t, strings.Fields(names)...)
+	dirs, mounted := map[string]*storage.MemoryStorage{}, map[string]string{}
+	for _, name := range n.names {
+		n.start(name)
+		mounted[name] = name + "=1"
+	}
+	for _, word := range strings.Fields(script) {
+		name, _, swaps := strings.Cut(word, "=")
+		if !swaps {
+			n.step(name)
+			continue
+		}
+		dirs[mounted[name]], mounted[name] = n.disks[name], word
+		if n.wipe(name); dirs[word] != nil {
+			n.disks[name] = dirs[word]
+		}
+		n.start(name)
+	}
+	return n
+}
+
+// startedIn is the names of the members that are started in the same cluster as this one.
+func (n *harness) startedIn(of string) (names string) {
+	for _, name := range n.names {
+		if id := n.members[name].Identity(); id.Started && id.ClusterID == n.members[of].Identity().ClusterID {
+			names += name
+		}
+	}
+	return names
+}
+
+// settle is enough rounds for any first start of three that can end.
+var settle = strings.Repeat(" a b c", 8)
+
+// c forgets the cluster while the volume of b is missing. Then a and b serve without c, and
+// both lose their disks.
+func TestForgottenClusterWithMostDisksLost(t *testing.T) {
+	const served = "a b c b  b=2 c c  b=1 a"
+	if n := play(t, "a b c", served); n.startedIn("a") != "ab" || n.members["c"].Identity().Members != nil {
+		t.Fatal("a and b do not serve, or c has not forgotten them")
+	}
+	if n := play(t, "a b c", served+" a=2 b=2 c=1"+settle); n.started() != 0 {
+		t.Errorf("%d are started in a second cluster", n.started())
+	}
+	// Here nobody has served, but c hears the same. So it must wait here, too.
+	if n := play(t, "a b c", "a b c  b=2 c c  a=2 c=1"+settle); n.started() != 0 {
+		t.Errorf("%d are started after two losses", n.started())
+	}
+}
+
+// Older builds refuse an identity with a field that they do not know.
+func TestStartedMemberKeepsNoForgottenCluster(t *testing.T) {
+	n := play(t, "a b c", "a b c  c=2"+settle)
+	for name, disk := range n.disks {
+		if found, err := disk.Reopen().Load(); err != nil || !found.Identity.Started || found.Identity.Forgotten != nil {
+			t.Errorf("%s has %+v, %v", name, found.Identity, err)
+		}
+	}
+}

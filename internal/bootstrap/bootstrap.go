@@ -79,7 +79,7 @@ func (a *Bootstrap) Hello(target string, why Purpose) Hello {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	h.Identity, h.Target = a.mu.identity, target
-	h.Forgotten = nil // no peer needs those members
+	h.Forgotten, h.Left = nil, leftClusters(&a.mu.identity)
 	h.Frames, h.Calls, h.Snapshot = why == SendsRaft, why == SendsCalls, why == SendsSnapshot
 	switch {
 	case a.mu.roster != nil:
@@ -292,7 +292,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 	var missing []string
 	var doubts []*Refusal
 	vacant := false
-	var lost, unsure error
+	var lost, unsure, outdated error
 	names := a.hello.Initial
 	if mine.Members != nil {
 		names = membership.Names(mine.Members) // not those who have a place, and may never come
@@ -314,7 +314,9 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		case err != nil && !isServedBy(&mine, &theirs):
 			missing = append(missing, name)
 		case mine.Members == nil && theirs.Started && theirs.Members[mine.Name].Incarnation == mine.Incarnation:
-			return a.Join(mine, &theirs)
+			if outdated = checkWayBack(&mine, &theirs); outdated == nil {
+				return a.Join(mine, &theirs)
+			}
 		default:
 			met[name] = theirs
 		}
@@ -324,6 +326,8 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return errNotYet // who does not know of the place is behind
 	case lost != nil:
 		return lost
+	case outdated != nil:
+		return outdated
 	case areMajority(doubts, len(names)):
 		return errNotYet // they will know when they have a leader
 	case unsure != nil && a.allEmpty(missing):
@@ -362,7 +366,7 @@ func isServedBy(id *storage.Identity, theirs *Hello) bool {
 
 // isVoid reports whether the first start can never end, because a disk was lost during it.
 // That is so if all others answer, none has started in this cluster, and at least one has
-// another disk or another cluster id. Those are the strays.
+// another disk or another cluster id, or will not copy this one again. Those are the strays.
 //
 // Two rounds must agree. Then only the lost disks can have started. They are no majority,
 // so no lock was granted.
@@ -380,7 +384,7 @@ func (a *Bootstrap) isVoid(mine *storage.Identity, answers map[string]Hello) boo
 		case theirs.Incarnation != mine.Members[name].Incarnation:
 			lost++
 			strays = append(strays, name)
-		case theirs.ClusterID != 0 && theirs.ClusterID != mine.ClusterID:
+		case theirs.ClusterID != 0 && theirs.ClusterID != mine.ClusterID, theirs.hasMovedOn(mine.ClusterID):
 			strays = append(strays, name)
 		}
 	}
@@ -421,6 +425,9 @@ func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
 		}
 		if !sameMembers(theirs.Members, formed.Members) || theirs.MembersAt > snapshot.FirstIndex {
 			return errNotYet // somebody lost its disk, and will be told; or the peer is doubted
+		}
+		if !mayCopy(&mine, met, theirs.ClusterID) {
+			return errNotYet // that peer will forget it
 		}
 		formed.ClusterID = theirs.ClusterID
 	}

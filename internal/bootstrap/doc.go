@@ -15,9 +15,8 @@
 //     it forget a first start that cannot end (isVoid). If more than half of the disks are new,
 //     the lost ones may have granted locks, and the operator must decide.
 //   - A member remembers what it has forgotten until it is Started (forgotten.go). Each later
-//     cluster must keep at least half of those disks.
-//   - Nobody notices if a directory that was replaced during the first start is put back. That
-//     can give a second cluster.
+//     cluster must keep at least half of those disks. A disk that was replaced meanwhile takes
+//     nobody back to an earlier cluster. Only members whose disks are all new can know nothing.
 //   - A member believes that it has lost its disk only from a peer that it has dialed itself.
 //     Anybody could connect and say so.
 //   - The peer first asks a majority: the member may have been replaced meanwhile.

@@ -70,3 +70,35 @@ func TestStartedMemberKeepsNoForgottenCluster(t *testing.T) {
 		}
 	}
 }
+
+// Each directory of c is started in another cluster. If b went back to the first one, both
+// would have a majority.
+func TestDirectoryThatWasReplacedStartsNobody(t *testing.T) {
+	const twice = "a b c c  c=2 a a b b  a b c c  c=1 b b b"
+	if got := play(t, "a b c", twice).startedIn("c"); got != "c" {
+		t.Errorf("%s serve the first cluster", got)
+	}
+	if got := play(t, "a b c", twice+" c=2"+settle).startedIn("c"); got != "abc" {
+		t.Errorf("%s serve the second cluster", got)
+	}
+}
+
+// The first directory of c comes back, and was not started. All end up in one cluster, but in
+// the first one only if nobody has stored another since.
+func TestFirstStartEndsWithADirectoryThatComesBack(t *testing.T) {
+	for script, back := range map[string]bool{
+		"a b c  c=2 a a b b  c=1":          true,
+		"a b c  c=2 a a b b  a b  c=1":     false,
+		"a b c  c=2 a a b b  a c c  c=1":   false,
+		"a b c  c=2 a a b b  a b c  c=1 a": false,
+	} {
+		n := play(t, "a b c", script)
+		first := n.members["c"].Identity().ClusterID
+		for _, name := range strings.Fields(settle) {
+			n.step(name)
+		}
+		if got := n.members["c"].Identity().ClusterID; n.startedIn("c") != "abc" || (got == first) != back {
+			t.Errorf("after %q, %q are started in cluster %x; the first was %x", script, n.startedIn("c"), got, first)
+		}
+	}
+}

@@ -30,6 +30,9 @@ type Hello struct {
 	// MembersAt is how far in the log Members reach: of two members that know
 	// each other differently, the one whose number is greater is right.
 	MembersAt uint64 `json:"members_at,string,omitempty"`
+	// Left are the ids of the clusters that it has forgotten, oldest first. They stand for
+	// Identity.Forgotten, which is not sent. Older builds ignore them.
+	Left []uint64 `json:"left,omitempty"`
 	// told: Members are from a peer, not from the log, and may lack the empty places. It is not sent.
 	told bool
 	// Addresses are where the members are reached, told by who brings something, and

@@ -155,7 +155,7 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 // To replace the member once more is safe: whoever has come to the place by then
 // must come anew with an empty storage. Stop a new member before you replace it: while its
 // storage is still empty, it takes the place itself. If it is an initial member and crashes
-// while it catches up, it may then end with ErrRemoved: replace it again.
+// while it catches up, its next Open must reach another member, or it returns ErrRemoved.
 //
 // Errors as of RemoveMember. If the name was removed meanwhile, it has no place, and
 // client.ErrOutcomeUnknown is in the error.

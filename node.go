@@ -73,7 +73,8 @@ const (
 // the call on, also when it returns an error. It reads the log back, which may
 // take a while, and returns without waiting for the other members; see Ready.
 // The same call serves the first start and every restart. If InitialCluster does not fit
-// the log, Open asks the others for up to 8 s whether the members have changed meanwhile.
+// the log, or the log has removed this member, Open asks the others for up to 8 s whether the
+// members have changed meanwhile.
 //
 // The first start needs all initial members up at some time together; a restart
 // needs a majority. Errors: a fault in cfg, or one around ErrCorrupt, ErrLocked
@@ -126,7 +127,8 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		ElectionTimeout: network.ElectionTimeout,
 	})
 	if misfit := found.CheckNames(boot); misfit != nil {
-		if behind, removed := n.peers.AnyAnswer(found.IsBehind); !behind {
+		excuses := func(answer *bootstrap.Hello) bool { return start.Excuses(found, answer) }
+		if behind, removed := n.peers.AnyAnswer(excuses); !behind {
 			err := cmp.Or(removed, misfit)
 			n.life.End(err)
 			return nil, nil, err

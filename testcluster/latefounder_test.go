@@ -1,10 +1,13 @@
 package testcluster_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -169,23 +172,29 @@ func TestLateFounderOutlivesItsEarlierReplacement(t *testing.T) {
 	})
 }
 
+// joinThroughADeposedLeader goes on after replaceBehindALeader.
+func joinThroughADeposedLeader(t *testing.T, c *testcluster.Cluster, added int) {
+	t.Helper()
+	const lead, other, late = 0, 1, 2
+	c.Delay(added, late, 2*tick, 0)
+	c.Restart(late)
+	until(t, "its admission", func() bool { return memberOf(t, c, late).NodeID != 0 })
+	c.Crash(late)
+	c.Configure(late, lead, other)
+	c.Delay(lead, late, time.Millisecond, 0) // the founder joins before that leader has dialed it
+	c.Restart(late)
+	time.Sleep(time.Second)
+	c.Resume(lead)
+	until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
+	time.Sleep(time.Second)
+}
+
 // The same, but the founder misses its second admission, and joins through the deposed leader.
 // Only a peer has told it that it has the place again. After a restart, it applies its log again.
 func TestLateFounderRestartsWithItsEarlierReplacementInTheLog(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		const lead, other, late = 0, 1, 2
-		added := replaceBehindALeader(t, c)
-		c.Delay(added, late, 2*tick, 0)
-		c.Restart(late)
-		until(t, "its admission", func() bool { return memberOf(t, c, late).NodeID != 0 })
-		c.Crash(late)
-		c.Configure(late, lead, other)
-		c.Delay(lead, late, time.Millisecond, 0) // the founder joins before that leader has dialed it
-		c.Restart(late)
-		time.Sleep(time.Second)
-		c.Resume(lead)
-		until(t, "that it joins", func() bool { return c.Node(late).ClusterID() != "" })
-		time.Sleep(time.Second)
+		const late = 2
+		joinThroughADeposedLeader(t, c, replaceBehindALeader(t, c))
 		c.Heal()
 		until(t, "that it votes", func() bool {
 			lives(t, c, late)
@@ -198,5 +207,32 @@ func TestLateFounderRestartsWithItsEarlierReplacementInTheLog(t *testing.T) {
 		time.Sleep(10 * tick)
 		c.Heal()
 		becomesReady(t, c.Node(late))
+	})
+}
+
+// The same, but the founder crashes when its log has the replacement, and not yet the admission.
+func TestLateFounderCrashesBetweenItsReplacementAndItsAdmission(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const other, late = 1, 2
+		added := replaceBehindALeader(t, c)
+		cl, large := c.ClientOn(other), map[string]string{}
+		for i := range input.MaxEntries {
+			large[fmt.Sprint(i)] = strings.Repeat("x", 256)
+		}
+		for i := range 1 << 20 / (256 * len(large)) { // more than one message takes
+			if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "a", Metadata: large}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		joinThroughADeposedLeader(t, c, added)
+		c.Heal()
+		c.Delay(testcluster.Everyone, late, tick, 0)
+		until(t, "that it applies its replacement", func() bool { return strings.Contains(c.LogText(), "member=n3 changed=n3") })
+		c.Crash(late)
+		c.Restart(late)
+		until(t, "that it votes", func() bool {
+			lives(t, c, late)
+			return memberOf(t, c, late).Voter
+		})
 	})
 }

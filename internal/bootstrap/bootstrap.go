@@ -108,12 +108,17 @@ func (a *Bootstrap) NewerMembers(theirs *Hello) *membership.Roster {
 	if a.mu.roster == nil || theirs.MembersAt <= a.mu.roster.Index || !isOfPeer(&a.mu.identity, theirs) {
 		return nil
 	}
+	return a.toldMembers(theirs, a.mu.roster)
+}
+
+// toldMembers is the members in a hello, or nil if an address is neither there nor in old.
+func (a *Bootstrap) toldMembers(theirs *Hello, old *membership.Roster) *membership.Roster {
 	told := rosterOf(&storage.Identity{Members: theirs.Members, Joined: true, JoinedAt: theirs.MembersAt})
 	for i := range told.Members {
 		m := &told.Members[i]
 		m.Address = theirs.Addresses[m.Name]
 		if m.Address == "" && m.Node != 0 && !slices.Contains(a.hello.Initial, m.Name) {
-			known := a.mu.roster.Find(m.Name)
+			known := old.Find(m.Name)
 			if known == nil {
 				return nil
 			}

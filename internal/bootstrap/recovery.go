@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -33,7 +34,7 @@ type Config struct {
 }
 
 // Open reads the storage, and gives an empty one an identity. It refuses a storage
-// of another member or cluster. CheckNames looks at InitialCluster.
+// of another member or cluster. CheckNames looks at what a peer may know better.
 func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 	found, err := cfg.Storage.Load()
 	if err != nil {
@@ -44,7 +45,9 @@ func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 		return nil, nil, fmt.Errorf("load storage: %w", err)
 	}
 	id, err := identityFor(cfg, found.Identity, known.now)
-	if err != nil {
+	if errors.Is(err, membership.ErrRemoved) {
+		id, known.removed = *found.Identity, err
+	} else if err != nil {
 		return nil, nil, err
 	}
 	a := New(cfg, id)
@@ -72,13 +75,21 @@ type Recovered struct {
 	now *membership.Roster
 	// next is the same as of the last entry, which may not be committed.
 	next *membership.Roster
+	// removed is set if now lacks this member. told is then the members of a peer that knows
+	// of a later admission, see Excuses.
+	removed error
+	told    *membership.Roster
 }
 
 // Committed is the members as of the last entry that is known to be committed, or nil.
 func (r *Recovered) Committed() *membership.Roster { return r.now }
 
 // Newest is the newest members that the storage knows: by its log, or those that it joined with.
+// Those of a peer count if they have undone a removal.
 func (r *Recovered) Newest(id storage.Identity) *membership.Roster {
+	if r.told != nil {
+		return r.told
+	}
 	if r.now != nil && r.now.Index >= id.JoinedAt {
 		return r.now
 	}
@@ -215,19 +226,34 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 	}
 }
 
-// IsBehind reports whether a peer knows a change of the members that this storage lacks.
+// isBehind reports whether a peer knows a change of the members that this storage lacks.
 // The member was down then, and CheckNames cannot judge its configuration.
-func (r *Recovered) IsBehind(theirs *Hello) bool {
+func (r *Recovered) isBehind(theirs *Hello) bool {
 	return r.now != nil && theirs.MembersAt > r.now.Index && isOfPeer(r.Identity, theirs)
 }
 
-// CheckNames refuses a configuration that names neither the members of the first start
-// nor the present ones: one that was away during a change has the old list. The last
-// change counts as made and as not made: the operator may know that it is committed
-// when this member, after a power cut, does not.
+// Excuses reports whether a peer's answer shows that the error of CheckNames is outdated. It
+// may be called concurrently.
+//
+// Even a removal can be. An initial member that has forgotten its cluster can be replaced, and
+// take its place again with the same id. Its log then has the removal before the admission.
+func (a *Bootstrap) Excuses(r *Recovered, theirs *Hello) bool {
+	if behind := r.isBehind(theirs); !behind || r.removed == nil {
+		return behind
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r.told = cmp.Or(r.told, a.toldMembers(theirs, r.now))
+	return r.told != nil
+}
+
+// CheckNames refuses a member that its own log has removed. It also refuses a configuration
+// that names neither the members of the first start nor the present ones: one that was away
+// during a change has the old list. The last change counts as made and as not made: the
+// operator may know that it is committed when this member, after a power cut, does not.
 func (r *Recovered) CheckNames(cfg *Config) error {
-	if r.now == nil {
-		return nil
+	if r.now == nil || r.removed != nil {
+		return r.removed
 	}
 	names, first := membership.Names(cfg.InitialCluster), firstNames(r.Identity)
 	now, next := membership.Names(memberIDs(r.now)), membership.Names(memberIDs(r.next))

@@ -237,7 +237,7 @@ func RandomID() uint64 {
 
 // Run asks every member until all agree and this one is Started. It
 // returns early when ctx ends, or this member finds that it lost its disk.
-func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx context.Context, name string) (Hello, error)) error {
+func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask askFunc) error {
 	if a.doubted != nil {
 		return a.listen(ctx)
 	}
@@ -249,7 +249,7 @@ func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask func(ctx c
 			return context.Cause(ctx)
 		case <-wait.C:
 		}
-		err := a.round(ctx, ask)
+		err := a.round(ctx, a.askAll(ctx, ask).of)
 		if err == nil && a.Identity().Started {
 			return nil
 		}
@@ -291,21 +291,15 @@ func (a *Bootstrap) MarkSplit() error {
 }
 
 // round meets the others once and takes the next step, if there is one.
-func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string) (Hello, error)) error {
+func (a *Bootstrap) round(ctx context.Context, ask askFunc) error {
 	mine := a.Identity()
 	met, answers := map[string]Hello{}, map[string]Hello{}
 	var missing []string
 	var doubts []*Refusal
 	vacant := false
 	var lost, unsure, outdated error
-	names := a.hello.Initial
-	if mine.Members != nil {
-		names = membership.Names(mine.Members) // not those who have a place, and may never come
-	}
-	for _, name := range names {
-		if name == mine.Name {
-			continue
-		}
+	others := a.others(&mine)
+	for _, name := range others {
 		theirs, err := ask(ctx, name)
 		answers[name] = theirs
 		switch {
@@ -318,7 +312,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 			vacant = true
 		case err != nil && !isServedBy(&mine, &theirs):
 			missing = append(missing, name)
-		case mine.Members == nil && theirs.Started && theirs.Members[mine.Name].Incarnation == mine.Incarnation:
+		case hasPlaceAt(&mine, &theirs):
 			if outdated = checkWayBack(&mine, &theirs); outdated == nil {
 				return a.Join(mine, &theirs)
 			}
@@ -333,7 +327,7 @@ func (a *Bootstrap) round(ctx context.Context, ask func(context.Context, string)
 		return lost
 	case outdated != nil:
 		return outdated
-	case areMajority(doubts, len(names)):
+	case areMajority(doubts, len(others)+1):
 		return errNotYet // they will know when they have a leader
 	case unsure != nil && a.allEmpty(missing):
 		return unsure // there is nobody left who could know better

@@ -86,6 +86,9 @@ func exchange(ctx context.Context, stream Stream, mine *bootstrap.Hello) (bootst
 // cluster do.
 func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+	if err != nil && ctx.Err() != nil {
+		return answer, err // nobody waits for that member any more
+	}
 	addr, _ := p.Address(name) // greet has said so if there is none
 	obstacle := p.bootstrap.Obstacle()
 	p.loop.Explain(cmp.Or(obstacle, p.missing.note(name, addr, err)))
@@ -93,7 +96,7 @@ func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 		p.life.Logger.Warn("the first start needs an operator", "reason", obstacle)
 	}
 	if err != nil {
-		if why := plainly(err); p.life.Ctx.Err() == nil && p.askLogLimit.isNew(name+" "+why) {
+		if why := plainly(err); p.askLogLimit.isNew(name + " " + why) {
 			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)
 		}
 		return answer, err

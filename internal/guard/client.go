@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
@@ -48,10 +50,13 @@ func as[R any](ctx context.Context, lock, clientID string, call func(c *caller, 
 	return result, c.overQuota(quota, c.refusedAs(rights, lock, err))
 }
 
-// revoked ends a wait whose caller has lost the permission.
+// revoked ends a call whose caller has lost the permission.
 type revoked struct{ refusal error }
 
 func (r *revoked) Error() string { return r.refusal.Error() }
+
+// Unwrap makes the member treat the call like one whose connection was lost.
+func (r *revoked) Unwrap() error { return callctx.ErrConnectionLost }
 
 // withOutcomeOf is the refusal that has ended a call with err. It does not claim that nothing
 // was proposed if the call may be in the log.
@@ -64,8 +69,36 @@ func withOutcomeOf(err, denied error) error {
 	return client.NewClientError(refused.Op, why, refused.Code, map[string]string{"outcome": "unknown"})
 }
 
-// Acquire takes a lock. If the caller loses the permission while it waits, the wait ends as
-// if the connection was lost: it is gone after 2 s, and so is a grant that it won meanwhile.
+// watchAfter is when take begins to watch the permission. Most calls are over by then, and
+// need no goroutine for that.
+const watchAfter = 10 * time.Millisecond
+
+// take makes a call that may win a lock. It may wait in a queue, or for a leader. If the caller
+// loses the permission meanwhile, the call ends as if the connection was lost.
+func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, Q) (*R, error), req Q) (*R, error) {
+	ctx, lose := context.WithCancelCause(c.withQuota(ctx))
+	defer lose(nil)
+	var watching sync.WaitGroup
+	watching.Add(1)
+	watch := time.AfterFunc(watchAfter, func() {
+		defer watching.Done()
+		if refusal := c.awaitRefusal(ctx); refusal != nil {
+			lose(&revoked{refusal})
+		}
+	})
+	result, err := call(ctx, req)
+	if !watch.Stop() {
+		lose(nil)
+		watching.Wait()
+	}
+	if lost, ok := errors.AsType[*revoked](context.Cause(ctx)); ok && err != nil {
+		return nil, &revoked{withOutcomeOf(err, lost.refusal)}
+	}
+	return result, err
+}
+
+// Acquire takes a lock. If the caller loses the permission while it waits, the wait is gone
+// after 2 s, and so is a grant that it won meanwhile.
 func (g Client) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return as(ctx, req.LockID, req.ClientID, func(c *caller, owner string) (*client.AcquireResult, error) {
 		if c.identity == "" {
@@ -73,18 +106,7 @@ func (g Client) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		}
 		own := *req
 		own.ClientID = owner
-		call, lose := context.WithCancelCause(c.withQuota(ctx))
-		defer lose(nil)
-		allowed, stop := ctx, func() {}
-		if req.Wait {
-			allowed, stop = WhileAllowed(ctx)
-			defer context.AfterFunc(allowed, func() { lose(callctx.ErrConnectionLost) })()
-		}
-		defer stop()
-		result, err := g.locks.Acquire(call, &own)
-		if why := context.Cause(allowed); errors.Is(why, client.ErrPermissionDenied) && err != nil {
-			return nil, &revoked{withOutcomeOf(err, why)}
-		}
+		result, err := take(ctx, c, g.locks.Acquire, &own)
 		if result != nil {
 			grant(result.Lock, req.ClientID)
 		}
@@ -140,7 +162,10 @@ func (g Client) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequ
 	return as(ctx, req.LockID, req.ClientID, func(c *caller, owner string) (*client.EnqueueResult, error) {
 		own := *req
 		own.ClientID = owner
-		return g.locks.EnqueueWaiter(c.withQuota(ctx), &own)
+		if c.identity == "" {
+			return g.locks.EnqueueWaiter(ctx, &own)
+		}
+		return take(ctx, c, g.locks.EnqueueWaiter, &own)
 	})
 }
 

@@ -21,9 +21,6 @@ func (c *caller) quota() callctx.Quota {
 }
 
 func (c *caller) withQuota(ctx context.Context) context.Context {
-	if c.identity == "" {
-		return ctx
-	}
 	return callctx.WithQuota(ctx, c.quota())
 }
 

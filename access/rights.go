@@ -94,7 +94,7 @@ type Limits struct {
 	// raftlock.Limits.Bytes does. The call that crosses the limit still succeeds.
 	Bytes int64 `json:"bytes"`
 	// CallsPerSecond bounds its calls at each member, with a burst of one second.
-	// Renewals, releases and cancels each have their own allowance of the same size.
+	// Renewals, releases, cancels and pings each have their own allowance of the same size.
 	CallsPerSecond int64 `json:"calls_per_second"`
 	// Connections bounds the connections on which it makes calls, at each member. Renewals,
 	// releases and cancels may open as many more. It has no effect on a gRPC server of the host's own.

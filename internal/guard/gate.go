@@ -142,7 +142,7 @@ func (c *caller) charge(ctx context.Context, limits access.Limits) error {
 	accounts := &c.gate.accounts
 	rule, _ := c.call.rule()
 	most := limits.Connections
-	if rule.kind != otherCalls { // a client with the last connection needs a second one to keep and free its locks
+	if rule.second { // a client with the last connection needs it, too
 		most += min(most, math.MaxInt64-most)
 	}
 	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {

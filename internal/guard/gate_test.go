@@ -50,6 +50,7 @@ func TestCallsPerSecond(t *testing.T) {
 			want         int
 		}{
 			{0, "a", acquire, 10}, {0, "a", acquire, 0}, {0, "a", renew, 10}, {0, "b", acquire, 10},
+			{0, "c", pb.RaftLock_Ping_FullMethodName, 10}, {0, "c", acquire, 10}, {0, "c", renew, 10},
 			{500 * time.Millisecond, "a", acquire, 5}, {time.Hour, "a", acquire, 10},
 		} {
 			time.Sleep(step.after)

@@ -20,10 +20,12 @@ type rule struct {
 	verbs []access.Verb
 	// kind is the allowance that the call counts against.
 	kind callKind
+	// second: a client makes the call on its second connection, to keep and free its locks.
+	second bool
 }
 
 // callKind says which calls share an allowance. Each acquire can bring a release or a
-// cancel, so these must not share one with renewals.
+// cancel, so these must not share one with renewals. A client pings on its own, while calls wait.
 type callKind uint8
 
 const (
@@ -31,16 +33,19 @@ const (
 	renewals
 	releases
 	cancels
+	pings
 	callKinds
 )
 
 func needs(verbs ...access.Verb) rule { return rule{verbs: verbs} }
 
-func ownGrant(kind callKind) rule { return rule{verbs: []access.Verb{access.Lock}, kind: kind} }
+func ownGrant(kind callKind) rule {
+	return rule{verbs: []access.Verb{access.Lock}, kind: kind, second: true}
+}
 
 var (
 	known  = rule{}
-	forced = rule{verbs: []access.Verb{access.Force}, kind: releases}
+	forced = rule{verbs: []access.Verb{access.Force}, kind: releases, second: true}
 )
 
 // rules has every method that a member serves to clients.
@@ -71,7 +76,7 @@ var rules = map[string]rule{
 	pb.Calls_Open_FullMethodName: known,
 
 	// These tell nothing about locks.
-	pb.RaftLock_Ping_FullMethodName:                                  known,
+	pb.RaftLock_Ping_FullMethodName:                                  {kind: pings},
 	healthpb.Health_Check_FullMethodName:                             known,
 	healthpb.Health_List_FullMethodName:                              known,
 	healthpb.Health_Watch_FullMethodName:                             known,

@@ -494,6 +494,27 @@ func TestReleasesMayOpenAsManyConnectionsAgain(t *testing.T) {
 	}
 }
 
+// After a member's restart, a client's second connection may make the first call.
+func TestSecondConnectionLeavesRoomForTheFirst(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}, "bob": {"limits": {"connections": 1}}}`)
+	_, err := pb.NewRaftLockClient(g.conn("ada", "n1")).Renew(t.Context(), &pb.RenewRequest{}, grpc.WaitForReady(true))
+	if status.Code(err) == codes.ResourceExhausted {
+		t.Error(err)
+	}
+	stream, err := pb.NewCallsClient(g.conn("bob", "n1")).Open(t.Context(), grpc.WaitForReady(true))
+	g.must(err)
+	g.must(errorOf(stream.Header()))
+	for _, who := range []string{"ada", "bob"} {
+		for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
+			_, err := pb.NewRaftLockClient(g.conn(who, "n1")).GetStatus(t.Context(), &pb.GetStatusRequest{}, grpc.WaitForReady(true))
+			if status.Code(err) != want {
+				t.Errorf("a read of %s on a new connection: %v, want %v", who, err, want)
+			}
+		}
+	}
+}
+
 // The calls come at the same time, and to all members.
 func TestLimitsHoldForTheWholeCluster(t *testing.T) {
 	t.Parallel()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -141,11 +140,11 @@ func (c *caller) check(rights *access.Rights) error {
 func (c *caller) charge(ctx context.Context, limits access.Limits) error {
 	accounts := &c.gate.accounts
 	rule, _ := c.call.rule()
-	most := limits.Connections
-	if rule.second { // a client with the last connection needs it, too
-		most += min(most, math.MaxInt64-most)
+	connect := accounts.connect
+	if rule.second {
+		connect = accounts.connectSecond
 	}
-	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {
+	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return connect(c.identity, limits.Connections) }) {
 		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
 	}
 	if !c.call.counted && !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {

@@ -9,6 +9,9 @@ import (
 const (
 	// The audit log takes refusalBurst refusals of one caller at once, then one a second.
 	refusalBurst = 100
+	// maxRefusing is how many refusals of all callers may be written at a time. If the audit
+	// log hangs, only these calls stay.
+	maxRefusing = 256
 	// forgetAfter is when an account that is not in use may be dropped. All its
 	// allowances are full again by then.
 	forgetAfter = refusalBurst * time.Second
@@ -16,9 +19,10 @@ const (
 
 // accounts count what each identity uses at this member.
 type accounts struct {
-	mu      sync.Mutex
-	byName  map[string]*account
-	sweepAt int // the size at which unused accounts are dropped
+	mu       sync.Mutex
+	byName   map[string]*account
+	sweepAt  int // the size at which unused accounts are dropped
+	refusing int // refusals that are being written
 }
 
 type account struct {
@@ -124,15 +128,22 @@ func (s *accounts) hold(name string, countOf func(*account) *int64, n, limit int
 }
 
 // refusal reports whether the audit log takes another refusal of a caller, and how many
-// it has not taken since the last one.
+// it has not taken since the last one. If it does, call written after the line.
 func (s *accounts) refusal(name string) (skipped int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a := s.of(name)
-	if !a.refusals.take(a.used, 1, refusalBurst) {
+	if s.refusing >= maxRefusing || !a.refusals.take(a.used, 1, refusalBurst) {
 		a.skipped++
 		return 0, false
 	}
+	s.refusing++
 	skipped, a.skipped = a.skipped, 0
 	return skipped, true
+}
+
+func (s *accounts) written() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refusing--
 }

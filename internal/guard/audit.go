@@ -60,9 +60,11 @@ func (g *Gate) beginAuditing(ctx context.Context) bool {
 	}
 }
 
-// refused writes a refusal to the audit log, unless this caller has just caused many.
+// refused writes a refusal to the audit log, unless this caller has just caused many, or
+// the log does not keep up.
 func (c *caller) refused(why error) {
 	if skipped, ok := c.gate.accounts.refusal(c.name()); ok {
+		defer c.gate.accounts.written()
 		c.gate.audit.Warn("refused", append(c.who(), "why", short(why.Error()), "not_logged_before", skipped)...)
 	}
 }

@@ -89,3 +89,27 @@ func TestForceThatIsRevokedInTheAuditLogIsNotMade(t *testing.T) {
 		}
 	})
 }
+
+// The allowance of refusals grows with time and with the names. It does not bound those that stay.
+func TestRefusalsDoNotPileUpInTheAuditLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 1000
+		log := make(hangingLog)
+		gate := NewGate(byAddress(access.Limits{}), slog.New(log))
+		var running atomic.Int64
+		for range calls {
+			running.Add(1)
+			go func() {
+				defer running.Add(-1)
+				admitted(gate, "eve", "/no/Rule", 1)
+			}()
+			time.Sleep(time.Second)
+		}
+		stayed := int(running.Load())
+		close(log)
+		synctest.Wait()
+		if skipped, ok := gate.accounts.refusal("eve"); stayed > calls/2 || !ok || skipped != calls-stayed {
+			t.Errorf("%d calls have stayed. The next line is written: %t. It tells of %d others", stayed, ok, skipped)
+		}
+	})
+}

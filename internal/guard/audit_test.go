@@ -113,3 +113,26 @@ func TestRefusalsDoNotPileUpInTheAuditLog(t *testing.T) {
 		}
 	})
 }
+
+func TestRevokedCallsEndWhileTheAuditLogHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, member := make(hangingLog), new(leaderless)
+		remote, err := NewRemote(t.Context(), revokingAfter(time.Second, slog.New(log)), member, Call{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		scrape, stop, err := remote.WhileMaySeeCounts(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stop()
+		time.AfterFunc(time.Minute, func() { close(log) })
+		var scrapeEnded error
+		read := make(chan struct{})
+		time.AfterFunc(2*time.Second, func() { scrapeEnded = context.Cause(scrape); close(read) })
+		_, err = remote.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "web"})
+		if <-read; !errors.Is(scrapeEnded, client.ErrPermissionDenied) || !errors.Is(err, client.ErrPermissionDenied) {
+			t.Errorf("the scrape ends with %v, and the try with %v", scrapeEnded, err)
+		}
+	})
+}

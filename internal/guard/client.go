@@ -82,9 +82,7 @@ func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, Q
 	watching.Add(1)
 	watch := time.AfterFunc(watchAfter, func() {
 		defer watching.Done()
-		if refusal := c.awaitRefusal(ctx); refusal != nil {
-			lose(&revoked{refusal})
-		}
+		c.watch(ctx, func(refusal error) { lose(&revoked{refusal}) })
 	})
 	result, err := call(ctx, req)
 	if !watch.Stop() {

@@ -65,7 +65,7 @@ func callerOf(ctx context.Context) (*caller, error) {
 func (g *Gate) Admit(ctx context.Context, call Call) (context.Context, error) {
 	c, err := g.count(ctx, call)
 	if err == nil && !g.AdmitsAll() {
-		err = c.check(c.latest)
+		err = c.refuse(c.check(c.latest))
 	}
 	if err != nil {
 		return nil, err
@@ -90,16 +90,16 @@ func (g *Gate) count(ctx context.Context, call Call) (*caller, error) {
 		}
 		return c, nil
 	}
-	rights, err := c.ask(ctx)
-	if err != nil {
-		return nil, err
+	rights, denied := c.ask(ctx)
+	if denied != nil {
+		return nil, c.refuse(denied)
 	}
 	c.identity, c.latest = rights.Identity, rights
-	return c, c.charge(ctx, rights.Limits)
+	return c, c.refuse(c.charge(ctx, rights.Limits))
 }
 
 // ask asks Authorize for the caller's rights.
-func (c *caller) ask(ctx context.Context) (*access.Rights, error) {
+func (c *caller) ask(ctx context.Context) (*access.Rights, *denial) {
 	rights, err := c.gate.authorize(ctx, c.call.Call)
 	if err == nil {
 		err = rights.Validate()
@@ -110,34 +110,33 @@ func (c *caller) ask(ctx context.Context) (*access.Rights, error) {
 	if err == nil {
 		return &rights, nil
 	}
-	c.refused(err)
 	told := ErrUnknownCaller
 	if name := c.call.Name(); name != "" {
 		told = fmt.Errorf("%w %s", told, input.Quoted(name))
 	}
-	return nil, refusal(pb.ErrorCode_PERMISSION_DENIED, fmt.Errorf("%w: its audit log says why", told))
+	return nil, &denial{why: err, told: refusal(pb.ErrorCode_PERMISSION_DENIED, fmt.Errorf("%w: its audit log says why", told))}
 }
 
 // check compares the call with the rights. Its refusal does not depend on the lock's state.
-func (c *caller) check(rights *access.Rights) error {
+func (c *caller) check(rights *access.Rights) *denial {
 	rule, ok := c.call.rule()
 	allowed := func(verb access.Verb) bool { return rights.Allow(verb, c.call.Lock) }
 	switch {
 	case !ok:
-		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "the method %s has no rule", c.call.Method)
+		return deny(pb.ErrorCode_PERMISSION_DENIED, "the method %s has no rule", c.call.Method)
 	case c.call.metrics && !rights.Administer && !seesAll(rights):
-		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"look\" for all locks", c.identity)
+		return deny(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"look\" for all locks", c.identity)
 	case len(rule.verbs) == 0 || slices.ContainsFunc(rule.verbs, allowed):
 		return nil
 	case rule.verbs[0] == access.Administer:
-		return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"administer\"", c.identity)
+		return deny(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission \"administer\"", c.identity)
 	}
-	return c.refuse(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission %q for the lock %s",
+	return deny(pb.ErrorCode_PERMISSION_DENIED, "%q lacks the permission %q for the lock %s",
 		c.identity, rule.verbs[0], input.Quoted(c.call.Lock))
 }
 
 // charge counts the call, and its connection, against the limits of the identity.
-func (c *caller) charge(ctx context.Context, limits access.Limits) error {
+func (c *caller) charge(ctx context.Context, limits access.Limits) *denial {
 	accounts := &c.gate.accounts
 	rule, _ := c.call.rule()
 	connect := accounts.connect
@@ -145,27 +144,33 @@ func (c *caller) charge(ctx context.Context, limits access.Limits) error {
 		connect = accounts.connectSecond
 	}
 	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return connect(c.identity, limits.Connections) }) {
-		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
+		return deny(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
 	}
 	if !c.call.counted && !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {
-		return c.refuse(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d calls per second at this member", c.identity, limits.CallsPerSecond)
+		return deny(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d calls per second at this member", c.identity, limits.CallsPerSecond)
 	}
 	return nil
 }
 
 // rights returns the rights as they are now, and an error if they no longer allow the call.
 func (c *caller) rights(ctx context.Context) (*access.Rights, error) {
+	rights, denied := c.refresh(ctx)
+	return rights, c.refuse(denied)
+}
+
+// refresh asks for the rights again if they have changed.
+func (c *caller) refresh(ctx context.Context) (*access.Rights, *denial) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !isClosed(c.latest.Changed) {
 		return c.latest, nil
 	}
-	rights, err := c.ask(ctx)
-	if err != nil {
-		return nil, err
+	rights, denied := c.ask(ctx)
+	if denied == nil {
+		denied = c.check(rights)
 	}
-	if err := c.check(rights); err != nil {
-		return nil, err
+	if denied != nil {
+		return nil, denied
 	}
 	if rights.Changed == c.latest.Changed {
 		rights.Changed = nil // a fault of Authorize must not make the call spin
@@ -188,7 +193,7 @@ func WhileAllowed(ctx context.Context) (_ context.Context, stop func()) {
 		return ctx, func() {}
 	}
 	var watching sync.WaitGroup
-	watching.Go(func() { cancel(c.awaitRefusal(ctx)) })
+	watching.Go(func() { c.watch(ctx, cancel) })
 	return ctx, func() {
 		cancel(nil)
 		watching.Wait()
@@ -212,17 +217,26 @@ func RunWhileAllowed(ctx context.Context, call func(context.Context) error) erro
 	return err
 }
 
-// awaitRefusal returns when the rights no longer allow the call, or nil when ctx ends.
-func (c *caller) awaitRefusal(ctx context.Context) (err error) {
+// watch calls end with the refusal if the caller loses its permission before ctx ends. Only
+// then does it write to the audit log, which may hang.
+func (c *caller) watch(ctx context.Context, end func(refusal error)) {
+	if denied := c.awaitDenial(ctx); denied != nil {
+		end(denied.told)
+		c.refused(denied.why)
+	}
+}
+
+// awaitDenial returns when the rights no longer allow the call, or nil when ctx ends.
+func (c *caller) awaitDenial(ctx context.Context) (denied *denial) {
 	defer func() { // no handler of gRPC is above this goroutine
 		if p := recover(); p != nil {
-			err = c.refuse(pb.ErrorCode_PERMISSION_DENIED, "Authorize has panicked")
+			denied = deny(pb.ErrorCode_PERMISSION_DENIED, "Authorize has panicked")
 		}
 	}()
 	for {
-		rights, err := c.rights(ctx)
-		if err != nil {
-			return err
+		rights, denied := c.refresh(ctx)
+		if denied != nil {
+			return denied
 		}
 		select {
 		case <-rights.Changed:
@@ -232,11 +246,24 @@ func (c *caller) awaitRefusal(ctx context.Context) (err error) {
 	}
 }
 
-// refuse writes a refusal to the audit log, and returns it for the caller.
-func (c *caller) refuse(code pb.ErrorCode, format string, args ...any) error {
+// denial is a refusal that is not in the audit log yet.
+type denial struct {
+	why  error // for the audit log
+	told error // for the caller
+}
+
+func deny(code pb.ErrorCode, format string, args ...any) *denial {
 	why := fmt.Errorf(format, args...)
-	c.refused(why)
-	return refusal(code, why)
+	return &denial{why: why, told: refusal(code, why)}
+}
+
+// refuse writes a denial to the audit log, and returns the error for the caller. It returns nil for nil.
+func (c *caller) refuse(denied *denial) error {
+	if denied == nil {
+		return nil
+	}
+	c.refused(denied.why)
+	return denied.told
 }
 
 func refusal(code pb.ErrorCode, why error) *client.ClientError {

@@ -78,7 +78,7 @@ func (r Remote) WhileMaySeeCounts(ctx context.Context) (_ context.Context, stop 
 	c := &caller{gate: r.gate, call: r.first.call, identity: r.first.identity, latest: r.first.latest}
 	c.call.metrics = true
 	if c.identity != "" {
-		if err := c.check(c.latest); err != nil {
+		if err := c.refuse(c.check(c.latest)); err != nil {
 			return nil, nil, err
 		}
 	}

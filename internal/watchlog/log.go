@@ -125,13 +125,29 @@ func (l *Log) matchPatterns() {
 			return
 		}
 		for _, pattern := range patterns {
-			if l.isAwaited(pattern) && slices.ContainsFunc(ids, func(id string) bool { return l.match(pattern, id) }) {
+			if l.wakes(pattern, ids) {
 				l.mu.Lock()
 				ring(l.mu.patterns, pattern)
 				l.mu.Unlock()
 			}
 		}
 	}
+}
+
+// matchesAtOnce is after how many changes wakes looks whether it may stop.
+const matchesAtOnce = 256
+
+// wakes reports whether one of the changes matches a pattern. It gives up if nobody waits for that.
+func (l *Log) wakes(pattern string, ids []string) bool {
+	for some := range slices.Chunk(ids, matchesAtOnce) {
+		if !l.isAwaited(pattern) {
+			return false
+		}
+		if slices.ContainsFunc(some, func(id string) bool { return l.match(pattern, id) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // isAwaited reports whether a watch still waits with a pattern. One that comes later looks at

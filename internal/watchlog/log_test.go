@@ -172,6 +172,26 @@ func TestPatternsOfWatchesThatHaveEndedAreNotMatched(t *testing.T) {
 	})
 }
 
+// One costly pattern can take seconds for a burst of changes.
+func TestMatchingOfAPatternEndsWithItsWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var w *Watch
+		matched := 0
+		l := newLog(t, 1, func(string, string) bool {
+			if matched++; matched == 1 {
+				w.End()
+			}
+			return false
+		})
+		w = start(t, l, "a*")
+		w.Next(0)
+		l.Record(1, make([]string, kept))
+		if synctest.Wait(); matched > kept/100 {
+			t.Errorf("%d changes are matched for nobody", matched)
+		}
+	})
+}
+
 func TestWatchStopsMatchingWhenItsCallEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -215,4 +216,15 @@ func TestWatchesAreBounded(t *testing.T) {
 	}
 	w.End()
 	start(t, l, "")
+}
+
+// Each star costs a step for each change.
+func TestStarsInARowAreMatchedAsOne(t *testing.T) {
+	var matched string
+	l := newLog(t, 1, func(pattern, id string) bool { matched = pattern; return glob(pattern, id) })
+	w := start(t, l, strings.Repeat("*", 1000)+"a***b*")
+	l.Record(1, []string{"ab", "ba"})
+	if between(t, w, 0, 1, "[ab] true"); matched != "*a*b*" {
+		t.Errorf("the pattern has %d bytes", len(matched))
+	}
 }

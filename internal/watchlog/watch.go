@@ -19,6 +19,9 @@ type Watch struct {
 // records. It reports false if the log has as many watches as it may. Otherwise the caller must
 // call End. When ctx has ended, the watch matches no more: any lock may have changed.
 func (l *Log) Start(ctx context.Context, pattern string) (*Watch, bool) {
+	for strings.Contains(pattern, "**") { // it means the same, and each star costs time
+		pattern = strings.ReplaceAll(pattern, "**", "*")
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.watches >= l.limit {

@@ -39,8 +39,9 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // set. If clients must use TLS or show a certificate, so must the page's callers: see
 // StatusTLS. Authorize decides what they see.
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
-// A caller that is over its calls per second gets 429. A member serves 32 viewers at a time,
-// and 16 of one identity. Releases have the same limits, counted separately.
+// A caller that is over its calls per second gets 429. A member serves 32 viewers at a time.
+// An identity gets half of the places that others leave, so at most 16. Releases have the
+// same limits, counted separately.
 // If your server speaks HTTP/2, set its HTTP2.WriteByteTimeout. Otherwise a viewer that does
 // not read keeps its place, even after its removal from the policy.
 // The caller's address is Request.RemoteAddr. On a Unix socket, the client can choose that.

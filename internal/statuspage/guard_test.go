@@ -85,6 +85,14 @@ func TestOneIdentityLeavesPlacesForOthers(t *testing.T) {
 		if eve, ada := statusOf("eve"), statusOf("ada"); eve != http.StatusTooManyRequests || ada != http.StatusOK {
 			t.Errorf("eve has many streams and gets status %d; ada has none and gets %d", eve, ada)
 		}
+		for _, who := range []string{"bob", "cat", "dan", "fay"} {
+			for range maxViewers {
+				go ask(ctx, page, "GET", "?format=events", "", "Who", who)
+			}
+			if synctest.Wait(); statusOf("ada") != http.StatusOK {
+				t.Errorf("%s has taken the last places", who)
+			}
+		}
 		leave()
 		synctest.Wait()
 		if eve := statusOf("eve"); eve != http.StatusOK {
@@ -171,8 +179,8 @@ func TestReleasesAreBounded(t *testing.T) {
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
 		var releasing sync.WaitGroup
-		for i, who := range []string{"eve", "ada", "bob", "bob"} {
-			if i == 3 { // all places are free again
+		for i, who := range []string{"eve", "ada", "cat", "dan", "fay", "gil", "bob", "bob"} {
+			if i == 7 { // all places are free again
 				releasing.Wait()
 			}
 			var running atomic.Int64
@@ -184,7 +192,7 @@ func TestReleasesAreBounded(t *testing.T) {
 				})
 			}
 			synctest.Wait()
-			if got, want := running.Load(), []int64{maxOfIdentity, maxOfIdentity, 0, maxOfIdentity}[i]; got != want {
+			if got, want := running.Load(), []int64{16, 8, 4, 2, 1, 1, 0, 16}[i]; got != want {
 				t.Errorf("round %d: %d releases of %s wait for a leader, want %d", i, got, who, want)
 			}
 		}

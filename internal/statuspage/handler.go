@@ -31,8 +31,6 @@ const (
 	// maxViewers bounds the streams and JSON requests that run at a time. Each one
 	// lists locks. As many releases may run besides: they outlast their connections.
 	maxViewers = 32
-	// maxOfIdentity keeps one identity from taking all places.
-	maxOfIdentity = maxViewers / 2
 	// writeLimit frees the place of a viewer that does not read.
 	writeLimit = 10 * time.Second
 	maxForm    = 8 << 10
@@ -137,7 +135,8 @@ func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func()
 	return true
 }
 
-// enter takes a place, or says why there is none.
+// enter takes a place, or says why there is none. An identity gets half of the places that
+// the others leave. So it takes six identities to keep everybody out.
 func (p *places) enter(identity string) (status int, why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,11 +146,11 @@ func (p *places) enter(identity string) (status int, why string) {
 			own++
 		}
 	}
-	switch {
-	case identity != "" && own >= maxOfIdentity:
-		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d %s at this member already: try again when one has ended", identity, own, p.kind)
-	case len(p.taken) >= maxViewers:
+	switch free := maxViewers - len(p.taken); {
+	case free == 0:
 		return http.StatusServiceUnavailable, fmt.Sprintf("this member has %d %s already: use the page of another member", maxViewers, p.kind)
+	case identity != "" && own >= free:
+		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d %s at this member already: try again when one has ended", identity, own, p.kind)
 	}
 	p.taken = append(p.taken, identity)
 	return http.StatusOK, ""

@@ -99,6 +99,7 @@ type Limits struct {
 	//
 	// As many calls of GetLocks may wait for changes. The calls that share a waiter, beyond
 	// two for each, have the same limits; more fail with client.ErrWaitQueueFull.
+	// With permissions, an identity's GetLocks get three quarters of the places that others leave.
 	Pending int
 }
 

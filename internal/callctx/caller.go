@@ -4,6 +4,9 @@ import "context"
 
 // View is the part of the lock table that a remote caller may list. The zero value is all.
 type View struct {
+	// Identity is who lists. It gets only a part of the member's places for listings and
+	// watches. "" may take all.
+	Identity string
 	// Lock reports whether the caller may see a lock. nil means every lock.
 	Lock func(id string) bool
 	// Owner is the caller's name for an owner. Filters compare with it. nil keeps the name.

@@ -200,11 +200,15 @@ func filtered[R any](ctx context.Context, read func() (*R, error), filter func(*
 // caller may not see. A permission to look that comes during such a read is too late for it.
 func (g Client) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	describe := (*caller).describe
-	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters && !c.mayLook(req.LockID) {
-		ctx = callctx.WithView(ctx, callctx.View{Client: c.owns})
-		describe = func(c *caller, _ *access.Rights, info *client.LockInfo) *client.LockInfo {
-			return c.describe(&access.Rights{}, info)
+	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters {
+		view := callctx.View{Identity: c.identity}
+		if !c.mayLook(req.LockID) {
+			view.Client = c.owns
+			describe = func(c *caller, _ *access.Rights, info *client.LockInfo) *client.LockInfo {
+				return c.describe(&access.Rights{}, info)
+			}
 		}
+		ctx = callctx.WithView(ctx, view)
 	}
 	return filtered(ctx, func() (*client.LockInfo, error) { return g.locks.GetLockInfo(ctx, req) }, describe)
 }
@@ -258,7 +262,7 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 
 // list makes one listing. It ends early when the rights change.
 func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	view := callctx.View{Owner: c.show}
+	view := callctx.View{Identity: c.identity, Owner: c.show}
 	if !seesAll(rights) {
 		view.Lock = func(id string) bool { return rights.Allow(access.Look, id) }
 	}

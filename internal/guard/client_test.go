@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,5 +77,34 @@ func TestCallThatWaitsForALeaderEndsWithItsPermission(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// lister notes for whom the member lists.
+type lister struct {
+	client.Client
+	identities []string
+}
+
+func (m *lister) GetLocks(ctx context.Context, _ *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	m.identities = append(m.identities, callctx.ViewOf(ctx).Identity)
+	return &client.GetLocksResult{}, nil
+}
+
+func (m *lister) GetLockInfo(ctx context.Context, _ *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	m.identities = append(m.identities, callctx.ViewOf(ctx).Identity)
+	return &client.LockInfo{}, nil
+}
+
+func TestMemberLearnsWhoLists(t *testing.T) {
+	member := new(lister)
+	remote, err := NewRemote(t.Context(), NewGate(byAddress(access.Limits{}), nil), member, Call{Call: access.Call{From: "ada"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, all := remote.GetLocks(t.Context(), &client.GetLocksRequest{})
+	_, one := remote.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a", IncludeWaiters: true})
+	if err := errors.Join(all, one); err != nil || !slices.Equal(member.identities, []string{"ada", "ada"}) {
+		t.Errorf("the member lists for %q, with the error %v", member.identities, err)
 	}
 }

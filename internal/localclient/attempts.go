@@ -231,7 +231,7 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 				return rep, nil
 			}
 			if isListing(kind, about) {
-				m.endListing()
+				m.endListing(ctx)
 			}
 			before, second, tries, begun = m.loop.Slept(), true, 0, m.life.Clock.Now()
 			continue
@@ -274,7 +274,7 @@ func (m *Member) readOnce(ctx context.Context, kind replica.ReadKind, about *cli
 	sent := m.life.Clock.Now()
 	if f, err := m.loop.Await(ctx, a); f != nil {
 		if isListing(kind, about) {
-			m.endListing()
+			m.endListing(ctx)
 		}
 		return replica.Reply{}, f, err
 	}

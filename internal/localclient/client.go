@@ -15,7 +15,6 @@ import (
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/input"
-	"github.com/raftlock/raftlock/internal/loop"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
@@ -269,7 +268,7 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 		return nil, err
 	}
 	if req.IncludeWaiters {
-		defer c.member.endListing()
+		defer c.member.endListing(ctx)
 	}
 	if !rep.Found {
 		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
@@ -301,43 +300,6 @@ func (c *localClient) list(ctx context.Context, op string, scan func(*replica.Re
 	if err != nil {
 		return &client.GetLocksResult{}, err
 	}
-	defer c.member.endListing()
+	defer c.member.endListing(ctx)
 	return scan(&rep)
 }
-
-// maxListings is how many listings a member makes at a time. Each takes the processor and
-// keeps a copy of the table: thousands at once would leave the loop without time.
-const maxListings = 4
-
-// beginListing waits for a place among the listings. Its results are those of loop.Await.
-func (m *Member) beginListing(ctx context.Context, patience time.Duration) (*failure.Failure, error) {
-	view := m.loop.Leader()
-	limit := m.life.Clock.NewTimer(patience)
-	defer limit.Stop()
-	select {
-	case m.listings <- struct{}{}:
-		return nil, nil
-	case <-limit.C:
-		return m.whyNoPlace(view), nil
-	case <-m.life.Ctx.Done():
-		return failure.MemberGone, nil
-	case <-ctx.Done():
-		return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err()
-	}
-}
-
-// whyNoPlace is the failure of a listing that has waited in vain since a view. If the other
-// listings have waited for a leader, that is no overload: a repeat or another member may help.
-func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
-	if m.loop.Leader().Lead == 0 {
-		return failure.NoLeader.Because(m.loop.WhyNotRunning())
-	}
-	select {
-	case <-since.Outdated():
-		return failure.NotProposed
-	default:
-		return failure.Overloaded
-	}
-}
-
-func (m *Member) endListing() { <-m.listings }

@@ -46,6 +46,7 @@ type Member struct {
 	started time.Time
 
 	listings chan struct{} // has a token for each listing that is being made
+	listers  listers
 
 	withdrawals withdrawal.Tracker
 	lastLeft    atomic.Pointer[time.Time] // see noteLeft

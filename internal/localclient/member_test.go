@@ -121,6 +121,40 @@ func TestListingsAreBounded(t *testing.T) {
 	}
 }
 
+func TestOneIdentityLeavesAPlaceAmongTheListings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, slow := startAlone(t, 100), make(chan struct{})
+		locks := m.NewClient()
+		if _, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"}); err != nil {
+			t.Fatal(err)
+		}
+		list := func(view callctx.View) error {
+			_, err := locks.GetLocks(callctx.WithView(t.Context(), view), &client.GetLocksRequest{})
+			return err
+		}
+		eve := callctx.View{Identity: "eve", Lock: func(string) bool { <-slow; return true }}
+		for range 2 { // the second time, all places must be free again
+			ended := make(chan error)
+			for range 10 {
+				go func() { ended <- list(eve) }()
+			}
+			synctest.Wait()
+			if err := list(callctx.View{Identity: "ada"}); err != nil || len(m.listings) != maxListings-1 {
+				t.Errorf("eve has %d places, and ada's listing ends with %v", len(m.listings), err)
+			}
+			for range 10 - len(m.listings) {
+				if err := <-ended; !errors.Is(err, client.ErrRateLimit) {
+					t.Errorf("a surplus listing ends with %v", err)
+				}
+			}
+			for range len(m.listings) {
+				slow <- struct{}{}
+				<-ended
+			}
+		}
+	})
+}
+
 // Costly patterns can make a scan take minutes. When its caller has gone, it must not keep its
 // place among the listings, or keep the member from closing.
 func TestListingEndsWithItsCaller(t *testing.T) {

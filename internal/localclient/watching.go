@@ -19,7 +19,7 @@ func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.G
 	if req.Filter != nil {
 		pattern = req.Filter.LockIDPattern
 	}
-	watch, admitted := c.member.cfg.Watchers.Start(ctx, pattern)
+	watch, admitted := c.member.cfg.Watchers.Start(ctx, callctx.ViewOf(ctx).Identity, pattern)
 	if !admitted {
 		return &client.GetLocksResult{}, ErrorOf(op, failure.Overloaded, nil)
 	}

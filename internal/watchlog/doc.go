@@ -5,7 +5,7 @@
 // A call starts a Watch, reads the table, and asks the Watch what has changed up to the
 // revision that it has read. If nothing has, it waits:
 //
-//	watch, ok := log.Start(ctx, "worker/*")
+//	watch, ok := log.Start(ctx, identity, "worker/*")
 //	defer watch.End()
 //	ids, known := watch.Between(after, revision)
 //	<-watch.Next(revision)

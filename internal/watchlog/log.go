@@ -26,8 +26,9 @@ type Log struct {
 		changes    []change
 		base, last int64
 
-		watches int
-		credit  int // changes that are still recorded after the last watch has ended
+		watches   int
+		watchesOf map[string]int // by identity
+		credit    int            // changes that are still recorded after the last watch has ended
 
 		names     map[string]*alarm // for watches of one lock
 		patterns  map[string]*alarm // for the others
@@ -52,6 +53,7 @@ type alarm struct {
 func New(life *lifetime.Lifetime, limit int, match func(pattern, id string) bool) *Log {
 	l := &Log{life: life, match: match, limit: limit}
 	l.mu.names, l.mu.patterns = map[string]*alarm{}, map[string]*alarm{}
+	l.mu.watchesOf = map[string]int{}
 	return l
 }
 

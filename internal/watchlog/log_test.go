@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -30,7 +31,7 @@ func newLog(t *testing.T, limit int, match func(pattern, id string) bool) *Log {
 
 func start(t *testing.T, l *Log, pattern string) *Watch {
 	t.Helper()
-	w, ok := l.Start(t.Context(), pattern)
+	w, ok := l.Start(t.Context(), "", pattern)
 	if !ok {
 		t.Fatal("the log is full")
 	}
@@ -199,7 +200,7 @@ func TestWatchStopsMatchingWhenItsCallEnds(t *testing.T) {
 		defer cancel()
 		matched := 0
 		l := newLog(t, 1, func(string, string) bool { matched++; cancel(); return false })
-		w, _ := l.Start(ctx, "a*")
+		w, _ := l.Start(ctx, "", "a*")
 		l.Record(1, []string{"b", "c", "d"})
 		between(t, w, 0, 1, "[] false")
 		if !isClosed(w.Next(0)) || matched != 1 {
@@ -211,11 +212,33 @@ func TestWatchStopsMatchingWhenItsCallEnds(t *testing.T) {
 func TestWatchesAreBounded(t *testing.T) {
 	l := newLog(t, 1, glob)
 	w := start(t, l, "")
-	if _, ok := l.Start(t.Context(), ""); ok {
+	if _, ok := l.Start(t.Context(), "", ""); ok {
 		t.Error("a second watch is admitted")
 	}
 	w.End()
 	start(t, l, "")
+}
+
+func TestOneIdentityLeavesWatchesForOthers(t *testing.T) {
+	l := newLog(t, 16, glob)
+	startAll := func(identity string) (started []*Watch) {
+		for {
+			w, ok := l.Start(t.Context(), identity, "")
+			if !ok {
+				return started
+			}
+			started = append(started, w)
+		}
+	}
+	for range 2 {
+		eve, ada, host := startAll("eve"), startAll("ada"), startAll("")
+		if len(eve) != 12 || len(ada) != 3 || len(host) != 1 {
+			t.Errorf("eve has %d watches, ada %d, and the host %d", len(eve), len(ada), len(host))
+		}
+		for _, w := range slices.Concat(eve, ada, host) {
+			w.End()
+		}
+	}
 }
 
 // Each star costs a step for each change.

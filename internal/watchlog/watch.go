@@ -9,27 +9,31 @@ import (
 
 // Watch is one call that asks for changes. Only that call's goroutine may use it.
 type Watch struct {
-	log     *Log
-	ctx     context.Context // of the call
-	pattern string
-	alarm   *alarm // at which it waits; nil if at none
+	log      *Log
+	ctx      context.Context // of the call
+	identity string
+	pattern  string
+	alarm    *alarm // at which it waits; nil if at none
 }
 
 // Start begins a watch of the locks that match a pattern; "" matches all. From now on the log
-// records. It reports false if the log has as many watches as it may. Otherwise the caller must
+// records. It reports false if there is no place for the watch. Otherwise the caller must
 // call End. When ctx has ended, the watch matches no more: any lock may have changed.
-func (l *Log) Start(ctx context.Context, pattern string) (*Watch, bool) {
+//
+// An identity gets three quarters of the places that others leave. "" may take all.
+func (l *Log) Start(ctx context.Context, identity, pattern string) (*Watch, bool) {
 	for strings.Contains(pattern, "**") { // it means the same, and each star costs time
 		pattern = strings.ReplaceAll(pattern, "**", "*")
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.watches >= l.limit {
+	if free := l.limit - l.mu.watches; free <= 0 || identity != "" && l.mu.watchesOf[identity] >= 3*free {
 		return nil, false
 	}
 	l.mu.watches++
+	l.mu.watchesOf[identity]++
 	l.mu.credit = kept + 1
-	return &Watch{log: l, ctx: ctx, pattern: cmp.Or(pattern, "*")}, true
+	return &Watch{log: l, ctx: ctx, identity: identity, pattern: cmp.Or(pattern, "*")}, true
 }
 
 // Between returns the locks that have changed after one revision and up to another, sorted,
@@ -82,6 +86,9 @@ func (w *Watch) End() {
 	defer w.log.mu.Unlock()
 	w.leave()
 	w.log.mu.watches--
+	if w.log.mu.watchesOf[w.identity]--; w.log.mu.watchesOf[w.identity] == 0 {
+		delete(w.log.mu.watchesOf, w.identity)
+	}
 }
 
 func (w *Watch) alarms() map[string]*alarm {

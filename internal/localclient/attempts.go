@@ -27,11 +27,16 @@ const maxAttempt = 1 << 30
 // the attempt that was answered, to be released by the caller, or the error and
 // the outcome that its details tell.
 func (c *localClient) run(ctx context.Context, op string, cmd *command.Command) (a *replica.Call, outcome string, err error) {
-	return c.runForced(ctx, op, cmd, false)
+	return c.runWith(ctx, op, cmd, runOptions{})
 }
 
-// runForced is run for a command that may be a forced release.
-func (c *localClient) runForced(ctx context.Context, op string, cmd *command.Command, forced bool) (a *replica.Call, outcome string, err error) {
+// runOptions are what few commands need.
+type runOptions struct {
+	forced bool      // see replica.Call.Forced
+	begun  time.Time // when the request timeout has begun; zero means now
+}
+
+func (c *localClient) runWith(ctx context.Context, op string, cmd *command.Command, opts runOptions) (a *replica.Call, outcome string, err error) {
 	if c.closed.Load() {
 		return nil, clientClosed.Outcome(), ErrorOf(op, clientClosed, nil)
 	}
@@ -39,10 +44,10 @@ func (c *localClient) runForced(ctx context.Context, op string, cmd *command.Com
 		return nil, f.Outcome(), ErrorOf(op, f, nil)
 	}
 	m := c.member
-	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, first: cmd.Attempt, patience: m.loop.Patience()}
+	r := repeats{member: m, policy: c.policy.Load(), timeout: cmd.Timeout, first: cmd.Attempt, patience: m.loop.Patience(), begun: opts.begun}
 	for {
 		a = r.newAttempt(cmd)
-		a.Forced = forced
+		a.Forced = opts.forced
 		before := m.loop.Slept()
 		f, ctxErr := m.loop.Await(ctx, a)
 		if f == nil && r.cutShort(&a.Reply.Result, cmd) {
@@ -319,13 +324,27 @@ func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered
 	return true
 }
 
+// confirmGrant is confirm for an Acquire, which has a second way to ask.
+func (c *localClient) confirmGrant(ctx context.Context, acquire *command.Command, rep *replica.Reply) {
+	if rep.Timed {
+		return
+	}
+	if asked := c.member.life.Clock.Now(); !c.confirm(ctx, rep) {
+		c.confirmAgain(ctx, acquire, rep, asked)
+	}
+}
+
 // confirmAgain is confirm where this member cannot read, as when its disk hangs:
 // the same call, made once more without waiting, is answered with the grant that
 // it has. It must not be made for a grant that is gone: it would take the lock anew.
-func (c *localClient) confirmAgain(ctx context.Context, acquire *command.Command, rep *replica.Reply) {
+// Its request timeout counts from asked, but it always gets time for one attempt.
+func (c *localClient) confirmAgain(ctx context.Context, acquire *command.Command, rep *replica.Reply, asked time.Time) {
+	m := c.member
+	now := m.life.Clock.Now()
+	spent := min(now.Sub(asked), m.cfg.RequestTimeout-m.loop.Patience())
 	cmd := *acquire
 	cmd.Wait, cmd.Timeout, cmd.Attempt = false, 0, max(cmd.Attempt, 1)+1
-	a, _, err := c.runningOn().run(ctx, "Acquire", &cmd)
+	a, _, err := c.runningOn().runWith(ctx, "Acquire", &cmd, runOptions{begun: now.Add(-spent)})
 	if err != nil {
 		return
 	}

@@ -137,9 +137,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		return refusedAcquire(op, rep)
 	}
 	told := rep.Remaining // nearest to the TTL: this process may be stopped before the next answer
-	if !c.confirm(ctx, rep) {
-		c.confirmAgain(ctx, &cmd, rep)
-	}
+	c.confirmGrant(ctx, &cmd, rep)
 	if ctx.Err() != nil && (cmd.Request != "" || lostConnection(ctx)) { // nobody will hear of the grant
 		if !lostConnection(ctx) {
 			ended = withdrawal.Cancelled
@@ -164,7 +162,7 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 		return &client.ReleaseResult{Error: detail}, err
 	}
 	cmd := command.Command{Kind: command.Release, Lock: req.LockID, Client: req.ClientID, Version: req.Version}
-	a, _, err := c.runForced(ctx, op, &cmd, req.Force)
+	a, _, err := c.runWith(ctx, op, &cmd, runOptions{forced: req.Force})
 	if err != nil {
 		return &client.ReleaseResult{Error: detailOf(err)}, err
 	}

@@ -1,0 +1,28 @@
+package testcluster_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// A follower asks for the end of a grant that has waited, in two ways. Both share one request timeout.
+func TestAcquireReturnsInTimeIfItsMemberIsCutOffAfterTheGrant(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, own := c.Leader(), follower(c)
+		other := c.ClientOn(leader)
+		first := hold(t, other, "l", "first")
+		wait := waiting(t.Context(), c.Node(own).Client(), client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", TTL: time.Hour})
+		c.Cut(own, testcluster.Everyone)
+		give(t, other, first)
+		time.Sleep(time.Millisecond)
+		c.Isolate(own)
+		granted := time.Now()
+		got := <-wait
+		if took := time.Since(granted); got.err != nil || took > 31*time.Second {
+			t.Errorf("Acquire returns %v after its grant, with the error %v", took, got.err)
+		}
+	})
+}

@@ -212,7 +212,8 @@ func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 // ErrClosed, and lets go of transport and storage. It takes at most 5 s; it
 // releases no lock. Close returns the first error of letting go; a second Close
 // waits for the first and returns the same. Before all that, it waits up to 1 s
-// until cancelled calls are withdrawn. Let those return first, or a grant may keep its TTL.
+// until cancelled calls are withdrawn. Helpers such as client.Hold withdraw as they return:
+// let those return first, or a grant may keep its TTL.
 func (n *Node) Close() error {
 	limit := n.life.Clock.NewTimer(closeLimit)
 	defer limit.Stop()

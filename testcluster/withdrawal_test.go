@@ -94,6 +94,37 @@ func TestMemberThatIsClosedDuringAHandOverLeavesNoGrant(t *testing.T) {
 	})
 }
 
+// lateToNotice is a context whose calls notice its end only after a moment, as on a busy machine.
+type lateToNotice struct {
+	context.Context
+	noticed chan struct{}
+}
+
+func (c lateToNotice) Done() <-chan struct{} { return c.noticed }
+
+func TestCloseWaitsForACancelledCallThatHasNotReturned(t *testing.T) {
+	for _, request := range []string{"r", ""} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			leader, own := c.Leader(), follower(c)
+			other := c.ClientOn(leader)
+			first := hold(t, other, "l", "first")
+			ctx, cancel := context.WithCancel(t.Context())
+			late := lateToNotice{ctx, make(chan struct{})}
+			wait := waiting(late, c.Node(own).Client(), client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: request, TTL: time.Hour})
+			c.Delay(leader, own, 20*time.Millisecond, 0)
+			give(t, other, first)
+			cancel()
+			time.AfterFunc(time.Millisecond, func() { close(late.noticed) })
+			if err := c.Node(own).Close(); err != nil {
+				t.Error(err)
+			}
+			<-wait
+			c.Crash(own) // it only takes the closed member away
+			wantFreeAfter(t, other, 10*time.Second)
+		})
+	}
+}
+
 // A plain call is not withdrawn. Its follower must stay until it has heard of the grant.
 func TestFollowerThatIsClosedLeavesNoGrantOfACancelledPlainCall(t *testing.T) {
 	for name, queued := range map[string]bool{"free lock": false, "from the queue": true} {

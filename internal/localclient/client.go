@@ -110,6 +110,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		Quota: command.Quota(callctx.QuotaOf(ctx)),
 		Share: command.Share{Weight: req.Weight, Limit: req.Limit}.Normal(),
 	}
+	defer c.member.acquires.end(c.member.acquires.begin(ctx)) // last, when its withdrawal has begun
 	ended := withdrawal.Failed
 	if cmd.Request != "" {
 		key := withdrawal.Key{Lock: cmd.Lock, Client: cmd.Client, Request: cmd.Request}

@@ -48,6 +48,7 @@ type Member struct {
 	listings chan struct{} // has a token for each listing that is being made
 	listers  listers
 
+	acquires    acquires
 	withdrawals withdrawal.Tracker
 	lastLeft    atomic.Pointer[time.Time] // see noteLeft
 
@@ -96,6 +97,9 @@ func (m *Member) withdraw(key withdrawal.Key) {
 func (m *Member) AwaitWithdrawals(limit time.Duration) {
 	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, limit)
 	defer cancel()
+	for ctx.Err() == nil && m.acquires.anyCancelled() { // it will need one of the next two steps
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
 	m.awaitUnheard(ctx)
 	for ctx.Err() == nil && m.withdrawals.Withdrawals() > 0 {
 		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition

@@ -13,7 +13,7 @@ var (
 	// holds the lock, and by EnqueueWaiter when the caller itself does. Nothing
 	// was changed; try again after the BackoffAdvice, or wait in the queue.
 	// Hold and Do also return it, with ErrTimeout, when they waited in vain.
-	// If a Dial client has lost an attempt of an Acquire without a RequestID,
+	// If a Dial or testcluster client has lost an attempt of an Acquire without a RequestID,
 	// the error is ErrOutcomeUnknown as well: that attempt may still get the lock.
 	ErrLockHeld = errors.New("lock is already held by another client")
 

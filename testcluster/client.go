@@ -192,7 +192,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 }
 
 func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	p := &passage{client: c.Client, op: "Acquire", waits: req != nil && req.Wait}
+	p := &passage{client: c.Client, op: "Acquire", waits: req != nil && req.Wait, plain: req != nil && req.RequestID == ""}
 	begun := c.Clock().Now()
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.AcquireResult, error) {
 		if repeats == 0 || req == nil {

@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -23,6 +24,29 @@ func TestAcquireReturnsInTimeIfItsMemberIsCutOffAfterTheGrant(t *testing.T) {
 		got := <-wait
 		if took := time.Since(granted); got.err != nil || took > 31*time.Second {
 			t.Errorf("Acquire returns %v after its grant, with the error %v", took, got.err)
+		}
+	})
+}
+
+// The first attempt is still on its way from a crashed member when its repeat is refused.
+func TestPlainAcquireThatIsRefusedAfterALostAttemptIsUnsure(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader, own := c.Leader(), follower(c)
+		other, cl := c.ClientOn(leader), c.ClientOn(own)
+		first := hold(t, other, "l", "first")
+		c.Delay(own, leader, 50*time.Millisecond, 0)
+		refused := make(chan error)
+		go func() {
+			_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+			refused <- err
+		}()
+		time.Sleep(time.Millisecond)
+		c.Crash(own)
+		err := <-refused
+		give(t, other, first)
+		time.Sleep(time.Second)
+		if !errors.Is(err, client.ErrLockHeld) || !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("the error is %v; afterwards, %q holds the lock", err, look(t, other, "l").OwnerID)
 		}
 	})
 }

@@ -33,6 +33,7 @@ type passage struct {
 	op     string
 	waits  bool // in a queue, or for changes
 	reads  bool // it changes nothing
+	plain  bool // an Acquire without a RequestID
 
 	begun   time.Time // by the machine's clock
 	last    time.Time // when the last attempt began
@@ -240,15 +241,20 @@ func restOf(wait time.Duration, begun, now time.Time) time.Duration {
 	return max(wait-now.Sub(begun), time.Nanosecond)
 }
 
+// passingRefusals are those after which another attempt of an Acquire may succeed.
+var passingRefusals = []pb.ErrorCode{pb.ErrorCode_LOCK_HELD, pb.ErrorCode_WAIT_QUEUE_FULL, pb.ErrorCode_TIMEOUT, pb.ErrorCode_NOT_WAITING}
+
 // unlessUnsure is the error of the last attempt: that this one was not proposed says
-// nothing of those before. Nor does a refusal, if one of those may have ended a wait.
+// nothing of those before. Nor does a refusal, if one of those may have ended a wait, or
+// may still get the lock.
 func (p *passage) unlessUnsure(err error) error {
 	ce, ok := errors.AsType[*client.ClientError](err)
 	if !ok || !p.unsure {
 		return err
 	}
 	mayHaveEnded := p.op == "EnqueueWaiter" || p.op == "CancelWait" && ce.Code == pb.ErrorCode_VERSION_MISMATCH
-	if outcome := ce.Details["outcome"]; outcome == "unknown" || outcome != "not_proposed" && !mayHaveEnded {
+	mayWin := p.plain && slices.Contains(passingRefusals, ce.Code)
+	if outcome := ce.Details["outcome"]; outcome == "unknown" || outcome != "not_proposed" && !mayHaveEnded && !mayWin {
 		return err
 	}
 	details := map[string]string{}

@@ -23,8 +23,7 @@ const (
 	patience = 30 * time.Second
 	// poll is how often it looks.
 	poll = 2 * time.Millisecond
-	// glance is how long a look at a member may take that could not answer. Members
-	// makes two round trips, and on slow links each takes up to an election timeout.
+	// glance is how long a look at a member may take that could not answer.
 	glance = 20 * tick
 )
 
@@ -284,7 +283,7 @@ func (c *Cluster) leader() int {
 
 // elected reports whether most of those who vote follow node n, which says so.
 func (c *Cluster) elected(n *raftlock.Node, name string, follows map[string]string) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), glance)
+	ctx, cancel := context.WithTimeout(context.Background(), c.glanceAtMembers())
 	defer cancel()
 	members, err := n.Members(ctx)
 	voters, votes := 0, 0
@@ -526,7 +525,7 @@ func (c *Cluster) serves() bool {
 		if n == nil || hasEnded(n) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), glance)
+		ctx, cancel := context.WithTimeout(context.Background(), c.glanceAtMembers())
 		_, err := n.Members(ctx)
 		cancel()
 		if err == nil {

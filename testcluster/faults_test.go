@@ -476,13 +476,15 @@ func TestFailureTellsTheSeed(t *testing.T) {
 	}
 }
 
-// Leader finds the leader also if a round trip takes most of an election timeout.
+// Leader finds the leader also if a round trip takes most of an election timeout, or more.
 func TestLeaderOverSlowLinks(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		c.Delay(testcluster.Everyone, testcluster.Everyone, 45*time.Millisecond, 0)
-		hold(t, c.ClientOn(0), "a", "me")
-		c.Leader()
-	})
+	for _, delay := range []time.Duration{45 * time.Millisecond, 60 * time.Millisecond} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			c.Delay(testcluster.Everyone, testcluster.Everyone, delay, 0)
+			hold(t, c.ClientOn(0), "a", "me")
+			c.Leader()
+		})
+	}
 }
 
 // Remote waiters leave a member that names no leader. They would lose their places there.

@@ -74,3 +74,15 @@ func (c *Cluster) links(method string, from, to int, do func(a, b string)) {
 		}
 	}
 }
+
+// glanceAtMembers is how long Node.Members may take. It makes two round trips.
+func (c *Cluster) glanceAtMembers() time.Duration {
+	var slowest time.Duration
+	for _, a := range c.roll.list() {
+		for _, b := range c.roll.list() {
+			w := c.network.Weather(a.addr, b.addr)
+			slowest = max(slowest, w.Delay+w.Jitter)
+		}
+	}
+	return glance + 4*slowest
+}

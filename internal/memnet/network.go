@@ -210,8 +210,10 @@ func (n *Network) hangUpLocked(end *stream) {
 	if end.stalled || end.parted {
 		return
 	}
-	end.out.delayEnd(end.sky.crossing())
-	end.other.fail(errors.New("closed by the peer"))
+	delay, cause := end.sky.crossing(), errors.New("closed by the peer")
+	end.out.delayEnd(delay)
+	end.in.endSendAfter(delay, cause)
+	end.out.endRecv(cause)
 	n.forget(end.wire)
 }
 

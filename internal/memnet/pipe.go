@@ -33,6 +33,8 @@ type pipe struct {
 		// sendErr refuses every further frame. The two errors are apart
 		// because the ends may learn of the end at different times.
 		sendErr error
+		// sendEnd is when the sender learns of sendErr. Zero is at once.
+		sendEnd time.Time
 		// recvErr ends the receiver once queue is empty; what is sent from
 		// then on vanishes.
 		recvErr error
@@ -55,8 +57,8 @@ func (p *pipe) send(frame []byte, delay time.Duration) error {
 	for p.full(len(frame)) {
 		p.moved.Wait()
 	}
-	if p.mu.sendErr != nil {
-		return p.mu.sendErr
+	if err := p.refusal(); err != nil {
+		return err
 	}
 	if p.lossy() {
 		return nil
@@ -159,6 +161,14 @@ func (p *pipe) delayEnd(delay time.Duration) {
 func (p *pipe) failed() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.refusal()
+}
+
+// refusal is sendErr, once the sender knows of it. Caller holds mu.
+func (p *pipe) refusal() error {
+	if !p.mu.sendEnd.IsZero() && time.Now().Before(p.mu.sendEnd) {
+		return nil
+	}
 	return p.mu.sendErr
 }
 
@@ -187,11 +197,19 @@ func (p *pipe) cutAt(i int) {
 }
 
 // endSend tells the sender that the pipe has ended. The first cause stays.
-func (p *pipe) endSend(cause error) {
+func (p *pipe) endSend(cause error) { p.endSendAfter(0, cause) }
+
+// endSendAfter is endSend for news that takes time. The receiver must have ended, so that
+// what is sent until then vanishes.
+func (p *pipe) endSendAfter(delay time.Duration, cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.sendErr == nil {
-		p.mu.sendErr = cause
+	switch {
+	case p.refusal() != nil:
+	case delay == 0:
+		p.mu.sendErr, p.mu.sendEnd = cause, time.Time{}
+	case p.mu.sendErr == nil:
+		p.mu.sendErr, p.mu.sendEnd = cause, time.Now().Add(delay)
 	}
 	p.moved.Broadcast()
 }

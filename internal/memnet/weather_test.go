@@ -45,6 +45,20 @@ func TestDelay(t *testing.T) {
 	})
 }
 
+func TestSenderLearnsOfAHangUpAfterTheDelay(t *testing.T) {
+	inBubble(t, func(t *testing.T, p *place) {
+		a, b := p.connect(t, "a", "b")
+		p.SetWeather("a", "b", memnet.Weather{Delay: time.Second})
+		_ = a.Close()
+		time.Sleep(time.Second - time.Nanosecond)
+		send(t, b, "lost")
+		time.Sleep(time.Nanosecond)
+		if b.Send([]byte("refused")) == nil {
+			t.Error("the end has not arrived")
+		}
+	})
+}
+
 func took(t *testing.T, what string, begun time.Time, want time.Duration) {
 	t.Helper()
 	if got := time.Since(begun); got != want {

@@ -94,7 +94,7 @@ func (m *Member) members(ctx context.Context, roster *membership.Roster) []*clie
 	s := m.currentSurvey(roster)
 	select {
 	case <-s.done:
-		return s.statuses()
+		return s.statuses(m.cfg.Name)
 	case <-ctx.Done():
 	case <-m.life.Ctx.Done():
 	}
@@ -154,16 +154,21 @@ func (s *survey) finished() bool {
 	}
 }
 
-// statuses returns new values, which belong to the caller.
-func (s *survey) statuses() (list []*client.MemberStatus) {
+// statuses returns new values, which belong to the caller. self is the member that has asked.
+func (s *survey) statuses(self string) (list []*client.MemberStatus) {
 	var leader report
-	for _, r := range s.reports {
+	current := false // s.members says who votes now
+	for i, r := range s.reports {
 		if r.Lags != nil && r.Term >= leader.Term { // an old leader may not know yet that it is replaced
-			leader = r
+			lag, known := r.Lags[self]
+			leader, current = r, known && lag == 0 && s.members[i].Voter
 		}
 	}
 	for i, member := range s.members {
 		r := s.reports[i]
+		if current && !member.Voter && r.Role == "Follower" { // an older build does not say it itself
+			r.Role = "Learner"
+		}
 		status := &client.MemberStatus{
 			Name: member.Name, Role: r.Role, Answers: r.answered, Problem: r.Problem, Warnings: slices.Clone(r.Warnings),
 			DiskLatency: r.Disk, Version: r.Version,

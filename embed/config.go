@@ -98,7 +98,8 @@ type Config struct {
 	Authorize access.Func
 	// Audit gets a line for each forced release, change of the members, and refused
 	// call that comes over the network. If it is nil, Logger gets them. It must not block:
-	// these calls wait for their lines.
+	// these calls wait for their lines. No forced release is left out. So without Authorize,
+	// whoever can connect can make the log grow fast.
 	Audit *slog.Logger
 	// PageRelease lets the page of Member.StatusHandler release locks by force. With
 	// Authorize, the caller also needs the permission for that.

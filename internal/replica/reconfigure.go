@@ -70,7 +70,7 @@ func (r *Replica) process(c *Call) bool {
 	plan := planner{
 		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(), untested: r.untested(c),
 		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
-		isEarly: r.now.Sub(c.since) <= 2*time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick,
+		isEarly: r.now.Sub(c.since) <= min(2*time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick, r.requestTimeout/2), // refuse in time
 	}
 	switch next := plan.next(c.Change); {
 	case next.action == doWait:

@@ -357,3 +357,18 @@ func TestRefusedTransferPromisesNoVote(t *testing.T) {
 		t.Errorf("action %d, refusal %+v", got.action, got.refusal)
 	}
 }
+
+// After a timeout, the caller would know neither the outcome nor what is wrong.
+func TestRemovalIsRefusedWithinAShortRequestTimeout(t *testing.T) {
+	l := newHarness(t, 3)
+	leader := l.leader()
+	l.node(2).diskHung = true
+	l.acquire(leader, "a", "me", time.Hour)
+	l.pass(5 * testElection)
+	leader.r.requestTimeout = 2 * testElection
+	c := l.ask(leader, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+	l.pass(leader.r.requestTimeout - testTick)
+	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || !strings.Contains(rep.Failure.Message, "majority") {
+		t.Errorf("answered %t, %+v", ok, rep.Failure)
+	}
+}

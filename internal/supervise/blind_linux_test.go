@@ -113,6 +113,83 @@ func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
 	})
 }
 
+// A read of the table begins long before SIGTERM is due, and hangs. The other process cannot help.
+func TestEarlyReadDoesNotPutOffSIGKILL(t *testing.T) {
+	t.Parallel()
+	const short = 100 * time.Millisecond
+	j := job{TTL: 7 * short, Grace: short, Guard: short, NoTerminal: true, OwnMounts: true}
+	// On a slow machine, the time may be over before the table is slow.
+	hang := func(t *testing.T, j job, script, last string) (r *rig, command int) {
+		j.Script = "trap '' TERM; echo $$ >command; say ready; until [ -e go ]; do sleep 0.01; done; rm ready\n" +
+			"(" + script + ") &\nuntil [ -e ready ]; do sleep 0.01; done; say slow; " + last
+		r = startReady(t, j, nil)
+		command = r.pidIn("command")
+		t.Cleanup(func() {
+			if t.Failed() {
+				_ = unix.Kill(-command, unix.SIGKILL)
+			}
+		})
+		r.tell("go")
+		eventually(t, "the table is slow", func() bool { return r.has("slow") || !r.lives() })
+		return r, command
+	}
+	t.Run("watchdog", func(t *testing.T) {
+		t.Parallel()
+		script, undo := slowTable(t)
+		defer undo()
+		j := j
+		j.Renew = true
+		r, _ := hang(t, j, script, "wait")
+		r.skipEnds() // it reads the table after a new end
+		_ = r.cmd.Process.Signal(unix.SIGSTOP)
+		r.died()
+	})
+	t.Run("supervisor", func(t *testing.T) {
+		t.Parallel()
+		script, undo := slowTable(t)
+		defer undo()
+		r, command := hang(t, j, script, "exit")
+		eventually(t, "the command has ended", func() bool { p := r.child(command); return p.pid == 0 || p.ended() })
+		table, _ := processes() // the supervisor reads it by now, too
+		for _, p := range table {
+			if p.parent == r.cmd.Process.Pid && p.session == p.pid { // the watchdog, unless all is over
+				_ = unix.Kill(p.pid, unix.SIGKILL)
+			}
+		}
+		r.died()
+	})
+}
+
+// The supervisor's read hangs after the command has ended, and the watchdog's after a new end.
+// Both must go on taking orders, or a worker is ended although the lock was renewed.
+func TestNewEndsDoNotWaitForARead(t *testing.T) {
+	t.Parallel()
+	script, undo := slowTable(t)
+	defer undo()
+	script = "echo $$ >command; trap '' TERM; sleep 600 & echo $! >worker\n(" + script + ") &\nuntil [ -e go ]; do sleep 0.01; done"
+	r := start(t, job{Script: script, TTL: long, Grace: pace, Renew: true, RenewOften: true, NoTerminal: true, OwnMounts: true})
+	r.hears("ready")
+	r.tell("go")
+	eventually(t, "the command has ended", func() bool { return r.child(r.pidIn("command")).ended() })
+	r.skipEnds()
+	r.kill(unix.SIGKILL) // the watchdog hears of that after the ends
+	eventually(t, "the worker is halted", func() bool { return r.child(r.pidIn("worker")).state == 'T' })
+	undo()
+	r.died()
+}
+
+// skipEnds waits until the supervisor has taken some more ends, or is gone.
+func (r *rig) skipEnds() {
+	r.t.Helper()
+	for range len(r.lines) + 4 {
+		select {
+		case <-r.lines:
+		case <-time.After(patience):
+			r.t.Fatal("the supervisor takes no new ends")
+		}
+	}
+}
+
 // The watchdog stops the group if a read of the table lasts too long. The SIGTERM that follows
 // the read must not come with SIGCONT: another may have the lock by then.
 func TestLateSIGTERMContinuesNobody(t *testing.T) {
@@ -158,13 +235,14 @@ func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
 	r.died()
 }
 
-// No timer watches over the read that follows a new end. So there is none once SIGTERM is due.
+// The read that follows a new end would put off SIGTERM. So there is none once that is due.
 func TestLateEndBringsNoReadOfTheTable(t *testing.T) {
 	t.Parallel()
 	for ending, end := range map[bool]Instant{true: Now().Add(long), false: Now()} {
 		dog := &watcher{out: &lockedBuffer{}, ending: ending}
 		dog.take(order{Group: os.Getppid(), End: Now()})
 		dog.take(order{End: end})
+		dog.finishRead()
 		if len(dog.known) > 0 {
 			t.Errorf("it has read the table; SIGTERM was sent: %v", ending)
 		}

@@ -50,10 +50,10 @@
 // A read of /proc is slow if there are thousands of processes, and it can hang. Then:
 //
 //   - Descendants outside the group may be ended late.
-//   - New ends wait for a few reads. With a short TTL, the time may be over although the lock was renewed.
 //   - The group may get no SIGTERM, or get it without SIGCONT.
-//   - The group gets SIGKILL on time, unless the read began before SIGTERM was due.
-//     If the supervisor is dead, it gets SIGSTOP on time, and SIGKILL after the read.
+//   - Signals and a loss wait for the read. New ends do not.
+//   - The group gets SIGKILL before the last end. If the supervisor is dead, it gets SIGSTOP
+//     on time, and SIGKILL after the read.
 //
 // If /proc cannot be read until half a second after SIGKILL, only the command's own group is ended.
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a

@@ -143,6 +143,7 @@ func TestOrphanInTheGroupOfAJob(t *testing.T) {
 	dog := &watcher{out: &lockedBuffer{}}
 	dog.take(order{Group: r.pidIn("command"), End: Now().Add(long)})
 	dog.take(order{End: Now().Add(long)})
+	dog.finishRead()
 	r.tell("go")
 	r.hears("ended")
 	orphan := r.command()
@@ -178,6 +179,7 @@ func TestWatchdogForgetsEmptyGroups(t *testing.T) {
 	dog := &watcher{out: &lockedBuffer{}}
 	dog.take(order{Group: command.pid, End: Now().Add(long)})
 	dog.take(order{End: Now().Add(long)})
+	dog.finishRead()
 	if dog.next().Sub(Now()) > time.Minute {
 		t.Error("the watchdog does not look at the job's group before the next renewal")
 	}

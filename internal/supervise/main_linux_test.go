@@ -170,6 +170,7 @@ type job struct {
 	Path         string // instead of the shell
 	TTL          time.Duration
 	Renew        bool // for ever, every tenth of TTL
+	RenewOften   bool // with Renew: every pace instead
 	LostBefore   bool // the lock is lost before the script starts
 	LostLater    bool // the lock is lost when the script has said "ready"
 	NoTerminal   bool // also if the tests have one
@@ -225,7 +226,11 @@ func work(text string) error {
 	}
 	if j.Renew {
 		go func() {
-			for range time.Tick(j.TTL / 10) {
+			every := j.TTL / 10
+			if j.RenewOften {
+				every = pace
+			}
+			for range time.Tick(every) {
 				end := Now().Add(j.TTL)
 				_ = out.Encode(outcome{End: end}) // before it counts
 				ends <- end

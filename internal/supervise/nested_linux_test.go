@@ -85,6 +85,7 @@ func TestOrphansOfAKilledSupervisor(t *testing.T) {
 	inner, outerDog := command.parent, r.watchdog()
 	dog.take(order{Group: inner, End: Now().Add(long)})
 	dog.take(order{End: Now().Add(long)})
+	dog.finishRead()
 
 	// This test is the only watchdog of the outer lock from here on.
 	r.kill(unix.SIGSTOP)

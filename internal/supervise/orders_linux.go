@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -86,6 +87,14 @@ func (w *watchdog) tellWithin(o order, limit time.Duration) error {
 	return nil
 }
 
+// offer passes on a later end if the pipe has room for it now. It returns the end that counts.
+func (w *watchdog) offer(old, end Instant) Instant {
+	if end > old && w.tellWithin(order{End: end}, 0) == nil {
+		return end
+	}
+	return old
+}
+
 // writeAtOnce reports whether a pipe has taken all of data. It does not wait, and ignores deadlines.
 func writeAtOnce(pipe *os.File, data []byte) bool {
 	conn, err := pipe.SyscallConn() // Fd would make it block
@@ -149,6 +158,30 @@ func (s *supervisor) extend(end Instant) {
 	if err != nil && Now() < s.termAt(s.end) { // otherwise the time is over, and look acts
 		s.begin(Unwatched)
 	}
+}
+
+// keepTime calls read, which reads /proc. That can be slow, or hang. Meanwhile, a goroutine takes
+// new ends, and kills the group when the time is over. read must not give orders, or change the end.
+func (s *supervisor) keepTime(read func()) {
+	end, over, done := s.end, false, make(chan struct{})
+	var keeper sync.WaitGroup
+	keeper.Go(func() {
+		for !over {
+			select {
+			case <-done:
+				return
+			case later := <-s.Ends:
+				end = s.dog.offer(end, later)
+			case <-time.After(max(s.killBy(end).Sub(Now()), pace)): // see signalAt
+				over = len(s.Ends) == 0 // after a pause, a new end may wait
+			}
+		}
+		_ = unix.Kill(-s.family.group, unix.SIGKILL) // ESRCH: it is empty
+	})
+	read()
+	close(done)
+	keeper.Wait()
+	s.end, s.due = end, s.due || over
 }
 
 // heard takes what the watchdog says.

@@ -62,7 +62,7 @@ type supervisor struct {
 	passedTerm bool // we have passed on a SIGTERM
 
 	events   <-chan unix.Signal // child's, nil when that has ended
-	due      bool               // the watchdog may have sent SIGTERM
+	due      bool               // the watchdog may have sent SIGTERM, or keepTime SIGKILL
 	stopping bool
 	reason   Reason
 	killAt   Instant
@@ -157,9 +157,7 @@ func (s *supervisor) arm() error {
 			}
 			said = nil
 		case end := <-s.Ends:
-			if end > s.end && s.dog.tellWithin(order{End: end}, 0) == nil {
-				s.end = end
-			}
+			s.end = s.dog.offer(s.end, end)
 		case <-s.Lost:
 			return ErrLate
 		case <-seconds:
@@ -235,7 +233,7 @@ func (s *supervisor) abandon() {
 func (s *supervisor) run() (Result, error) {
 	defer s.alarm.close()
 	if s.stoppedBy != 0 {
-		s.stopped(s.stoppedBy)
+		s.keepTime(func() { s.stopped(s.stoppedBy) })
 	}
 	s.attend()
 	// The watchdog goes first: until the command is reaped, the number of its group
@@ -275,17 +273,17 @@ func (s *supervisor) attend() {
 		case <-s.Resizes:
 			s.pass(unix.SIGWINCH)
 		case <-s.Children:
-			s.reapNewOrphans()
+			s.keepTime(s.reapNewOrphans)
 		case sig, ok := <-s.events:
 			if ok {
-				s.stopped(sig)
+				s.keepTime(func() { s.stopped(sig) })
 			} else {
 				s.events = nil
 			}
 		case word, ok := <-s.said:
 			s.heard(word, ok)
 		case <-ticks:
-			s.tick()
+			s.keepTime(s.tick)
 		case <-s.alarm.c:
 		}
 		s.look()
@@ -322,7 +320,7 @@ func (s *supervisor) begin(reason Reason) {
 	if reason == ByItself && s.passedTerm && s.child.killedBy == unix.SIGTERM {
 		except = []int{-s.family.group} // the rest of the group has got that signal, too
 	}
-	s.family.terminate(s.dog.term, reason != ByItself, s.killAt, except...)
+	s.keepTime(func() { s.family.terminate(s.dog.term, reason != ByItself, s.killAt, except...) })
 	s.noteTerminal()
 }
 
@@ -352,20 +350,20 @@ func (s *supervisor) look() {
 	if s.Adopt {
 		s.child.reapTraced()
 	}
-	s.takeEnd() // attend picks events at random, and each may cost a slow read of the table
+	s.takeEnd() // attend picks events at random
 	if !s.stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}
 	daemons := s.reason != ByItself
 	if s.stopping && Now() >= s.killAt {
-		s.family.kill(daemons)
+		s.keepTime(func() { s.family.kill(daemons) })
 		s.killed = true
 	}
 	if s.events != nil {
 		return
 	}
 	// The command has ended; what it leaves behind must end too.
-	s.over = s.gone(daemons) || s.stopping && staysBlind(s.killAt)
+	s.keepTime(func() { s.over = s.gone(daemons) || s.stopping && staysBlind(s.killAt) })
 	if !s.over && !s.stopping {
 		s.begin(ByItself)
 	}

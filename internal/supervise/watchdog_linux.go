@@ -144,8 +144,14 @@ type watcher struct {
 	out, log io.Writer
 
 	order
-	known  map[int]int // see family
-	jobs   map[int]int // likewise
+	known map[int]int // see family
+	jobs  map[int]int // likewise
+
+	// After a new end, the watchdog notes the members while the supervisor still adopts orphans.
+	// A goroutine reads the table for that: orders and SIGKILL must not wait for a slow read.
+	renewed bool                 // a new end has come since the last such read began
+	reading chan map[int]process // gets the table, or nil after an error; nil if there is no such read
+
 	armed  bool
 	ending bool
 	killAt Instant
@@ -183,6 +189,8 @@ func (w *watcher) next() Instant {
 	switch {
 	case !w.armed || w.over:
 		return math.MaxInt64
+	case !w.ending && w.reading != nil:
+		return min(w.termAt(), Now().Add(pace))
 	case !w.ending && len(w.jobs) > 0:
 		return min(w.termAt(), Now().Add(forgetAfter))
 	case !w.ending:
@@ -207,17 +215,38 @@ func (w *watcher) take(o order) {
 		return
 	}
 	if w.armed {
-		w.End = o.End
-		// Once for all that have waited, or it would fall behind. When SIGTERM is due, only look
-		// may read the table: it keeps a slow read from putting off SIGKILL.
-		if !w.orders.waiting() && !w.ending && Now() < w.termAt() {
-			w.family().left(true) // notes the members while the supervisor still adopts orphans
-		}
+		w.End, w.renewed = o.End, true
+		w.startRead()
 		return
 	}
 	w.order, w.armed = o, o.Group != 0
 	w.known, w.jobs = map[int]int{}, map[int]int{}
 	w.say(saidArmed)
+}
+
+// startRead begins one read for all new ends that have waited. When SIGTERM is due, look reads anyway.
+func (w *watcher) startRead() {
+	if !w.renewed || w.reading != nil || w.orders.waiting() || w.ending || Now() >= w.termAt() {
+		return
+	}
+	reading := make(chan map[int]process, 1)
+	w.renewed, w.reading = false, reading
+	go func() {
+		table, _ := processes() // the next read may succeed
+		reading <- table
+	}()
+}
+
+// finishRead waits for that read, if there is one, and notes the members. It must come before
+// any other read: an older table would undo what a newer one has shown.
+func (w *watcher) finishRead() {
+	if w.reading == nil {
+		return
+	}
+	if table := <-w.reading; table != nil {
+		w.family().living(table)
+	}
+	w.reading = nil
 }
 
 // say tells the supervisor; whether it still listens is not for here.
@@ -233,6 +262,7 @@ func (w *watcher) begin(why string) {
 	}
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
+	w.finishRead()
 	w.family().terminate(w.term, true, w.killAt)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
@@ -257,12 +287,21 @@ func (w *watcher) look() {
 	if !w.armed || w.over {
 		return
 	}
+	if len(w.reading) > 0 {
+		w.finishRead()
+	}
+	w.startRead()
 	w.forget()
-	if !w.ending && Now() >= w.termAt() && !w.orders.waiting() { // a new end may have come during a pause, or a slow read of the table
+	if !w.ending && Now() >= w.termAt() && !w.orders.waiting() { // a new end may have come during a pause
 		w.begin("the lock " + w.Name + " was not renewed in time; its command is ended")
 	}
 	if !w.ending {
 		return
+	}
+	if w.reading != nil { // it began before a loss
+		halt := w.haltOnTime()
+		w.finishRead()
+		halt.Stop()
 	}
 	due := Now() >= w.killAt
 	if due {

@@ -126,7 +126,8 @@ func parseStat(pid int, stat []byte) (p process, ok bool) {
 
 // family is who belongs to a command.
 type family struct {
-	group int // the command's own, and its first process
+	group   int // the command's own, and its first process
+	session int // the supervisor's
 	// adopter is the process that the command's orphans fall to, the
 	// supervisor; 0 when there is none. Of its children, others are none of
 	// ours.
@@ -219,17 +220,24 @@ func (f family) knows(p process) bool {
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. daemons says whether those with sessions of their own are meant.
 // After killAt it continues nobody: another may have the lock by then.
-// It leaves out the targets in except.
+// It leaves out the targets in except, and those that have got SIGTERM from an earlier call.
 func (f family) terminate(once termOnce, daemons bool, killAt Instant, except ...int) {
-	targets := slices.DeleteFunc(f.find(daemons), func(target int) bool { return slices.Contains(except, target) })
-	once.do(min(killAt.Sub(Now())/2, forgetAfter), func() bool {
+	table, _ := processes() // see find
+	targets, nonDaemons := f.find(table, daemons), f.find(table, false)
+	goal := uint64(termSpared)
+	if daemons {
+		goal = termSent
+	}
+	once.do(min(killAt.Sub(Now())/2, forgetAfter), goal, func(before uint64) {
 		for _, target := range targets {
+			if slices.Contains(except, target) || before == termSpared && slices.Contains(nonDaemons, target) {
+				continue
+			}
 			_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user
 			if Now() < killAt {
 				_ = unix.Kill(target, unix.SIGCONT)
 			}
 		}
-		return daemons
 	})
 }
 
@@ -237,7 +245,8 @@ func (f family) terminate(once termOnce, daemons bool, killAt Instant, except ..
 // table and a signal, one outside the group can have got a child.
 func (f family) kill(daemons bool) {
 	_ = unix.Kill(-f.group, unix.SIGKILL) // at once: the table takes time to read
-	for _, target := range f.find(daemons) {
+	table, _ := processes()               // see find
+	for _, target := range f.find(table, daemons) {
 		_ = unix.Kill(target, unix.SIGKILL) // see terminate
 	}
 }
@@ -256,11 +265,10 @@ func (f family) freeze() {
 	f.left(true)
 }
 
-// find reads the table and returns the targets. It comes before the first signal, which may
-// end the parent through which a member is found.
-func (f family) find(daemons bool) []int {
-	table, err := processes()
-	if err != nil {
+// find returns the targets, or only the group if the table could not be read. Read it before
+// the first signal, which may end the parent through which a member is found.
+func (f family) find(table map[int]process, daemons bool) []int {
+	if table == nil {
 		return []int{-f.group}
 	}
 	return f.targets(table, daemons)
@@ -273,14 +281,16 @@ func (f family) targets(table map[int]process, daemons bool) []int {
 	f.living(table)
 	foreign := f.foreign(table)
 	targets := []int{-f.group}
-	for group := range f.jobs {
-		targets = append(targets, -group)
+	for group, session := range f.jobs {
+		if daemons || session == f.session {
+			targets = append(targets, -group)
+		}
 	}
 	for pid := range f.known {
 		p := table[pid]
 		_, made := f.known[p.group]
 		switch {
-		case !daemons && f.isDaemon(p, table):
+		case !daemons && f.isDaemon(p):
 		case p.group > 1 && (made || p.group == f.group || !foreign[p.group]): // kill(-1) means everybody
 			targets = append(targets, -p.group)
 		case !p.ended():
@@ -291,10 +301,8 @@ func (f family) targets(table map[int]process, daemons bool) []int {
 	return slices.Compact(targets)
 }
 
-// isDaemon reports whether a member is outside the group and this process's session.
-func (f family) isDaemon(p process, table map[int]process) bool {
-	return p.group != f.group && p.session != table[os.Getpid()].session
-}
+// isDaemon reports whether a member is outside the group and the supervisor's session.
+func (f family) isDaemon(p process) bool { return p.group != f.group && p.session != f.session }
 
 // blindPatience is how long after SIGKILL a table that cannot be read is waited for.
 const blindPatience = 500 * time.Millisecond
@@ -316,5 +324,5 @@ func (f family) left(daemons bool) []process {
 	if err != nil {
 		return []process{{pid: f.group, group: f.group}}
 	}
-	return slices.DeleteFunc(f.living(table), func(p process) bool { return !daemons && f.isDaemon(p, table) })
+	return slices.DeleteFunc(f.living(table), func(p process) bool { return !daemons && f.isDaemon(p) })
 }

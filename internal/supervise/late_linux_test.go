@@ -184,7 +184,7 @@ func TestCommandGetsOneSIGTERMAtTheEnd(t *testing.T) {
 		"the hold expires after the watchdog's signal": {watchdog, ends(LockLost), unix.SIGKILL},
 		"the command ends of the watchdog's signal":    {watchdog, ends(ByItself), unix.SIGKILL},
 		"the watchdog becomes due after a loss":        {ends(LockLost), watchdog, unix.SIGKILL},
-		"daemons have not got the first signal":        {ends(ByItself), watchdog, unix.SIGTERM},
+		"the watchdog becomes due during the cleanup":  {ends(ByItself), watchdog, unix.SIGKILL},
 		"the watchdog dies just before its signal":     {dies, ends(Unwatched), unix.SIGTERM},
 	} {
 		term, err := newTermOnce()

@@ -19,7 +19,8 @@ type termOnce struct{ file *os.File }
 // The values of a termOnce. It has none while a process sends the signal.
 const (
 	termUnsent = 1
-	termSent   = 2 // or more
+	termSpared = 2 // all but the daemons have got it
+	termSent   = 3 // or more
 )
 
 func newTermOnce() (termOnce, error) {
@@ -30,9 +31,9 @@ func newTermOnce() (termOnce, error) {
 	return termOnce{os.NewFile(uintptr(fd), "term")}, nil
 }
 
-// do calls send, unless the whole family has got SIGTERM. send reports whether it has reached all.
+// do raises the value to goal. If it was lower, do calls send with it first.
 // The other process may be stopped or killed while it sends, so do waits for it only up to limit.
-func (o termOnce) do(limit time.Duration, send func() (all bool)) {
+func (o termOnce) do(limit time.Duration, goal uint64, send func(before uint64)) {
 	fd := int(o.file.Fd())
 	var value [8]byte
 	for until := Now().Add(limit); ; <-time.After(time.Millisecond) {
@@ -41,8 +42,9 @@ func (o termOnce) do(limit time.Duration, send func() (all bool)) {
 		}
 	}
 	state := binary.NativeEndian.Uint64(value[:])
-	if state < termSent && send() {
-		state = termSent
+	if state < goal {
+		send(state)
+		state = goal
 	}
 	_, _ = unix.Write(fd, binary.NativeEndian.AppendUint64(nil, state)) // at worst, there is a second SIGTERM
 }

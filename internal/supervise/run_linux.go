@@ -97,6 +97,7 @@ func (s *supervisor) start() (err error) {
 		return err
 	}
 	s.family.group = s.child.pid
+	s.family.session, _ = unix.Getsid(0) // it cannot fail for this process
 	if err := s.last.aim(s.child.pid); err != nil {
 		complain(s.Stderr, "ask for a signal when raftlock and its watchdog die: "+err.Error())
 	}
@@ -139,7 +140,7 @@ func (s *supervisor) arm() error {
 	s.takeEnd() // on a busy machine, the forks may have used up the first one
 	first := order{
 		Name: s.Name, Grace: s.Grace, Guard: s.Guard, End: s.end,
-		Group: s.family.group, Adopter: s.family.adopter, Others: s.family.others,
+		Group: s.family.group, Session: s.family.session, Adopter: s.family.adopter, Others: s.family.others,
 	}
 	if err := s.dog.tell(first); err != nil {
 		return err
@@ -505,7 +506,7 @@ func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 		}
 		switch pid, err := unix.Wait4(p.pid, nil, unix.WNOHANG, nil); {
 		case err != nil || pid != p.pid:
-		case s.family.isDaemon(p, table):
+		case s.family.isDaemon(p):
 			ofDaemons++
 		default:
 			members++

@@ -57,6 +57,37 @@ func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 	}
 }
 
+// The command has ended, and its worker cleans up after a SIGTERM. Then the lock is lost, or nobody
+// renews it. The daemon must get SIGTERM now, and the worker no second one.
+func TestLossDuringTheCleanupSignalsOnlyDaemons(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(*rig){
+		"supervisor": func(r *rig) { r.tell("ready") },
+		"watchdog":   func(r *rig) { r.kill(unix.SIGKILL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// The daemon stays the worker's child, so the watchdog finds it without a supervisor.
+			r := start(t, job{TTL: long, Grace: long / 4, LostLater: true, NoTerminal: true, Script: `
+				(setsid sh -c 'echo $$ >daemon; exec sleep 45' &
+				trap 'echo >>terms' TERM; trap 'say resized' WINCH; say waiting; until test -e go; do sleep 0.02; done) &
+				until test -s daemon && test -e waiting; do sleep 0.02; done`})
+			defer r.tell("go")
+			eventually(t, "the worker has got SIGTERM", func() bool { return r.terms() > 0 })
+			r.kill(unix.SIGWINCH)
+			r.hears("resized") // so the supervisor has noted its SIGTERM
+			daemon := r.pidIn("daemon")
+			lose(r)
+			eventually(t, "the daemon has ended", func() bool { p := r.child(daemon); return p.pid == 0 || p.ended() })
+			r.tell("go")
+			r.died()
+			if n := r.terms(); n != 1 {
+				t.Errorf("the worker has got SIGTERM %d times", n)
+			}
+		})
+	}
+}
+
 // The lock is lost, and the supervisor is stopped after its SIGTERM. Another holder may run already,
 // so SIGKILL must not wait for the last end.
 func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {

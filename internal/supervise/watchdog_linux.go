@@ -21,6 +21,7 @@ type order struct {
 	Name         string        `json:",omitempty"`
 	Grace, Guard time.Duration `json:",omitempty"`
 	Group        int           `json:",omitempty"` // the command's
+	Session      int           `json:",omitempty"` // the supervisor's
 	Adopter      int           `json:",omitempty"`
 	Others       []int         `json:",omitempty"`
 	End          Instant       `json:",omitempty"`
@@ -203,7 +204,9 @@ func (w *watcher) next() Instant {
 
 func (w *watcher) termAt() Instant { return w.End.Add(-w.Guard - w.Grace) }
 
-func (w *watcher) family() family { return family{w.Group, w.Adopter, w.Others, w.known, w.jobs} }
+func (w *watcher) family() family {
+	return family{w.Group, w.Session, w.Adopter, w.Others, w.known, w.jobs}
+}
 
 // take follows an order. An end that comes when the command is being ended
 // changes nothing.

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -115,7 +116,7 @@ func become(end *os.File, path string, args []string, log io.Writer) int {
 	}
 	err := unix.PthreadSigmask(unix.SIG_UNBLOCK, jobStops(), nil) // see child.fork
 	if err == nil {
-		err = unix.Exec(path, args, os.Environ())
+		err = execute(path, args)
 	}
 	errno, ok := errors.AsType[unix.Errno](err)
 	if !ok {
@@ -125,6 +126,27 @@ func become(end *os.File, path string, args []string, log io.Writer) int {
 		complain(log, err.Error())
 	}
 	return 1
+}
+
+// execute returns only after a failure. Like a shell, it runs a script without #! with /bin/sh.
+func execute(path string, args []string) error {
+	err := unix.Exec(path, args, os.Environ())
+	if errors.Is(err, unix.ENOEXEC) && isText(path) {
+		_ = unix.Exec("/bin/sh", append([]string{"sh", "--", path}, args[1:]...), os.Environ()) // the first error says more
+	}
+	return err
+}
+
+// isText reports whether the first line of a file has no NUL. A binary for another machine has one.
+func isText(path string) bool {
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	head, err := io.ReadAll(io.LimitReader(file, 128))
+	line, _, _ := bytes.Cut(head, []byte("\n"))
+	return err == nil && !bytes.Contains(line, []byte{0})
 }
 
 // dropHandlers gives signals for the command their default action, as the exec will. Go would

@@ -366,6 +366,27 @@ func TestNotRun(t *testing.T) {
 	}
 }
 
+// Shells, env and flock run a script without #! with /bin/sh. A foreign binary is no script.
+func TestScriptWithoutInterpreter(t *testing.T) {
+	t.Parallel()
+	for content, want := range map[string]outcome{
+		`test "$1" = -c && exit 7`: {Code: 7},
+		"exit 7\n\x00":             {Code: 7}, // an archive may follow the script
+		"\x7fELF\x02\x00\nexit 7":  {Error: "exec format error"},
+	} {
+		// A child that another test forks could inherit a file that is open for writing, and keep it busy.
+		path := filepath.Join(t.TempDir(), "program")
+		write := exec.Command("sh", "-c", `cat >"$0" && chmod +x "$0"`, path)
+		write.Stdin = strings.NewReader(content)
+		if err := write.Run(); err != nil {
+			t.Fatal(err)
+		}
+		if o := start(t, job{Path: path, TTL: long}).result(); o.Code != want.Code || !strings.HasSuffix(o.Error, want.Error) {
+			t.Errorf("%q: %+v", content, o)
+		}
+	}
+}
+
 // Near a limit on tasks, the gate may crash. Its exit code is not the command's.
 func TestCrashOfTheGateIsAnError(t *testing.T) {
 	t.Parallel()

@@ -59,8 +59,8 @@ That also works if raftlock hangs or is killed. Processes that COMMAND leaves ru
 are ended in the same way, before the release. This needs Linux. The watchdog cannot
 help if the whole machine is paused: only the token can.
 
-These signals are passed on to COMMAND: HUP, INT, QUIT, TERM, USR1, USR2, ALRM, TSTP
-and CONT. Exit codes:
+These signals are passed on to COMMAND: HUP, INT, QUIT, TERM, USR1, USR2, ALRM, TSTP,
+CONT, and the real-time signals 35 to 64. Exit codes:
 
   COMMAND's own, and 128+n if signal n ended it
   1    also: the cluster's policy or limits refuse the lock; COMMAND has not run

@@ -407,6 +407,18 @@ func TestSignalThatAlsoEndsTheStartingWatchdog(t *testing.T) {
 	}
 }
 
+// systemd, for one, takes SIGRTMIN+3 as the order to halt.
+func TestLockPassesOnRealTimeSignals(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for _, sig := range []int{35, 64} {
+		p := f.raftlock("lock", "a", "--", "sh", "-c", fmt.Sprintf("kill -%d $PPID; exec sleep 10", sig))
+		if code := p.run(); code != exitSignal+sig {
+			t.Errorf("signal %d: exit code %d: %s", sig, code, &p.err)
+		}
+	}
+}
+
 // signalDuringStart sends signals to raftlock lock while its watchdog starts, and returns the exit code.
 func signalDuringStart(t *testing.T, signals ...unix.Signal) int {
 	t.Helper()

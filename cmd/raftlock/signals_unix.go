@@ -18,7 +18,14 @@ func endings() []os.Signal {
 }
 
 // userSignals do not end the wait for a lock. But they end a command that has not started yet.
-func userSignals() []os.Signal { return []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} }
+func userSignals() []os.Signal {
+	signals := []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM}
+	// Linux's real-time signals; no other system runs a command. Go cannot catch 34, glibc's SIGRTMIN.
+	for sig := unix.Signal(35); sig <= 64; sig++ {
+		signals = append(signals, sig)
+	}
+	return signals
+}
 
 // passedOn are the signals besides endings that the supervisor of a command takes.
 func passedOn() []os.Signal {

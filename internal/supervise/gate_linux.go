@@ -155,7 +155,11 @@ func isText(path string) bool {
 func dropHandlers() {
 	const setSize = 8 // of the kernel's set of signals; on MIPS it is larger, and nothing changes
 	const ignored = 1 // SIG_IGN, as under nohup
-	for _, sig := range []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
+	signals := []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM}
+	for sig := unix.Signal(35); sig <= 64; sig++ { // the real-time signals that Go catches
+		signals = append(signals, sig)
+	}
+	for _, sig := range signals {
 		var before, action [8]uintptr // struct sigaction begins with the handler; zeros are SIG_DFL
 		_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGACTION, uintptr(sig), 0, uintptr(unsafe.Pointer(&before)), setSize, 0, 0)
 		if before[0] != ignored {

@@ -28,7 +28,7 @@ func TestGateCatchesNoSignalOfTheCommand(t *testing.T) {
 	_, rest, _ := strings.Cut(string(status), "SigCgt:")
 	var caught uint64
 	_, err = fmt.Sscanf(rest, "%x", &caught)
-	for _, sig := range []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM} {
+	for _, sig := range []unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, 35, 64} {
 		if err != nil || caught&(1<<(sig-1)) != 0 {
 			t.Errorf("a ready gate catches %v (%v)", sig, err)
 		}

@@ -47,6 +47,9 @@
 // a daemon's, or was made after the last new end. A chain of processes that each make a
 // new group and live for only milliseconds may be ended late.
 //
+// After exec in a shell with background jobs, the orphans of those jobs fall to the supervisor, too.
+// It then goes by the process group: an orphan counts as the command's unless it is in the supervisor's group.
+//
 // A read of /proc is slow if there are thousands of processes, and it can hang. Then:
 //
 //   - Descendants outside the group may be ended late.

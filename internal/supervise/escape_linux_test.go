@@ -155,6 +155,33 @@ func TestOrphanInTheGroupOfAJob(t *testing.T) {
 	r.died()
 }
 
+// A shell has a job in the background, and then becomes the supervisor, as bash -c does. The job's
+// orphan falls to the supervisor. It is not the command's, unlike an orphan in a new group.
+func TestOrphanOfAnEarlierJobIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	// After a failure, the removal of the directory ends the orphan.
+	const earlier = `(until test -e go; do sleep 0.02; done
+		(sh -c 'until test -e ask || ! test -e go; do sleep 0.02; done; : >answer' &); : >orphaned) >/dev/null 2>&1 &`
+	const script = "say go; until test -e orphaned; do sleep 0.02; done\n"
+	for name, c := range map[string]struct {
+		last string
+		end  func(*rig)
+	}{
+		"supervisor": {inJob("trap '' TERM", "exec sleep 45") + "say ready", func(r *rig) { r.result() }},
+		"watchdog":   {forever, func(r *rig) { r.skipEnds(); r.kill(unix.SIGKILL) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := start(t, job{Before: earlier, Script: script + c.last, TTL: long, Grace: pace, Renew: true, RenewOften: true, NoTerminal: true})
+			r.hears("ready")
+			c.end(r)
+			r.died()
+			r.tell("ask")
+			r.hears("answer")
+		})
+	}
+}
+
 // The system may give the number of a job's group to strangers.
 func TestReusedGroupIsNoJob(t *testing.T) {
 	const group = 1 << 30 // above every real pid

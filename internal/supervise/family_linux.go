@@ -133,6 +133,9 @@ type family struct {
 	// ours.
 	adopter int
 	others  []int
+	// shared is the adopter's group if it had children before the command, and otherwise 0.
+	// A script's background jobs stay in that group, so orphans in it are theirs.
+	shared int
 	// known has the start time of each member at the last look, by pid. A member
 	// stays one when its parent dies and no adopter is left. Never nil.
 	known map[int]int
@@ -152,7 +155,7 @@ func (f family) living(table map[int]process) (list []process) {
 	adopts := f.adopter != 0 && (f.adopter == self || table[self].parent == f.adopter)
 	for _, p := range table {
 		children[p.parent] = append(children[p.parent], p.pid)
-		adopted := adopts && p.parent == f.adopter && !slices.Contains(f.others, p.pid)
+		adopted := adopts && p.parent == f.adopter && !slices.Contains(f.others, p.pid) && !f.inShared(p)
 		if p.group == f.group || p.pid == f.group || adopted || f.knows(p) || f.inJob(p, table) {
 			next = append(next, p.pid)
 		}
@@ -175,6 +178,8 @@ func (f family) living(table map[int]process) (list []process) {
 	f.noteJobs(table)
 	return list
 }
+
+func (f family) inShared(p process) bool { return f.shared != 0 && p.group == f.shared }
 
 // inJob reports whether a process is in one of the jobs. The system reuses group numbers,
 // so a group with another session or an unknown leader does not count.

@@ -168,6 +168,7 @@ func TestMain(m *testing.M) {
 type job struct {
 	Script       string // of a shell
 	Path         string // instead of the shell
+	Before       string // a script that then becomes the supervisor
 	TTL          time.Duration
 	Renew        bool // for ever, every tenth of TTL
 	RenewOften   bool // with Renew: every pace instead

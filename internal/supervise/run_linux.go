@@ -122,7 +122,7 @@ func (s *supervisor) adopt() error {
 	s.family.adopter = os.Getpid()
 	for _, p := range table {
 		if p.parent == s.family.adopter {
-			s.family.others = append(s.family.others, p.pid)
+			s.family.others, s.family.shared = append(s.family.others, p.pid), unix.Getpgrp()
 		}
 	}
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
@@ -140,7 +140,7 @@ func (s *supervisor) arm() error {
 	s.takeEnd() // on a busy machine, the forks may have used up the first one
 	first := order{
 		Name: s.Name, Grace: s.Grace, Guard: s.Guard, End: s.end,
-		Group: s.family.group, Session: s.family.session, Adopter: s.family.adopter, Others: s.family.others,
+		Group: s.family.group, Session: s.family.session, Adopter: s.family.adopter, Others: s.family.others, Shared: s.family.shared,
 	}
 	if err := s.dog.tell(first); err != nil {
 		return err
@@ -505,7 +505,7 @@ func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 			continue
 		}
 		switch pid, err := unix.Wait4(p.pid, nil, unix.WNOHANG, nil); {
-		case err != nil || pid != p.pid:
+		case err != nil || pid != p.pid || s.family.inShared(p):
 		case s.family.isDaemon(p):
 			ofDaemons++
 		default:

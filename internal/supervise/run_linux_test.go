@@ -116,6 +116,9 @@ func startLogging(t *testing.T, j job, log *os.File) *rig {
 		t.Fatal(err)
 	}
 	r.cmd = exec.Command(self)
+	if j.Before != "" {
+		r.cmd = exec.Command("sh", "-c", j.Before+"\nexec \"$0\"", self)
+	}
 	r.cmd.Env = append(os.Environ(), jobEnv+"="+string(text))
 	r.cmd.Dir, r.cmd.Stderr = r.dir, &r.log
 	r.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: j.NoTerminal}

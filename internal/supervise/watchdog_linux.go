@@ -24,6 +24,7 @@ type order struct {
 	Session      int           `json:",omitempty"` // the supervisor's
 	Adopter      int           `json:",omitempty"`
 	Others       []int         `json:",omitempty"`
+	Shared       int           `json:",omitempty"`
 	End          Instant       `json:",omitempty"`
 	KillAt       Instant       `json:",omitempty"` // the lock is lost; the supervisor sends SIGTERM
 	Quit         bool          `json:",omitempty"`
@@ -205,7 +206,7 @@ func (w *watcher) next() Instant {
 func (w *watcher) termAt() Instant { return w.End.Add(-w.Guard - w.Grace) }
 
 func (w *watcher) family() family {
-	return family{w.Group, w.Session, w.Adopter, w.Others, w.known, w.jobs}
+	return family{w.Group, w.Session, w.Adopter, w.Others, w.Shared, w.known, w.jobs}
 }
 
 // take follows an order. An end that comes when the command is being ended

@@ -99,8 +99,9 @@ func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {
 }
 
 // The supervisor tells of a loss, and is killed before its SIGTERM. Then the watchdog must send that.
+//
+// It is not parallel: a slow start of the watchdog continues the supervisors that other tests have stopped.
 func TestLossBringsSIGTERMIfTheSupervisorIsKilled(t *testing.T) {
-	t.Parallel()
 	group := byHand(t, nil, nil).family.group
 	dog, err := startWatchdog(os.Stderr)
 	if err != nil {

@@ -37,7 +37,9 @@ func (s *Service) serve(ctx context.Context, name string, known *atomic.Bool, ru
 		}
 		return nil
 	}, func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
-		admitted := func(ctx context.Context, request any) (any, error) {
+		admitted := func(ctx context.Context, request any) (_ any, err error) {
+			defer s.catch(&err) // an interceptor may call this on a goroutine of its own
+
 			if broken != nil { // it counts as a call, and an unknown caller is told nothing about it
 				refused := s.gate.Count(ctx, guard.CallOf(ctx, name, nil))
 				if errors.Is(refused, guard.ErrUnknownCaller) {

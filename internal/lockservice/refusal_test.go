@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -162,6 +164,21 @@ func TestPanicsDoNotFloodTheLog(t *testing.T) {
 	}
 	if lines := strings.Count(log.String(), `level=ERROR msg="panic in a call"`); lines == 0 || lines > calls/2 {
 		t.Errorf("%d panics have made %d lines", calls, lines)
+	}
+}
+
+// An interceptor for timeouts runs the call on a goroutine of its own.
+func TestPanicOnTheGoroutineOfAnInterceptorIsAnAnswer(t *testing.T) {
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
+	aside := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (answer any, err error) {
+		var running sync.WaitGroup
+		running.Go(func() { answer, err = handle(ctx, req) })
+		running.Wait()
+		return answer, err
+	}
+	d := openDeskWith(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, []grpc.ServerOption{grpc.UnaryInterceptor(aside)})
+	if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); detail(t, err).GetCode() != pb.ErrorCode_INTERNAL_ERROR {
+		t.Errorf("a panic: %v", err)
 	}
 }
 

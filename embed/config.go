@@ -110,11 +110,11 @@ type Config struct {
 	// clients can take:
 	//
 	//   - With grpc.Creds here, there is no bound. For TLS, use ClientTLS.
-	//   - Clients can use each compressor that your program registers. With zstd, they can
-	//     take far more than the member counts. Set Authorize: it allows only small requests.
+	//   - Clients can use each compressor that your program registers. The member counts the
+	//     unpacked request, but not the compressor's own memory. Limit zstd's window.
 	//   - An interceptor must not both choose a compressor and send the headers.
-	//   - With StreamOn, do not raise the window, and use no compressor but gzip. The member
-	//     would count too much, and could close the connections of idle clients.
+	//   - With StreamOn, do not raise gRPC's window. The member would count too much,
+	//     and could close the connections of idle clients.
 	//
 	// Unary interceptors do not see the streams of health and reflection. If Authorize
 	// relies on them, it must refuse a call that they have not checked.

@@ -7,6 +7,8 @@ import (
 	"io"
 	"strings"
 	"sync"
+
+	"google.golang.org/grpc/encoding"
 )
 
 // What things cost, in bytes.
@@ -30,6 +32,8 @@ const (
 	maxPadding = 256 << 10
 	// inflated is how much a compressed message can grow. That is the limit of gzip.
 	inflated = 1 << 10
+	// maxUnpacked is where gRPC stops unpacking a message. Other compressors have no limit of their own.
+	maxUnpacked = 8 << 20
 	// measured is up to what size a compressed message is unpacked, to learn its real size.
 	// Valid requests are smaller.
 	measured = 16 << 10
@@ -42,6 +46,8 @@ type call struct {
 	largest int64 // the cost of the largest message: the handler may still have it
 	backlog int64 // bytes that have arrived, less those that the server has taken
 	padding int64 // gRPC gives its window back at once, but keeps it with the frame
+
+	compressor encoding.Compressor // nil unless the host has registered it, and it is not gzip
 
 	// The message that is arriving.
 	prefix  [5]byte
@@ -62,6 +68,11 @@ func (c *call) header(name, value string) {
 	c.headers += itemCost + int64(len(name)+len(value))
 	if name == ":path" && strings.HasSuffix(value, "/ServerReflectionInfo") {
 		c.headers += reflectionCost
+	}
+	if name == "grpc-encoding" {
+		if c.compressor = nil; value != "gzip" {
+			c.compressor = encoding.GetCompressor(value)
+		}
 	}
 }
 
@@ -96,19 +107,42 @@ func (c *call) follow(p []byte, unpackers *sync.Pool) {
 			return
 		}
 		if compressed {
-			size, c.packed = unpackedSize(unpackers, c.packed, size*inflated), nil
+			size, c.packed = c.unpackedSize(unpackers, size), nil
 		}
 		c.largest, c.arrived, c.buffers = max(c.largest, c.buffers, size), 0, 0
 	}
 }
 
-// unpackedSize returns worst for a message that is large, or is not gzip.
-func unpackedSize(unpackers *sync.Pool, packed []byte, worst int64) int64 {
+// unpackedSize is what the message grows to, which has size bytes. It assumes the worst
+// for one that is large or broken.
+func (c *call) unpackedSize(unpackers *sync.Pool, size int64) int64 {
+	worst := size * inflated
+	switch {
+	case size > measured: // even gzip would reach maxUnpacked
+		return worst
+	case c.compressor != nil:
+		return unpackedBy(c.compressor, c.packed, max(worst, maxUnpacked))
+	}
 	r := unpackers.Get().(*gzip.Reader)
 	defer unpackers.Put(r)
-	if r.Reset(bytes.NewReader(packed)) != nil {
+	if r.Reset(bytes.NewReader(c.packed)) != nil {
 		return worst
 	}
+	return measure(r, worst)
+}
+
+func unpackedBy(compressor encoding.Compressor, packed []byte, worst int64) int64 {
+	r, err := compressor.Decompress(bytes.NewReader(packed))
+	if err != nil {
+		return worst
+	}
+	if closer, ok := r.(io.Closer); ok {
+		defer closer.Close()
+	}
+	return measure(r, worst)
+}
+
+func measure(r io.Reader, worst int64) int64 {
 	size, err := io.Copy(io.Discard, io.LimitReader(r, measured))
 	if err != nil || size == measured {
 		return max(worst, size)

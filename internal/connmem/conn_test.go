@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc/encoding"
 )
 
 // script is a socket from which a test's bytes are read.
@@ -227,6 +229,47 @@ func TestCompressedRequestsCostTheirRealSize(t *testing.T) {
 			open(f, 1)
 			_ = f.WriteData(1, false, binary.BigEndian.AppendUint32([]byte{1}, uint32(zipped.Len())))
 			_ = f.WriteData(1, true, zipped.Bytes())
+		}), 100)
+		if got := budget.used.Load() - callCost; got < test.least || got > test.most {
+			t.Errorf("%s costs %d, want %d to %d", name, got, test.least, test.most)
+		}
+	}
+}
+
+// counted is a compressor whose message is a number of zeros, and then filler. Like zstd, it
+// can grow far more than gzip.
+type counted struct{ encoding.Compressor }
+
+func init() { encoding.RegisterCompressor(counted{}) }
+
+func (counted) Name() string { return "counted" }
+
+func (counted) Decompress(r io.Reader) (io.Reader, error) {
+	var zeros uint32
+	err := binary.Read(r, binary.BigEndian, &zeros)
+	return bytes.NewReader(make([]byte, zeros)), err
+}
+
+func TestRequestsWithACompressorOfTheHost(t *testing.T) {
+	packed := func(zeros uint32, filler int) []byte {
+		return append(binary.BigEndian.AppendUint32(nil, zeros), make([]byte, filler)...)
+	}
+	for name, test := range map[string]struct {
+		encoding    string
+		packed      []byte
+		least, most int64
+	}{
+		"a usual request":      {"counted", packed(900, 500), 900, 2 << 10},
+		"a large request":      {"counted", packed(4<<20, 0), 4 << 20, 9 << 20},
+		"a broken request":     {"counted", []byte{1}, 4 << 20, 9 << 20},
+		"one that gRPC denies": {"unknown", packed(4<<20, 0), 0, 8 << 10},
+	} {
+		var block bytes.Buffer
+		_ = hpack.NewEncoder(&block).WriteField(hpack.HeaderField{Name: "grpc-encoding", Value: test.encoding})
+		budget := newBudget(maxBudget, nil)
+		watch(budget, "", written(func(f *http2.Framer) {
+			_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: block.Bytes(), EndHeaders: true})
+			_ = f.WriteData(1, true, append(binary.BigEndian.AppendUint32([]byte{1}, uint32(len(test.packed))), test.packed...))
 		}), 100)
 		if got := budget.used.Load() - callCost; got < test.least || got > test.most {
 			t.Errorf("%s costs %d, want %d to %d", name, got, test.least, test.most)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
@@ -18,6 +19,8 @@ const (
 	// displaced is how many are closed at a time. The new connection keeps its high file
 	// number until it is the oldest. So a group of n needs n/displaced high numbers.
 	displaced = 8
+	// maxClosing is how long the Close of a host's connection may wait for the client.
+	maxClosing = 10 * time.Millisecond
 )
 
 // Conn is a connection of a Listener. It is unclaimed until a call on it is accepted.
@@ -186,11 +189,28 @@ func (c *Conn) Close() error {
 
 // closeSocket skips the TLS of a host's listener. Closing that would wait for a client that does
 // not read: for 5 s, or without end if it has asked for new keys. Callers hold mutexes meanwhile.
+// If the host has wrapped its TLS, a deadline ends the wait.
 func closeSocket(c net.Conn) error {
 	if secured, ok := c.(*tls.Conn); ok {
 		c = secured.NetConn()
 	}
+	closed := make(chan struct{})
+	defer close(closed)
+	defer time.AfterFunc(maxClosing, func() { interrupt(c, closed) }).Stop()
 	return c.Close()
+}
+
+// interrupt ends all reads and writes until closed is closed. One deadline is not enough:
+// TLS sets a later one before its last write.
+func interrupt(c net.Conn, closed <-chan struct{}) {
+	for {
+		_ = c.SetDeadline(time.Now()) // it fails if c is closed
+		select {
+		case <-closed:
+			return
+		case <-time.After(maxClosing):
+		}
+	}
 }
 
 // forget needs the listener's mutex.

@@ -188,7 +188,7 @@ func (c *Conn) Close() error {
 }
 
 // closeSocket skips the TLS of a host's listener. Closing that would wait for a client that does
-// not read: for 5 s, or without end if it has asked for new keys. Callers hold mutexes meanwhile.
+// not read: for 5 s, or without end if it has asked for new keys. Callers may hold a mutex meanwhile.
 // If the host has wrapped its TLS, a deadline ends the wait.
 func closeSocket(c net.Conn) error {
 	if secured, ok := c.(*tls.Conn); ok {
@@ -224,9 +224,9 @@ func (c *Conn) forget() {
 	}
 }
 
-// makeRoom closes up to n unclaimed connections of the largest of some groups, but leaves it keep of
-// them. The caller has mu.
-func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) {
+// makeRoom forgets up to n unclaimed connections of the largest of some groups, but leaves it keep of
+// them. The caller has mu, and must refuse them afterwards.
+func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) (refusals []refusal) {
 	var largest *list.List
 	for _, group := range groups {
 		if largest == nil || group.Len() > largest.Len() {
@@ -235,14 +235,15 @@ func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) {
 	}
 	for range n {
 		if largest == nil || largest.Len() <= keep {
-			return
+			break
 		}
 		oldest := largest.Front().Value.(*Conn)
 		why := "room runs out, and it has not used a lock yet"
 		if l.side { // nothing claims these connections, so it may be in use
 			why = "room runs out, and it is the oldest of its host"
 		}
-		l.refuse(oldest.Conn, why+": look for clients that open too many connections", "group", oldest.group)
+		refusals = append(refusals, refusal{oldest.Conn, why + ": look for clients that open too many connections", []any{"group", oldest.group}})
 		oldest.forget()
 	}
+	return refusals
 }

@@ -3,7 +3,9 @@ package connlimit
 import (
 	"container/list"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -88,48 +90,67 @@ func (l *Listener) Accept() (net.Conn, error) {
 // CloseConns closes all connections that are open.
 func (l *Listener) CloseConns() {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	for c := range l.mu.open {
+	open := slices.Collect(maps.Keys(l.mu.open))
+	l.mu.Unlock()
+	for _, c := range open {
 		c.markGone()
 		_ = closeSocket(c.Conn) // its user may have closed it
 	}
 }
 
-// admit closes a connection and returns nil if there is no room for it.
+// refusal is a connection that has to go, and what the log says about it.
+type refusal struct {
+	conn net.Conn
+	why  string
+	more []any
+}
+
+// admit closes a connection and returns nil if there is no room for it. It returns only when
+// the files of all refused connections are free. Otherwise slow closes could pile up.
 func (l *Listener) admit(accepted net.Conn) *Conn {
+	c, refusals := l.place(accepted)
+	for _, r := range refusals {
+		l.refuse(r)
+	}
+	return c
+}
+
+// place finds room for a connection. It returns those that have to go, which may include this one.
+func (l *Listener) place(accepted net.Conn) (_ *Conn, refusals []refusal) {
 	limit, tight, low := filesRunLow(accepted, l.Addr())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if tight || len(l.mu.open) >= l.max {
-		l.makeRoom(l.mu.large, displaced, spared)
+		refusals = l.makeRoom(l.mu.large, displaced, spared)
 	}
 	if l.side && !low && uint64(len(l.mu.open)) >= min(maxSide, max(spared, limit/sideShare)) {
-		l.makeRoom(l.mu.groups, 1, 0)
+		refusals = append(refusals, l.makeRoom(l.mu.groups, 1, 0)...)
 	}
 	switch open := len(l.mu.open); {
 	case low:
-		l.refuse(accepted, "this process has few files left to open: raise its limit (ulimit -n), or look for clients that open too many connections",
-			"file_limit", limit, "open_connections", open)
+		why := "this process has few files left to open: raise its limit (ulimit -n), or look for clients that open too many connections"
+		return nil, append(refusals, refusal{accepted, why, []any{"file_limit", limit, "open_connections", open}})
 	case open >= l.max:
-		l.refuse(accepted, "too many are open: look for clients that open too many", "open_connections", open)
-	default:
-		c := &Conn{Conn: accepted, listener: l, gone: make(chan struct{})}
-		c.markGone = sync.OnceFunc(func() { close(c.gone) })
-		l.mu.open[c] = struct{}{}
-		if l.byHost && !c.isWrapped() {
-			c.join("from " + c.Host())
-		}
-		return c
+		return nil, append(refusals, refusal{accepted, "too many are open: look for clients that open too many", []any{"open_connections", open}})
 	}
-	return nil
+	c := &Conn{Conn: accepted, listener: l, gone: make(chan struct{})}
+	c.markGone = sync.OnceFunc(func() { close(c.gone) })
+	l.mu.open[c] = struct{}{}
+	if l.byHost && !c.isWrapped() {
+		c.join("from " + c.Host())
+	}
+	return c, refusals
 }
 
-// refuse closes a connection, and logs that at most once a minute. The caller has mu.
-func (l *Listener) refuse(refused net.Conn, why string, more ...any) {
-	_ = closeSocket(refused) // first: until then, RemoteAddr may wait for the client
+// refuse closes a connection, and logs that at most once a minute. The caller must not have mu:
+// the Close of a host's connection may be slow.
+func (l *Listener) refuse(r refusal) {
+	_ = closeSocket(r.conn) // first: until then, RemoteAddr may wait for the client
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.mu.refused++
 	if now := time.Now(); l.mu.logged.IsZero() || now.Sub(l.mu.logged) >= quiet {
-		l.log.Warn("refuse a client connection: "+why, append(more, "address", l.Addr(), "client", ClientAddr(refused.RemoteAddr()), "refused", l.mu.refused)...)
+		l.log.Warn("refuse a client connection: "+r.why, append(r.more, "address", l.Addr(), "client", ClientAddr(r.conn.RemoteAddr()), "refused", l.mu.refused)...)
 		l.mu.logged, l.mu.refused = now, 0
 	}
 }

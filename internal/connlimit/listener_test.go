@@ -152,3 +152,38 @@ func TestSidePortSaysWhyItClosesAConnection(t *testing.T) {
 		t.Errorf("the log must name the port, and must not call the connection unused: %s", got)
 	}
 }
+
+// hooked runs a function while it closes, as the wrapper of a host may do.
+type hooked struct {
+	net.Conn
+	closing func()
+}
+
+func (c hooked) Close() error { c.closing(); return c.Conn.Close() }
+
+// The first call on each connection needs the mutex, and so does each Close.
+func TestSlowCloseDoesNotHoldTheMutex(t *testing.T) {
+	for name, grouped := range map[string]bool{"a refused connection": false, "a displaced connection": true} {
+		socket, _ := net.Pipe()
+		var l *Listener
+		closed := 0
+		conn := hooked{socket, func() {
+			if l.mu.TryLock() {
+				closed++
+				l.mu.Unlock()
+			}
+		}}
+		l = newListener(lone{conn: conn}, nil, spared+1)
+		for range spared + 2 {
+			if c := l.admit(conn); c != nil && grouped {
+				c.Group("flood")
+			}
+		}
+		if closed != 1 {
+			t.Errorf("%s is not closed outside the mutex", name)
+		}
+		if l.CloseConns(); closed != spared+2 {
+			t.Errorf("after %s, CloseConns has closed %d connections outside the mutex", name, closed-1)
+		}
+	}
+}

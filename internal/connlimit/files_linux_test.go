@@ -130,9 +130,13 @@ func TestCheckOfAWrappedConnectionCostsNoMoreWithManyFiles(t *testing.T) {
 	if fileLimit() < 2*many {
 		t.Skip("this process may open too few files")
 	}
-	tcp, _ := listen(t, MaxOpen)
-	cost := func() float64 { // each poll allocates its list
-		return testing.AllocsPerRun(20, func() { filesRunLow(nil, tcp.Addr()) })
+	cost := func() (visits int) {
+		limit := fileLimit()
+		nextNumber(limit, os.DevNull, func(number uint64) bool {
+			visits++
+			return number != limit-maxKept && isFree(number) // a kept number is taken, so it counts
+		})
+		return visits
 	}
 	before := cost()
 	gap, err := os.Open(os.DevNull)
@@ -147,7 +151,43 @@ func TestCheckOfAWrappedConnectionCostsNoMoreWithManyFiles(t *testing.T) {
 		t.Cleanup(func() { _ = unix.Close(number) })
 	}
 	_ = gap.Close()
-	if after := cost(); after > before+1 {
-		t.Errorf("a check allocates %v times with %d open files, and %v times without them", after, many, before)
+	if after := cost(); after > before {
+		t.Errorf("a check visits %d numbers with %d open files, and %d without them", after, many, before)
+	}
+}
+
+// The check must not poll the host's files: that can take an event away, or hang. Here it shows
+// in files that are open, although poll calls them invalid.
+func TestCheckOfAWrappedConnectionPollsNoFile(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	lowerFileLimit(t)
+	first := takeClientFiles(t)
+	number, err := unix.Open(".", unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(number)
+	_ = first.Close()
+	if _, _, low := filesRunLow(nil, tcp.Addr()); !low {
+		t.Error("an open file counts as free")
+	}
+}
+
+func TestUsualCheckOfAWrappedConnectionVisitsFewNumbers(t *testing.T) {
+	visits := 0
+	nextNumber(1<<20, os.DevNull, func(uint64) bool { visits++; return true })
+	if visits > 32 {
+		t.Errorf("it visits %d numbers", visits)
+	}
+}
+
+func TestFreeFilesAreCountedWithoutDevNull(t *testing.T) {
+	lowerFileLimit(t)
+	if number, ok := nextNumber(fewFiles, "missing", isFree); !ok || number >= kept(fewFiles) {
+		t.Errorf("with many free files, the next number is %d, known: %v", number, ok)
+	}
+	takeKeptFiles(t)
+	if number, ok := nextNumber(fewFiles, "missing", isFree); !ok || number != fewFiles {
+		t.Errorf("with few free files, the next number is %d, known: %v", number, ok)
 	}
 }

@@ -4,7 +4,6 @@ package connlimit
 
 import (
 	"errors"
-	"iter"
 	"math"
 	"net"
 	"os"
@@ -32,7 +31,7 @@ func fileNumber(c net.Conn, listening net.Addr, limit uint64) (number uint64, ok
 	}
 	switch listening.(type) {
 	case *net.TCPAddr, *net.UnixAddr: // the host has wrapped the socket
-		return nextNumber(limit)
+		return nextNumber(limit, os.DevNull, isFree)
 	}
 	return 0, false // in memory
 }
@@ -40,48 +39,49 @@ func fileNumber(c net.Conn, listening net.Addr, limit uint64) (number uint64, ok
 // nextNumber returns the lowest free number. It is usually just above that of the newest file.
 // But that file may have a kept number, if a lower one has become free since. So nextNumber
 // counts the free numbers, too. If they are fewer than are kept, it returns limit.
-func nextNumber(limit uint64) (number uint64, ok bool) {
-	probe, err := os.Open(os.DevNull)
-	if err != nil {
-		return math.MaxUint64, errors.Is(err, syscall.EMFILE)
+//
+// It opens only the file probe, because the log may need one meanwhile. It counts from the
+// highest number, because clients keep none of these. From below, each accept would visit
+// all open connections.
+func nextNumber(limit uint64, probe string, isFree func(number uint64) bool) (number uint64, ok bool) {
+	file, err := os.Open(probe)
+	if errors.Is(err, syscall.EMFILE) {
+		return math.MaxUint64, true
 	}
-	defer probe.Close()
-	if number, ok = numberOf(probe); !ok || limit > math.MaxInt32 { // no file has such a number
-		return number, ok
+	if err == nil { // a sandbox may hide it; then only the count is known
+		defer file.Close()
+		number, _ = numberOf(file)
+	}
+	if limit > math.MaxInt32 || keptSeemFree(limit, isFree) { // no file has a number above MaxInt32
+		return number, true
 	}
 	missing := kept(limit)
-	for range freeNumbers(number+1, limit) {
-		if missing--; missing == 0 {
-			return number, true
+	for next := limit; next > number+1; next-- {
+		if isFree(next - 1) {
+			if missing--; missing == 0 {
+				return number, true
+			}
 		}
 	}
 	return limit, true
 }
 
-// freeNumbers yields the numbers in [from, to) that no file has. It opens no file, because the
-// log may need one meanwhile. If the system does not answer, the numbers count as free.
-//
-// It begins with the highest numbers, because clients keep none of these. From below, each
-// accept would poll all open connections.
-func freeNumbers(from, to uint64) iter.Seq[uint64] {
-	return func(yield func(uint64) bool) {
-		for next := to; next > from; {
-			files := make([]unix.PollFd, min(next-from, maxKept))
-			for i := range files {
-				next--
-				files[i] = unix.PollFd{Fd: int32(next), Events: unix.POLLIN}
-			}
-			_, err := unix.Poll(files, 0)
-			for errors.Is(err, unix.EINTR) {
-				_, err = unix.Poll(files, 0)
-			}
-			for _, file := range files {
-				if (err != nil || file.Revents&unix.POLLNVAL != 0) && !yield(uint64(file.Fd)) {
-					return
-				}
-			}
+// keptSeemFree looks at every 16th kept number, from the lowest, which the system gives out first.
+// A count of all would take three times as long as the rest of an accept.
+func keptSeemFree(limit uint64, isFree func(number uint64) bool) bool {
+	for number := limit - kept(limit); number < limit; number += 16 {
+		if !isFree(number) {
+			return false
 		}
 	}
+	return true
+}
+
+// isFree reports whether no file has a number; also if the system does not answer. It does not
+// touch the file, which may be the host's. A poll could take an event away, or hang.
+func isFree(number uint64) bool {
+	_, err := unix.FcntlInt(uintptr(number), unix.F_GETFD, 0)
+	return err != nil
 }
 
 func numberOf(file syscall.Conn) (number uint64, ok bool) {

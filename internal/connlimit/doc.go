@@ -6,7 +6,7 @@
 // member ends. So a Listener closes a new connection at once, and logs it, when
 //
 //   - it would take one of the last files of the process: half of them, at most 512,
-//     are for the log, the other members and the host;
+//     are for the log, the other members, the host and a few health probes;
 //   - MaxOpen connections are open already, since each takes memory.
 //
 // Before that, it closes connections that are not claimed, so that a few hosts that only

@@ -28,6 +28,11 @@ func lowerFileLimit(t *testing.T) {
 // takeClientFiles opens files until only those are free that are kept. It returns the first.
 func takeClientFiles(t *testing.T) *os.File {
 	t.Helper()
+	return takeFilesBelow(t, fewFiles-kept(fewFiles))
+}
+
+func takeFilesBelow(t *testing.T, number uint64) *os.File {
+	t.Helper()
 	var files []*os.File
 	for {
 		file, err := os.Open(os.DevNull)
@@ -35,7 +40,7 @@ func takeClientFiles(t *testing.T) *os.File {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = file.Close() })
-		if files = append(files, file); uint64(file.Fd()) >= fewFiles-kept(fewFiles)-1 {
+		if files = append(files, file); uint64(file.Fd()) >= number-1 {
 			return files[0]
 		}
 	}
@@ -65,6 +70,30 @@ func TestWrappedConnectionTakesNoFileThatIsKept(t *testing.T) {
 	dial(t, l) // there is still room
 	takeClientFiles(t)
 	wantRefusal(t, l)
+}
+
+// A failed probe may restart the member. But most kept files stay for the log.
+func TestSidePortGetsAFewOfTheKeptFiles(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	l := NewSide(tcp.Listener, nil)
+	lowerFileLimit(t)
+	takeClientFiles(t)
+	admitted := func() bool { return l.admit(dial(t, tcp.Listener).server) != nil }
+	for i := range 2 {
+		if !admitted() {
+			t.Fatalf("probe %d is refused", i+1)
+		}
+	}
+	if admitted() {
+		t.Error("a third connection has got a kept file")
+	}
+}
+
+func TestSidePortTakesNoneOfTheLastFiles(t *testing.T) {
+	tcp, _ := listen(t, MaxOpen)
+	lowerFileLimit(t)
+	takeFilesBelow(t, fewFiles-kept(fewFiles)/2)
+	wantRefusal(t, NewSide(tcp.Listener, nil))
 }
 
 // closing stands for another goroutine, which closes a file just after an accept.
@@ -168,7 +197,7 @@ func TestCheckOfAWrappedConnectionPollsNoFile(t *testing.T) {
 	}
 	defer unix.Close(number)
 	_ = first.Close()
-	if _, _, low := filesRunLow(nil, tcp.Addr()); !low {
+	if !filesRunLow(nil, tcp.Addr()).low {
 		t.Error("an open file counts as free")
 	}
 }

@@ -8,9 +8,7 @@ import (
 )
 
 // filesRunLow is for systems where a process may open only so many files.
-func filesRunLow(net.Conn, net.Addr) (limit uint64, tight, low bool) {
-	return math.MaxUint64, false, false
-}
+func filesRunLow(net.Conn, net.Addr) files { return files{limit: math.MaxUint64} }
 
 // MaxStrangers is how many connections of strangers the peer port may keep.
 func MaxStrangers() int { return maxKept / 2 }

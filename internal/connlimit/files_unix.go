@@ -16,12 +16,15 @@ import (
 // others, and how many files the process may open. The system gives out the lowest
 // free number. So if no client keeps a high one, the high ones stay free for
 // others, whatever else the process has open. Files are tight in the last quarter of
-// those that clients may take.
-func filesRunLow(c net.Conn, listening net.Addr) (limit uint64, tight, low bool) {
-	limit = fileLimit()
+// those that clients may take. The last files are the higher half of those that are kept.
+func filesRunLow(c net.Conn, listening net.Addr) files {
+	limit := fileLimit()
 	room := limit - kept(limit)
 	number, ok := fileNumber(c, listening, limit)
-	return limit, ok && number >= room-room/4, ok && number >= room
+	if !ok {
+		return files{limit: limit}
+	}
+	return files{limit: limit, tight: number >= room-room/4, low: number >= room, last: number >= limit-kept(limit)/2}
 }
 
 // fileNumber returns the number of a new connection's file, if it has one.

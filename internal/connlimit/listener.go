@@ -20,9 +20,18 @@ const (
 	// A side port keeps at most maxSide connections, and a sideShare-th of the files. The
 	// headers of one HTTP request can take 1 MB.
 	maxSide, sideShare = 512, 16
+	// While clients have all their files, a side port may still have maxProbes connections, and a
+	// probeShare-th of the files. A health probe that fails may restart the member.
+	maxProbes, probeShare = 16, 64
 	// quiet is how long the log says nothing after it has named a refusal.
 	quiet = time.Minute
 )
+
+// files says how near a new connection's file is to the limit of the process. See filesRunLow.
+type files struct {
+	limit            uint64
+	tight, low, last bool
+}
 
 // Listener accepts connections while there is room for them.
 type Listener struct {
@@ -117,19 +126,19 @@ func (l *Listener) admit(accepted net.Conn) *Conn {
 
 // place finds room for a connection. It returns those that have to go, which may include this one.
 func (l *Listener) place(accepted net.Conn) (_ *Conn, refusals []refusal) {
-	limit, tight, low := filesRunLow(accepted, l.Addr())
+	files := filesRunLow(accepted, l.Addr())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if tight || len(l.mu.open) >= l.max {
+	if files.tight || len(l.mu.open) >= l.max {
 		refusals = l.makeRoom(l.mu.large, displaced, spared)
 	}
-	if l.side && !low && uint64(len(l.mu.open)) >= min(maxSide, max(spared, limit/sideShare)) {
+	if l.side && !files.low && uint64(len(l.mu.open)) >= min(maxSide, max(spared, files.limit/sideShare)) {
 		refusals = append(refusals, l.makeRoom(l.mu.groups, 1, 0)...)
 	}
 	switch open := len(l.mu.open); {
-	case low:
+	case files.last, files.low && (!l.side || uint64(open) >= min(maxProbes, files.limit/probeShare)):
 		why := "this process has few files left to open: raise its limit (ulimit -n), or look for clients that open too many connections"
-		return nil, append(refusals, refusal{accepted, why, []any{"file_limit", limit, "open_connections", open}})
+		return nil, append(refusals, refusal{accepted, why, []any{"file_limit", files.limit, "open_connections", open}})
 	case open >= l.max:
 		return nil, append(refusals, refusal{accepted, "too many are open: look for clients that open too many", []any{"open_connections", open}})
 	}

@@ -12,7 +12,7 @@ import (
 // dialled is one connection, from both ends.
 type dialled struct{ client, server net.Conn }
 
-func dial(t *testing.T, l *Listener) dialled {
+func dial(t *testing.T, l net.Listener) dialled {
 	t.Helper()
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"runtime/metrics"
 	"slices"
 	"sync"
 	"time"
@@ -17,9 +18,11 @@ const (
 	// maxKept is how many files are kept for others than clients: a member has at
 	// most 256 connections from peers, and some files of its log.
 	maxKept = 512
-	// A side port keeps at most maxSide connections, and a sideShare-th of the files. The
-	// headers of one HTTP request can take 1 MB.
+	// A side port keeps at most maxSide connections, and a sideShare-th of the files.
 	maxSide, sideShare = 512, 16
+	// The headers of one HTTP request can take 1 MB. So a side port keeps one connection for each
+	// sideMemory of GOMEMLIMIT. But it keeps minSide: the page alone may have 32 viewers.
+	sideMemory, minSide = 8 << 20, 64
 	// While clients have all their files, a side port may still have maxProbes connections, and a
 	// probeShare-th of the files. A health probe that fails may restart the member.
 	maxProbes, probeShare = 16, 64
@@ -40,6 +43,8 @@ type Listener struct {
 	log    *slog.Logger
 	byHost bool
 	side   bool
+	// fitting is how many connections of a side port fit into the memory.
+	fitting uint64
 
 	mu struct {
 		sync.Mutex
@@ -62,7 +67,9 @@ func New(listener net.Listener, logger *slog.Logger) *Listener {
 // Beyond those, a new connection displaces the oldest one of the host that has most.
 func NewSide(listener net.Listener, logger *slog.Logger) *Listener {
 	l := New(listener, logger).GroupByHost()
-	l.side = true
+	memory := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(memory)
+	l.side, l.fitting = true, min(max(memory[0].Value.Uint64()/sideMemory, minSide), maxSide)
 	return l
 }
 
@@ -70,7 +77,7 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	l := &Listener{Listener: Retry(listener, logger), max: maxOpen, log: logger}
+	l := &Listener{Listener: Retry(listener, logger), max: maxOpen, log: logger, fitting: maxSide}
 	l.mu.open = map[*Conn]struct{}{}
 	l.mu.groups, l.mu.large = map[string]*list.List{}, map[string]*list.List{}
 	return l
@@ -132,7 +139,7 @@ func (l *Listener) place(accepted net.Conn) (_ *Conn, refusals []refusal) {
 	if files.tight || len(l.mu.open) >= l.max {
 		refusals = l.makeRoom(l.mu.large, displaced, spared)
 	}
-	if l.side && !files.low && uint64(len(l.mu.open)) >= min(maxSide, max(spared, files.limit/sideShare)) {
+	if l.side && !files.low && uint64(len(l.mu.open)) >= min(l.fitting, max(spared, files.limit/sideShare)) {
 		refusals = append(refusals, l.makeRoom(l.mu.groups, 1, 0)...)
 	}
 	switch open := len(l.mu.open); {

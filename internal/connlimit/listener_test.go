@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"io"
 	"log/slog"
+	"math"
 	"net"
+	"runtime/debug"
 	"strings"
 	"testing"
 )
@@ -184,6 +186,22 @@ func TestSlowCloseDoesNotHoldTheMutex(t *testing.T) {
 		}
 		if l.CloseConns(); closed != spared+2 {
 			t.Errorf("after %s, CloseConns has closed %d connections outside the mutex", name, closed-1)
+		}
+	}
+}
+
+// The headers of each connection can take 1 MB, and no budget counts them.
+func TestSidePortFitsIntoTheMemoryLimit(t *testing.T) {
+	for memory, want := range map[int64]int{128 << 20: 64, 1 << 30: 128, math.MaxInt64: maxSide} {
+		before := debug.SetMemoryLimit(memory)
+		socket, _ := net.Pipe()
+		l := NewSide(lone{conn: socket}, nil)
+		debug.SetMemoryLimit(before)
+		for range maxSide + 1 {
+			l.admit(socket).Group("flood")
+		}
+		if want = min(want, int(filesRunLow(socket, l.Addr()).limit/sideShare)); len(l.mu.open) != want {
+			t.Errorf("with a limit of %d MiB, %d connections are open, want %d", memory>>20, len(l.mu.open), want)
 		}
 	}
 }

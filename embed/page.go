@@ -121,7 +121,8 @@ func senderOf(r *http.Request) string {
 
 // verifyClient checks a connection by the rules of the client port. The host's HTTP server
 // may trust other CAs, or ask for no certificate. It returns the verified certificate, if any.
-// If the result of the handshake is out of date, it makes the answer end the connection.
+// It makes the answer end the connection if the next request would have to check junk again.
+// That is so if the handshake is out of date, or has verified nothing of a chain with spare certificates.
 func verifyClient(rules *tls.Config, state *tls.ConnectionState, answer http.Header) (*x509.Certificate, error) {
 	if state == nil {
 		return nil, errors.New("this member's clients must use TLS: use https")
@@ -137,10 +138,10 @@ func verifyClient(rules *tls.Config, state *tls.ConnectionState, answer http.Hea
 		// What the handshake has verified comes first. The rest may be junk that takes 100 ms to check.
 		var err error
 		if checked.VerifiedChains, err = chainsOf(shown[0], withoutCopies(slices.Concat(state.VerifiedChains...)), rules); err != nil {
-			if len(state.VerifiedChains) > 0 {
+			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules)
+			if len(state.VerifiedChains) > 0 || err != nil || len(shown) > len(checked.VerifiedChains[0]) {
 				answer.Set("Connection", "close")
 			}
-			checked.VerifiedChains, err = chainsOf(shown[0], shown[1:], rules)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("this member does not accept the certificate: %w", err)

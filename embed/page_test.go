@@ -292,6 +292,27 @@ func TestPageEndsAConnectionWhoseHandshakeIsOutOfDate(t *testing.T) {
 	}
 }
 
+// With RequestClientCert, the host's handshake checks nothing. A request then has to check all junk.
+func TestPageEndsAConnectionWithJunkThatNobodyHasVerified(t *testing.T) {
+	t.Parallel()
+	ca, leaf := certtest.NewCA(t, "ca"), certtest.Leaf{Name: "billing"}
+	page, chain, foreign := pageWith(t, ca.Mutual(t, "n1")), chainVia(t, ca, leaf), chainVia(t, certtest.NewCA(t, "other"), leaf)
+	for name, test := range map[string]struct {
+		shown      []*x509.Certificate
+		status     int
+		connection string
+	}{
+		"one spare certificate": {slices.Concat(chain, foreign[1:]), http.StatusOK, ""},
+		"more junk":             {slices.Concat(chain, foreign), http.StatusOK, "close"},
+		"only junk":             {foreign, http.StatusForbidden, "close"},
+	} {
+		answer := visit(page, here, &tls.ConnectionState{PeerCertificates: test.shown}, "")
+		if got := answer.Header().Get("Connection"); answer.Code != test.status || got != test.connection {
+			t.Errorf("%s: status %d, Connection: %q", name, answer.Code, got)
+		}
+	}
+}
+
 func TestPageAdmitsWhomTheClientPortAdmits(t *testing.T) {
 	t.Parallel()
 	ca := certtest.NewCA(t, "ca")

@@ -22,8 +22,9 @@ const (
 	// untold is how much a handler can take before gRPC says so: a quarter of the window.
 	untold = 64 << 10
 	// streamCost is what a stream of lock calls can hide: untold requests, and the replies that
-	// gRPC takes without a window. One stream is part of what every connection needs, and is free.
-	streamCost = untold + 96<<10
+	// gRPC takes without a window. Small replies alone were measured at this much.
+	// One stream is part of what every connection needs, and is free.
+	streamCost = 240 << 10
 	// itemCost is what gRPC adds to a frame or a header field.
 	itemCost = 64
 	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.

@@ -455,6 +455,22 @@ func TestDataOfNoCallCostsWhileTheWriterIsBlocked(t *testing.T) {
 	}
 }
 
+// gRPC takes 64 KiB of replies from a stream without a window. As 800 small messages, these
+// were measured at 240 KiB.
+func TestSecondStreamCostsItsSmallReplies(t *testing.T) {
+	var block bytes.Buffer
+	_ = hpack.NewEncoder(&block).WriteField(hpack.HeaderField{Name: ":path", Value: "/raftlock.Calls/Open"})
+	budget := newBudget(maxBudget, nil)
+	watch(budget, "", written(func(f *http2.Framer) {
+		for _, id := range []uint32{1, 3} {
+			_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true})
+		}
+	}), 512)
+	if got := (budget.used.Load() - 2*callCost) >> 10; got < 240 || got >= 2*240 {
+		t.Errorf("two streams cost %d KiB, want 240 for the second one", got)
+	}
+}
+
 // Calls on a stream cost until they end, or until their connection does.
 func TestCallsThatGRPCDoesNotSee(t *testing.T) {
 	budget, s := newBudget(2*callCost, nil), new(script)

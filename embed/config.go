@@ -113,13 +113,11 @@ type Config struct {
 	//   - Clients can use each compressor that your program registers. The member counts the
 	//     unpacked request, but not the compressor's own memory. Limit zstd's window.
 	//   - An interceptor must not both choose a compressor and send the headers.
-	//   - With StreamOn, do not raise gRPC's window. The member would count too much,
-	//     and could close the connections of idle clients.
 	//
 	// Unary interceptors do not see the streams of health and reflection. If Authorize
 	// relies on them, it must refuse a call that they have not checked.
 	//
-	// grpc.WriteBufferSize, grpc.RPCCompressor and a forced codec have no effect.
+	// grpc.WriteBufferSize, grpc.RPCCompressor, a stream's window and a forced codec have no effect.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for
 	// Authorize, for example. They must not replace the dialer.

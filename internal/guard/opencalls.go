@@ -32,7 +32,6 @@ func (g *Gate) ServerOptions() []grpc.ServerOption {
 	}
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxRequest),
-		grpc.StaticStreamWindowSize(64 << 10), // the least that gRPC allows; it would grow to 16 MiB
 		grpc.StaticConnWindowSize(1 << 20),
 		grpc.StatsHandler(openCalls{g, maxOpenBytes}),
 	}

@@ -27,6 +27,9 @@ const (
 	// window is how many bytes of one gRPC stream may be on their way. It is fixed, because
 	// gRPC would send a ping after each call of a lone caller to estimate it.
 	window = 256 << 10
+	// guardedWindow replaces it with Authorize, which bounds what one caller can take. It is
+	// the least that gRPC allows.
+	guardedWindow = 64 << 10
 
 	// Callers in the field ping every 30 s, calls or not; more often than every
 	// minPing is abuse.
@@ -40,13 +43,13 @@ const (
 
 // NewServer returns a gRPC server that serves the service, grpc.health.v1 and
 // reflection. config is nil for a server without TLS. The options come after its
-// own ones, and win. But they cannot set a codec or a compressor: see unread.
+// own ones, and win. But they cannot set a codec or a compressor: see unread. Nor can they
+// set the window of a stream: package connmem relies on it.
 func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *grpc.Server {
 	own := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxReceived),
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.ConnectionTimeout(opening),
-		grpc.StaticStreamWindowSize(window),
 		grpc.StaticConnWindowSize(4 * window),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing, PermitWithoutStream: true}),
@@ -55,7 +58,12 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 	if config != nil {
 		own = append(own, grpc.Creds(credentials.NewTLS(config)))
 	}
+	streamWindow := int32(window)
+	if !s.gate.AdmitsAll() {
+		streamWindow = guardedWindow
+	}
 	fixed := []grpc.ServerOption{
+		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.ForceServerCodecV2(strictCodec{s.unread}),
 		//lint:ignore SA1019 it undoes this option of a host, which keepPlain cannot turn off
 		grpc.RPCCompressor(nil),

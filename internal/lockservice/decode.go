@@ -42,7 +42,8 @@ func decoder(receive func(any) error) func(any) error {
 		if err := receive(got); err != nil {
 			return err
 		}
-		if !got.filled { // a host's codec for JSON drops all fields
+		// A host's codec for JSON drops all fields. A request that cannot have any loses nothing.
+		if !got.filled && message.ProtoReflect().Descriptor().Fields().Len() > 0 {
 			return badField("request", "must be sent as protobuf")
 		}
 		if len(got.b) > maxMessage {

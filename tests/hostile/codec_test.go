@@ -63,6 +63,23 @@ func TestServerOfAHostWhoseCodecDiscardsUnknownFields(t *testing.T) {
 	}
 }
 
+// skippingCodec has nothing to do for a message without bytes.
+type skippingCodec struct{ hostCodec }
+
+func (c skippingCodec) Unmarshal(b []byte, v any) error {
+	if len(b) == 0 {
+		return nil
+	}
+	return c.hostCodec.Unmarshal(b, v)
+}
+
+func TestServerOfAHostWhoseCodecSkipsEmptyMessages(t *testing.T) {
+	locks := pb.NewRaftLockClient(serveAtHost(t, grpc.ForceServerCodec(skippingCodec{})))
+	if _, err := locks.Ping(t.Context(), &pb.PingRequest{}); err != nil {
+		t.Error(err)
+	}
+}
+
 // gRPC would compress the listing, although its header says that it is plain.
 func TestServerOfAHostWithTheOldCompressorOption(t *testing.T) {
 	//lint:ignore SA1019 a host may still use it

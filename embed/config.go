@@ -157,8 +157,8 @@ type Config struct {
 }
 
 // ParseCluster reads a list of members for Config.InitialCluster, as a flag or an environment
-// variable gives it: "n1=host:port,n2=host:port". It ignores spaces around names and
-// addresses. It refuses an empty list, name or address, a repeated name, and a missing port.
+// variable gives it: "n1=host:port,n2=host:port". It ignores spaces around names,
+// addresses and ports. It refuses an empty list, name or address, a repeated name, and a missing port.
 func ParseCluster(s string) (map[string]string, error) {
 	if strings.TrimSpace(s) == "" {
 		return nil, errors.New("the list of members is empty: give one like n1=10.0.0.1:7101,n2=10.0.0.2:7101,n3=10.0.0.3:7101")
@@ -176,13 +176,23 @@ func ParseCluster(s string) (map[string]string, error) {
 		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
 			return nil, fmt.Errorf("members %q: the address of %q is not host:port, like 10.0.0.1:7101 or [::1]:7101", s, name)
 		}
-		cluster[name] = addr
+		cluster[name] = trimPort(addr)
 	}
 	return cluster, nil
 }
 
+// trimPort removes the spaces around a port. With cgo, Go can dial "host: 7101". Without, it cannot.
+func trimPort(addr string) string {
+	port := strings.LastIndexByte(addr, ':') + 1
+	return addr[:port] + strings.TrimSpace(addr[port:])
+}
+
 func (c *Config) setDefaults() {
 	c.DataDir = walstore.Absolute(c.DataDir)
+	c.InitialCluster = maps.Clone(c.InitialCluster)
+	for name, addr := range c.InitialCluster {
+		c.InitialCluster[name] = trimPort(addr)
+	}
 	if c.Audit == nil && c.Logger != nil {
 		c.Audit = c.Logger.With("log", "audit")
 	}

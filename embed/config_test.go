@@ -87,6 +87,16 @@ func TestOpenNamesTheFieldThatIsWrong(t *testing.T) {
 	}
 }
 
+// Only a program with cgo can use a port after a space. Refusing it would stop those that do.
+func TestOpenIgnoresSpacesAroundAPort(t *testing.T) {
+	t.Parallel()
+	const spaced = "127.0.0.1: 0 "
+	cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, InitialCluster: map[string]string{"n1": spaced}}
+	if openMember(t, cfg); cfg.InitialCluster["n1"] != spaced {
+		t.Errorf("Open has changed the caller's map: %q", cfg.InitialCluster)
+	}
+}
+
 func TestOpenNamesEveryMemberThatIsWrong(t *testing.T) {
 	t.Parallel()
 	cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), InitialCluster: map[string]string{
@@ -167,6 +177,7 @@ func TestParseCluster(t *testing.T) {
 		"n1=h:1,n2=[::1]:2":       {"n1": "h:1", "n2": "[::1]:2"},
 		" n1 = h:1 ,\n\tn2=h:2\n": {"n1": "h:1", "n2": "h:2"},
 		"n1=h:http":               {"n1": "h:http"},
+		"n1=h: 1,n2=[::1]:\t2":    {"n1": "h:1", "n2": "[::1]:2"},
 		"a=b=c:1":                 {"a": "b=c:1"},
 
 		"":                nil,

@@ -130,8 +130,10 @@ func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (
 		answer.LockInfo = s.lockInfo(info)
 		return err
 	})
-	if full := s.unread.admit(); full != nil && req.GetIncludeWaiters() {
-		return nil, full
+	if req.GetIncludeWaiters() {
+		if full := s.unread.admit(ctx, answer); full != nil {
+			return nil, full
+		}
 	}
 	answer.Error, err = settle(err)
 	return answer, err
@@ -176,7 +178,7 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 		answer.Revision, answer.Since, answer.Scope = result.Revision, result.Since, result.Scope
 		return nil
 	})
-	if full := s.unread.admit(); full != nil {
+	if full := s.unread.admit(ctx, answer); full != nil {
 		return nil, full
 	}
 	return answer, err

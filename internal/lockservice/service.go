@@ -80,7 +80,7 @@ type Service struct {
 
 	rpcs   []*rpcCounter
 	watch  healthWatch
-	unread *unread // nothing on a server of the host's own
+	unread *unread // on a server of the host's own, a listing counts only while its call runs
 
 	successes atomic.Int64 // see brake
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -30,6 +31,38 @@ func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetL
 // Who asks for listings and does not read them cannot fill the memory. When he has gone,
 // others are served again.
 func TestListingsThatNobodyReads(t *testing.T) { leaveListingsUnread(t, grpc.EmptyServerOption{}) }
+
+// At a busy member, many listings are under way between their check and their encoding.
+func TestListingsCountBeforeTheyAreEncoded(t *testing.T) {
+	const calls, fitting = 80, 64
+	handled, resume := make(chan error), make(chan struct{})
+	pause := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		_, err := handle(ctx, req)
+		select {
+		case handled <- err:
+			<-resume
+		case <-resume:
+		}
+		return &pb.GetLocksResponse{}, err // the listing is never encoded
+	}
+	d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody}, []grpc.ServerOption{grpc.UnaryInterceptor(pause)})
+	var calling sync.WaitGroup
+	admitted := 0
+	for range calls {
+		calling.Go(func() { _, _ = d.rpc.GetLocks(t.Context(), &pb.GetLocksRequest{}) })
+		if <-handled == nil {
+			admitted++
+		}
+	}
+	close(resume)
+	if calling.Wait(); admitted != fitting {
+		t.Errorf("%d listings of 1 MiB are admitted, want %d", admitted, fitting)
+	}
+	eventually(t, "listings are served", func() bool {
+		_, _, err := call(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
+		return err == nil
+	})
+}
 
 // The server's own codec counts the listings.
 func TestUnreadListingsCountWhateverCodecTheHostSets(t *testing.T) {

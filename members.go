@@ -114,7 +114,8 @@ func endedLook(ctx context.Context, op string) error {
 // others wait for their turn. It blocks until a majority has the change on disk,
 // or until ctx or RequestTimeout ends: then, and when this member is closed
 // meanwhile, client.ErrOutcomeUnknown is in the error if the change may have been
-// made. To make the same change again is safe, and finds out.
+// made. Make the same change again to find out. But a repeated RemoveMember or ReplaceMember
+// also ends a new member of that name: if one may have started, call Members first.
 func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	const op = "AddMember"
 	if why := membership.BadName(name); why != "" {

@@ -97,8 +97,7 @@ type Limits struct {
 	// Renewals, releases, cancels and pings each have their own allowance of the same size.
 	CallsPerSecond int64 `json:"calls_per_second"`
 	// Connections bounds the connections on which it makes calls, at each member. Renewals,
-	// releases, cancels and the stream of calls may open as many more. So a Go client counts once.
-	// The limit has no effect on a gRPC server of the host's own.
+	// releases and cancels may open as many more. It has no effect on a gRPC server of the host's own.
 	// A connection counts from its first call until it closes. So a lower limit refuses only new
 	// connections, and an identity that is removed keeps those that it has.
 	Connections int64 `json:"connections"`

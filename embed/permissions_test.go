@@ -494,24 +494,22 @@ func TestReleasesMayOpenAsManyConnectionsAgain(t *testing.T) {
 	}
 }
 
-// After a member's restart, a client's second connection may make the first call.
-func TestSecondConnectionLeavesRoomForTheFirst(t *testing.T) {
+// After a leader change, holders may only renew at the new leader. A further client must not
+// get a lock there if no place is left for its second connection.
+func TestClientAtTheLimitOfConnectionsCanKeepItsLock(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}, "bob": {"limits": {"connections": 1}}}`)
-	_, err := pb.NewRaftLockClient(g.conn("ada", "n1")).Renew(t.Context(), &pb.RenewRequest{}, grpc.WaitForReady(true))
-	if status.Code(err) == codes.ResourceExhausted {
-		t.Error(err)
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}}`)
+	ctx, holder, further := t.Context(), g.dial("ada", "n1"), g.dial("ada", "n1")
+	further.SetRetryPolicy(client.RetryPolicy{})
+	token := acquire(t, g.members["n1"], "a", "ada::holder")
+	g.must(errorOf(holder.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "holder", Version: token, NewTTL: longTTL})))
+	got, err := further.Acquire(ctx, &client.AcquireRequest{LockID: "b", ClientID: "web", TTL: longTTL})
+	if errors.Is(err, client.ErrRateLimit) {
+		return
 	}
-	stream, err := pb.NewCallsClient(g.conn("bob", "n1")).Open(t.Context(), grpc.WaitForReady(true))
 	g.must(err)
-	g.must(errorOf(stream.Header()))
-	for _, who := range []string{"ada", "bob"} {
-		for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
-			_, err := pb.NewRaftLockClient(g.conn(who, "n1")).GetStatus(t.Context(), &pb.GetStatusRequest{}, grpc.WaitForReady(true))
-			if status.Code(err) != want {
-				t.Errorf("a read of %s on a new connection: %v, want %v", who, err, want)
-			}
-		}
+	if _, err := further.Renew(ctx, &client.RenewRequest{LockID: "b", ClientID: "web", Version: got.Lock.Version, NewTTL: longTTL}); err != nil {
+		t.Errorf("it has got the lock, but cannot renew it: %v", err)
 	}
 }
 

@@ -31,7 +31,6 @@ type account struct {
 	refusals    allowance
 	skipped     int // refusals that the audit log did not get
 	connections int64
-	seconds     int64 // further connections: see connectSecond
 	waitBytes   int64 // of open calls that may wait
 	openBytes   int64 // of the other open calls
 }
@@ -73,7 +72,7 @@ func (s *accounts) makeRoom(now time.Time) {
 		return
 	}
 	maps.DeleteFunc(s.byName, func(_ string, a *account) bool {
-		return a.connections == 0 && a.seconds == 0 && a.waitBytes == 0 && a.openBytes == 0 && now.Sub(a.used) > forgetAfter
+		return a.connections == 0 && a.waitBytes == 0 && a.openBytes == 0 && now.Sub(a.used) > forgetAfter
 	})
 	s.sweepAt = 2*len(s.byName) + 64
 }
@@ -92,15 +91,6 @@ func (s *accounts) call(name string, kind callKind, perSecond int64) bool {
 // connect counts a connection, if the limit allows one more.
 func (s *accounts) connect(name string, limit int64) (closed func(), ok bool) {
 	return s.hold(name, func(a *account) *int64 { return &a.connections }, 1, limit)
-}
-
-// connectSecond is connect for a client's second connection. As many of these count
-// separately, so that both connections of a client find room, whichever calls first.
-func (s *accounts) connectSecond(name string, limit int64) (closed func(), ok bool) {
-	if closed, ok := s.hold(name, func(a *account) *int64 { return &a.seconds }, 1, limit); ok {
-		return closed, true
-	}
-	return s.connect(name, limit)
 }
 
 // open counts the memory of a call, if the limit allows it. Calls that may wait count separately.

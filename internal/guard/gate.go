@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -139,11 +140,11 @@ func (c *caller) check(rights *access.Rights) *denial {
 func (c *caller) charge(ctx context.Context, limits access.Limits) *denial {
 	accounts := &c.gate.accounts
 	rule, _ := c.call.rule()
-	connect := accounts.connect
-	if rule.second {
-		connect = accounts.connectSecond
+	most := limits.Connections
+	if rule.second { // a client with the last connection needs it, too
+		most += min(most, math.MaxInt64-most)
 	}
-	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return connect(c.identity, limits.Connections) }) {
+	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {
 		return deny(pb.ErrorCode_RATE_LIMITED, "%q has reached its limit of %d connections to this member", c.identity, limits.Connections)
 	}
 	if !c.call.counted && !accounts.call(c.identity, rule.kind, limits.CallsPerSecond) {

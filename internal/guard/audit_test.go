@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -133,6 +134,28 @@ func TestRevokedCallsEndWhileTheAuditLogHangs(t *testing.T) {
 		_, err = remote.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "web"})
 		if <-read; !errors.Is(scrapeEnded, client.ErrPermissionDenied) || !errors.Is(err, client.ErrPermissionDenied) {
 			t.Errorf("the scrape ends with %v, and the try with %v", scrapeEnded, err)
+		}
+	})
+}
+
+// The end of a call cancels Authorize. Its error then refuses nothing.
+func TestGrantDuringAuthorizeIsNotLoggedAsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		changed := make(chan struct{})
+		time.AfterFunc(time.Second, func() { close(changed) })
+		gate := NewGate(func(ctx context.Context, _ access.Call) (access.Rights, error) {
+			if isClosed(changed) { // a slow lookup
+				<-ctx.Done()
+			}
+			return access.Rights{Identity: "ada", Lock: []string{"*"}, Changed: changed}, ctx.Err()
+		}, slog.New(slog.NewTextHandler(&log, nil)))
+		ctx, err := gate.Admit(t.Context(), Call{Call: access.Call{Method: acquire, Lock: "a"}})
+		if err == nil {
+			_, err = NewClient(new(leaderless)).Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "web"})
+		}
+		if err != nil || log.Len() > 0 {
+			t.Errorf("the error is %v, and the audit log has %q", err, log.String())
 		}
 	})
 }

@@ -221,7 +221,7 @@ func RunWhileAllowed(ctx context.Context, call func(context.Context) error) erro
 // watch calls end with the refusal if the caller loses its permission before ctx ends. Only
 // then does it write to the audit log, which may hang.
 func (c *caller) watch(ctx context.Context, end func(refusal error)) {
-	if denied := c.awaitDenial(ctx); denied != nil {
+	if denied := c.awaitDenial(ctx); denied != nil && ctx.Err() == nil { // the end of ctx may have made Authorize fail
 		end(denied.told)
 		c.refused(denied.why)
 	}

@@ -31,10 +31,11 @@ const (
 	// steady is how long a wait must have lasted for its interruption to be the
 	// first again. Those that come sooner grow the pauses.
 	steady = 10 * time.Second
-	// claimWithin bounds the pause after an attempt that may stand in a queue: for
-	// 2 s the cluster keeps the place of one whose connection was lost, and what is
-	// granted to it meanwhile.
-	claimWithin = time.Second
+	// placeKept is how long the cluster keeps the place of a wait whose connection was
+	// lost, and what is granted to it meanwhile.
+	placeKept = 2 * time.Second
+	// claimWithin bounds the pause after an attempt that may stand in a queue.
+	claimWithin = placeKept / 2
 )
 
 // course is what a call knows of its attempts.
@@ -43,6 +44,7 @@ type course struct {
 	attempt int32     // the number of the next one; only unknown outcomes raise it
 	begun   time.Time // of the first that was sent
 	started bool      // there was an attempt
+	kept    time.Time // until when an interrupted wait has its place; no pass counts before then
 
 	tries     int // passes that failed
 	broken    int // passes that did not count, one soon after the other
@@ -50,6 +52,7 @@ type course struct {
 	redirects int
 	free      bool     // the next pass does not count
 	insists   bool     // no pass counts
+	hasPlace  bool     // the last pass ended before kept
 	unsure    bool     // an attempt may have been applied, of this call or, as it is numbered, of one before
 	noGuess   bool     // the cluster's default wait is not the usual one
 	reasons   []reason // of the last pass
@@ -206,6 +209,7 @@ func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpo
 // the next call if there are no repeats. After a last repeat it does not: that would use up
 // the next call's turn to hurry.
 func (c *remote) repeats(s *course, f *failure) bool {
+	s.hasPlace = c.clock.Now().Before(s.kept)
 	again := s.again(f)
 	if again || s.tries == 0 {
 		c.endpoints.hurry()
@@ -357,6 +361,7 @@ func (s *course) note(x *exchange, e *endpoint, f *failure) {
 	s.unsure = true
 	if x.wait && (x.took >= settled || f.serves != nil) {
 		s.tries, s.free = 0, true // the wait was interrupted: it has kept its place
+		s.kept = x.sent.Add(x.took + placeKept)
 		if x.took >= steady {
 			s.broken = 0
 		}
@@ -390,6 +395,9 @@ func (s *course) told() string {
 
 // pause is how long to wait after a pass that failed; it counts the pass.
 func (s *course) pause(x *exchange) time.Duration {
+	if s.hasPlace && !s.free {
+		return s.bounded(x, max(s.policy.pause(0), wakeInterval))
+	}
 	n := &s.tries
 	if s.free {
 		n = &s.broken

@@ -346,3 +346,19 @@ func TestAGrantWithoutTimeIsConfirmed(t *testing.T) {
 		})
 	}
 }
+
+// The cluster keeps the place of an interrupted wait for 2 s. The policy's retries would end sooner.
+func TestInterruptedWaitReturnsWhileItsPlaceIsKept(t *testing.T) {
+	for outage, returns := range map[time.Duration]bool{time.Second: true, 1700 * time.Millisecond: true, 4 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			time.AfterFunc(time.Minute, f.member(n1, waits).stop)
+			defer time.AfterFunc(time.Minute+outage, func() { f.member(n1, nil) }).Stop()
+			begun := time.Now()
+			_, err := f.client(nil, n1).Acquire(t.Context(), waitReq(time.Hour))
+			if took := time.Since(begun) - time.Minute; (err == nil) != returns || returns && took > 2*time.Second {
+				t.Errorf("an outage of %v: after %v: %v", outage, took, err)
+			}
+		})
+	}
+}

@@ -25,6 +25,7 @@ type exchange struct {
 	continues  bool     // it goes on from earlier calls, so a policy with repeats lets it wait out a rate limit
 	hurries    bool     // after an unknown outcome, its first repeat has no pause
 	unnamed    bool     // it names no request or grant, so a late attempt can succeed after a refusal
+	withdraws  bool     // it is a CancelWait with a RequestID, so a late attempt ends no later wait
 	fault      *failure // what keeps it from being sent, nil if nothing does
 
 	wait    bool          // it may wait in a queue

@@ -85,8 +85,8 @@ func (c *remote) pick(ctx context.Context, e *endpoint, l lane, patience time.Du
 
 // send makes an attempt's call on its own connection, or on its spare.
 func (c *remote) send(ctx context.Context, x *exchange, s *course, e *endpoint, sent *atomic.Bool, call invoker) error {
-	withdraws := x.places != nil
-	mayLeave := withdraws || x.leavesSilence(s) && (s.insists || s.tries < s.policy.MaxRetries)
+	endless := x.places != nil // a withdrawal repeats its call
+	mayLeave := endless || x.leavesSilence(s) && (s.insists || s.tries < s.policy.MaxRetries)
 	patience := ownPatience
 	if !mayLeave { // the call would hang on a dead spare until its deadline
 		patience = suspectAfter

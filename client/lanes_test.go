@@ -143,20 +143,22 @@ func TestShortRenewalBorrowsInTime(t *testing.T) {
 	})
 }
 
-// A CancelWait does not leave a silent connection. So it must not take a spare too soon.
+// A CancelWait without a RequestID does not leave a silent connection. So it must not take a spare too soon.
 func TestCancelWaitPrefersASlowNewConnectionToADeadSpare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.member(n1, nil)
-		w := newTwoWires(f)
-		w.slow.Store(true)
-		w.conns[laneCalls].dead.Store(true)
-		_ = w.conns[laneUrgent].Close()
-		synctest.Wait()
-		if _, err := w.client.CancelWait(t.Context(), &CancelWaitRequest{LockID: "l", ClientID: "me", RequestID: "r"}); err != nil {
-			t.Error(err)
-		}
-	})
+	for _, request := range []string{"", "r"} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			f.member(n1, nil)
+			w := newTwoWires(f)
+			w.slow.Store(true)
+			w.conns[laneCalls].dead.Store(true)
+			_ = w.conns[laneUrgent].Close()
+			synctest.Wait()
+			if _, err := w.client.CancelWait(t.Context(), &CancelWaitRequest{LockID: "l", ClientID: "me", RequestID: request}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }
 
 // Otherwise waits would leave a member that serves, or stay at another one that hangs.

@@ -238,7 +238,8 @@ func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*Cance
 	}
 	answer := new(pb.CancelWaitResponse)
 	f := c.run(ctx, &exchange{
-		op: op, method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent, unnamed: req.RequestID == "",
+		op: op, method: pb.RaftLock_CancelWait_FullMethodName, lane: laneUrgent,
+		unnamed: req.RequestID == "", withdraws: req.RequestID != "",
 		fault: faulty(cmp.Or(checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID))),
 		ask: always(&pb.CancelWaitRequest{
 			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,

@@ -56,12 +56,12 @@ func (s silence) failure(sent bool) *failure {
 // leavesSilence reports whether the call leaves a silent member. A wait for a lock always
 // does, to keep its place. So does a wait for changes, up to maxLeaves. Another call does if
 // the policy repeats it, with two exceptions. Health and GetStatus ask about that very member.
-// EnqueueWaiter and CancelWait could undo a later call when the member runs again.
+// EnqueueWaiter, and CancelWait without a RequestID, could undo a later call when the member runs again.
 func (x *exchange) leavesSilence(s *course) bool {
 	if x.wait {
 		return !x.reads || s.leaves < maxLeaves
 	}
-	repeatable := x.lock != "" || x.reads && !x.itself
+	repeatable := x.lock != "" || x.withdraws || x.reads && !x.itself
 	return repeatable && s.leaves < maxLeaves && s.policy.MaxRetries > 0 && s.policy.repeats(pb.ErrorCode_UNAVAILABLE)
 }
 

@@ -283,6 +283,9 @@ func TestCallsLeaveASilentMember(t *testing.T) {
 		"CancelWait": {func(c *remote) (any, error) {
 			return c.CancelWait(ctx, &CancelWaitRequest{LockID: "l", ClientID: "me"})
 		}, half},
+		"CancelWait with a RequestID": {func(c *remote) (any, error) {
+			return c.CancelWait(ctx, &CancelWaitRequest{LockID: "l", ClientID: "me", RequestID: "r1"})
+		}, soon},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, _ := hung(t, func(*RetryPolicy) {})

@@ -166,7 +166,7 @@ func (c *remote) cancelWait(ctx context.Context, l lane, places chan struct{}, m
 	policy := DefaultRetryPolicy()
 	return c.conduct(ctx, c.afterlife, &exchange{
 		op: "CancelWait", method: pb.RaftLock_CancelWait_FullMethodName, lane: l, quiet: true,
-		places: places, policy: &policy,
+		withdraws: true, places: places, policy: &policy,
 		ask: always(message), answer: new(pb.CancelWaitResponse),
 	})
 }

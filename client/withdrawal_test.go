@@ -332,3 +332,14 @@ func TestWithdrawalOutlastsARefusedConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestWithdrawalLeavesASilentMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, other := hung(t, func(*RetryPolicy) {})
+		startWithdrawals(t, c, 1)
+		time.Sleep(pingInterval + pingPatience + time.Millisecond)
+		if n := len(other.heardOf("CancelWait")); n != 1 {
+			t.Errorf("%d withdrawals have arrived, want 1", n)
+		}
+	})
+}

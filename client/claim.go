@@ -58,8 +58,8 @@ func copyOf(req *AcquireRequest) *AcquireRequest {
 }
 
 // claimOf returns the claim that a call belongs to, or nil.
-func claimOf(ctx context.Context, req *AcquireRequest) *claim {
-	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.req.RequestID == req.RequestID {
+func claimOf(ctx context.Context, request string) *claim {
+	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.req.RequestID == request {
 		return k
 	}
 	return nil

@@ -116,7 +116,8 @@ type Held struct {
 // Hold returns the errors of RaftLockClient.Acquire. It returns ErrLockLost if it loses a grant
 // before it can return it; see WithWait. The error names the lock, and the holder if that is the reason.
 // After an error you have nothing to release. After ErrOutcomeUnknown, Hold withdraws its
-// request. If it cannot reach the cluster, a lock that the request got expires with its TTL.
+// request. A client from Dial goes on with that through an outage. If the withdrawal
+// fails, a lock that the request got expires with its TTL.
 func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOption) (*Held, error) {
 	return hold(ctx, context.WithoutCancel(ctx), c, lockID, opts)
 }

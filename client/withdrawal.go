@@ -12,10 +12,13 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// withdrawLimit bounds a withdrawal. By then the member that had the call has
-// noticed that nobody is attached to it any more, and the cluster has ended its
-// wait, or the grant that nobody claimed.
+// withdrawLimit bounds the withdrawal of a RequestID that a caller has chosen. A program
+// might use that again, and a very late withdrawal would end the new grant.
 const withdrawLimit = 10 * time.Second
+
+// lastingWithdrawals is how many withdrawals may be under way for one to go on after
+// withdrawLimit. In a long outage, there can be a new one for each acquire.
+const lastingWithdrawals = 1024
 
 // urgentWithdrawals is how many withdrawals may share the connection of the renewals. There
 // can be one for each acquire, and a member closes a connection that has too many calls.
@@ -49,7 +52,7 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 		c.end()
 		return nil, false
 	}
-	call = &trackedCall{client: c, key: key, caller: ctx, claim: claimOf(ctx, req)}
+	call = &trackedCall{client: c, key: key, caller: ctx, claim: claimOf(ctx, req.RequestID)}
 	if call.claim != nil {
 		call.sender = call.claim.begin(call)
 		call.outcome = withdrawal.Cancelled // it stays if an interceptor panics, perhaps after the grant
@@ -123,12 +126,15 @@ func (t *trackedCall) end(outcome withdrawal.Outcome) {
 
 // withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
 //
+// Nobody uses the RequestID of a claim again. So its withdrawal goes on after withdrawLimit, as
+// a discard does. Those later calls have the whole RequestTimeout: a proxy may be slow.
+//
 // Close does not wait until a silent connection has used up an attempt. So halfway through
 // closeGrace, a copy goes over the other connection, and then to other members.
 func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
 	var other sync.WaitGroup
 	defer other.Wait()
-	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), withdrawLimit)
+	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), discardLimit)
 	defer cancel()
 	defer context.AfterFunc(c.afterlife, cancel)()
 	var crowded atomic.Bool // at the latest call
@@ -144,12 +150,21 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 			cancel()
 		}
 	})
+	call, stop := c.clock.WithTimeout(ctx, withdrawLimit)
+	defer stop()
+	overdue := false
 	for failures := 0; ctx.Err() == nil; failures++ {
-		if f := c.cancelWait(ctx, withdrawalLane(crowded.Load()), c.withdrawing, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
+		if f := c.cancelWait(call, withdrawalLane(crowded.Load()), c.withdrawing, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
-		pause(ctx, c.clock, pauseAfter(failures))
-		crowded.Store(c.withdrawals.Withdrawals() > urgentWithdrawals)
+		if pause(call, c.clock, pauseAfter(failures)); call.Err() != nil {
+			call, overdue = ctx, true
+		}
+		underWay := c.withdrawals.Withdrawals()
+		if overdue && (underWay > lastingWithdrawals || claimOf(caller, message.GetRequestId()) == nil) {
+			return
+		}
+		crowded.Store(underWay > urgentWithdrawals)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -340,6 +341,62 @@ func TestWithdrawalLeavesASilentMember(t *testing.T) {
 		time.Sleep(pingInterval + pingPatience + time.Millisecond)
 		if n := len(other.heardOf("CancelWait")); n != 1 {
 			t.Errorf("%d withdrawals have arrived, want 1", n)
+		}
+	})
+}
+
+// TTLs are paused during an outage, so the grant of a lost answer outlasts any.
+func TestWithdrawalOfAHoldOutlastsItsLimit(t *testing.T) {
+	const outage = 3 * withdrawLimit
+	for name, test := range map[string]struct{ outage, delay time.Duration }{
+		"an outage":    {outage: outage},
+		"a slow proxy": {delay: withdrawLimit + time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, begun := newFleet(t), time.Now()
+			var withdrawn atomic.Int32
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				if method == "Acquire" || time.Since(begun) < test.outage {
+					return nil, status.Error(codes.Unavailable, "the proxy lost the answer")
+				}
+				select {
+				case <-time.After(test.delay):
+					withdrawn.Add(1)
+					return yes(ctx, method, req)
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			})
+			if _, err := Hold(t.Context(), f.client(fewRetries(0), n1), "l"); !is(err, ErrOutcomeUnknown) {
+				t.Errorf("%s: Hold ended with %v", name, err)
+			}
+			time.Sleep(2 * outage)
+			if n := withdrawn.Load(); n != 1 {
+				t.Errorf("%s: %d withdrawals have succeeded, want 1", name, n)
+			}
+		})
+	}
+}
+
+// In a long outage, each failed Hold of a busy program would add a withdrawal.
+func TestCrowdOfWithdrawalsGivesUpAtItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
+			return nil, status.Error(codes.Unavailable, "the proxy lost the answer")
+		})
+		c := f.client(fewRetries(0), n1)
+		for i := range lastingWithdrawals {
+			key := withdrawal.Key{Request: strconv.Itoa(i)}
+			c.withdrawals.Begin(key)
+			c.withdrawals.End(key, withdrawal.Cancelled)
+		}
+		_, _ = Hold(t.Context(), c, "l") // its outcome is unknown
+		for _, want := range []int{lastingWithdrawals + 1, lastingWithdrawals} {
+			if n := c.withdrawals.Withdrawals(); n != want {
+				t.Errorf("%d withdrawals are under way, want %d", n, want)
+			}
+			time.Sleep(withdrawLimit + time.Second)
 		}
 	})
 }

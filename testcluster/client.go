@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// withdrawLimit is how long a withdrawal is repeated, as by a client over the network.
+	// withdrawLimit is how long a withdrawal is repeated.
 	withdrawLimit = 10 * time.Second
 	// withdrawPause is the pause before such a repeat.
 	withdrawPause = 100 * time.Millisecond

@@ -364,6 +364,29 @@ func (p *endpoints) retire(gone []*endpoint) {
 	}
 }
 
+// replace makes a new endpoint for the address of old. If that works, it takes the place of old,
+// and is returned. Attempts at old go on.
+func (p *endpoints) replace(old *endpoint, works func(*endpoint) bool) *endpoint {
+	fresh, err := newEndpoint(p.cfg, p.tap, old.name, old.addr)
+	if err != nil {
+		return nil // the same options have made old
+	}
+	fresh.users, fresh.retired = 1, true // done closes it, unless it gets into the list
+	defer p.done(fresh)
+	if !works(fresh) {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.mu.list, old)
+	if i < 0 { // it is retired or closed already
+		return nil
+	}
+	p.mu.list[i], fresh.retired = fresh, false
+	p.retire([]*endpoint{old})
+	return fresh
+}
+
 // spread replaces the endpoints of a name by one for each address behind it.
 func (p *endpoints) spread(name string, addrs []string) {
 	p.mu.Lock()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/pb"
@@ -401,4 +402,76 @@ func (c *mortalConn) Write(b []byte) (int, error) {
 		return len(b), nil
 	}
 	return c.Conn.Write(b)
+}
+
+// No other member can be reached. The calls must not wait for the keepalive.
+func TestCallsLeaveADeadConnectionOfTheOnlyMember(t *testing.T) {
+	calls := map[lane]func(context.Context, *remote) (any, error){
+		laneCalls: func(ctx context.Context, c *remote) (any, error) { return c.Acquire(ctx, waitReq(time.Hour)) },
+		laneUrgent: func(ctx context.Context, c *remote) (any, error) {
+			return c.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7})
+		},
+	}
+	for dead, call := range calls {
+		for _, others := range [][]string{nil, {n2}} {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t)
+				f.member(n1, nil)
+				w := newTwoWires(f, others...)
+				old := w.client.endpoints.snapshot()[0]
+				w.conns[dead].dead.Store(true)
+				for _, within := range []time.Duration{pingInterval + 2*pingPatience, time.Millisecond} {
+					ctx, cancel := context.WithTimeout(t.Context(), within)
+					if _, err := call(ctx, w.client); err != nil {
+						t.Errorf("lane %d, others %v, within %v: %v", dead, others, within, err)
+					}
+					cancel()
+				}
+				synctest.Wait()
+				if state := old.conns[dead].GetState(); state != connectivity.Shutdown {
+					t.Errorf("lane %d: the dead connection is %v", dead, state)
+				}
+			})
+		}
+	}
+}
+
+// A member that is out of files takes no new connection. The one that works must stay.
+func TestDeadConnectionCostsNoWorkingOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		w := newTwoWires(f)
+		w.conns[laneCalls].dead.Store(true)
+		w.refuses.Store(true)
+		go func() { _, _ = w.client.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(10 * time.Second)
+		if _, err := w.client.Renew(t.Context(), &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A waiter is on the connection that works. It keeps its call while the renewals move.
+func TestHolderOutlastsADeadConnectionOfTheOnlyMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 6 * time.Second
+		f := newFleet(t)
+		m := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if acquire, ok := req.(*pb.AcquireRequest); ok && acquire.GetLockId() == "l" {
+				return waits(ctx, method, req)
+			}
+			return grantsAsAsked(ctx, method, req)
+		})
+		w := newTwoWires(f)
+		go func() { _, _ = w.client.Acquire(t.Context(), waitReq(time.Hour)) }()
+		err := Do(t.Context(), w.client, "held", func(context.Context, int64) error {
+			w.conns[laneUrgent].dead.Store(true)
+			time.Sleep(2 * ttl)
+			return nil
+		}, WithTTL(ttl))
+		if n := len(m.acquires()); err != nil || n != 2 {
+			t.Errorf("after %d acquires: %v", n, err)
+		}
+	})
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"container/list"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,8 @@ import (
 // member is pinged every second while calls wait there, once for each connection. If it
 // does not answer, or is cut off from its cluster, and another member serves, the calls
 // claim their places there. Most calls that only wait for an answer leave in the same way.
+// If just one connection is dead, and no other member is connected, they leave for new
+// connections to the same member.
 
 const (
 	pingInterval = time.Second
@@ -234,18 +237,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 	case <-patience.C:
 		silent = true
 	}
-	others := c.endpoints.snapshot()
-	elsewhere := make(chan *endpoint, len(others))
-	for _, other := range others {
-		if other == e {
-			continue
-		}
-		pings.Go(func() {
-			if c.awaitServing(ctx, other, l) {
-				elsewhere <- other
-			}
-		})
-	}
+	elsewhere := c.search(ctx, &pings, e, l, silent)
 	select {
 	case <-here: // it was slow
 		return nil
@@ -257,6 +249,41 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 		}
 		return other
 	}
+}
+
+// search looks for endpoints that serve in the place of e, until ctx ends.
+func (c *remote) search(ctx context.Context, pings *sync.WaitGroup, e *endpoint, l lane, silent bool) <-chan *endpoint {
+	others := slices.DeleteFunc(c.endpoints.snapshot(), func(other *endpoint) bool { return other == e })
+	found := make(chan *endpoint, len(others)+1)
+	if silent && !slices.ContainsFunc(others, func(other *endpoint) bool { return other.ready(l) }) {
+		pings.Go(func() {
+			if fresh := c.redial(ctx, e, l); fresh != nil {
+				found <- fresh
+			}
+		})
+	}
+	for _, other := range others {
+		pings.Go(func() {
+			if c.awaitServing(ctx, other, l) {
+				found <- other
+			}
+		})
+	}
+	return found
+}
+
+// redial replaces an endpoint that is silent on one lane, and returns the new one, or nil. gRPC
+// cannot be told to drop a connection. The member must answer on the other lane: one that hangs
+// needs no more connections. And it must serve on the new ones: it may be out of files.
+func (c *remote) redial(ctx context.Context, e *endpoint, silent lane) *endpoint {
+	other := laneUrgent
+	if silent == laneUrgent {
+		other = lanePassing
+	}
+	if !c.serves(ctx, e, other) {
+		return nil
+	}
+	return c.endpoints.replace(e, func(fresh *endpoint) bool { return c.serves(ctx, fresh, silent) })
 }
 
 // awaitServing pings a member until it serves. False means that ctx has ended. One ping is

@@ -57,8 +57,9 @@ type lease struct {
 
 	ofHandle bool // a handle has got it
 
-	caller context.Context // has the values of the Acquire, which may be credentials; never ends
-	life   context.Context // ends with the lease; the cause says why
+	caller  context.Context                 // has the values of the Acquire, which may be credentials; never ends
+	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager
+	life    context.Context                 // ends with the lease; the cause says why
 
 	// releasing has one slot: a caller who puts a token in may release. discard needs none:
 	// it may wait for a lost answer, and must not hold up a caller meanwhile.

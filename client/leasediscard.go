@@ -24,11 +24,14 @@ func (l *lease) discard(caller context.Context, d time.Duration) {
 	r.start(d)
 }
 
-// discardAt plans a discard. A release that fails before then begins its own.
+// discardAt plans a discard. It tries the credentials of the last renewal, and then those of
+// the Acquire. A release that fails before then begins its own.
 func (l *lease) discardAt(end time.Time) {
 	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() {
-		if !l.discards.hasSpare() { // a spare has newer credentials
-			l.discard(l.caller, 0)
+		for _, caller := range []*context.Context{l.renewer.Load(), &l.caller} {
+			if caller != nil && !l.discards.hasSpare() { // a spare has newer credentials
+				l.discard(*caller, 0)
+			}
 		}
 	})
 }

@@ -21,6 +21,9 @@ func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
 	if over := l.look(); over != nil {
 		return over
 	}
+	if l.eager {
+		l.renewer.Store(new(context.WithValue(context.WithoutCancel(ctx), timeoutKey{}, nil))) // a release starts no patient renewal
+	}
 	call, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(l.life, func() { cancel(context.Cause(l.life)) })()

@@ -371,3 +371,26 @@ func TestTwoFailedReleasesAreRepeatedForOneDay(t *testing.T) {
 		equal(t, "the releases after a day", after-before, 0)
 	})
 }
+
+// The answer of a renewal is lost. The handle releases what that has won, at the end that it knows.
+func TestLateRenewalIsReleasedWithValidCredentials(t *testing.T) {
+	for _, acquireIsValid := range []bool{false, true} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			handle := acquired(t, m, "a", time.Minute)
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				must[*client.RenewResult](t)(m.RaftLockClient.Renew(ctx, req))
+				return brokenRenewal(ctx, req)
+			})
+			m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+				if ofAcquire := ctx.Value(tenantKey{}) == nil; ofAcquire != acquireIsValid {
+					return nil, client.ErrPermissionDenied
+				}
+				return m.RaftLockClient.Release(ctx, req)
+			})
+			is(t, "Renew", handle.Renew(context.WithValue(t.Context(), tenantKey{}, true), time.Hour), client.ErrOutcomeUnknown)
+			time.Sleep(time.Minute + time.Second)
+			isFree(t, m, "a")
+		})
+	}
+}

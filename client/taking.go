@@ -27,7 +27,8 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	if o.req.WaitTimeout == 0 {
 		l, err := o.takeBefore(ctx, c)
 		// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
-		for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err))) && ctx.Err() == nil {
+		// A wrapper may give each call a timeout.
+		for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err) || metDeadline(err))) && ctx.Err() == nil {
 			if pause(ctx, own, holdPause); ctx.Err() != nil {
 				err = endedAfter(ctx, err)
 				break
@@ -161,6 +162,10 @@ func (o *holdOptions) takeUnhurried(ctx context.Context, c RaftLockClient) (*lea
 func gaveUp(err error) bool {
 	return errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
 }
+
+// metDeadline reports whether a deadline has ended a call that may have been in the queue.
+// A call that reached no member is an outage.
+func metDeadline(err error) bool { return gaveUp(err) && errors.Is(err, context.DeadlineExceeded) }
 
 // timedOut reports whether an Acquire has timed out without an answer. Any other ErrTimeout
 // ends the wait.

@@ -21,12 +21,7 @@ import (
 func TestWaitOutlastsTheTimeoutOfAWrapper(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
 		for _, c := range []client.Client{s.Node(0).Client(), s.dial(0, 1, 2)} {
-			m := newMachine(c)
-			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-				defer cancel()
-				return c.Acquire(ctx, req)
-			})
+			m := withTimeouts(c, 5*time.Second)
 			must[*client.AcquireResult](t)(c.Acquire(t.Context(), &client.AcquireRequest{LockID: "l", ClientID: "another", TTL: 12 * time.Second}))
 			equal(t, "Do", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Minute)), nil)
 		}
@@ -277,5 +272,35 @@ func TestSlowQuestionDoesNotShortenAGrant(t *testing.T) {
 		equal(t, "Acquire", handle.Acquire(t.Context(), 10*time.Second, true), nil)
 		time.Sleep(9*time.Second - time.Since(begun))
 		equal(t, "IsHeld after 9 of 10 s", handle.IsHeld(), true)
+	})
+}
+
+// withTimeouts is a wrapper that gives each Acquire a timeout.
+func withTimeouts(c client.RaftLockClient, d time.Duration) *machine {
+	m := newMachine(c)
+	m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+		ctx, cancel := context.WithTimeout(ctx, d)
+		defer cancel()
+		return c.Acquire(ctx, req)
+	})
+	return m
+}
+
+// The timeout of a wrapper must not end a wait without WithWait. A cluster that is down still does.
+func TestWaitWithoutALimitOutlastsTheTimeoutOfAWrapper(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		limited, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		remote := withTimeouts(s.dial(0, 1, 2), 2*time.Second)
+		for _, m := range []*machine{withTimeouts(s.Node(0).Client(), 2*time.Second), remote} {
+			for _, ctx := range []context.Context{t.Context(), limited} {
+				acquired(t, s.Client(), "l", 5*time.Second)
+				equal(t, "Do", client.Do(ctx, m, "l", workFor(0)), nil)
+			}
+		}
+		for i := range 3 {
+			s.crash(i)
+		}
+		is(t, "Do without a cluster", client.Do(t.Context(), remote, "l", workFor(0)), client.ErrUnavailable)
 	})
 }

@@ -52,7 +52,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 	deadline, _ := ctx.Deadline() // the caller's may be earlier
 	left, _ := own.Left(ctx)
 	longest := min(within, own.Now().Add(left).Sub(begun))
-	k, unknown := newClaim(c, &o.req), false
+	k, unknown, holder := newClaim(c, &o.req), false, ""
 	for {
 		k.req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
 		if left, _ := own.Left(caller); left > 0 {
@@ -63,7 +63,11 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			return l, nil
 		}
 		// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
-		spent := missedGrant(err) || waitIsOver(err) && !endsSoon(ctx, own)
+		left, _ := own.Left(ctx)
+		spent := missedGrant(err) || waitIsOver(err) && left > early
+		if spent && endsSoon(ctx, own) { // the answer to so short a repeat may come too late
+			holder = detailsOf(err)["owner_id"]
+		}
 		unknown = !spent && (unknown || errors.Is(err, ErrOutcomeUnknown))
 		k = o.claimAfter(ctx, k, err, spent)
 		if spent || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
@@ -79,7 +83,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if deadline.Equal(callers) {
 			err = atDeadline(ctx, own, err)
 		}
-		return nil, o.explain(err, longest)
+		return nil, o.explain(naming(holder, err), longest)
 	}
 }
 

@@ -304,3 +304,26 @@ func TestWaitWithoutALimitOutlastsTheTimeoutOfAWrapper(t *testing.T) {
 		is(t, "Do without a cluster", client.Do(t.Context(), remote, "l", workFor(0)), client.ErrUnavailable)
 	})
 }
+
+// A wrapper's timeout ends a wait 450 ms before the time of WithWait. The error names the holder,
+// also if the answer to the last, short wait comes too late.
+func TestWaitBehindAWrapperUsesItsTime(t *testing.T) {
+	const within = 1200 * time.Millisecond
+	serve(t, func(t *testing.T, s *served) {
+		acquired(t, s.Client(), "l", time.Hour)
+		for _, late := range []bool{false, true} {
+			begun := time.Now()
+			c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				if late && time.Since(begun) > within/2 && method != pb.RaftLock_CancelWait_FullMethodName {
+					<-ctx.Done()
+				}
+				return invoke(ctx, method, req, reply, conn, opts...)
+			})
+			_, err := client.Hold(t.Context(), withTimeouts(c, time.Second), "l", client.WithWait(within))
+			is(t, "the error", err, client.ErrTimeout, client.ErrLockHeld)
+			if early := within - time.Since(begun); early > 250*time.Millisecond {
+				t.Errorf("it ended %v early", early)
+			}
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // How Hold and Do get their lock, and what they say when they do not.
@@ -218,7 +219,8 @@ func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.
 	defer cancel()
 	for {
 		err := call(ctx)
-		if errors.Is(err, ErrLockLost) || !mayPass(err) && !errors.Is(err, ErrTimeout) {
+		broke := errors.Is(err, codeError(pb.ErrorCode_INTERNAL_ERROR)) // only of a write is that ErrUnavailable, too
+		if errors.Is(err, ErrLockLost) || !mayPass(err) && !errors.Is(err, ErrTimeout) && !broke {
 			return err
 		}
 		if pause(ctx, own, holdPause); ctx.Err() != nil {

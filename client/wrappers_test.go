@@ -327,3 +327,20 @@ func TestWaitBehindAWrapperUsesItsTime(t *testing.T) {
 		}
 	})
 }
+
+// A proxy resets a read. gRPC reports that as Internal.
+func TestOnceWithWaitRepeatsAReadThatAProxyFails(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		var reads atomic.Int32
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, req, reply, conn, opts...)
+			if method == pb.RaftLock_GetLockInfo_FullMethodName && reads.Add(1)%2 == 1 {
+				return status.Error(codes.Internal, "stream terminated by RST_STREAM")
+			}
+			return err
+		})
+		ran, err := client.Once(t.Context(), c, "job", time.Hour, workFor(0), client.WithWait(time.Minute))
+		equal(t, "the error", err, nil)
+		equal(t, "whether it ran", ran, true)
+	})
+}

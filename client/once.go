@@ -134,7 +134,8 @@ func (j *job) checkPeriod(ctx context.Context) error {
 		return nil
 	}
 	if limits := detailsOf(err); errors.Is(err, ErrInvalidTTL) && limits["max"] != "" {
-		why := fmt.Sprintf("must be within %s and %s, the cluster's limits for a TTL", limits["min"], limits["max"])
+		least, _ := time.ParseDuration(limits["min"]) // 0 unless the cluster names a bound
+		why := fmt.Sprintf("must be within %v and %s, because the cluster limits TTLs", max(least, shortestPeriod), limits["max"])
 		return NewClientError("Once", fmt.Errorf("%w: %w", ErrInvalidTTL, NewValidationError("period", j.period, why)), pb.ErrorCode_INVALID_TTL, limits)
 	}
 	return err

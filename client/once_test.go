@@ -666,3 +666,15 @@ func TestOnceThatLosesItsLockWhileItRecordsHasNoDeadline(t *testing.T) {
 		isNot(t, "the error", err, context.DeadlineExceeded, context.Canceled)
 	})
 }
+
+func TestOnceNamesItsShortestPeriod(t *testing.T) {
+	for least, want := range map[time.Duration]string{100 * time.Millisecond: "within 1s and", shortTTL: "within 3s and"} {
+		synctest.Test(t, func(t *testing.T) {
+			cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{MinTTL: least})).Client()
+			_, err := client.Once(t.Context(), cl, "job", 10000*time.Hour, never(t))
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
+		})
+	}
+}

@@ -84,6 +84,9 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		if deadline.Equal(callers) {
 			err = atDeadline(ctx, own, err)
 		}
+		if !waitIsOver(err) { // the cluster ends a wait a little early, on purpose
+			longest = min(longest, own.Now().Sub(begun))
+		}
 		return nil, o.explain(naming(holder, err), longest)
 	}
 }
@@ -204,7 +207,8 @@ func isPaused(err error) bool {
 // prepare is persist for a call without which there is no lock. Its error says that.
 func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
 	err := o.persist(ctx, c, begun, call)
-	return o.explain(err, cmp.Or(o.req.WaitTimeout, clock.Of(c).Now().Sub(begun)))
+	passed := clock.Of(c).Now().Sub(begun)
+	return o.explain(err, min(passed, cmp.Or(o.req.WaitTimeout, passed)))
 }
 
 // persist makes a call that must succeed before the work can start. With WithWait it

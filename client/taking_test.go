@@ -19,3 +19,40 @@ func TestHoldAfterItsDeadlineNamesNoNegativeTime(t *testing.T) {
 		}
 	})
 }
+
+// The call ends long before the time of WithWait: by the caller's deadline, or by a wrapper's own error.
+func TestErrorNamesTheTimeThatHasPassed(t *testing.T) {
+	const took = 31 * time.Millisecond
+	for name, call := range map[string]func(context.Context, Client) error{
+		"Once": func(ctx context.Context, c Client) error {
+			ctx, cancel := context.WithTimeout(ctx, took)
+			defer cancel()
+			_, err := Once(ctx, c, "l", time.Hour, func(context.Context, int64) error { return nil }, WithWait(time.Second))
+			return err
+		},
+		"Hold": func(ctx context.Context, c Client) error {
+			_, err := Hold(ctx, impatient{c, took}, "l", WithWait(time.Second))
+			return err
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			err := call(t.Context(), newFleet(t).client(nil, blackhole))
+			if err == nil || !strings.Contains(err.Error(), "within 31ms") {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+}
+
+// impatient is a wrapper that gives up each Acquire after a while, with an error of its own.
+type impatient struct {
+	Client
+	patience time.Duration
+}
+
+func (c impatient) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.patience)
+	defer cancel()
+	_, _ = c.Client.Acquire(ctx, req)
+	return nil, ctx.Err()
+}

@@ -55,23 +55,18 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 	longest := min(within, own.Now().Add(left).Sub(begun))
 	k, unknown, holder := newClaim(c, &o.req), false, ""
 	for {
-		k.req.WaitTimeout = shortOf(within - own.Now().Sub(begun))
-		if left, _ := own.Left(caller); left > 0 {
-			k.req.WaitTimeout = min(k.req.WaitTimeout, shortOf(left))
-		}
+		k.req.WaitTimeout = waitBefore(caller, own, within-own.Now().Sub(begun))
 		l, err := k.acquire(ctx)
 		if err == nil {
 			return l, nil
 		}
-		// A wrapper may give each call a timeout. The cluster is then asked for a shorter wait.
-		left, _ := own.Left(ctx)
-		spent := missedGrant(err) || waitIsOver(err) && left > early
+		spent := isSpent(ctx, own, err)
 		if spent && endsSoon(ctx, own) { // the answer to so short a repeat may come too late
 			holder = detailsOf(err)["owner_id"]
 		}
 		unknown = !spent && (unknown || errors.Is(err, ErrOutcomeUnknown))
 		k = o.claimAfter(ctx, k, err, spent)
-		if spent || hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err) {
+		if spent || deservesRepeat(ctx, err) {
 			if pause(ctx, own, holdPause); ctx.Err() == nil {
 				continue
 			}
@@ -89,6 +84,26 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 		}
 		return nil, o.explain(naming(holder, err), longest)
 	}
+}
+
+// waitBefore is the wait to ask for if rest is left of WithWait. The deadline of ctx may be sooner.
+func waitBefore(ctx context.Context, own clock.Clock, rest time.Duration) time.Duration {
+	if left, _ := own.Left(ctx); left > 0 {
+		rest = min(rest, left)
+	}
+	return shortOf(rest)
+}
+
+// isSpent reports whether a request has left the queue too soon. A wrapper may give each
+// call a timeout. The cluster is then asked for a shorter wait.
+func isSpent(ctx context.Context, own clock.Clock, err error) bool {
+	left, _ := own.Left(ctx)
+	return missedGrant(err) || waitIsOver(err) && left > early
+}
+
+// deservesRepeat reports whether an Acquire has failed for a reason that may pass.
+func deservesRepeat(ctx context.Context, err error) bool {
+	return hasExpired(err) || mayPass(err) || timedOut(err) && !wasEndedBy(ctx, err)
 }
 
 // claimAfter returns the claim for a repeat after err: k, or a new one if k is of no use any more.

@@ -1155,3 +1155,32 @@ func (w lateAnswer) Acquire(ctx context.Context, req *client.AcquireRequest) (*c
 	defer w.delay()
 	return w.raisingTTL.Acquire(ctx, req)
 }
+
+// After a wait, the end of a grant could not be read, and little seems to be left. The renewal that
+// would tell the end fails. A repeat that hangs must leave the handle most of what it has.
+func TestFailedFirstRenewalIsRepeated(t *testing.T) {
+	for hangs, least := range map[bool]time.Duration{false: 25 * time.Second, true: 3 * time.Second} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				res, err := m.RaftLockClient.Acquire(ctx, req)
+				if err == nil {
+					res.Lock.ExpiresAt = time.Now().Add(5 * time.Second)
+				}
+				return res, err
+			})
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				if m.onRenew(nil); hangs {
+					m.onRenew(lostRenewal)
+				}
+				return brokenRenewal(ctx, req)
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			h := newHandle(t, m, "a")
+			equal(t, "Acquire", h.Acquire(ctx, 0, true), nil)
+			time.Sleep(least)
+			equal(t, "IsHeld", h.IsHeld(), true)
+		})
+	}
+}

@@ -133,11 +133,13 @@ func (l *lease) isInDoubt(o *offer) bool {
 }
 
 // refresh renews an offer that is in doubt. A renewal may wait for a leader, while the TTL is
-// paused. So only ctx and the client's RequestTimeout bound it.
+// paused. So only ctx and the client's RequestTimeout bound it. If it fails, and the offer is
+// still of use, it is repeated once, briefly: a handle may never renew again.
 func (l *lease) refresh(ctx context.Context, o *offer) error {
+	call, repeated := ctx, false
 	for i := 0; i < maxRefreshes && l.isInDoubt(o); i++ {
 		asked := l.clock.Mark()
-		switch err := l.confirm(ctx, o); {
+		switch err := l.confirm(call, o); {
 		case err == nil:
 		case isRefusal(err):
 			return expiredError(err)
@@ -146,13 +148,26 @@ func (l *lease) refresh(ctx context.Context, o *offer) error {
 		case wasEndedBy(ctx, err):
 			return err
 		case l.clock.SleptSince(asked) > 0: // the sleep may have broken the call
-		case l.remaining(o) > margin(o.span):
+		case l.remaining(o) <= margin(o.span):
+			return expiredError(err)
+		case repeated || wouldRepeat(err):
 			return nil // it is still of use
 		default:
-			return expiredError(err)
+			brief, cancel := l.clock.WithTimeout(ctx, l.usable(ctx, o)/4)
+			defer cancel()
+			call, repeated = brief, true
 		}
 	}
 	return nil
+}
+
+// usable is how long it is until an offer is of no use, or until ctx ends.
+func (l *lease) usable(ctx context.Context, o *offer) time.Duration {
+	usable := l.remaining(o) - margin(o.span)
+	if left, ok := l.clock.Left(ctx); ok {
+		return min(usable, left)
+	}
+	return usable
 }
 
 // confirm renews an offer once. A renewal never shortens a grant. So its answer tells the true end,

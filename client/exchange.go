@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -86,6 +87,7 @@ func (c *remote) attend(ctx context.Context, x *exchange) *failure {
 		}
 	}
 	defer c.end()
+	callctx.NotifyOfClose(ctx, c.life)
 	if x.streamed != nil {
 		defer c.endpoints.done(x.streamed.at)
 	}

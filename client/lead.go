@@ -101,8 +101,10 @@ type candidate struct {
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		h, err := c.options.hold(callctx.WithEndOnClose(ctx), ctx, c.client, c.clock.Now(), nil)
+		call, closed, stop := callctx.WithCloseNotice(callctx.WithEndOnClose(ctx))
+		h, err := c.options.hold(call, ctx, c.client, c.clock.Now(), nil)
 		if err == nil || wouldRepeat(err) {
+			stop()
 			return h, err
 		}
 		if ctx.Err() == nil {
@@ -111,7 +113,8 @@ func (c *candidate) await(ctx context.Context) (*Held, error) {
 		} else if c.failure == nil || waitIsOver(err) {
 			c.failure = err
 		}
-		pause(ctx, c.clock, pauseAfter(failures))
+		pause(closed, c.clock, pauseAfter(failures))
+		stop()
 	}
 	switch {
 	case c.failure == nil:

@@ -331,3 +331,58 @@ func never(t *testing.T) func(context.Context, int64) error {
 		return nil
 	}
 }
+
+// Close comes in a long pause after a failure. A wrapper hides all optional methods of the client.
+func TestLeadAndWatchNoticeCloseInAPause(t *testing.T) {
+	for name, run := range map[string]func(context.Context, client.RaftLockClient) error{
+		"Lead": func(ctx context.Context, c client.RaftLockClient) error { return client.Lead(ctx, c, "a", never(t)) },
+		"Watch": func(ctx context.Context, c client.RaftLockClient) (err error) {
+			for _, err = range client.Watch(ctx, c, "a") {
+			}
+			return err
+		},
+	} {
+		serve(t, func(t *testing.T, s *served) {
+			for _, c := range []client.Client{s.Node(0).Client(), s.dial(0, 1, 2)} {
+				var closed time.Time
+				wrapper := &failing{Client: c, failed: func(n int) {
+					if n == 8 {
+						closed = time.Now().Add(time.Millisecond)
+						time.AfterFunc(time.Millisecond, func() { _ = c.Close() })
+					}
+				}}
+				is(t, name, run(t.Context(), wrapper), client.ErrClientClosed)
+				if late := time.Since(closed); late > 100*time.Millisecond {
+					t.Errorf("%s returned %v after Close", name, late)
+				}
+			}
+		})
+	}
+}
+
+// failing is a wrapper whose acquires and listings fail, after the client has had them.
+type failing struct {
+	client.Client
+	calls  int
+	failed func(calls int)
+}
+
+func (f *failing) fail(err error) error {
+	f.calls++
+	f.failed(f.calls)
+	if errors.Is(err, client.ErrClientClosed) {
+		return err
+	}
+	return client.ErrUnavailable
+}
+
+func (f *failing) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	req.TTL = time.Millisecond // too short, so it gets no grant
+	_, err := f.Client.Acquire(ctx, req)
+	return nil, f.fail(err)
+}
+
+func (f *failing) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	_, err := f.Client.GetLocks(ctx, req)
+	return nil, f.fail(err)
+}

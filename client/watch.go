@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 )
 
@@ -68,6 +69,7 @@ type watcher struct {
 	scope    int64                // of the last list of all locks
 	known    map[string]lockState // what the loop was told last; free locks may be missing
 	stale    bool                 // the loop is to be told all locks, also those that it knows
+	failures int                  // in a row
 }
 
 // lockState is what a change of a lock changes.
@@ -88,26 +90,36 @@ func stateOf(lock *LockInfo) lockState {
 }
 
 func (w *watcher) run(ctx context.Context, yield func(*LockInfo, error) bool) {
-	for failures := 0; ctx.Err() == nil; {
-		asked := w.clock.Now()
-		locks, err := w.next(ctx)
-		if err != nil {
-			if ctx.Err() != nil || !yield(nil, err) || wouldRepeat(err) {
-				return
-			}
-			w.revision, w.stale = 0, true
-			pause(ctx, w.clock, pauseAfter(failures))
-			failures++
-			continue
+	for ctx.Err() == nil {
+		if !w.round(ctx, yield) {
+			return
 		}
-		failures = 0
-		for _, lock := range locks {
-			if ctx.Err() != nil || !yield(lock, nil) {
-				return
-			}
-		}
-		w.rest(ctx, asked)
 	}
+}
+
+// round makes one call, yields what it tells, and pauses. It reports whether the loop goes on.
+func (w *watcher) round(ctx context.Context, yield func(*LockInfo, error) bool) bool {
+	call, closed, stop := callctx.WithCloseNotice(ctx)
+	defer stop()
+	asked := w.clock.Now()
+	locks, err := w.next(call)
+	if err != nil {
+		if ctx.Err() != nil || !yield(nil, err) || wouldRepeat(err) {
+			return false
+		}
+		w.revision, w.stale = 0, true
+		pause(closed, w.clock, pauseAfter(w.failures))
+		w.failures++
+		return true
+	}
+	w.failures = 0
+	for _, lock := range locks {
+		if ctx.Err() != nil || !yield(lock, nil) {
+			return false
+		}
+	}
+	w.rest(closed, asked)
+	return true
 }
 
 // interval is the least time between two calls.

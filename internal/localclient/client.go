@@ -49,6 +49,12 @@ func (c *localClient) Close() error {
 	return nil
 }
 
+// notifyOfClose lets Lead and Watch end their pause when this client or its member is closed.
+func (c *localClient) notifyOfClose(ctx context.Context) {
+	callctx.NotifyOfClose(ctx, c.open)
+	callctx.NotifyOfClose(ctx, c.member.life.Ctx)
+}
+
 // Clock is the member's: what is held through this client counts by it.
 func (c *localClient) Clock() clock.Clock { return c.member.life.Clock }
 
@@ -86,6 +92,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 	if !callctx.EndsOnClose(ctx) {
 		return c.acquire(ctx, req)
 	}
+	c.notifyOfClose(ctx)
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.open, cancel)()
@@ -281,6 +288,7 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 
 func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	const op = "GetLocks"
+	c.notifyOfClose(ctx)
 	if req == nil {
 		return &client.GetLocksResult{}, ErrorOf(op, nilRequest, nil)
 	}

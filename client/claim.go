@@ -127,6 +127,13 @@ func (k *claim) Adopt(request string, withdraw func()) bool {
 	return true
 }
 
+// wasSeen reports whether the request has reached a client of ours, perhaps through wrappers.
+func (k *claim) wasSeen() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.mu.senders)+len(k.mu.adopted) > 0
+}
+
 // keep prepares the handing over. It returns false if a Close withdraws the request.
 func (k *claim) keep() bool {
 	k.mu.Lock()

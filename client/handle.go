@@ -31,8 +31,8 @@ type LockHandle interface {
 	// returns nil, after a failure it tries again with the token that it kept. It
 	// works when ctx is done, and then takes up to 5 s of its own. A lock that
 	// was lost is released too, in case the cluster still holds it for the
-	// handle; if it does not, the error says so. A release that fails with a
-	// *ClientError also goes on in the background; see Held.Release.
+	// handle; if it does not, the error says so. A release that fails also
+	// goes on in the background, except at a mock; see Held.Release.
 	//
 	// Errors: ErrNotLockOwner if the handle never held the lock, and those of
 	// RaftLockClient.Release.
@@ -217,7 +217,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		l, err := k.acquireOnce(ctx)
 		h.won = cmp.Or(k.won, h.won)
 		if err == nil {
-			l.eager, l.ofHandle = !h.underWork, true
+			l.eager, l.ofMock = !h.underWork, !k.wasSeen()
 		}
 		if !wait || !missedGrant(err) || ctx.Err() != nil {
 			return l, err

@@ -55,7 +55,7 @@ type lease struct {
 	// of the grant: no work has to be waited for. Until then, the holder has time to stop.
 	eager bool
 
-	ofHandle bool // a handle has got it
+	ofMock bool // a handle has got it, and no client of ours has seen the request
 
 	caller  context.Context                 // has the values of the Acquire, which may be credentials; never ends
 	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager

@@ -14,7 +14,8 @@ import (
 // is settled. When ctx is done already, it takes a time of its own.
 //
 // After a failure, the lease is discarded. Handles are older than that, and their users' mocks
-// expect no further call. So a handle discards only after a ClientError, as real clients return.
+// expect no further call. So a handle discards only if its client is real: one of ours has
+// made the grant, or the error is a ClientError.
 func (l *lease) release(ctx context.Context) (err error) {
 	l.end(errReleased) // first: ctx may be that of the work, and end with the lease
 	if ctx.Err() != nil {
@@ -22,7 +23,7 @@ func (l *lease) release(ctx context.Context) (err error) {
 	} else {
 		err = l.releaseOnce(ctx)
 	}
-	if _, fromClient := errors.AsType[*ClientError](err); l.isLeftOver(err) && (fromClient || !l.ofHandle) {
+	if _, fromClient := errors.AsType[*ClientError](err); l.isLeftOver(err) && (fromClient || !l.ofMock) {
 		l.discard(ctx, holdPause)
 	}
 	return err

@@ -712,8 +712,11 @@ func TestLateRenewalIsReleasedAfterAFailedRelease(t *testing.T) {
 
 // A mock would fail its test at a call that it does not expect.
 func TestHandleDoesNotRepeatTheReleaseOfAMock(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine(nil)
+		m.onAcquire(func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+			return &client.AcquireResult{Acquired: true, Lock: &client.Lock{Version: 1}}, nil
+		})
 		handle := acquired(t, m, "a", time.Hour)
 		m.onRelease(func(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
 			return nil, client.ErrUnavailable

@@ -394,3 +394,16 @@ func TestLateRenewalIsReleasedWithValidCredentials(t *testing.T) {
 		})
 	}
 }
+
+// Nobody calls the handle of DoWithLock again.
+func TestReleaseThatAWrapperFailsIsRepeated(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		for _, c := range []client.Client{s.Node(0).Client(), s.dial(0, 1, 2)} {
+			m := newMachine(c)
+			m.onRelease(refusedRelease)
+			equal(t, "DoWithLock", client.DoWithLock(t.Context(), m, "a", "me", time.Hour, func(context.Context) error { return nil }), nil)
+			m.mendAndDrain()
+			isFree(t, c, "a")
+		}
+	})
+}

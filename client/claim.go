@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/raftlock/raftlock/internal/withdrawal"
@@ -60,6 +61,15 @@ func copyOf(req *AcquireRequest) *AcquireRequest {
 // claimOf returns the claim that a call belongs to, or nil.
 func claimOf(ctx context.Context, request string) *claim {
 	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.req.RequestID == request {
+		return k
+	}
+	return nil
+}
+
+// renamedClaimOf returns the claim whose RequestID a wrapper has extended, or nil. A call for
+// another lock, or with a RequestID of another make, may be the wrapper's own.
+func renamedClaimOf(ctx context.Context, key withdrawal.Key) *claim {
+	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.req.LockID == key.Lock && strings.Contains(key.Request, k.req.RequestID) {
 		return k
 	}
 	return nil

@@ -79,6 +79,8 @@ func (t *trackedCall) note(ctx context.Context, f *failure) {
 	cancelled := ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost)
 	if f.unknown() && (cancelled || f.closed || t.claim != nil) {
 		t.outcome = withdrawal.Cancelled
+	} else if f.unknown() {
+		t.outcome = withdrawal.Unsure
 	}
 }
 
@@ -100,8 +102,14 @@ func (t *trackedCall) deliver(ctx context.Context, granted *AcquireResult) (*Acq
 	return &AcquireResult{Error: detail}, err
 }
 
-// returned ends a call with the outcome that it has noted.
+// returned ends a call with the outcome that it has noted. A renamed call joins its claim only now.
+// If it was cancelled, it does not: the wrapper's repeat may have another name, and wait behind it.
 func (t *trackedCall) returned() {
+	if t.client != nil && t.claim == nil && (t.outcome == withdrawal.Granted || t.outcome == withdrawal.Unsure) {
+		if t.claim = renamedClaimOf(t.caller, t.key); t.claim != nil {
+			t.sender = t.claim.begin(t)
+		}
+	}
 	switch {
 	case t.claim != nil:
 		t.end(t.claim.end(t.sender, t.outcome != withdrawal.Failed))

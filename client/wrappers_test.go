@@ -344,3 +344,63 @@ func TestOnceWithWaitRepeatsAReadThatAProxyFails(t *testing.T) {
 		equal(t, "whether it ran", ran, true)
 	})
 }
+
+// A wrapper adds a prefix to the RequestID. The client is closed while it holds the answer back.
+func TestCloseBehindAWrapperThatRenamesTheRequest(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		serve(t, func(t *testing.T, s *served) {
+			c := s.dial(0, 1, 2)
+			if lost {
+				c = s.dialThrough(losesGrants)
+			}
+			m := newMachine(c)
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				req.RequestID = "shop/" + req.RequestID
+				res, err := c.Acquire(ctx, req)
+				go func() { _ = c.Close() }()
+				time.Sleep(100 * time.Millisecond)
+				return res, err
+			})
+			_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
+			is(t, "the error", err, client.ErrOutcomeUnknown)
+			time.Sleep(3 * time.Second)
+			isFree(t, s.Client(), "l")
+		})
+	}
+}
+
+// A wrapper takes a lock of its own, and numbers its calls for the caller's lock. Hold must leave
+// the first alone. It must not delay the withdrawal of a call that the wrapper has cancelled.
+func TestWrapperThatRenamesRequestsKeepsItsOwn(t *testing.T) {
+	for _, drops := range []bool{false, true} {
+		serve(t, func(t *testing.T, s *served) {
+			c := s.dial(0, 1, 2)
+			acquired(t, s.Client(), "l", 2*time.Second)
+			m := newMachine(c)
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				own, first, second := *req, *req, *req
+				own.LockID, own.RequestID = "own", req.RequestID+"-own"
+				first.RequestID, second.RequestID = req.RequestID+"-1", req.RequestID+"-2"
+				must[*client.AcquireResult](t)(c.Acquire(ctx, &own))
+				short, cancel := context.WithTimeout(ctx, time.Second)
+				defer cancel()
+				_, _ = c.Acquire(short, &first)
+				res, err := c.Acquire(ctx, &second)
+				if drops {
+					return nil, errBreakerOpen
+				}
+				return res, err
+			})
+			begun := time.Now()
+			held, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour), client.WithClientID("web"))
+			equal(t, "whether Hold failed", err != nil, drops)
+			equal(t, "whether it waited for itself", time.Since(begun) > 3*time.Second, false)
+			time.Sleep(3 * time.Second)
+			equal(t, "the holder of the wrapper's lock", info(t, c, "own").OwnerID, "web")
+			if err == nil {
+				equal(t, "Release", held.Release(t.Context()), nil)
+			}
+			isFree(t, c, "l")
+		})
+	}
+}

@@ -37,7 +37,7 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) 
 }
 
 // otherHolder returns who holds the lock. Of several holders it names the oldest, as the
-// cluster's answer does. It is "" if that grant may be of this call.
+// cluster's answer does. It is "" if this call may have a grant.
 func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) string {
 	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID})
 	if err != nil || info == nil {
@@ -46,15 +46,33 @@ func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) st
 	if isOwn(info.OwnerID, want) && (info.HolderCount <= 1 || want.Limit != 0 && !stillWaits(ctx, c, want)) {
 		return ""
 	}
+	short := info.HolderCount+info.WaiterCount <= shortLists
+	if want.Limit != 0 && info.HolderCount > 1 && short && !isOwn(info.OwnerID, want) && hasShare(ctx, c, want) {
+		return ""
+	}
 	return info.OwnerID
+}
+
+// shortLists is how many holders and waiters a lock may have for hasShare. All of a crowd
+// may be overdue at once, and each would list the others.
+const shortLists = 64
+
+// hasShare reports whether the caller is among the holders, and not in the queue.
+func hasShare(ctx context.Context, c RaftLockClient, want *AcquireRequest) bool {
+	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID, IncludeWaiters: true})
+	return err == nil && info != nil && !isQueued(info, want) &&
+		slices.ContainsFunc(info.Holders, func(h *HolderInfo) bool { return h != nil && isOwn(h.ClientID, want) })
 }
 
 // stillWaits reports whether the caller is in the queue. If not, a share with its ClientID may be
 // its own, whose answer is late. The lists can be long, so the first read does not ask for them.
 func stillWaits(ctx context.Context, c RaftLockClient, want *AcquireRequest) bool {
 	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID, IncludeWaiters: true})
-	return err == nil && info != nil &&
-		slices.ContainsFunc(info.WaitersInfo, func(w *WaiterInfo) bool { return w != nil && isOwn(w.ClientID, want) })
+	return err == nil && info != nil && isQueued(info, want)
+}
+
+func isQueued(info *LockInfo, want *AcquireRequest) bool {
+	return slices.ContainsFunc(info.WaitersInfo, func(w *WaiterInfo) bool { return w != nil && isOwn(w.ClientID, want) })
 }
 
 // isOwn reports whether a holder or waiter has the ClientID of the call.

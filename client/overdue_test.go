@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -42,4 +43,25 @@ func TestEarlierDeadlineNamesTheHolderWithEachClient(t *testing.T) {
 		}
 		equal(t, "Release", held.Release(t.Context()), nil)
 	})
+}
+
+// The answer is late, and others have shares. They are named only if they have kept the caller out.
+func TestLateAnswerNamesAnOlderShareOnlyIfThereWasNoRoom(t *testing.T) {
+	for others, want := range map[int]bool{1: false, 2: true} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
+			for range others {
+				defer mustHold(t, c.Client(), "a", client.Permits(1, 2)).Release(t.Context())
+			}
+			m := newMachine(c.Client())
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				_, _ = m.RaftLockClient.Acquire(ctx, req)
+				<-ctx.Done()
+				return nil, client.NewClientError("Acquire", unknown(ctx.Err()), 0, nil)
+			})
+			_, err := client.Hold(t.Context(), m, "a", client.Permits(1, 2), client.WithWait(3*time.Second))
+			is(t, "the error", err, context.DeadlineExceeded)
+			equal(t, "whether it is ErrLockHeld", errors.Is(err, client.ErrLockHeld), want)
+		})
+	}
 }

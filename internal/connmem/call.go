@@ -132,7 +132,14 @@ func (c *call) unpackedSize(unpackers *sync.Pool, size int64) int64 {
 	return measure(r, worst)
 }
 
-func unpackedBy(compressor encoding.Compressor, packed []byte, worst int64) int64 {
+// unpackedBy takes a panic for a broken message. The call's handler meets the same panic, and
+// reports it. Nothing else would recover it on the goroutine that reads the connection.
+func unpackedBy(compressor encoding.Compressor, packed []byte, worst int64) (size int64) {
+	defer func() {
+		if recover() != nil {
+			size = worst
+		}
+	}()
 	r, err := compressor.Decompress(bytes.NewReader(packed))
 	if err != nil {
 		return worst

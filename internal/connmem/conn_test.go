@@ -277,6 +277,42 @@ func TestRequestsWithACompressorOfTheHost(t *testing.T) {
 	}
 }
 
+// hooked is a compressor that runs onUnpack, and changes no bytes. Its tests must not be parallel.
+type hooked struct{ encoding.Compressor }
+
+var onUnpack func()
+
+func init() { encoding.RegisterCompressor(hooked{}) }
+
+func (hooked) Name() string { return "hooked" }
+
+func (hooked) Decompress(r io.Reader) (io.Reader, error) {
+	onUnpack()
+	return r, nil
+}
+
+// hookedCalls are n calls, each with a request for that compressor.
+func hookedCalls(n int) []byte {
+	var block bytes.Buffer
+	_ = hpack.NewEncoder(&block).WriteField(hpack.HeaderField{Name: "grpc-encoding", Value: "hooked"})
+	return written(func(f *http2.Framer) {
+		for i := range n {
+			id := uint32(2*i + 1)
+			_ = f.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true})
+			_ = f.WriteData(id, true, []byte{1, 0, 0, 0, 1, 'a'})
+		}
+	})
+}
+
+func TestPanicOfACompressorCountsAsABrokenRequest(t *testing.T) {
+	onUnpack = func() { panic("bad input") }
+	budget := newBudget(maxBudget, nil)
+	watch(budget, "", hookedCalls(1), 100)
+	if got := budget.used.Load(); got < maxUnpacked {
+		t.Errorf("it costs %d, want at least %d", got, maxUnpacked)
+	}
+}
+
 // gRPC keeps the padding of frames that nobody takes, although it gives their window back.
 func TestPaddingIsCounted(t *testing.T) {
 	for _, frames := range []int{770, 5000} {

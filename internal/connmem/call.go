@@ -88,14 +88,15 @@ func (c *call) data(f frame) {
 	c.buffers += itemCost + size
 }
 
-// follow finds the ends of the messages in the body of a DATA frame.
-func (c *call) follow(p []byte, unpackers *sync.Pool) {
+// follow finds the ends of the messages in the body of a DATA frame. It returns those that
+// the host's compressor must unpack.
+func (c *call) follow(p []byte, unpackers *sync.Pool) (unmeasured [][]byte) {
 	const prefix = int64(len(c.prefix))
 	for len(p) > 0 {
 		if c.arrived < prefix {
 			n := copy(c.prefix[c.arrived:], p)
 			if c.arrived, p = c.arrived+int64(n), p[n:]; c.arrived < prefix {
-				return
+				break
 			}
 		}
 		size := int64(binary.BigEndian.Uint32(c.prefix[1:]))
@@ -105,28 +106,24 @@ func (c *call) follow(p []byte, unpackers *sync.Pool) {
 			c.packed = append(c.packed, p[:n]...)
 		}
 		if c.arrived, p = c.arrived+n, p[n:]; c.arrived < prefix+size {
-			return
+			break
 		}
-		if compressed {
-			size, c.packed = c.unpackedSize(unpackers, size), nil
+		switch {
+		case compressed && c.compressor != nil && size <= measured:
+			unmeasured = append(unmeasured, c.packed)
+		case compressed:
+			size = unpackedSize(unpackers, c.packed, size*inflated)
 		}
-		c.largest, c.arrived, c.buffers = max(c.largest, c.buffers, size), 0, 0
+		c.largest, c.arrived, c.buffers, c.packed = max(c.largest, c.buffers, size), 0, 0, nil
 	}
+	return unmeasured
 }
 
-// unpackedSize is what the message grows to, which has size bytes. It assumes the worst
-// for one that is large or broken.
-func (c *call) unpackedSize(unpackers *sync.Pool, size int64) int64 {
-	worst := size * inflated
-	switch {
-	case size > measured: // even gzip would reach maxUnpacked
-		return worst
-	case c.compressor != nil:
-		return unpackedBy(c.compressor, c.packed, max(worst, maxUnpacked))
-	}
+// unpackedSize returns worst for a message that is large, or is not gzip.
+func unpackedSize(unpackers *sync.Pool, packed []byte, worst int64) int64 {
 	r := unpackers.Get().(*gzip.Reader)
 	defer unpackers.Put(r)
-	if r.Reset(bytes.NewReader(c.packed)) != nil {
+	if r.Reset(bytes.NewReader(packed)) != nil {
 		return worst
 	}
 	return measure(r, worst)

@@ -83,6 +83,15 @@ type conn struct {
 	settings int // the bytes of the client's settings since the server last answered any
 
 	mostCalls, largestBlock int
+
+	unmeasured []packedRequest // of the read under way; only Read uses it
+}
+
+// packedRequest is a message that the host's compressor must unpack.
+type packedRequest struct {
+	id   uint32
+	call *call
+	body []byte
 }
 
 func (c *conn) Read(p []byte) (int, error) {
@@ -104,7 +113,35 @@ func (c *conn) Read(p []byte) (int, error) {
 	if err := c.follow(&c.in, p[:n], (*requests)(c)); err != nil {
 		return 0, err
 	}
+	if err := c.measureRequests(); err != nil {
+		return 0, err
+	}
 	return n, err
+}
+
+// measureRequests books what the host's compressor makes of the last read. The compressor may be
+// slow, so it runs without mu. The budget would wait for mu, and new connections for the budget.
+func (c *conn) measureRequests() error {
+	all := c.unmeasured
+	c.unmeasured = nil
+	for _, r := range all {
+		if r.call.largest >= maxUnpacked { // no request can cost more; only Read changes largest
+			continue
+		}
+		size := unpackedBy(r.call.compressor, r.body, maxUnpacked)
+		if err := c.update(func() error {
+			more := max(0, size-r.call.largest)
+			if r.call.largest += more; c.calls[r.id] == r.call {
+				c.open += more
+			} else { // it has ended, but its handler may still unpack the request
+				c.fresh += more
+			}
+			return nil
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // confirmResets fills p as if the client had reset the calls that the server has reset.
@@ -305,7 +342,11 @@ func (r *requests) body(f frame, p []byte) error {
 	c := (*conn)(r)
 	switch f.Type {
 	case http2.FrameData:
-		c.change(f.StreamID, func(call *call) { call.follow(p, &c.budget.unpackers) })
+		c.change(f.StreamID, func(call *call) {
+			for _, body := range call.follow(p, &c.budget.unpackers) {
+				c.unmeasured = append(c.unmeasured, packedRequest{f.StreamID, call, body})
+			}
+		})
 	case http2.FrameHeaders, http2.FrameContinuation:
 		c.block += len(p)
 		c.largestBlock = max(c.largestBlock, c.block)

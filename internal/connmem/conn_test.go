@@ -313,6 +313,58 @@ func TestPanicOfACompressorCountsAsABrokenRequest(t *testing.T) {
 	}
 }
 
+// The budget has its own mutex while it closes a connection. New connections need that.
+func TestSlowCompressorDoesNotBlockTheBudget(t *testing.T) {
+	budget, unpacked := newBudget(100*callCost, nil), 0
+	var flood sync.WaitGroup
+	defer flood.Wait()
+	onUnpack = func() {
+		if unpacked++; unpacked > 1 {
+			return
+		}
+		done := make(chan struct{})
+		flood.Go(func() {
+			defer close(done)
+			budget.used.Add(budget.limit) // as if by another connection
+			budget.makeRoom()
+		})
+		select {
+		case <-done:
+		case <-time.After(5 * time.Second):
+			t.Error("the budget waits for the compressor")
+		}
+	}
+	s, c := watch(budget, "", nil, 100)
+	c.(Conn).CountCalls(90)
+	s.bytes.Write(hookedCalls(5))
+	_, _ = c.Read(make([]byte, 1<<10))
+	if unpacked != 1 {
+		t.Errorf("%d requests were unpacked, but the connection was closed during the first", unpacked)
+	}
+}
+
+// A request may still be unpacked when its call is cancelled.
+func TestCancelledCallCostsItsUnpackedRequest(t *testing.T) {
+	unpacked := 0
+	onUnpack = func() { unpacked++; panic("bad input") }
+	budget := newBudget(maxBudget, nil)
+	s, c := watch(budget, "", nil, 100)
+	s.bytes.Write(hookedCalls(1))
+	s.bytes.Write(written(func(f *http2.Framer) {
+		_ = f.WriteData(1, true, []byte{1, 0, 0, 0, 1, 'a'})
+		_ = f.WriteRSTStream(1, http2.ErrCodeCancel)
+	}))
+	p := make([]byte, 1<<10)
+	_, _ = c.Read(p)
+	if got := budget.used.Load(); got < maxUnpacked || unpacked != 1 {
+		t.Errorf("it costs %d after %d requests were unpacked, want at least %d after one", got, unpacked, maxUnpacked)
+	}
+	_, _ = c.Read(p)
+	if got := budget.used.Load(); got > callCost {
+		t.Errorf("after the next read, it still costs %d", got)
+	}
+}
+
 // gRPC keeps the padding of frames that nobody takes, although it gives their window back.
 func TestPaddingIsCounted(t *testing.T) {
 	for _, frames := range []int{770, 5000} {

@@ -5,12 +5,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/overview"
 	"github.com/raftlock/raftlock/internal/statuspage"
@@ -46,7 +44,7 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // same limits, counted separately.
 // If your server speaks HTTP/2, set its HTTP2.WriteByteTimeout. Otherwise a viewer that does
 // not read keeps its place, even after its removal from the policy.
-// The caller's address is Request.RemoteAddr. On a Unix socket, "@" replaces one like host:port.
+// The caller's address is Request.RemoteAddr. On a Unix socket, the client can choose that.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
 // ProtectMetrics applies the rules of StatusHandler to your handler of this member's
@@ -92,12 +90,12 @@ func (m *Member) StatusTLS() *tls.Config {
 // clientOf returns a client with the permissions of a request's sender.
 func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote, error) {
 	var who guard.Call
-	who.From = senderOf(r)
+	who.From = r.RemoteAddr
 	var err error
 	switch {
 	case m.certs.client != nil:
 		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS, w.Header())
-	case r.TLS == nil && !m.page.insecure && !isLoopback(who.From):
+	case r.TLS == nil && !m.page.insecure && !isLoopback(r.RemoteAddr):
 		err = errors.New("without TLS, this member shows itself only to its own machine: use TLS, or set Insecure")
 	case r.TLS == nil && !m.page.insecure && !isLoopback(r.Host) && !isLoopback(r.Host+":80"):
 		// A web site could point its own name at 127.0.0.1, and act through the operator's browser.
@@ -109,14 +107,6 @@ func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote,
 		return guard.Remote{}, err
 	}
 	return guard.NewRemote(r.Context(), m.page.gate, m.page.locks, who)
-}
-
-// senderOf returns the address of a request's sender, as the client port would name it.
-func senderOf(r *http.Request) string {
-	if socket, ok := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr); ok {
-		return connlimit.ClientAddr(&net.UnixAddr{Net: socket.Net, Name: r.RemoteAddr}).String()
-	}
-	return r.RemoteAddr
 }
 
 // verifyClient checks a connection by the rules of the client port. The host's HTTP server

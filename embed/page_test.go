@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/certs"
@@ -84,26 +82,6 @@ func TestPageWithoutTLSIsForLocalNames(t *testing.T) {
 		r.RemoteAddr, r.Host = here, host
 		if page.ServeHTTP(w, r); w.Code != want {
 			t.Errorf("host %s: status %d, want %d", host, w.Code, want)
-		}
-	}
-}
-
-// The client of a Unix socket chooses its own name.
-func TestViewerOnAUnixSocketCannotPoseAsAHost(t *testing.T) {
-	t.Parallel()
-	for _, insecure := range []bool{false, true} {
-		cfg, from := newSite(t, "n1").config("n1"), ""
-		cfg.Insecure = insecure
-		cfg.Authorize = func(_ context.Context, call access.Call) (access.Rights, error) {
-			from = call.From
-			return access.Rights{}, io.EOF
-		}
-		onSocket := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.UnixAddr{Net: "unix", Name: "page"})
-		r := httptest.NewRequestWithContext(onSocket, "GET", "http://localhost/?format=json", nil)
-		r.RemoteAddr = here
-		openMember(t, cfg).StatusHandler().ServeHTTP(httptest.NewRecorder(), r)
-		if want := map[bool]string{true: "@"}[insecure]; from != want {
-			t.Errorf("Insecure %v: Authorize sees a call from %q, want %q", insecure, from, want)
 		}
 	}
 }

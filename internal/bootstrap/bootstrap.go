@@ -325,6 +325,8 @@ func (a *Bootstrap) round(ctx context.Context, ask askFunc) error {
 		return errNotYet // who does not know of the place is behind
 	case lost != nil:
 		return lost
+	case outdated != nil && len(missing) > 0:
+		return errNotYet // a missing one may serve with that directory, and let this member join
 	case outdated != nil:
 		return outdated
 	case areMajority(doubts, len(others)+1):

@@ -102,3 +102,21 @@ func TestFirstStartEndsWithADirectoryThatComesBack(t *testing.T) {
 		}
 	}
 }
+
+// b and the first directory of c serve. While b is down, the operator must not be told to
+// give c another directory: a only waits for b.
+func TestNoObstacleWhileAMemberIsMissing(t *testing.T) {
+	n := play(t, "a b c", "a b c c  c=2 a a b b  a  c=1 a a b")
+	if got := n.startedIn("c"); got != "bc" {
+		t.Fatalf("%s serve the first cluster", got)
+	}
+	delete(n.members, "b")
+	a := n.members["a"]
+	if a.noteObstacle(a.round(t.Context(), n.ask("a"))); a.Obstacle() != "" {
+		t.Errorf("while b is down: %s", a.Obstacle())
+	}
+	n.start("b")
+	if n.step("a"); n.startedIn("c") != "abc" {
+		t.Error("a does not join when b is back")
+	}
+}

@@ -430,6 +430,9 @@ func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
 		if !mayCopy(&mine, met, theirs.ClusterID) {
 			return errNotYet // that peer will forget it
 		}
+		if formed.ClusterID != 0 && formed.ClusterID != theirs.ClusterID {
+			return errNotYet // both will forget theirs; a copy would keep one alive
+		}
 		formed.ClusterID = theirs.ClusterID
 	}
 	if formed.ClusterID == 0 {

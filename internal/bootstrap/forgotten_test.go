@@ -120,3 +120,41 @@ func TestNoObstacleWhileAMemberIsMissing(t *testing.T) {
 		t.Error("a does not join when b is back")
 	}
 }
+
+// On old answers, b and c copy a cluster that a has given up. They must not copy it from each
+// other for ever, while a waits for them in its new one.
+func TestFirstStartEndsWhenTwoClustersAreOffered(t *testing.T) {
+	n := play(t, "a b c", "a")
+	steps := func(script string) {
+		for _, name := range strings.Fields(script) {
+			n.step(name)
+		}
+	}
+	// slowRound asks now, and takes the step later.
+	slowRound := func(name string) (step func()) {
+		a, got := n.members[name], replies{}
+		for _, other := range a.others(new(a.Identity())) {
+			hello, err := n.ask(name)(t.Context(), other)
+			got[other] = reply{other, hello, err}
+		}
+		return func() { _ = a.round(t.Context(), got.of) }
+	}
+	copyFirst := slowRound("b")
+	n.wipe("a")
+	n.start("a")
+	steps("a")
+	copyFirst()
+	steps("a")
+	forgetSecond := slowRound("a")
+	steps("b b")
+	copyAtB, copyAtC := slowRound("b"), slowRound("c")
+	forgetSecond()
+	steps("a")
+	copyAtB()
+	steps("b a")
+	copyAtC()
+	steps(strings.Repeat(" b a c", 20))
+	if got := n.startedIn("a"); got != "abc" {
+		t.Errorf("%q are started", got)
+	}
+}

@@ -239,7 +239,7 @@ func (n *Node) Close() error {
 // run is the life of the member.
 func (n *Node) run(found *bootstrap.Recovered) {
 	defer close(n.done)
-	err := n.serve(found)
+	err := n.life.Guard(func() error { return n.serve(found) })
 	if err == nil {
 		err = context.Cause(n.life.Ctx)
 	}

@@ -45,6 +45,34 @@ func TestInvalidCallIsRefusedWithoutALeader(t *testing.T) {
 	}
 }
 
+type panickingTransport struct{ nowhere }
+
+func (panickingTransport) Dial(context.Context, string) (PeerStream, error) { panic("of the host") }
+
+type panickingStorage struct{ Storage }
+
+func (panickingStorage) Bootstrap(Identity) error { panic("of the host") }
+
+func TestPanicDuringTheFirstStartEndsOnlyTheMember(t *testing.T) {
+	for name, cfg := range map[string]Config{
+		"transport": {Storage: storage.NewMemoryStorage(), Transport: panickingTransport{}, InitialCluster: map[string]string{"n1": "a", "n2": "b"}},
+		"storage":   {Storage: panickingStorage{storage.NewMemoryStorage()}, Transport: nowhere{}, InitialCluster: map[string]string{"n1": "a"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg.Name = "n1"
+			n, err := Open(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			<-n.Done()
+			if err := n.Err(); err == nil || !strings.Contains(err.Error(), "of the host") {
+				t.Errorf("the member has ended with %v", err)
+			}
+			_ = n.Close() // it has ended
+		})
+	}
+}
+
 // The time that a call waits for the first start counts against RequestTimeout, over all attempts.
 func TestCallBeforeTheFirstStartEndsWithTheRequestTimeout(t *testing.T) {
 	for _, limit := range []time.Duration{time.Second, 8 * time.Second} {

@@ -84,7 +84,18 @@ func exchange(ctx context.Context, stream Stream, mine *bootstrap.Hello) (bootst
 
 // Ask meets a member without sending frames, as members that are not yet a
 // cluster do.
-func (p *Peers) Ask(ctx context.Context, name string) (bootstrap.Hello, error) {
+func (p *Peers) Ask(ctx context.Context, name string) (answer bootstrap.Hello, err error) {
+	err = p.life.Guard(func() (err error) { // each question has a goroutine of its own
+		answer, err = p.ask(ctx, name)
+		return err
+	})
+	if errors.Is(err, lifetime.ErrPanicked) {
+		p.life.End(fmt.Errorf("ask %s: %w", name, err))
+	}
+	return answer, err
+}
+
+func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
 	if err != nil && ctx.Err() != nil {
 		return answer, err // nobody waits for that member any more

@@ -188,3 +188,25 @@ func TestLateSIGQUITGivesNoDump(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 }
+
+// The command has ended, so it cannot decide what a ^C means. A process that it has left still runs.
+func TestInterruptWhileLeftoversAreEndedEndsTheScript(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	// A background job of sh ignores SIGINT. SIGUSR1 ends it.
+	const script = `(trap ': >ending' TERM; : >ready; while :; do sleep 0.02; done) & until [ -e ready ]; do sleep 0.02; done; exit $0`
+	for _, line := range []string{"lock a", "once a --every 1h"} {
+		for _, code := range []string{"0", "3"} {
+			p := f.raftlock(append(strings.Fields(line), "--ttl", "1h", "--kill-after", "1m", "--", "sh", "-c", script, code)...)
+			p.Dir = t.TempDir()
+			p.start()
+			eventually(t, "the leftover has got SIGTERM", func() bool { return exists(filepath.Join(p.Dir, "ending")) })
+			send(t, p.Process.Pid, unix.SIGINT)
+			eventually(t, "raftlock has got the signal", func() bool { return hasTakenItsSignals(p.Process.Pid) })
+			send(t, p.Process.Pid, unix.SIGUSR1)
+			if !diesOfInterrupt(p) || f.owner("a") != "" {
+				t.Errorf("%s, exit %s: it ended with %v, holder %q: %s", line, code, p.ProcessState, f.owner("a"), &p.err)
+			}
+		}
+	}
+}

@@ -430,10 +430,12 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	return code(exitSignal + int(status.Signal()))
 }
 
-// withInterrupt adds to end a ^C that the command has died of.
+// withInterrupt adds to end a ^C that the command has died of, or could not catch.
 func (s *invocation) withInterrupt(result supervise.Result, end error) error {
 	status, ok := result.State.Sys().(syscall.WaitStatus)
 	switch {
+	case result.Interrupted:
+		return interruption{cmp.Or(end, code(exitInterrupted))}
 	case !ok || !status.Signaled() || status.Signal() != syscall.SIGINT:
 		return end
 	case s.cmd.Context().Err() != nil:

@@ -59,7 +59,8 @@ type supervisor struct {
 	opened    <-chan error
 	stoppedBy unix.Signal
 
-	passedTerm bool // we have passed on a SIGTERM
+	passedTerm  bool // we have passed on a SIGTERM
+	interrupted bool // see Result
 
 	events   <-chan unix.Signal // child's, nil when that has ended
 	due      bool               // the watchdog may have sent SIGTERM, or keepTime SIGKILL
@@ -400,7 +401,7 @@ func (s *supervisor) finish() (Result, error) {
 	killed := err == nil && !state.Exited()
 	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
-	return Result{State: state, Reason: s.reason, HadTerminal: had}, cmp.Or(refused, err)
+	return Result{State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted}, cmp.Or(refused, err)
 }
 
 // takeSignals handles some signals, and those that wait behind them. It reports whether one
@@ -453,6 +454,7 @@ func (s *supervisor) signal(sig os.Signal) {
 		s.pass(number)
 		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:
+		s.interrupted = s.interrupted || number == unix.SIGINT && s.events == nil
 		s.pass(number)
 	}
 }

@@ -105,6 +105,8 @@ type Result struct {
 	Reason Reason
 	// HadTerminal says that it ended in the foreground. Only it has heard a ^C, then.
 	HadTerminal bool
+	// Interrupted says that a SIGINT has come before its start or after its end. It could not catch that.
+	Interrupted bool
 }
 
 // Mode is one of the hidden modes of a program that calls Run.

@@ -280,6 +280,7 @@ func (s *supervisor) attend() {
 			if ok {
 				s.keepTime(func() { s.stopped(sig) })
 			} else {
+				s.takeAllSignals() // they are not late: the command may have got its own copy, and caught it
 				s.events = nil
 			}
 		case word, ok := <-s.said:

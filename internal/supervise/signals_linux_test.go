@@ -185,3 +185,25 @@ func TestSignalBeforeTheStartKeepsTheCommandFromRunning(t *testing.T) {
 		}
 	}
 }
+
+// systemd sends its signal to all processes of a service. The command may catch it and exit while
+// the supervisor's copy is still on its way. That copy must not count as a later SIGINT.
+//
+// It is not parallel: Run continues stopped children of this process.
+func TestSIGINTOnItsWayAtTheEndIsNotLate(t *testing.T) {
+	caught, signals, delivered := filepath.Join(t.TempDir(), "caught"), make(chan os.Signal, 1), false
+	flush := func() {
+		if _, err := os.Stat(caught); err == nil && !delivered {
+			delivered = true
+			signals <- unix.SIGINT
+		}
+	}
+	result, err := Run(Spec{
+		Path: "/bin/sh", Args: []string{"sh", "-c", `: >"$0"`, caught}, Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr,
+		End: Now().Add(long), Signals: signals, FlushSignals: flush,
+	})
+	flush()
+	if err != nil || result.Interrupted || len(signals) > 0 {
+		t.Errorf("%+v, %v; %d signals are left for the caller", result, err, len(signals))
+	}
+}

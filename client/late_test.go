@@ -1184,25 +1184,3 @@ func TestFailedFirstRenewalIsRepeated(t *testing.T) {
 		})
 	}
 }
-
-// The grant is shorter than the wait that the renewer has begun.
-func TestAutoRenewerSeesTheNewGrantOfAWrappedHandle(t *testing.T) {
-	for _, heldBefore := range []bool{false, true} {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			h := struct{ client.LockHandle }{newHandle(t, c.Client(), "a")}
-			if heldBefore {
-				equal(t, "the first Acquire", h.Acquire(t.Context(), time.Minute, false), nil)
-			}
-			r := newRenewer(t, h, 10*time.Second, 30*time.Second)
-			r.Start(t.Context())
-			time.Sleep(time.Second)
-			if heldBefore {
-				equal(t, "Release", h.Release(t.Context()), nil)
-			}
-			equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
-			time.Sleep(time.Minute)
-			equal(t, "IsHeld", h.IsHeld(), true)
-			equal(t, "Stop", r.Stop(t.Context()), nil)
-		})
-	}
-}

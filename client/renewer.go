@@ -63,8 +63,8 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // It renews after one third if the grant has clearly less left than ttl, or if the
 // interval leaves less than 50 ms for the answer.
 //
-// A wrapped handle, or one of your own, does not tell when it gets a new grant. So the renewer
-// calls its Lock every 250 ms. It may miss a new grant of under 500 ms.
+// It cannot see when a wrapped handle, or one of your own, gets a new grant. So start it
+// after the Acquire of such a handle, or acquire for at least ttl.
 //
 // Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
 func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {
@@ -98,8 +98,6 @@ type autoRenewer struct {
 	horizon       horizon         // for run alone
 	held          bool            // likewise: the lock was held at the last look
 	nextGrant     <-chan struct{} // likewise; nil if the handle does not tell
-	known         *Lock           // likewise: the grant that the wait was chosen for
-	sawGrant      bool            // likewise: a look has found another
 	patient       patientRenewals
 
 	done chan struct{} // closed after run, or by a Stop that comes before Start
@@ -159,9 +157,11 @@ func (r *autoRenewer) Err() error {
 func (r *autoRenewer) run(ctx context.Context) {
 	interval, wait := r.firstDue()
 	for r.sleep(ctx, wait) {
-		if r.hasNewGrant() {
+		select {
+		case <-r.nextGrant:
 			interval, wait = r.firstDue()
 			continue
+		default:
 		}
 		begun := r.clock.Now()
 		held := r.handle.IsHeld() // if that ends meanwhile, the next renewal tells a release from a loss
@@ -184,20 +184,9 @@ func (r *autoRenewer) run(ctx context.Context) {
 	}
 }
 
-// hasNewGrant reports whether the handle has got a grant since firstDue.
-func (r *autoRenewer) hasNewGrant() bool {
-	select {
-	case <-r.nextGrant:
-		return true
-	default:
-		return r.sawGrant
-	}
-}
-
 // firstDue is due for a grant that this renewer has not seen yet, or for none.
 func (r *autoRenewer) firstDue() (interval, wait time.Duration) {
 	var took time.Duration
-	r.sawGrant = false
 	if own, ok := r.handle.(*lockHandle); ok {
 		r.nextGrant, r.held = own.nextGrant(), false
 		if own.IsHeld() {
@@ -212,7 +201,6 @@ func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
 	if r.pace != nil {
 		took = 0 // it has passed on another clock
 	}
-	r.known = r.handle.Lock()
 	now := r.clock.Now()
 	left, tells := r.horizon.left(r.handle, now)
 	if !tells {
@@ -263,12 +251,7 @@ func (r *autoRenewer) renew(ctx context.Context, interval time.Duration, held bo
 // and returns false when ctx has ended.
 func (r *autoRenewer) sleep(ctx context.Context, wait time.Duration) bool {
 	var slept <-chan struct{}
-	var looks <-chan time.Time
-	if own, ok := r.handle.(*lockHandle); !ok {
-		ticker := r.clock.NewTicker(lookInterval)
-		defer ticker.Stop()
-		looks = ticker.C
-	} else if own.last() != nil {
+	if own, ok := r.handle.(*lockHandle); ok && own.last() != nil {
 		slept = own.last().sleeps()
 	}
 	left, tells := r.horizon.left(r.handle, r.clock.Now())
@@ -293,27 +276,14 @@ func (r *autoRenewer) sleep(ctx context.Context, wait time.Duration) bool {
 		defer timer.Stop()
 		end = timer.C
 	}
-	for {
-		select {
-		case <-due:
-		case <-end:
-		case <-slept: // both timers are late
-		case <-r.nextGrant: // it may have less left
-		case <-ctx.Done():
-		case <-looks:
-			if r.sawGrant = isNewGrant(r.handle.Lock(), r.known); !r.sawGrant {
-				continue
-			}
-		}
-		return ctx.Err() == nil
+	select {
+	case <-due:
+	case <-end:
+	case <-slept: // both timers are late
+	case <-r.nextGrant: // it may have less left
+	case <-ctx.Done():
 	}
-}
-
-// lookInterval is how often a renewer looks for the new grant of a handle that does not tell.
-const lookInterval = 250 * time.Millisecond
-
-func isNewGrant(lock, known *Lock) bool {
-	return lock != nil && (known == nil || lock.Version != known.Version)
+	return ctx.Err() == nil
 }
 
 // horizon is when the lock of a handle ends for its holder, less what a holder

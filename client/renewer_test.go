@@ -427,3 +427,27 @@ func TestLossOfAnotherHandleIsNoDeadline(t *testing.T) {
 		isNot(t, "Stop", err, context.DeadlineExceeded)
 	})
 }
+
+// countingMock counts the calls of Lock. As most mocks, it has no mutex.
+type countingMock struct {
+	mock
+	locks int
+}
+
+func (h *countingMock) Lock() *client.Lock {
+	h.locks++
+	return &client.Lock{Version: 1}
+}
+
+// A strict mock fails its test at a call that it does not expect. And a test may change
+// its mock while the renewer waits for the test's clock.
+func TestWaitingAutoRenewerDoesNotCallAMock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &countingMock{mock: mock{held: true}}
+		r := newRenewer(t, h, time.Second, time.Minute, client.WithClock(clockwork.NewFakeClock()))
+		r.Start(t.Context())
+		time.Sleep(10 * time.Second)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+		equal(t, "the calls of Lock", h.locks, 3) // all before the wait
+	})
+}

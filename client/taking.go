@@ -72,6 +72,7 @@ func (o *holdOptions) takeWithin(ctx context.Context, c RaftLockClient, begun ti
 			}
 			err = endedAfter(ctx, err)
 		}
+		err = asTimeout(ctx, err)
 		k.giveUp(ctx)
 		if unknown {
 			err = stillUnknown(ctx, err)
@@ -240,7 +241,7 @@ func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.
 		err := call(ctx)
 		broke := errors.Is(err, codeError(pb.ErrorCode_INTERNAL_ERROR)) // only of a write is that ErrUnavailable, too
 		if errors.Is(err, ErrLockLost) || !mayPass(err) && !errors.Is(err, ErrTimeout) && !broke {
-			return err
+			return asTimeout(ctx, err)
 		}
 		if pause(ctx, own, holdPause); ctx.Err() != nil {
 			return endedAfter(ctx, err)
@@ -254,6 +255,15 @@ func endedAfter(ctx context.Context, err error) error {
 	ended := endedError("Acquire", ctx)
 	ended.Err, ended.Details = fmt.Errorf("%w: %w", ended.Err, err), detailsOf(err)
 	return ended
+}
+
+// asTimeout adds ErrTimeout if the deadline of ctx has passed between two retries of a
+// rate-limited call. The client then tells only why the last attempt failed.
+func asTimeout(ctx context.Context, err error) error {
+	if errors.Is(err, ErrRateLimit) && wasEndedBy(ctx, err) && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrTimeout) {
+		return endedAfter(ctx, err)
+	}
+	return err
 }
 
 // shortOf is the wait that the cluster is asked for when d is left: its answer has to

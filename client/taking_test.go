@@ -6,6 +6,11 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 func TestHoldAfterItsDeadlineNamesNoNegativeTime(t *testing.T) {
@@ -55,4 +60,25 @@ func (c impatient) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireRe
 	defer cancel()
 	_, _ = c.Client.Acquire(ctx, req)
 	return nil, ctx.Err()
+}
+
+// The policy repeats a rate-limited call, and the time is up in the pause before a retry.
+func TestWithWaitEndsWithErrTimeoutBetweenTwoRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(context.Context, string, proto.Message) (proto.Message, error) {
+			return nil, refusal(codes.ResourceExhausted, detailOf(pb.ErrorCode_RATE_LIMITED))
+		})
+		c := f.client(nil, n1)
+		policy := DefaultRetryPolicy()
+		policy.MaxRetries, policy.RetryableErrors = 100, []pb.ErrorCode{pb.ErrorCode_RATE_LIMITED}
+		c.SetRetryPolicy(policy)
+		_, ofHold := Hold(t.Context(), c, "l", WithWait(time.Second))
+		_, ofOnce := Once(t.Context(), c, "l", time.Hour, func(context.Context, int64) error { return nil }, WithWait(time.Second))
+		for _, err := range []error{ofHold, ofOnce} {
+			if !is(err, ErrTimeout, ErrRateLimit) {
+				t.Errorf("got %v", err)
+			}
+		}
+	})
 }

@@ -1,11 +1,13 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -59,6 +61,17 @@ func callerOf(ctx context.Context) (*caller, error) {
 		return nil, refusal(pb.ErrorCode_PERMISSION_DENIED, errors.New("the call was not admitted"))
 	}
 	return c, nil
+}
+
+// NameOf tells admitted callers apart: by identity, by certificate, or else by host.
+// It is "" if nothing does.
+func NameOf(ctx context.Context) string {
+	c, err := callerOf(ctx)
+	if err != nil {
+		return ""
+	}
+	host, _, _ := net.SplitHostPort(c.call.From) // "" for a socket of this machine
+	return cmp.Or(c.name(), host)
 }
 
 // Admit decides about a call. It returns the context to make it with, or a

@@ -104,7 +104,7 @@ func New(cfg Config) *Service {
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()
 	s.watch.init()
-	s.unread = new(unread)
+	s.unread = newUnread()
 	cfg.Client.SetRetryPolicy(onceMore)
 	return s
 }

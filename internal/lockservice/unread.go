@@ -5,25 +5,35 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // maxUnread is how many bytes of listings may wait in a server for callers to read them.
-const maxUnread = 64 << 20
+// One caller leaves a quarter to the others. Its listings can stay for minutes after it has
+// gone, until the garbage is collected.
+const (
+	maxUnread      = 64 << 20
+	maxUnreadOfOne = maxUnread * 3 / 4
+)
 
 // unread counts these bytes. gRPC keeps an answer until its caller takes it, which may be
 // never, and one connection may have thousands of calls.
 type unread struct {
-	bytes    atomic.Int64
-	reserved sync.Map // from a listing that is not encoded yet to its size, an int64
+	reserved sync.Map // from a listing that is not encoded yet to its *load
+
+	mu       sync.Mutex
+	bytes    int64
+	byCaller map[string]int64 // by guard.NameOf; "" has no limit of its own
 }
+
+func newUnread() *unread { return &unread{byCaller: map[string]int64{}} }
 
 // Marshal implements encoding.CodecV2. It does not use gRPC's pool: a buffer from there can be
 // 32 times as large as the answer that waits in it.
@@ -39,19 +49,21 @@ func (u *unread) Marshal(v any) (mem.BufferSlice, error) {
 	if !isListing(answer) || mem.IsBelowBufferPoolingThreshold(cap(b)) {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
-	u.bytes.Add(int64(len(b)) - u.takeReserved(answer))
-	l := &load{bytes: int64(len(b)), of: u}
+	l := u.takeReserved(answer)
+	l.resize(int64(len(b)))
 	token := &ticket{load: l}
 	runtime.AddCleanup(token, (*load).leave, l) // gRPC forgets to free some when a connection breaks
 	return mem.BufferSlice{mem.NewBuffer(&b, token)}, nil
 }
 
+// isListing is false for a lock without long lists. Such a read is never refused. If it
+// counted, one caller could take the room of all.
 func isListing(answer proto.Message) bool {
-	switch answer.(type) {
-	case *pb.GetLocksResponse, *pb.GetLockInfoResponse:
-		return true
+	if one, ok := answer.(*pb.GetLockInfoResponse); ok {
+		return len(one.GetLockInfo().GetWaitersInfo()) > 0 || len(one.GetLockInfo().GetHolders()) > 1
 	}
-	return false
+	_, ok := answer.(*pb.GetLocksResponse)
+	return ok
 }
 
 // keepPlain turns compression off for a listing: gRPC would free the counted bytes, and keep
@@ -63,40 +75,29 @@ func keepPlain(ctx context.Context) {
 // admit returns an error when there is no room for the listing of a call. Otherwise the listing
 // counts from now on. If it counted only once it is encoded, many could pass for the same room.
 func (u *unread) admit(ctx context.Context, listing proto.Message) error {
-	if u.bytes.Load() >= maxUnread {
+	l := &load{caller: guard.NameOf(ctx), of: u}
+	if !l.reserve(int64(proto.Size(listing))) {
 		return noRoomForListing()
 	}
 	call, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ Context() context.Context })
 	if !ok { // an interceptor has replaced ctx, so the end of the call is not known
+		l.leave()
 		return nil
 	}
-	size := int64(proto.Size(listing))
-	if !u.reserve(size) {
-		return noRoomForListing()
-	}
-	u.reserved.Store(listing, size)
+	u.reserved.Store(listing, l)
 	// Marshal may never get it: the call may fail, or be on a server of the host.
-	context.AfterFunc(call.Context(), func() { u.bytes.Add(-u.takeReserved(listing)) })
+	context.AfterFunc(call.Context(), func() { u.takeReserved(listing).leave() })
 	return nil
 }
 
-func (u *unread) reserve(size int64) bool {
-	for {
-		before := u.bytes.Load()
-		if before >= maxUnread {
-			return false
-		}
-		if u.bytes.CompareAndSwap(before, before+size) {
-			return true
-		}
-	}
-}
-
-// takeReserved returns the bytes that admit has counted for a listing, but only once.
-func (u *unread) takeReserved(listing proto.Message) int64 {
+// takeReserved returns the load that admit has counted for a listing, but only once.
+// Otherwise it returns an empty one.
+func (u *unread) takeReserved(listing proto.Message) *load {
 	stored, _ := u.reserved.LoadAndDelete(listing)
-	size, _ := stored.(int64)
-	return size
+	if l, ok := stored.(*load); ok {
+		return l
+	}
+	return &load{of: u}
 }
 
 func noRoomForListing() error {
@@ -108,14 +109,39 @@ func noRoomForListing() error {
 
 // load is one listing among the bytes that are counted.
 type load struct {
-	bytes int64
-	of    *unread
-	left  atomic.Bool
+	caller string
+	of     *unread
+	bytes  int64 // belongs to of.mu
 }
 
-func (l *load) leave() {
-	if !l.left.Swap(true) {
-		l.of.bytes.Add(-l.bytes)
+// reserve is resize, unless the room of all or of the caller is used up.
+func (l *load) reserve(bytes int64) bool {
+	u := l.of
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.bytes >= maxUnread || l.caller != "" && u.byCaller[l.caller] >= maxUnreadOfOne {
+		return false
+	}
+	l.count(bytes)
+	return true
+}
+
+func (l *load) resize(bytes int64) {
+	l.of.mu.Lock()
+	defer l.of.mu.Unlock()
+	l.count(bytes)
+}
+
+// leave may be called twice.
+func (l *load) leave() { l.resize(0) }
+
+// count needs of.mu.
+func (l *load) count(bytes int64) {
+	u, more := l.of, bytes-l.bytes
+	l.bytes = bytes
+	u.bytes += more
+	if u.byCaller[l.caller] += more; u.byCaller[l.caller] == 0 {
+		delete(u.byCaller, l.caller)
 	}
 }
 

@@ -3,6 +3,7 @@ package lockservice_test
 import (
 	"context"
 	"io"
+	"net"
 	"runtime"
 	"strings"
 	"sync"
@@ -13,10 +14,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -31,6 +36,60 @@ func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetL
 // Who asks for listings and does not read them cannot fill the memory. When he has gone,
 // others are served again.
 func TestListingsThatNobodyReads(t *testing.T) { leaveListingsUnread(t, grpc.EmptyServerOption{}) }
+
+// GetLockInfo has a megabyte, too. A real lock has less, so it takes more calls.
+func (longList) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return &client.LockInfo{Metadata: map[string]string{"k": strings.Repeat("x", 1<<20)}}, nil
+}
+
+// Without a policy, the member tells callers apart by their hosts.
+func TestUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
+	who := func(ctx context.Context) string { return metadata.ValueFromIncomingContext(ctx, "who")[0] }
+	byIdentity := guard.NewGate(func(ctx context.Context, _ access.Call) (access.Rights, error) {
+		return access.Rights{Identity: who(ctx), Look: []string{"*"}}, nil
+	}, nil)
+	for name, gate := range map[string]*guard.Gate{"identities": byIdentity, "hosts": nil} {
+		t.Run(name, func(t *testing.T) {
+			fromHost := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+				if gate == nil {
+					ctx = peer.NewContext(ctx, &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(who(ctx))}})
+				}
+				return handle(ctx, req)
+			}
+			d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody, Gate: gate},
+				[]grpc.ServerOption{grpc.UnaryInterceptor(fromHost)})
+			as := func(who string) context.Context { return metadata.AppendToOutgoingContext(within(t), "who", who) }
+			list := func(who string) codes.Code {
+				_, err := d.rpc.GetLocks(as(who), &pb.GetLocksRequest{})
+				return status.Code(err)
+			}
+			const eve, ada = "192.0.2.1", "192.0.2.2"
+			hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
+			leaveUnread(as(eve), t, hostile, 70, pb.RaftLock_GetLocks_FullMethodName)
+			if own, other := list(eve), list(ada); own != codes.ResourceExhausted || other != codes.OK {
+				t.Fatalf("its own listing ends with %v, that of another caller with %v", own, other)
+			}
+			if err := hostile.Close(); err != nil {
+				t.Fatal(err)
+			}
+			if other := list(ada); other != codes.OK {
+				t.Errorf("after it has gone, the listing of another caller ends with %v", other)
+			}
+			eventually(t, "it is served again", func() bool {
+				runtime.GC()
+				return list(eve) == codes.OK
+			})
+		})
+	}
+}
+
+// A read of one lock is never refused. If it counted, one caller could take the room of all.
+func TestUnreadReadsOfOneLockRefuseNoListing(t *testing.T) {
+	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
+	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
+	leaveUnread(within(t), t, hostile, 70, pb.RaftLock_GetLockInfo_FullMethodName)
+	must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
+}
 
 // At a busy member, many listings are under way between their check and their encoding.
 func TestListingsCountBeforeTheyAreEncoded(t *testing.T) {
@@ -139,9 +198,30 @@ func leaveListingsUnread(t *testing.T, host grpc.ServerOption, options ...grpc.C
 	// timer can keep the closed connection and its listings from the collector for a while.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer time.AfterFunc(patience, cancel).Stop()
+	leaveUnread(ctx, t, hostile, 100, pb.RaftLock_GetLocks_FullMethodName, options...)
+	list := func() codes.Code {
+		_, _, err := call(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
+		return status.Code(err)
+	}
+	if code := list(); code != codes.ResourceExhausted {
+		t.Fatalf("a listing ends with %v, want a refusal", code)
+	}
+	must(t, d.rpc.Ping, &pb.PingRequest{})
+	if err := hostile.Close(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "listings are served", func() bool {
+		runtime.GC()
+		return list() == codes.OK
+	})
+}
+
+// leaveUnread makes n calls with empty requests, and reads only the headers of their answers.
+func leaveUnread(ctx context.Context, t *testing.T, hostile *grpc.ClientConn, n int, method string, options ...grpc.CallOption) {
+	t.Helper()
 	var streams []grpc.ClientStream
-	for range 100 {
-		stream, err := hostile.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.RaftLock_GetLocks_FullMethodName, options...)
+	for range n {
+		stream, err := hostile.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, options...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,19 +240,4 @@ func leaveListingsUnread(t *testing.T, host grpc.ServerOption, options ...grpc.C
 			t.Fatal(err)
 		}
 	}
-	list := func() codes.Code {
-		_, _, err := call(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
-		return status.Code(err)
-	}
-	if code := list(); code != codes.ResourceExhausted {
-		t.Fatalf("a listing ends with %v, want a refusal", code)
-	}
-	must(t, d.rpc.Ping, &pb.PingRequest{})
-	if err := hostile.Close(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "listings are served", func() bool {
-		runtime.GC()
-		return list() == codes.OK
-	})
 }

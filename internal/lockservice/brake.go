@@ -1,6 +1,7 @@
 package lockservice
 
 import (
+	"hash/maphash"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,8 @@ const (
 // brake slows down a stream whose calls are refused again and again. It delays the replies
 // until the second is over. A call keeps its tag meanwhile, so the stream runs out of tags.
 type brake struct {
-	all *atomic.Int64 // the successes of all streams and unary calls
+	all  *atomic.Int64 // the successes of all streams and unary calls
+	seed maphash.Seed
 
 	mu struct {
 		sync.Mutex
@@ -25,6 +27,8 @@ type brake struct {
 		// What this stream has had in that second.
 		successes, denials, refusals int64
 		allBefore                    int64 // the value of all at its start
+
+		lost [64]uint64 // hashes of grants whose renewal or release was refused
 	}
 }
 
@@ -53,7 +57,19 @@ func (b *brake) denied(now time.Time) time.Duration {
 	return left
 }
 
-// refused counts a try that the lock table has refused, and returns the delay of its reply.
+// repeats notes a refused renewal or release, and reports whether its grant was refused before.
+// It may forget one. The first refusal tells a holder to stop, so it must not be delayed.
+func (b *brake) repeats(lock string, token int64) bool {
+	hash := maphash.String(b.seed, lock) ^ uint64(token)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	slot := &b.mu.lost[hash%uint64(len(b.mu.lost))]
+	known := *slot == hash
+	*slot = hash
+	return known
+}
+
+// refused counts a call that the lock table has refused, and returns the delay of its reply.
 // There is none unless another remote caller has had a success in this second.
 func (b *brake) refused(now time.Time) time.Duration {
 	b.mu.Lock()

@@ -3,6 +3,7 @@ package lockservice_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -65,6 +66,43 @@ func TestSlowedRefusalDoesNotBecomeATimeout(t *testing.T) {
 				p.delay.Store(0)
 				if took := time.Since(begun); !errors.Is(err, tc.want) || took < short/4 || p.unary.Load() != unary {
 					t.Errorf("after %v and %d repeats, the error is %v", took, p.unary.Load()-unary, err)
+				}
+			})
+		})
+	}
+}
+
+// The first refusal tells a holder that it has lost its lock, so it must never come late.
+func TestOnlyRepeatedRefusalsOfAGrantAreSlowedDown(t *testing.T) {
+	for name, tc := range map[string]struct {
+		release bool
+		grants  int
+		want    time.Duration
+	}{
+		"renewals of one grant":   {grants: 1, want: time.Second},
+		"releases of one grant":   {release: true, grants: 1, want: time.Second},
+		"renewals of many grants": {grants: 1100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				ctx, spinner, other := t.Context(), p.dial(client.StreamOn), p.dial(client.StreamOn)
+				begun := time.Now()
+				for i := range 1100 {
+					if i == 10 { // the second has begun
+						p.cycle(ctx, other)
+					}
+					var err error
+					if lock := fmt.Sprint("lost-", i%tc.grants); tc.release {
+						_, err = spinner.Release(ctx, &client.ReleaseRequest{LockID: lock, ClientID: "me", Version: 1})
+					} else {
+						_, err = spinner.Renew(ctx, &client.RenewRequest{LockID: lock, ClientID: "me", Version: 1, NewTTL: time.Minute})
+					}
+					if err == nil {
+						t.Fatal("the call has succeeded")
+					}
+				}
+				if took := time.Since(begun); took != tc.want {
+					t.Errorf("the calls took %v, want %v", took, tc.want)
 				}
 			})
 		})

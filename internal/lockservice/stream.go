@@ -3,6 +3,7 @@ package lockservice
 import (
 	"context"
 	"errors"
+	"hash/maphash"
 	"sync/atomic"
 	"time"
 
@@ -60,7 +61,7 @@ func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	}
 	leaving, leave := context.WithCancel(s.leaving)
 	defer leave()
-	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &s.successes}}
+	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &s.successes, seed: maphash.MakeSeed()}}
 	return f.server.Serve(recovering{wire, s}, calls, leaving.Done())
 }
 
@@ -117,7 +118,8 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	switch {
 	case reply.Kind == callstream.Granted || reply.Kind == callstream.Released:
 		c.brake.succeeded()
-	case req.Kind == callstream.Acquire && !req.Wait && refusedByTable(&reply):
+	case req.Wait || !refusedByTable(&reply):
+	case req.Kind == callstream.Acquire || c.brake.repeats(req.LockID, req.Version):
 		c.service.delay(ctx, req, begun, c.brake.refused(now))
 	}
 	return reply

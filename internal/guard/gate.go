@@ -193,6 +193,18 @@ func (c *caller) refresh(ctx context.Context) (*access.Rights, *denial) {
 	return rights, nil
 }
 
+// Changed is Rights.Changed of the latest rights of an admitted call, or nil. If it is closed,
+// the caller may no longer be accepted. It can wait for Authorize while the call runs.
+func Changed(ctx context.Context) <-chan struct{} {
+	c, err := callerOf(ctx)
+	if err != nil || c.identity == "" {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.latest.Changed
+}
+
 // WhileAllowed returns a context for an admitted call that waits. The context ends when
 // the caller loses the permission for the call, and its cause is the refusal. Call stop
 // when the call is over.

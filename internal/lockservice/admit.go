@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/client"
@@ -56,7 +58,9 @@ func (s *Service) serve(ctx context.Context, name string, known *atomic.Bool, ru
 			if err := s.checkCluster(ctx); err != nil {
 				return nil, err
 			}
-			return method(ctx, request)
+			answer, err := method(ctx, request)
+			known.Store(!wasRevoked(ctx, err))
+			return answer, err
 		}
 		if outer == nil {
 			return admitted(ctx, request)
@@ -67,6 +71,20 @@ func (s *Service) serve(ctx context.Context, name string, known *atomic.Bool, ru
 		return nil, broken
 	}
 	return answer, err
+}
+
+// wasRevoked reports whether an admitted call has ended because its caller lost the permission.
+func wasRevoked(ctx context.Context, err error) bool {
+	return isClosed(guard.Changed(ctx)) && status.Code(err) == codes.PermissionDenied
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 // runner is the generated handler of a method, bound to its server.

@@ -3,6 +3,8 @@ package lockservice_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -10,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 
@@ -17,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/internal/lockservice"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -56,6 +60,93 @@ func TestRevokedStreamIsNotToldTheLeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A wait, or a stream without calls, can end long after it was admitted.
+func TestLastAnswerToARevokedCallerHasNoLeader(t *testing.T) {
+	onStream := func(send func(pb.Calls_OpenClient) error) func(context.Context, *grpc.ClientConn) (string, error) {
+		return func(ctx context.Context, conn *grpc.ClientConn) (string, error) {
+			wire, err := pb.NewCallsClient(conn).Open(ctx)
+			if err != nil {
+				return "", err
+			}
+			_, err = wire.Recv() // the greeting
+			if err := errors.Join(err, send(wire)); err != nil {
+				return "", err
+			}
+			last, err := wire.Recv()
+			return last.GetLeader(), err
+		}
+	}
+	for name, leaderOf := range map[string]func(context.Context, *grpc.ClientConn) (string, error){
+		"a unary wait": func(ctx context.Context, conn *grpc.ClientConn) (string, error) {
+			var header metadata.MD
+			_, err := pb.NewRaftLockClient(conn).Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "c", Wait: true}, grpc.Header(&header))
+			if status.Code(err) != codes.PermissionDenied {
+				return "", fmt.Errorf("want a refusal, got %w", err)
+			}
+			return strings.Join(header.Get(lockservice.LeaderHeader), ""), nil
+		},
+		"a call on a stream": onStream(func(wire pb.Calls_OpenClient) error { return wire.Send(&pb.Requests{Items: acquireItem(0, 0)}) }),
+		"an idle stream": onStream(func(wire pb.Calls_OpenClient) error {
+			<-time.After(2 * time.Second)
+			return wire.CloseSend()
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				var revoked atomic.Bool
+				changed := make(chan struct{})
+				p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+					if revoked.Load() {
+						return access.Rights{}, errors.New("revoked")
+					}
+					return access.Rights{Identity: "ada", Lock: []string{"*"}, Changed: changed}, nil
+				}, nil)
+				p.cfg.Client = stuckAcquires{p.cfg.Client}
+				p.serve(true)
+				time.AfterFunc(time.Second, func() {
+					revoked.Store(true)
+					close(changed)
+				})
+				if leader, err := leaderOf(t.Context(), p.connect()); leader != "" || err != nil {
+					t.Errorf("the answer names the leader %q; the error is %v", leader, err)
+				}
+			})
+		})
+	}
+}
+
+// A Go client follows the leader that its stream names.
+func TestStreamNamesTheLeaderAfterAChangeOfThePolicy(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		var changed atomic.Value
+		changed.Store(make(chan struct{}))
+		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			return access.Rights{Identity: "ada", Lock: []string{"*"}, Changed: changed.Load().(chan struct{})}, nil
+		}, nil)
+		p.serve(true)
+		wire, err := pb.NewCallsClient(p.connect()).Open(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = wire.Recv() // the greeting
+		close(changed.Swap(make(chan struct{})).(chan struct{}))
+		if err := errors.Join(err, wire.Send(&pb.Requests{Items: acquireItem(0, 0)})); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := wire.Recv(); got.GetLeader() == "" {
+			t.Errorf("the answer is %v, %v", got, err)
+		}
+	})
+}
+
+// stuckAcquires is a client whose acquires wait until their context ends.
+type stuckAcquires struct{ client.Client }
+
+func (stuckAcquires) Acquire(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
 }
 
 // The first request of a stream is admitted with the stream, but may come much later.

@@ -53,7 +53,8 @@ type streams struct {
 func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	s, ctx := f.service, wire.Context()
 	defer s.catch(&err)
-	if _, _, err := s.admit(ctx, pb.Calls_Open_FullMethodName, nil); err != nil {
+	admitted, _, err := s.admit(ctx, pb.Calls_Open_FullMethodName, nil)
+	if err != nil {
 		return err
 	}
 	if err := s.checkCluster(ctx); err != nil {
@@ -62,6 +63,7 @@ func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 	leaving, leave := context.WithCancel(s.leaving)
 	defer leave()
 	calls := &streamCalls{streams: f, caller: guard.CallOf(ctx, "", nil), leave: leave, brake: brake{all: &s.successes, seed: maphash.MakeSeed()}}
+	calls.changed.Store(guard.Changed(admitted))
 	return f.server.Serve(recovering{wire, s}, calls, leaving.Done())
 }
 
@@ -85,9 +87,10 @@ func (r recovering) Send(replies *pb.Replies) (err error) {
 // streamCalls makes the calls of one stream. Each takes the steps of a unary call.
 type streamCalls struct {
 	*streams
-	caller   guard.Call  // without a method and a lock
-	leave    func()      // ends the stream
-	stranger atomic.Bool // the gate no longer accepts the caller
+	caller   guard.Call   // without a method and a lock
+	leave    func()       // ends the stream
+	stranger atomic.Bool  // the gate no longer accepts the caller
+	changed  atomic.Value // guard.Changed of the call that has ended last
 	brake    brake
 }
 
@@ -96,7 +99,9 @@ func (c *streamCalls) Headers() (cluster, leader string) {
 	if c.stranger.Load() {
 		return "", ""
 	}
-	_, leader = c.service.cfg.Leader()
+	if changed, _ := c.changed.Load().(<-chan struct{}); !isClosed(changed) { // otherwise it may be a stranger by now
+		_, leader = c.service.cfg.Leader()
+	}
 	return c.service.cfg.Cluster(), leader
 }
 
@@ -148,7 +153,9 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 		return callstream.Reply{Kind: callstream.Declined}
 	}
 	defer s.end()
-	if reply, err = method.run(admitted, req); err == nil {
+	reply, err = method.run(admitted, req)
+	c.changed.Store(guard.Changed(admitted))
+	if err == nil {
 		return reply
 	}
 	reply.Kind, reply.Error = callstream.Failed, s.detailOf(err)

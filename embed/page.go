@@ -42,8 +42,8 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // A caller that is over its calls per second gets 429. A member serves 32 viewers at a time.
 // An identity gets half of the places that others leave, so at most 16. Releases have the
 // same limits, counted separately.
-// If your server speaks HTTP/2, set its HTTP2.WriteByteTimeout. Otherwise a viewer that does
-// not read keeps its place, even after its removal from the policy.
+// If your server speaks HTTP/2, set its HTTP2.WriteByteTimeout. Otherwise the request of a viewer
+// that does not read never ends. Only 96 such requests give their places to others.
 // The caller's address is Request.RemoteAddr. On a Unix socket, the client can choose that.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -33,7 +34,10 @@ const (
 	maxViewers = 32
 	// writeLimit frees the place of a viewer that does not read.
 	writeLimit = 10 * time.Second
-	maxForm    = 8 << 10
+	// maxStuck bounds the requests that have given their places back, but cannot end. Over HTTP/2,
+	// no deadline ends a write if the connection is not read.
+	maxStuck = 3 * maxViewers
+	maxForm  = 8 << 10
 )
 
 type handler struct {
@@ -92,8 +96,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// sender answers a viewer. It calls stuck if a write takes longer than writeLimit.
+type sender func(w http.ResponseWriter, r *http.Request, from overview.Source, stuck func())
+
 // view runs send if there is room for another viewer, and ends it with the member.
-func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send func(http.ResponseWriter, *http.Request, overview.Source)) {
+func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Source, send sender) {
 	if r.ContentLength != 0 { // otherwise net/http would wait for the body in the first write, beyond writeLimit
 		if _, err := io.Copy(io.Discard, http.MaxBytesReader(w, r.Body, maxForm)); err != nil {
 			http.Error(w, "cannot read the body of the request: send none", http.StatusBadRequest)
@@ -109,7 +116,12 @@ func (h *handler) view(w http.ResponseWriter, r *http.Request, from overview.Sou
 		case <-ctx.Done():
 		}
 	}()
-	h.viewers.serve(w, from, func() { send(w, r.WithContext(ctx), from) })
+	h.viewers.serve(w, from, func(at *place) {
+		send(w, r.WithContext(ctx), from, func() {
+			cancel() // it must not go on without a place
+			at.stuck.Store(true)
+		})
+	})
 }
 
 // places bounds the requests of one kind that run at a time.
@@ -117,71 +129,81 @@ type places struct {
 	kind string // in the plural, for a refusal
 
 	mu    sync.Mutex
-	taken []string // the identity of each, "" if it has none
+	taken []*place
+}
+
+// place belongs to one request.
+type place struct {
+	identity string      // "" if it has none
+	stuck    atomic.Bool // the request only waits for a write to end: see maxStuck
 }
 
 // serve calls run if there is a place for the caller. Otherwise it answers why there is none.
-func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func()) (ran bool) {
-	var identity string
+func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func(*place)) (ran bool) {
+	at := new(place)
 	if named, ok := caller.(interface{ Identity() string }); ok {
-		identity = named.Identity()
+		at.identity = named.Identity()
 	}
-	if status, why := p.enter(identity); status != http.StatusOK {
+	if status, why := p.enter(at); status != http.StatusOK {
 		http.Error(w, why, status)
 		return false
 	}
-	defer p.leave(identity)
-	run()
+	defer p.leave(at)
+	run(at)
 	return true
 }
 
 // enter takes a place, or says why there is none. An identity gets half of the places that
 // the others leave. So it takes six identities to keep everybody out.
-func (p *places) enter(identity string) (status int, why string) {
+// Stuck requests still count for their own identity.
+func (p *places) enter(at *place) (status int, why string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	own := 0
+	own, stuck := 0, 0
 	for _, other := range p.taken {
-		if other == identity {
+		if other.identity == at.identity {
 			own++
 		}
+		if other.stuck.Load() {
+			stuck++
+		}
 	}
-	switch free := maxViewers - len(p.taken); {
+	switch free := maxViewers - len(p.taken) + min(stuck, maxStuck); {
 	case free == 0:
 		return http.StatusServiceUnavailable, fmt.Sprintf("this member has %d %s already: use the page of another member", maxViewers, p.kind)
-	case identity != "" && own >= free:
-		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d %s at this member already: try again when one has ended", identity, own, p.kind)
+	case at.identity != "" && own >= free:
+		return http.StatusTooManyRequests, fmt.Sprintf("%q has %d %s at this member already: try again when one has ended", at.identity, own, p.kind)
 	}
-	p.taken = append(p.taken, identity)
+	p.taken = append(p.taken, at)
 	return http.StatusOK, ""
 }
 
-func (p *places) leave(identity string) {
+func (p *places) leave(at *place) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := slices.Index(p.taken, identity)
+	i := slices.Index(p.taken, at)
 	p.taken = slices.Delete(p.taken, i, i+1)
 }
 
-func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source) {
+func sendJSON(w http.ResponseWriter, r *http.Request, from overview.Source, stuck func()) {
 	view := overview.Read(r.Context(), from, r.URL.Query().Get("search"))
 	if view.RateLimited() {
 		http.Error(w, view.StatusError, http.StatusTooManyRequests)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = write(w, "", view, "\n") // it fails when the viewer is gone
+	_ = write(w, "", view, "\n", stuck) // it fails when the viewer is gone
 }
 
 // sendEvents ends when its viewer is no longer accepted. That frees the viewer's place.
-func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overview.Source) {
+func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overview.Source, stuck func()) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
 	if r.Method == http.MethodHead {
 		return // no write would ever fail, so the stream could outlive its viewer
 	}
 	for view := range overview.Follow(r.Context(), from, r.URL.Query().Get("search")) {
-		if write(w, "data: ", view, "\n\n") != nil {
+		if write(w, "data: ", view, "\n\n", stuck) != nil {
 			return
 		}
 		if view.StatusError != "" && !view.RateLimited() {
@@ -192,13 +214,14 @@ func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overvi
 	}
 }
 
-func write(w http.ResponseWriter, before string, view overview.View, after string) error {
+func write(w http.ResponseWriter, before string, view overview.View, after string, stuck func()) error {
 	text, err := json.Marshal(view)
 	if err != nil {
 		return err
 	}
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(writeLimit)) // a host's wrapper may not support it
+	defer time.AfterFunc(writeLimit, stuck).Stop()
 	if _, err := fmt.Fprintf(w, "%s%s%s", before, text, after); err != nil {
 		return err
 	}
@@ -218,7 +241,7 @@ func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overvie
 		LockID: r.PostFormValue("lock"), ClientID: r.PostFormValue("holder"), Version: token, Force: true, Reason: r.PostFormValue("reason"),
 	}
 	// The caller may have closed only its sending half. The member's request timeout bounds the call.
-	if h.releases.serve(w, caller, func() { _, err = caller.Release(context.WithoutCancel(r.Context()), grant) }) {
+	if h.releases.serve(w, caller, func(*place) { _, err = caller.Release(context.WithoutCancel(r.Context()), grant) }) {
 		answerRelease(w, grant, err)
 	}
 }

@@ -1,11 +1,14 @@
 package statuspage
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,6 +52,39 @@ func TestUnreadAnswersDoNotBlockReleases(t *testing.T) {
 		if answer := ask(t.Context(), page, "POST", "", fmt.Sprint("lock=invoices&holder=web-1&token=", token)); answer.Code != http.StatusOK {
 			t.Errorf("status %d: %s", answer.Code, answer.Body)
 		}
+	})
+}
+
+// stuckWriter is an answer over HTTP/2 on a connection that nobody reads. No deadline ends its Write.
+type stuckWriter struct {
+	*httptest.ResponseRecorder
+	until <-chan struct{}
+}
+
+func (w stuckWriter) Write(b []byte) (int, error) {
+	if w.Code == http.StatusOK { // a refusal is small
+		<-w.until
+	}
+	return len(b), nil
+}
+
+func TestStuckViewersGiveTheirPlacesBack(t *testing.T) {
+	withLock(t, Config{}, func(t *testing.T, page http.Handler, _ int64) {
+		stuck, resume := context.WithCancel(t.Context())
+		defer resume()
+		var viewers sync.WaitGroup
+		for round, want := range []int{http.StatusOK, http.StatusOK, http.StatusOK, http.StatusServiceUnavailable} { // their memory has a bound
+			for range maxViewers {
+				r := httptest.NewRequestWithContext(t.Context(), "GET", "/?format=events", nil)
+				viewers.Go(func() { page.ServeHTTP(stuckWriter{httptest.NewRecorder(), stuck.Done()}, r) })
+			}
+			time.Sleep(2 * writeLimit)
+			if answer := ask(t.Context(), page, "GET", "?format=json", ""); answer.Code != want {
+				t.Fatalf("round %d: status %d: %s", round, answer.Code, answer.Body)
+			}
+		}
+		resume()
+		viewers.Wait() // they have no places, so they must not go on
 	})
 }
 

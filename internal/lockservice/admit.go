@@ -130,8 +130,13 @@ func (s *admittedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	if request, ok := m.(proto.Message); ok && proto.Size(request) > maxStreamRequest {
-		return tooLarge(proto.Size(request), maxStreamRequest)
+	if request, ok := m.(proto.Message); ok {
+		if err := whyBroken(request); err != nil {
+			return err
+		}
+		if size := proto.Size(request); size > maxStreamRequest {
+			return tooLarge(size, maxStreamRequest)
+		}
 	}
 	if s.received {
 		return s.again()

@@ -6,12 +6,17 @@ import (
 	"fmt"
 
 	encodingproto "google.golang.org/grpc/encoding/proto"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/mem"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	alphapb "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/runtime/protoiface"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -49,14 +54,19 @@ func decoder(receive func(any) error) func(any) error {
 		if len(got.b) > maxMessage {
 			return tooLarge(len(got.b), maxMessage)
 		}
-		switch err := unmarshal(got.b, message); {
-		case errors.Is(err, errTooManyFields): // counting the rest would cost time
-			return overLimit(err.Error(), fmt.Sprint("more than ", maxFields), maxFields)
-		case err != nil:
-			return badField("request", err.Error())
+		if err := unmarshal(got.b, message); err != nil {
+			return refusalOfBroken(err)
 		}
 		return nil
 	}
+}
+
+// refusalOfBroken is the answer to an error of unmarshal.
+func refusalOfBroken(why error) error {
+	if errors.Is(why, errTooManyFields) { // counting the rest would cost time
+		return overLimit(why.Error(), fmt.Sprint("more than ", maxFields), maxFields)
+	}
+	return badField("request", why.Error())
 }
 
 // strictCodec decodes the requests of streams with unmarshal. It does not use gRPC's
@@ -78,8 +88,36 @@ func (strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer whole.Free()
-	if err := unmarshal(whole.ReadOnlyData(), message); err != nil {
-		return fmt.Errorf("the request %w", err)
+	err := unmarshal(whole.ReadOnlyData(), message)
+	if err == nil {
+		return nil
+	}
+	switch message.(type) {
+	case *pb.Requests, *healthpb.HealthCheckRequest, *reflectionpb.ServerReflectionRequest, *alphapb.ServerReflectionRequest:
+		// gRPC would answer an error with INTERNAL. An envelope would hide all requests from
+		// the host's interceptors. So a broken one is empty but for a mark, which whyBroken finds.
+		proto.Reset(message)
+		message.ProtoReflect().SetUnknown(markOf(err))
+		return nil
+	}
+	return fmt.Errorf("the request %w", err) // it is for a host's handler of unknown services
+}
+
+// markOf is a field with a number that no message may use.
+func markOf(why error) []byte {
+	return protowire.AppendString(protowire.AppendTag(nil, protowire.FirstReservedNumber, protowire.BytesType), why.Error())
+}
+
+// whyBroken returns the refusal of a stream's request that strictCodec has marked, or nil.
+func whyBroken(request proto.Message) error {
+	unknown := request.ProtoReflect().GetUnknown()
+	if len(unknown) == 0 {
+		return nil
+	}
+	for _, why := range []error{errNotProto3, errTooManyFields} {
+		if bytes.Equal(unknown, markOf(why)) {
+			return refusalOfBroken(why)
+		}
 	}
 	return nil
 }

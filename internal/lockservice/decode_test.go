@@ -275,6 +275,26 @@ func TestNestedGroupsAreRefused(t *testing.T) {
 	}
 }
 
+func TestUndecodableMessageOnAStreamIsAnInvalidArgument(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		for _, method := range []string{
+			pb.Calls_Open_FullMethodName, healthpb.Health_Watch_FullMethodName,
+			reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName, "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+		} {
+			stream, err := p.connect().NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, method, grpc.ForceCodecV2(raw{}))
+			if err == nil {
+				err = stream.SendMsg([]byte{0x0a, 0x7f})
+			}
+			for err == nil {
+				err = stream.RecvMsg(new([]byte))
+			}
+			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "not a valid protobuf message") {
+				t.Errorf("%s ends with %v", method, err)
+			}
+		}
+	})
+}
+
 // Nothing can stop the decoding of a request. It goes on when the caller has left.
 func TestRequestWithTooManyFieldsIsRefused(t *testing.T) {
 	d := openDesk(t, at(testcluster.New(t, 1), 0))

@@ -19,8 +19,7 @@
 // that cannot be decoded, or has a Duration or Timestamp that is none, is an
 // INVALID_ARGUMENT. A panic of a call is an INTERNAL_ERROR.
 //
-// Streams differ: they have no such headers, and gRPC ends them with its own status
-// Internal if a message cannot be decoded. Any call gets that status if its gzip is corrupt.
+// Streams have no such headers. A call whose gzip is corrupt gets gRPC's own status Internal.
 //
 // # Lost and leaving
 //

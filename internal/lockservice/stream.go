@@ -76,7 +76,11 @@ type recovering struct {
 
 func (r recovering) Recv() (_ *pb.Requests, err error) {
 	defer r.service.catch(&err)
-	return r.Calls_OpenServer.Recv()
+	requests, err := r.Calls_OpenServer.Recv()
+	if err != nil {
+		return nil, err
+	}
+	return requests, whyBroken(requests)
 }
 
 func (r recovering) Send(replies *pb.Replies) (err error) {

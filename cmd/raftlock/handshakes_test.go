@@ -185,3 +185,27 @@ func TestHTTPSGivesUpOnAClientThatAsksForKeysAndDoesNotRead(t *testing.T) {
 		})
 	}
 }
+
+// Even after the handshake, TLS collects up to 256 KiB of a message. Nothing counts that.
+func TestHTTPSEndsAConnectionWithAnUnfinishedTLSMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca, log := certtest.NewCA(t, "ca"), slog.New(slog.DiscardHandler)
+		port := pipePort{conns: make(chan net.Conn)}
+		defer serveOn(newHTTPServer(http.NotFoundHandler(), log), listenTLS(connlimit.NewSide(port, log), ca.OneSided(t, "n1"), log))()
+		near, far := net.Pipe()
+		defer near.Close()
+		port.conns <- far
+		var keyLog bytes.Buffer
+		conn := tls.Client(near, &tls.Config{RootCAs: ca.Pool(), ServerName: "127.0.0.1", KeyLogWriter: &keyLog})
+		noError(t, conn.Handshake())
+		if conn.ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
+			t.Skip("this machine prefers another cipher")
+		}
+		go func() { _, _ = io.Copy(io.Discard, near) }() // until it is closed
+		const certificate, size = 11, 200 << 10
+		message := append([]byte{certificate, 4, 0, 0}, make([]byte, size)...) // it announces 256 KiB
+		if n, _ := near.Write(certtest.HandshakeRecords(t, keyLog.String(), 0, message)); n > size/2 {
+			t.Errorf("the port has taken %d bytes", n)
+		}
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/connmem"
 )
 
 // lastPause gives a client time to read an answer, before the unread rest of its request resets the connection.
@@ -38,7 +39,13 @@ type pausingConn struct{ net.Conn }
 // CloseWrite is what net/http calls before its pause.
 func (c pausingConn) CloseWrite() error { return pauseAndAbort(c) }
 
+// pausingTLS is a connection of listenTLS.
 type pausingTLS struct{ *tls.Conn }
+
+// Read bounds what TLS keeps of an unfinished message, as at the client port.
+func (c pausingTLS) Read(p []byte) (int, error) {
+	return c.NetConn().(*connmem.Handshake).ReadData(c.Conn, p)
+}
 
 // CloseWrite is what net/http calls before its pause.
 func (c pausingTLS) CloseWrite() error {

@@ -38,9 +38,19 @@ type secured struct {
 	socket *Handshake
 }
 
-func (s *secured) Read(p []byte) (int, error) {
-	s.socket.stopAt = s.socket.read + maxWithoutData
-	return s.Conn.Read(p)
+func (s *secured) Read(p []byte) (int, error) { return s.socket.ReadData(s.Conn, p) }
+
+// ReadData reads from the TLS over h, after its handshake. It fails if too many records carry no
+// data. Only data renews that allowance, because net/http reads again after a timeout.
+func (h *Handshake) ReadData(plain net.Conn, p []byte) (int, error) {
+	if h.stopAt == 0 {
+		h.stopAt = h.read + maxWithoutData
+	}
+	n, err := plain.Read(p)
+	if n > 0 {
+		h.stopAt = 0
+	}
+	return n, err
 }
 
 // keptByTLS is what TLS keeps of a handshake of so many bytes. It keeps every certificate that the

@@ -123,6 +123,7 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 		detail, err := c.count(op, nilRequest()).refuse(op)
 		return &ReleaseResult{Error: detail}, err
 	}
+	c.withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
 	fault := faulty(checkRelease(req))
 	var t streamed
 	if fault == nil && !req.Force {

@@ -34,6 +34,7 @@ const urgentCopies = 1024
 type trackedCall struct {
 	client  *remote // nil if there is nothing to track
 	key     withdrawal.Key
+	attempt int32 // as its caller has set it
 	outcome withdrawal.Outcome
 	caller  context.Context // its values may be the credentials for the withdrawal
 
@@ -52,7 +53,7 @@ func (c *remote) track(ctx context.Context, req *AcquireRequest) (call *trackedC
 		c.end()
 		return nil, false
 	}
-	call = &trackedCall{client: c, key: key, caller: ctx, claim: claimOf(ctx, req.RequestID)}
+	call = &trackedCall{client: c, key: key, attempt: req.Attempt, caller: ctx, claim: claimOf(ctx, req.RequestID)}
 	if call.claim != nil {
 		call.sender = call.claim.begin(call)
 		call.outcome = withdrawal.Cancelled // it stays if an interceptor panics, perhaps after the grant
@@ -96,6 +97,9 @@ func (t *trackedCall) deliver(ctx context.Context, granted *AcquireResult) (*Acq
 		f = endedBy(ctx.Err()).as(outcomeUnknown)
 	}
 	if t.note(ctx, f); f == nil {
+		if t.client != nil {
+			t.client.withdrawals.Told(ctx, t.key, granted.Lock.Version)
+		}
 		return granted, nil
 	}
 	detail, err := f.refuse("Acquire")
@@ -114,7 +118,7 @@ func (t *trackedCall) returned() {
 	case t.claim != nil:
 		t.end(t.claim.end(t.sender, t.outcome != withdrawal.Failed))
 	case t.client != nil:
-		t.end(t.outcome)
+		t.end(t.client.withdrawals.Spare(t.key, t.attempt, t.outcome))
 	}
 }
 

@@ -182,8 +182,9 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	outcome := withdrawal.Failed
 	if err == nil {
 		outcome = withdrawal.Granted
+		c.withdrawals.Told(ctx, key, result.Lock.Version)
 	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
-		outcome = withdrawal.Cancelled
+		outcome = c.withdrawals.Spare(key, req.Attempt, withdrawal.Cancelled)
 	} else if errors.Is(err, client.ErrOutcomeUnknown) {
 		outcome = withdrawal.Unsure
 	}
@@ -249,6 +250,9 @@ func (c *Client) rest(d time.Duration) bool {
 }
 
 func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req != nil {
+		c.withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
+	}
 	p := &passage{client: c.Client, op: "Release"}
 	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.ReleaseResult, error) {
 		result, err := cl.Release(ctx, req)

@@ -21,6 +21,7 @@ func TestTwoCallsWithOneRequestID(t *testing.T) {
 			cancelOneOfTwoWaits(t, cl, name+" wait")
 			cancelOneOfTwoGrants(t, c, cl, name+" grant")
 			cancelBothWaits(t, cl, name+" both")
+			cancelAfterAGrant(t, c, cl, name+" later")
 		}
 	})
 }
@@ -81,5 +82,44 @@ func cancelBothWaits(t *testing.T, cl client.Client, lock string) {
 	time.Sleep(100 * time.Millisecond)
 	if queue := queueOf(t, cl, lock); len(queue) > 0 {
 		t.Errorf("%s: %v still waits", lock, queue)
+	}
+}
+
+// A cancelled call leaves the grant to an earlier call that still holds it. A cancelled
+// repeat says that the earlier answer was dropped, so it frees the grant.
+func cancelAfterAGrant(t *testing.T, c *testcluster.Cluster, cl client.Client, lock string) {
+	t.Helper()
+	for i := range 3 {
+		c.DelayDisk(i, 20*time.Millisecond, 0)
+		defer c.MendDisk(i)
+	}
+	for _, row := range []struct {
+		name     string
+		attempt  int32
+		released bool
+		owner    string
+	}{
+		{name: "second call", owner: "me"},
+		{name: "repeat", attempt: 2},
+		{name: "call after the release", released: true},
+	} {
+		req := twinRequest(lock + " " + row.name)
+		first, err := cl.Acquire(t.Context(), &req)
+		if err == nil && row.released {
+			_, err = cl.Release(t.Context(), releaseOf(first.Lock))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		req.Attempt = row.attempt
+		ctx, cancel := context.WithCancel(t.Context())
+		second := waiting(ctx, cl, req)
+		time.Sleep(10 * time.Millisecond) // it is on its way to the disk
+		cancel()
+		ended(t, second, time.Second)
+		time.Sleep(200 * time.Millisecond)
+		if owner := look(t, cl, req.LockID).OwnerID; owner != row.owner {
+			t.Errorf("%s: the owner is %q, want %q", req.LockID, owner, row.owner)
+		}
 	}
 }

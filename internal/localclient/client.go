@@ -119,12 +119,12 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 	}
 	defer c.member.acquires.end(c.member.acquires.begin(ctx)) // last, when its withdrawal has begun
 	ended := withdrawal.Failed
+	key, tracker := withdrawal.Key{Lock: cmd.Lock, Client: cmd.Client, Request: cmd.Request}, &c.member.withdrawals
 	if cmd.Request != "" {
-		key := withdrawal.Key{Lock: cmd.Lock, Client: cmd.Client, Request: cmd.Request}
-		if !c.member.withdrawals.Begin(key) {
+		if !tracker.Begin(key) {
 			return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
 		}
-		defer func() { c.member.withdrawals.Finish(ctx, key, ended, c.member.withdraw) }()
+		defer func() { tracker.Finish(ctx, key, tracker.Spare(key, req.Attempt, ended), c.member.withdraw) }()
 	}
 	a, outcome, err := c.run(ctx, op, &cmd)
 	if err != nil {
@@ -155,6 +155,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
 	ended = withdrawal.Granted
+	tracker.Told(ctx, key, rep.Result.Lock.Version)
 	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep), Remaining: time.Duration(max(told, rep.Remaining))}, nil
 }
 
@@ -169,6 +170,7 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 		detail, err := c.refuse(op, nilRequest)
 		return &client.ReleaseResult{Error: detail}, err
 	}
+	c.member.withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
 	cmd := command.Command{Kind: command.Release, Lock: req.LockID, Client: req.ClientID, Version: req.Version}
 	a, _, err := c.runWith(ctx, op, &cmd, runOptions{forced: req.Force})
 	if err != nil {

@@ -3,7 +3,7 @@
 // A withdrawal ends whatever its RequestID has: a wait, or a grant. Calls with the same
 // RequestID share both. So a client withdraws only when the last of these calls has
 // ended, and only if none of them was granted the lock. While it withdraws, it refuses
-// new calls with that RequestID.
+// new calls with that RequestID. It also spares a grant that an earlier call has returned: see Spare.
 //
 //	if !tracker.Begin(key) {
 //		return refused
@@ -41,6 +41,8 @@ type Tracker struct {
 	mu          sync.Mutex
 	calls       map[Key]overlap
 	withdrawals map[Key]struct{}
+
+	newer, older grants // when newer is full, it replaces older
 }
 
 // overlap is the calls of one key since none of them was running.

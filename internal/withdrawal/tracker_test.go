@@ -1,6 +1,9 @@
 package withdrawal
 
-import "testing"
+import (
+	"strconv"
+	"testing"
+)
 
 func TestOnlyTheLastCallWithdraws(t *testing.T) {
 	for _, c := range []struct {
@@ -41,5 +44,25 @@ func TestKeyIsRefusedWhileItIsWithdrawn(t *testing.T) {
 	tracker.Done(key)
 	if !tracker.Begin(key) || tracker.Withdrawals() != 0 {
 		t.Error("the withdrawal is not forgotten")
+	}
+}
+
+func TestOnlyTheLastUnreleasedGrantsAreSpared(t *testing.T) {
+	var tracker Tracker
+	keyOf := func(token int) Key { return Key{"lock", "client", strconv.Itoa(token)} }
+	spared := func(token int) bool { return tracker.Spare(keyOf(token), 1, Cancelled) == Failed }
+	const last = 2*keptGrants + 1
+	for token := 1; token <= last; token++ {
+		tracker.Told(t.Context(), keyOf(token), int64(token))
+	}
+	if oldest := last - keptGrants + 1; spared(1) || !spared(oldest) {
+		t.Errorf("grant 1 is spared: %t; grant %d: %t", spared(1), oldest, spared(oldest))
+	}
+	if tracker.Releasing("lock", "client", last-1); spared(last - 1) {
+		t.Error("a released grant is spared")
+	}
+	tracker.Told(t.Context(), keyOf(last), last+1)
+	if tracker.Releasing("lock", "client", last); !spared(last) {
+		t.Error("the release of an expired grant counts for the next grant of its request")
 	}
 }

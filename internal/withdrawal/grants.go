@@ -1,0 +1,72 @@
+package withdrawal
+
+import "context"
+
+// keptGrants is how many unreleased grants a Tracker remembers at least. It needs a bound,
+// because it does not see a grant expire, or a release through another client.
+const keptGrants = 4096
+
+// grant is what a release names.
+type grant struct {
+	lock, client string
+	token        int64
+}
+
+// grants are some of the grants that callers were told of, and have not released.
+type grants struct {
+	tokens   map[Key]int64
+	requests map[grant]string
+}
+
+func (g *grants) add(key Key, token int64) {
+	if g.tokens == nil {
+		g.tokens, g.requests = map[Key]int64{}, map[grant]string{}
+	}
+	g.tokens[key], g.requests[grant{key.Lock, key.Client, token}] = token, key.Request
+}
+
+func (g *grants) remove(released grant) {
+	request, ok := g.requests[released]
+	if !ok {
+		return
+	}
+	delete(g.requests, released)
+	if key := (Key{released.lock, released.client, request}); g.tokens[key] == released.token {
+		delete(g.tokens, key)
+	}
+}
+
+// Told notes that a call returns a grant. Call it before End. A Claim protects its grant itself.
+func (t *Tracker) Told(ctx context.Context, key Key, token int64) {
+	if key.Request == "" || ctx.Value(ClaimKey{}) != nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if max(len(t.newer.tokens), len(t.newer.requests)) >= keptGrants {
+		t.older, t.newer = t.newer, grants{}
+	}
+	t.newer.add(key, token)
+}
+
+// Releasing notes that a caller gives a grant up. It does not matter whether the release succeeds.
+func (t *Tracker) Releasing(lock, client string, token int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.newer.remove(grant{lock, client, token})
+	t.older.remove(grant{lock, client, token})
+}
+
+// Spare returns the outcome for End. A cancelled call needs no withdrawal if an earlier call
+// has the grant of its key. But an attempt above 1 repeats that call: its caller has dropped the grant.
+func (t *Tracker) Spare(key Key, attempt int32, outcome Outcome) Outcome {
+	if outcome != Cancelled || attempt > 1 {
+		return outcome
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.newer.tokens[key] != 0 || t.older.tokens[key] != 0 {
+		return Failed
+	}
+	return outcome
+}

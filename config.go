@@ -70,8 +70,7 @@ type Config struct {
 // Limits are bounds on input. Zero means the default; a value below the
 // smallest allowed one, or above the largest, is refused by Open.
 //
-// A freed lock counts in Locks and Bytes for a minute, and then until the end of the next
-// write. So a table that was full and is idle still refuses the calls of that write.
+// A freed lock counts in Locks and Bytes for a minute.
 type Limits struct {
 	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms (client.Hold needs over 5 ms)
 	MaxTTL      time.Duration // longest TTL; default 31 days, at most 10 years

@@ -228,6 +228,14 @@ func (t *table) NextForgetting() command.Time {
 	return next
 }
 
+// NextRoom implements fsm.Machine.
+func (t *table) NextRoom(locks, bytes int64) command.Time {
+	if t.freed.len() == 0 || int64(t.locks.len()+t.shares.len()) < locks && t.bytes() < bytes {
+		return command.Never
+	}
+	return t.freed.first().end
+}
+
 // nextDeadline returns the first key that is its item's real end, if it is at
 // or before limit. Keys before it are moved to where they belong, or dropped.
 func (t *table) nextDeadline(limit command.Time) (deadline, bool) {

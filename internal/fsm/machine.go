@@ -41,6 +41,9 @@ type Machine interface {
 	// NextForgetting is when the next freed lock or remembered request is due. It is
 	// command.Never if they are so few that one entry can forget them all.
 	NextForgetting() command.Time
+	// NextRoom is when the next freed lock is due. It is command.Never if the table has
+	// fewer locks and fewer bytes than these.
+	NextRoom(locks, bytes int64) command.Time
 	// Refuses reports whether an Acquire at that time would be refused with LOCK_HELD and
 	// change nothing. Then it needs no entry.
 	Refuses(c *command.Command, at command.Time) (command.Lock, bool)

@@ -58,12 +58,14 @@ func (r *Replica) endIsDue() bool {
 
 // mustForget reports whether the table needs an entry to forget what a burst of calls has left.
 // Otherwise the first entry after a quiet time forgets it all, and that can cost the leader.
+// A nearly full table needs one, too: an entry drops freed locks only after it has refused its calls.
 func (r *Replica) mustForget() bool { return r.nextForgetting() <= r.clock.now() }
 
 // nextForgetting is when that entry is due; command.Never if none is needed.
 func (r *Replica) nextForgetting() command.Time {
 	const every = command.Span(100 * time.Millisecond)
-	return max(r.table.NextForgetting(), r.proposals.last.Plus(every))
+	room := r.table.NextRoom(int64(r.cfg.Limits.Locks)-maxBatchCommands, r.cfg.Limits.Bytes-maxBatchGrowth)
+	return max(min(r.table.NextForgetting(), room), r.proposals.last.Plus(every))
 }
 
 // tidyEnds lets the table move or drop the outdated deadlines whose time has come. A leader does

@@ -22,6 +22,9 @@ const (
 	maxCommandBytes = 16 << 10
 	// fullBatchBytes is the size at which a batch takes no more commands.
 	fullBatchBytes = maxBatchBytes - maxCommandBytes
+	// maxBatchGrowth bounds the bytes that a batch adds to the table. Beyond its texts, a
+	// waiter with all its metadata counts under 2 KiB there.
+	maxBatchGrowth = maxBatchBytes + maxBatchCommands*(2<<10)
 )
 
 // proposals holds a leader's commands from their arrival until their entry is applied.

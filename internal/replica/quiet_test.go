@@ -143,3 +143,36 @@ func TestQuietLeaderLetsTheTableForgetABurst(t *testing.T) {
 		})
 	}
 }
+
+// The table drops freed locks after the commands of an entry. So they must go in an earlier entry.
+func TestQuietLeaderMakesRoomInAFullTable(t *testing.T) {
+	for name, limit := range map[string]func(*Limits){
+		"locks":          func(l *Limits) { l.Locks = 3 },
+		"nearly full":    func(l *Limits) { l.Locks = 4 },
+		"bytes":          func(l *Limits) { l.Bytes = 600 },
+		"plenty of room": nil,
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 1)
+			n := l.nodes[0]
+			if l.elect(n); limit != nil {
+				limit(&n.limits)
+			}
+			for i := range 3 {
+				l.acquire(n, fmt.Sprint("old", i), "me", time.Second)
+			}
+			l.pass(2 * time.Second)
+			before := n.r.commit
+			if l.pass(time.Minute); n.r.commit-before > 1 || limit == nil && n.r.commit != before {
+				t.Errorf("the quiet leader has written %d entries", n.r.commit-before)
+			}
+			calls := []*Call{l.submit(n, acquireOf("a", "me")), l.submit(n, acquireOf("b", "me"))}
+			l.settle()
+			for _, c := range calls {
+				if rep := waitFor(c); rep.Result.Lock.Owner != "me" {
+					t.Errorf("%s is refused: %v", c.Cmd.Lock, rep.Result.Code)
+				}
+			}
+		})
+	}
+}

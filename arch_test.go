@@ -304,7 +304,7 @@ func TestPurity(t *testing.T) {
 			pure[line.file] = true
 		}
 	}
-	for _, name := range []string{"statemachine.go", "grants.go", "locktree.go", "waitqueue.go", "expiry.go", "dedup.go", "query.go", "snapshot.go"} {
+	for _, name := range []string{"statemachine.go", "grants.go", "locktree.go", "waitqueue.go", "expiry.go", "crowds.go", "dedup.go", "query.go", "snapshot.go"} {
 		if !pure[name] {
 			t.Errorf("%s is pure, and the map in doc.go does not say so", name)
 		}

@@ -79,6 +79,7 @@
 //	locktree.go      pure: locks by id
 //	waitqueue.go     pure: who waits for what, and in which order
 //	expiry.go        pure: what ends next
+//	crowds.go        pure: correcting many deadlines of one instant early
 //	dedup.go         pure: request ids that must not come back
 //	quota.go         pure: what each identity has, and may have
 //	query.go         pure: one lock, or a page of them

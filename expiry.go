@@ -57,7 +57,15 @@ type deadlines struct {
 	n     int
 	names int64 // the length of all keys' lock names
 	next  int   // where table.dropStaleKeys goes on looking for stale keys
+
+	inSlot [slots]int32 // how many keys each slot of time has
+	ahead  int          // where table.correctAhead goes on
 }
+
+// A slot is 67 ms of cluster time. Times that are 69 s apart share a slot.
+const slots, slotBits = 1024, 26
+
+func slotOf(end command.Time) uint64 { return uint64(end) >> slotBits % slots }
 
 const pageKeys = 256
 
@@ -75,6 +83,7 @@ func (h *deadlines) pop() { h.remove(0) }
 func (h *deadlines) remove(i int) {
 	h.n--
 	h.names -= int64(len(h.at(i).lock))
+	h.inSlot[slotOf(h.at(i).end)]--
 	last := h.at(h.n)
 	*h.at(i) = *last
 	*last = deadline{} // lets go of the lock's id
@@ -95,6 +104,7 @@ func (h *deadlines) append(d deadline) {
 	*h.at(h.n) = d
 	h.n++
 	h.names += int64(len(d.lock))
+	h.inSlot[slotOf(d.end)]++
 }
 
 // order makes a heap of keys that were appended anyhow.

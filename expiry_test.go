@@ -125,6 +125,8 @@ func replay(tb testing.TB, data []byte) {
 		}
 		if s.byte()%4 == 0 {
 			running.NextEnd(command.Never) // moves keys about on one of them
+		} else if n%3 == 0 {
+			running.correctAhead(command.Never, 0) // also from the middle of the heap
 		}
 		raw := e.Format.AppendEntry(nil, e)
 		decoded, err := command.NewestFormat.DecodeEntry(raw)
@@ -507,4 +509,43 @@ func TestEqualKeysOfAWaiterDoNotPileUp(t *testing.T) {
 		t.Errorf("%d keys for %d waiters", tab.ends.len(), tab.queue.len())
 	}
 	requireSound(t, tab, "after the claims")
+}
+
+// The first entry after an instant must correct all its keys. So a crowd must go before it.
+func TestOutdatedKeysOfOneInstantGoAheadOfTime(t *testing.T) {
+	const locks, ttl = crowdKeys + 3*crowdLooks/2, 100 * twinSecond
+	tab := newTable()
+	take, renew := roomyEntry(0), roomyEntry(0)
+	take.Bounds.Locks = locks
+	for i, id := range benchIDs(locks) {
+		take.Commands = append(take.Commands, takeFor(id, "A", ttl, 0))
+		if i%8 != 0 {
+			renew.Commands = append(renew.Commands, command.Command{Kind: command.Renew, Lock: id, Client: "A", Version: int64(i + 1), TTL: 2 * ttl})
+		}
+	}
+	tab.apply(&take)
+	tab.apply(&renew)
+	hash, instant := tab.Hash(), tab.Now().Plus(ttl)
+	afterTidy := func(now command.Time) (due int) {
+		tab.Tidy(now)
+		for i := range tab.ends.len() {
+			if tab.ends.at(i).end == instant {
+				due++
+			}
+		}
+		return due
+	}
+	due := afterTidy(instant - command.Time(70*twinSecond))
+	if due != locks {
+		t.Errorf("%d keys are left long before their time, want all %d", due, locks)
+	}
+	for range 4 {
+		before := due
+		if due = afterTidy(instant - command.Time(10*twinSecond)); due < before-crowdLooks {
+			t.Fatalf("one turn has moved %d keys", before-due)
+		}
+	}
+	if end, _ := tab.NextEnd(instant); due > crowdKeys || end != instant || tab.Hash() != hash {
+		t.Errorf("%d keys are left, and the next end is at %d; want at most %d, and %d", due, end, crowdKeys, instant)
+	}
 }

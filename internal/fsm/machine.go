@@ -36,6 +36,9 @@ type Machine interface {
 	// NextEnd is when the next grant or wait runs out; false if none does up to limit.
 	// Its cost grows with the limit.
 	NextEnd(limit command.Time) (command.Time, bool)
+	// Tidy corrects the outdated deadlines up to now, and a few of those that will soon come
+	// all at once. Call it at each tick. No result depends on it.
+	Tidy(now command.Time)
 	// NoEndBefore is a cheap bound: nextEnd is not earlier.
 	NoEndBefore() (command.Time, bool)
 	// NextForgetting is when the next freed lock or remembered request is due. It is

@@ -71,7 +71,7 @@ func (r *Replica) nextForgetting() command.Time {
 // tidyEnds lets the table move or drop the outdated deadlines whose time has come. A leader does
 // that in endIsDue. A follower would do it only in the next entry, for all of a quiet time at once.
 // That can take seconds. The estimate is good enough: no result depends on when this is done.
-func (r *Replica) tidyEnds() { r.table.NextEnd(r.clock.estimate()) }
+func (r *Replica) tidyEnds() { r.table.Tidy(r.clock.estimate()) }
 
 // regularStamp is when a quiet leader proposes an entry only for its stamp (rule 11).
 func (r *Replica) regularStamp() command.Time {

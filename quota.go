@@ -1,10 +1,6 @@
 package raftlock
 
-import (
-	"strings"
-
-	"github.com/raftlock/raftlock/internal/command"
-)
+import "github.com/raftlock/raftlock/internal/command"
 
 // usage counts grants or waits for each identity. The identity of a client is what stands
 // before the first "::" in its name. Clients without one are not counted. It is derived.
@@ -12,18 +8,9 @@ type usage map[string]used
 
 type used struct{ count, bytes int64 }
 
-// identityOf returns the identity of a client, if it has one.
-func identityOf(client string) (identity string, ok bool) {
-	if strings.IndexByte(client, ':') < 0 { // several times faster than Cut, and every write asks
-		return "", false
-	}
-	identity, _, ok = strings.Cut(client, "::")
-	return identity, ok
-}
-
 // add counts a grant or wait of a client: n is 1, or -1 to take it out again.
 func (u usage) add(client string, n, bytes int64) {
-	identity, ok := identityOf(client)
+	identity, ok := command.IdentityOf(client)
 	if !ok {
 		return
 	}
@@ -43,7 +30,7 @@ func (t *table) quotaReached(l *openLock, c *command.Command, wait bool) int64 {
 	if q == (command.Quota{}) || !t.follows(command.Quotas) {
 		return 0
 	}
-	identity, ok := identityOf(c.Client)
+	identity, ok := command.IdentityOf(c.Client)
 	if !ok {
 		return 0
 	}

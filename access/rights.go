@@ -88,7 +88,8 @@ type Rights struct {
 type Limits struct {
 	// Locks bounds the grants and the waits of the identity together, in the whole cluster.
 	Locks int64 `json:"locks"`
-	// Waiters bounds its waits in the whole cluster.
+	// Waiters bounds its waits in the whole cluster. Calls that share a wait, beyond two for
+	// each, count separately against Waiters and Bytes; more fail with client.ErrWaitQueueFull.
 	Waiters int64 `json:"waiters"`
 	// Bytes bounds the memory of its grants and waits, in the whole cluster. It counts as
 	// raftlock.Limits.Bytes does. The call that crosses the limit still succeeds.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/raftlock/raftlock/pb"
+	"strings"
 )
 
 // Time is an instant of cluster time: nanoseconds that the cluster has
@@ -78,6 +79,15 @@ type Quota struct {
 	Locks   int64 // grants and waits together
 	Waiters int64
 	Bytes   int64
+}
+
+// IdentityOf returns the identity of a client, if it has one.
+func IdentityOf(client string) (identity string, ok bool) {
+	if strings.IndexByte(client, ':') < 0 { // several times faster than Cut, and every write asks
+		return "", false
+	}
+	identity, _, ok = strings.Cut(client, "::")
+	return identity, ok
 }
 
 func (c *Command) Caller() Caller { return Caller{c.Client, c.Request} }

@@ -200,7 +200,7 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 			r.departed(c.Cmd.Lock, c.Cmd.Caller(), res.Claim, frame.Disconnected)
 		}
 		r.Unheard(res)
-	case queued && mine && r.waiters.isFull(res.Waiter, r.cfg.Limits.Pending): // it filled after the call was proposed
+	case queued && mine && r.waiters.isFull(c, res.Waiter, r.cfg.Limits.Pending): // it filled after the call was proposed
 		r.waiters.claim(res)
 		r.refuseExtra(c)
 	case queued && mine:

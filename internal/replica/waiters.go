@@ -19,6 +19,7 @@ type waiters struct {
 	ofMember  map[uint64]int // how many of them each member has
 
 	extra   load             // the calls of each waiter beyond freeCalls
+	extraOf map[string]load  // the same for each identity
 	crowded map[waiterID]int // how many waiters of that name have freeCalls calls, or more
 }
 
@@ -48,26 +49,49 @@ type forwardedID struct{ member, id uint64 }
 
 func newWaiters() waiters {
 	return waiters{
-		attached: map[uint64]*attachment{}, crowded: map[waiterID]int{},
+		attached: map[uint64]*attachment{}, crowded: map[waiterID]int{}, extraOf: map[string]load{},
 		forwarded: map[forwardedID]*Call{}, ofMember: map[uint64]int{},
 	}
 }
 
 // refuses reports whether a call would be an extra one of its waiter, with no room for it.
 func (w *waiters) refuses(c *Call, limit int) bool {
-	return c.waits() && w.extra.full(limit) && w.crowded[c.waiterID()] > 0
+	return c.waits() && w.noRoom(c, limit) && w.crowded[c.waiterID()] > 0
 }
 
 // isFull is refuses for a call that was applied, and so knows its waiter's number.
-func (w *waiters) isFull(waiter uint64, limit int) bool {
-	return w.extra.full(limit) && w.attached[waiter] != nil && len(w.attached[waiter].calls) >= freeCalls
+func (w *waiters) isFull(c *Call, waiter uint64, limit int) bool {
+	return w.noRoom(c, limit) && w.attached[waiter] != nil && len(w.attached[waiter].calls) >= freeCalls
+}
+
+// noRoom reports whether there are too many extra calls: in all, or for the quota of a call's identity.
+func (w *waiters) noRoom(c *Call, limit int) bool {
+	identity, _ := command.IdentityOf(c.Cmd.Client)
+	own, quota := w.extraOf[identity], c.Cmd.Quota
+	return w.extra.full(limit) ||
+		quota.Waiters > 0 && int64(own.calls) >= quota.Waiters || quota.Bytes > 0 && int64(own.bytes) >= quota.Bytes
+}
+
+// countExtra is count for an extra call.
+func (w *waiters) countExtra(c *Call, sign int) {
+	w.extra.add(c, sign)
+	identity, ok := command.IdentityOf(c.Cmd.Client)
+	if !ok {
+		return
+	}
+	own := w.extraOf[identity]
+	if own.add(c, sign); own.calls == 0 {
+		delete(w.extraOf, identity)
+	} else {
+		w.extraOf[identity] = own
+	}
 }
 
 // count counts the call in a slot of a waiter in, or out with a sign of -1.
 func (w *waiters) count(a *attachment, slot, sign int) {
 	switch {
 	case slot >= freeCalls:
-		w.extra.add(a.calls[slot], sign)
+		w.countExtra(a.calls[slot], sign)
 	case slot == freeCalls-1:
 		key := waiterID{a.lock, a.id}
 		if w.crowded[key] += sign; w.crowded[key] == 0 {

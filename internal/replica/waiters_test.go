@@ -53,6 +53,43 @@ func TestCallsOfOneWaiterAreBounded(t *testing.T) {
 	}
 }
 
+// One identity must not take the room that all have for such calls.
+func TestCallsOfOneWaiterCountInItsQuota(t *testing.T) {
+	call := func(client string, quota command.Quota) command.Command {
+		cmd := labWait("a", client)
+		cmd.Quota = quota
+		return cmd
+	}
+	size := int64(new(call("ada::0", command.Quota{Bytes: 1})).Size())
+	for _, quota := range []command.Quota{{Waiters: 3}, {Bytes: 20 * size}} {
+		l := newHarness(t, 3)
+		n := l.leader()
+		held := l.acquire(n, "a", "me", time.Minute).Result.Lock.Version
+		waiting := func(client string, burst int) (waiting int) {
+			var calls []*Call
+			for i := range burst {
+				calls = append(calls, l.submit(l.nodes[i%3], call(client, quota)))
+			}
+			l.settle()
+			for _, c := range calls {
+				if _, answered := repliedTo(c); !answered {
+					waiting++
+				}
+			}
+			return waiting
+		}
+		extra := int(quota.Waiters + quota.Bytes/size)
+		got := [...]int{waiting("ada::0", extra+5), waiting("ada::0", 1), waiting("ada::1", 5), waiting("bob::0", 5)}
+		if want := [...]int{freeCalls + extra, 0, freeCalls, 5}; got != want {
+			t.Errorf("%+v: %v calls wait, want %v", quota, got, want)
+		}
+		l.do(n, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: held})
+		if got := waiting("ada::1", 3); got != 3 {
+			t.Errorf("%+v: after a grant to its other calls, %d of 3 wait", quota, got)
+		}
+	}
+}
+
 func TestBytesOfOneWaiterAreBounded(t *testing.T) {
 	w := newWaiters()
 	cmd := acquireOf(strings.Repeat("a", maxPendingBytes/4), "me")

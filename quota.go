@@ -23,6 +23,12 @@ func (u usage) add(client string, n, bytes int64) {
 	}
 }
 
+// QuotaReached implements fsm.Machine.
+func (t *table) QuotaReached(c *command.Command) int64 {
+	l, _ := t.locks.get(c.Lock)
+	return t.quotaReached(&openLock{}, c, l.held() && (c.Wait || c.Kind == command.Enqueue))
+}
+
 // quotaReached returns the limit of the command's quota that forbids one more grant, or one
 // more wait. It returns 0 if none does.
 func (t *table) quotaReached(l *openLock, c *command.Command, wait bool) int64 {

@@ -546,6 +546,29 @@ func TestLimitsHoldForTheWholeCluster(t *testing.T) {
 	wantError(t, "a second wait", errorOf(bob.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "third"})), client.ErrRateLimit)
 }
 
+// The table tells only the value of a limit, and a quota may have the same.
+func TestFullTableIsNotBlamedOnAnIdentity(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"locks": 2}}, "bob": {"lock": ["*"], "limits": {"locks": 2}}}`,
+		func(cfg *embed.Config) { cfg.Limits.Locks = 2 })
+	ada, bob := g.dial("ada", "n1"), g.dial("bob", "n1")
+	g.take(ada, "a", "web")
+	g.take(ada, "b", "web")
+	for who, cl := range map[string]client.Client{"ada": ada, "bob": bob} {
+		for _, err := range []error{
+			errorOf(cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "c", ClientID: "web"})),
+			errorOf(cl.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "c", ClientID: "web"})),
+		} {
+			if !errors.Is(err, client.ErrRateLimit) || strings.Contains(err.Error(), "has reached its limit") != (who == "ada") {
+				t.Errorf("%s is told: %v", who, err)
+			}
+		}
+	}
+	if g.audit.says("refused", "identity=bob") {
+		t.Errorf("the audit log blames bob:\n%s", g.audit)
+	}
+}
+
 // The table remembers the refusal of a repeat. So a retry after a clear refusal must not look like one.
 func TestRetryAtALimitGetsTheRoomThatIsFreed(t *testing.T) {
 	t.Parallel()

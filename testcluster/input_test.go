@@ -329,7 +329,7 @@ func TestTableLimits(t *testing.T) {
 		res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "c", ClientID: "me"})
 		ce := wantError(t, err, client.ErrRateLimit, pb.ErrorCode_RATE_LIMITED, "outcome", "not_acquired")
 		wantDetail(t, res.Error, ce)
-		if !strings.Contains(err.Error(), "no room for another lock") {
+		if !strings.Contains(err.Error(), "no room for another lock or waiter: the lock table is full") {
 			t.Errorf("the error gives no reason: %v", err)
 		}
 		enqueued, err := cl.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "c", ClientID: "me"})

@@ -1,6 +1,9 @@
 package callctx
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // View is the part of the lock table that a remote caller may list. The zero value is all.
 type View struct {
@@ -21,6 +24,9 @@ func (v View) Shows(id string) bool { return v.Lock == nil || v.Lock(id) }
 // Quota bounds what the identity of a remote caller may have in the lock table. Zero is
 // no limit.
 type Quota struct{ Locks, Waiters, Bytes int64 }
+
+// ErrTableFull is part of a refusal that is not due to the caller's Quota, whatever its limit's value.
+var ErrTableFull = errors.New("the lock table is full")
 
 type (
 	viewKey  struct{}

@@ -131,11 +131,16 @@ type Result struct {
 	Promoted bool   // Release, Withdraw: the freed lock went to a waiter
 	Waiter   uint64 // the waiter's number: its place in log order, never reused
 	Claim    uint64 // queued: the claim that this command made; larger is newer. Else: the token of a grant of which only this call is told, or 0
-	Position int32  // queued: how many stand before it
+	Position int32  // queued: how many stand before it. RATE_LIMITED: TableFull, or 0 if a quota may be the cause
 
 	Limit int64 // WAIT_QUEUE_FULL, RATE_LIMITED: the bound that was reached
 	Lock  Lock  // the lock as the command left it, or found it when refused
 }
+
+// TableFull is the Position of a refusal whose Limit is a bound of the table, and not a quota.
+// The leader sets it after the table has answered. Older members ignore it there; they would
+// refuse a new field.
+const TableFull = 1
 
 // Lock is a copy of what a lock's record says.
 type Lock struct {

@@ -53,6 +53,8 @@ type Machine interface {
 	// AwaitsClaim reports whether a command is a repeat with a RequestID, and its wait or
 	// grant may end soon unless a call claims it. The entry that detaches it may be on its way.
 	AwaitsClaim(c *command.Command) bool
+	// QuotaReached is the limit of its quota that would refuse an Acquire or Enqueue now; 0 if none would.
+	QuotaReached(c *command.Command) int64
 	// Info describes one lock; false if the table does not know it.
 	Info(id string) (command.Lock, bool)
 	// Grant is Info. If the lock has a grant with this token, it shows that one and not the first.

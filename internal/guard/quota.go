@@ -28,7 +28,7 @@ func (c *caller) withQuota(ctx context.Context) context.Context {
 // It returns other errors as they are. The table tells only the value of the limit.
 func (c *caller) overQuota(quota callctx.Quota, err error) error {
 	refused, ok := errors.AsType[*client.ClientError](err)
-	if !ok || refused.Code != pb.ErrorCode_RATE_LIMITED {
+	if !ok || refused.Code != pb.ErrorCode_RATE_LIMITED || errors.Is(err, callctx.ErrTableFull) {
 		return err
 	}
 	limit, notANumber := strconv.ParseInt(refused.Details["limit"], 10, 64)

@@ -30,7 +30,7 @@ func (c *localClient) refuse(op string, f *failure.Failure) (*client.ErrorDetail
 }
 
 // ErrorOf is the error of a failure; cause is the error of the call's context,
-// if that ended it.
+// if that ended it, or what causeIn returns.
 func ErrorOf(op string, f *failure.Failure, cause error) error {
 	err := client.ErrorFromCode(f.Code)
 	switch {
@@ -78,8 +78,16 @@ func detailOf(err error) *client.ErrorDetail {
 
 // refusalOf is the answer to a command that the table refused.
 func refusalOf(op string, rep *replica.Reply) (*client.ErrorDetail, error) {
-	err := ErrorOf(op, failureIn(rep), nil)
+	err := ErrorOf(op, failureIn(rep), causeIn(&rep.Result))
 	return detailOf(err), err
+}
+
+// causeIn is what the leader has added to the table's refusal, or nil.
+func causeIn(res *command.Result) error {
+	if res.Code == pb.ErrorCode_RATE_LIMITED && res.Position == command.TableFull {
+		return callctx.ErrTableFull
+	}
+	return nil
 }
 
 // failureIn is the table's refusal in a reply, with its details.
@@ -128,7 +136,7 @@ func refusedEnqueue(op string, rep *replica.Reply) (*client.EnqueueResult, error
 	if rep.Unsure {
 		f = f.StillUnknown()
 	}
-	err := ErrorOf(op, f, nil)
+	err := ErrorOf(op, f, causeIn(&rep.Result))
 	return &client.EnqueueResult{Error: detailOf(err)}, err
 }
 

@@ -81,6 +81,11 @@ func (l *Limits) bounds() command.Bounds {
 	return command.Bounds{LockWaiters: int64(l.LockWaiters), Locks: int64(l.Locks), Waiters: int64(l.Waiters), Bytes: l.Bytes}
 }
 
+// isBound reports whether a limit of the whole table has this value.
+func (l *Limits) isBound(value int64) bool {
+	return value == int64(l.Locks) || value == int64(l.Waiters) || value == l.Bytes
+}
+
 func (l *Limits) checkTTL(field string, ttl command.Span) *failure.Failure {
 	return checkSpan(pb.ErrorCode_INVALID_TTL, field, ttl, l.MinTTL, l.MaxTTL)
 }

@@ -146,6 +146,10 @@ func (r *Replica) answerWith(c *Call, res *command.Result) {
 	if res.Code == pb.ErrorCode_LOCK_HELD {
 		rep.Usual = r.table.UsualHold(res.Lock.ID)
 	}
+	// The table tells only the value of a limit, and a quota may have the same.
+	if res.Code == pb.ErrorCode_RATE_LIMITED && r.cfg.Limits.isBound(res.Limit) && r.table.QuotaReached(&c.Cmd) != res.Limit {
+		rep.Result.Position = command.TableFull
+	}
 	if r.leader.serving() {
 		rep.Timed, rep.At = true, r.now
 		rep.Now = r.clock.now()

@@ -566,24 +566,27 @@ func TestChangeInDoubtAdvisesALookBeforeARepeat(t *testing.T) {
 // The only member that is up waits for an election. Most of --timeout is left after the others.
 func TestChangeReturnsToAnEndpointThatWasSlow(t *testing.T) {
 	t.Parallel()
-	slow := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, electing{}) })
-	s := &session{t: t, endpoints: slow + strings.Repeat(",127.0.0.1:1", 60)} // so many make each endpoint's time short
+	slow := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &electing{}) })
+	s := &session{t: t, endpoints: slow + ",127.0.0.1:1"}
 	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
 		t.Error(s.said.String())
 	}
 }
 
-// electing is a member that answers a read only if that may take over a second.
-type electing struct{ cutOff }
-
-func (e electing) List(ctx context.Context, req *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
-	if deadline, _ := ctx.Deadline(); time.Until(deadline) > time.Second {
-		return &pb.ListMembersResponse{}, nil
-	}
-	return e.cutOff.List(ctx, req)
+// electing is a member whose first read runs out of time.
+type electing struct {
+	pb.UnimplementedMembersServer
+	asked atomic.Bool
 }
 
-func (electing) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
+func (e *electing) List(context.Context, *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+	if !e.asked.Swap(true) {
+		return nil, status.FromContextError(context.DeadlineExceeded).Err()
+	}
+	return &pb.ListMembersResponse{}, nil
+}
+
+func (*electing) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
 	return &pb.RemoveMemberResponse{}, nil
 }
 

@@ -173,8 +173,8 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 // If that member is slow, is paused or fails just as it takes over, there is an election, now
 // or when it goes on. So the leader may change although the call returns ErrChangeRefused.
 //
-// A call that a follower has just passed on may lose its answer. Its client repeats it after
-// the backoff of its RetryPolicy. Without retries, it ends with client.ErrOutcomeUnknown.
+// A renewal, forced release or change that a follower has just passed on may lose its answer.
+// Its client repeats it as its RetryPolicy allows, or returns client.ErrOutcomeUnknown.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	const op = "TransferLeadership"
 	if why := membership.BadName(name); why != "" {

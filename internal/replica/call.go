@@ -88,6 +88,7 @@ const (
 	stageAttached               // its command waits in a lock's queue
 	stageForwarded              // sent to the leader
 	stageAway                   // sent to the leader, and waits in a lock's queue there
+	stageParted                 // sent to a leader that was just deposed, and may still answer
 	stageAnswered
 )
 

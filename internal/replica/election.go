@@ -36,7 +36,7 @@ func (r *Replica) refresh() {
 		r.leadSince, r.mutedAt = r.ticks, 0
 	}
 	if old.lead != 0 && old.lead != r.cfg.Self && old.lead != r.lead {
-		r.failForwards(old.lead)
+		r.partFrom(old.lead)
 	}
 	switch {
 	case r.lead == old.lead:

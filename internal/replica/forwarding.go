@@ -114,7 +114,7 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 		}
 	case frame.Result:
 		// If the call waited in a queue, remaining does not count from when it was sent.
-		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed && c.stage != stageAway}
+		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed && c.stage == stageForwarded}
 		if m.Result.Code == pb.ErrorCode_LOCK_HELD {
 			rep.Usual = r.table.UsualHold(m.Result.Lock.ID)
 		}
@@ -154,7 +154,7 @@ func (r *Replica) forwardRefused(c *Call, f *failure.Failure) {
 func (r *Replica) Unsent(ids ...uint64) {
 	for _, id := range ids {
 		r.forwards.forget(id)
-		if c := r.forwards.calls[id]; c != nil {
+		if c := r.forwards.find(id); c != nil {
 			r.forwardRefused(c, failure.Elsewhere)
 		}
 	}
@@ -170,18 +170,39 @@ func (r *Replica) expireForwards() {
 		}
 	}
 	r.dispatch(exits)
+	if len(r.forwards.parted) > 0 && r.ticks-r.forwards.partedAt >= partingTicks {
+		r.endForwards(r.forwards.partedFrom, r.forwards.loseParted())
+	}
+}
+
+// partingTicks is how long calls wait for a deposed leader. That is at least one whole tick,
+// which is longer than a round trip.
+const partingTicks = 2
+
+// partFrom is failForwards for a leader that was deposed. If it is still there, as in a
+// hand-over, it is about to answer its calls or to give them back.
+func (r *Replica) partFrom(leader uint64) {
+	r.endForwards(r.forwards.partedFrom, r.forwards.loseParted())
+	if r.links.reaches(leader, r.ticks) {
+		r.forwards.part(leader, r.ticks)
+	}
+	r.failForwards(leader)
 }
 
 // failForwards ends the calls that were sent to a leader whose answers may be lost.
 // Those that were not sent are routed again: the next leader may be of an older build.
 func (r *Replica) failForwards(leader uint64) {
-	exits := r.forwards.lose()
+	r.endForwards(leader, r.forwards.lose())
+	r.dispatch(r.forwards.takeQueued())
+	r.dispatch(r.reads.takeAll())
+}
+
+// endForwards ends calls without their answers, and tells the leader that had them.
+func (r *Replica) endForwards(leader uint64, exits []exit) {
 	for _, e := range exits {
 		r.tell(leader, frame.Forward{Kind: frame.Leave, ID: e.call.id, How: frame.Disconnected})
 	}
 	r.dispatch(exits)
-	r.dispatch(r.forwards.takeQueued())
-	r.dispatch(r.reads.takeAll())
 }
 
 // dropStream lets go of the waiting calls that came over a stream that is lost.

@@ -231,6 +231,7 @@ func TestRefusedPlainAcquireIsNotGrantedLater(t *testing.T) {
 	late := first.calls
 	first.calls = nil
 	l.elect(l.node(3))
+	l.pass(partingTicks * testTick)
 	if rep, _ := repliedTo(c); len(late) != 1 || rep.Failure != failure.LeaderLost {
 		t.Fatalf("%d calls are held up, and the answer is %+v", len(late), rep.Failure)
 	}

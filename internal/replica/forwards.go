@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/failure"
 	"github.com/raftlock/raftlock/internal/frame"
 )
@@ -20,6 +21,11 @@ type forwards struct {
 	// renewals wait behind them. So they keep their room until the leader answers.
 	left map[uint64]*Call
 
+	// parted were sent to a leader that was just deposed. They take no room at the next one.
+	parted     map[uint64]*Call
+	partedFrom uint64 // that leader
+	partedAt   int    // the tick
+
 	// last is the last number given. It begins at random, so that an answer to a call
 	// from before a restart is not taken for the answer to a new one.
 	last uint64
@@ -33,7 +39,7 @@ const (
 )
 
 func newForwards(seed uint64) forwards {
-	return forwards{calls: map[uint64]*Call{}, away: map[uint64]*Call{}, left: map[uint64]*Call{}, last: seed}
+	return forwards{calls: map[uint64]*Call{}, away: map[uint64]*Call{}, left: map[uint64]*Call{}, parted: map[uint64]*Call{}, last: seed}
 }
 
 // nextNumber numbers a call or a round of reads. The leader keeps both in one map.
@@ -84,16 +90,14 @@ func (f *forwards) queued(c *Call) {
 
 // find returns the open call with a number, or nil.
 func (f *forwards) find(id uint64) *Call {
-	if c := f.calls[id]; c != nil {
-		return c
-	}
-	return f.away[id]
+	return cmp.Or(f.calls[id], f.away[id], f.parted[id])
 }
 
 // remove drops a call that was sent: it has its answer, or will get none.
 func (f *forwards) remove(c *Call) {
 	delete(f.calls, c.id)
 	delete(f.away, c.id)
+	delete(f.parted, c.id)
 	if c.stage == stageForwarded {
 		f.sent[c.lane].add(c, -1)
 	}
@@ -103,6 +107,7 @@ func (f *forwards) remove(c *Call) {
 func (f *forwards) leave(c *Call) {
 	delete(f.calls, c.id)
 	delete(f.away, c.id)
+	delete(f.parted, c.id)
 	if c.stage == stageForwarded {
 		f.left[c.id] = c
 	}
@@ -125,13 +130,32 @@ func (f *forwards) takeQueued() (exits []exit) {
 	return exits
 }
 
-// lose ends all calls that were sent. Those that waited come back to claim their places.
-// Of the others, nobody knows whether they were proposed.
+// part keeps the calls that can wait a moment for a deposed leader. A renewal cannot: its TTL
+// runs. The leader must hear at once that a change or a forced release has ended.
+func (f *forwards) part(leader uint64, tick int) {
+	f.partedFrom, f.partedAt = leader, tick
+	for _, c := range f.calls {
+		if c.Cmd.Kind != command.Renew && c.Change == nil && !c.Forced {
+			f.remove(c)
+			f.parted[c.id], c.stage = c, stageParted
+		}
+	}
+}
+
+// loseParted ends the calls that part has kept.
+func (f *forwards) loseParted() []exit {
+	exits := failAll(byNumber(f.parted), failure.LeaderLost)
+	f.parted = map[uint64]*Call{} // frees the room of a burst
+	return exits
+}
+
+// lose ends all calls at the present leader. Those that waited come back to claim their
+// places. Of the others, nobody knows whether they were proposed.
 func (f *forwards) lose() (exits []exit) {
 	for id := range f.left {
 		f.forget(id)
 	}
-	for _, c := range f.open() {
+	for _, c := range byNumber(f.calls, f.away) {
 		why := failure.LeaderLost
 		if c.stage == stageAway {
 			why = failure.WaitInterrupted
@@ -142,9 +166,11 @@ func (f *forwards) lose() (exits []exit) {
 	return exits
 }
 
-// open lists the calls that were sent and have no answer. It sorts them: a simulation must repeat.
-func (f *forwards) open() []*Call {
-	calls := slices.AppendSeq(slices.Collect(maps.Values(f.calls)), maps.Values(f.away))
+// byNumber lists calls that were sent. It sorts them: a simulation must repeat.
+func byNumber(sets ...map[uint64]*Call) (calls []*Call) {
+	for _, set := range sets {
+		calls = slices.AppendSeq(calls, maps.Values(set))
+	}
 	slices.SortFunc(calls, func(a, b *Call) int { return cmp.Compare(a.id, b.id) })
 	return calls
 }
@@ -174,6 +200,6 @@ func (f *forwards) dropLate(m moment) (late []*Call) {
 }
 
 func (f *forwards) close() []exit {
-	exits := failAll(f.open(), failure.MemberClosed)
+	exits := failAll(byNumber(f.calls, f.away, f.parted), failure.MemberClosed)
 	return append(exits, failAll(slices.Concat(f.queue[:]...), failure.MemberGone)...)
 }

@@ -7,8 +7,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/failure"
+	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // renewalOf takes lock "a" for ttl, and returns a renewal of it.
@@ -319,5 +322,73 @@ func TestTakeOverJustAfterADiskHasRecovered(t *testing.T) {
 		if next.r.leads() != leads {
 			t.Errorf("the disk hangs for another %v: n2 leads: %t", hangsOn, next.r.leads())
 		}
+	}
+}
+
+// handOverBehind lets node 3 forward a command that is proposed, or held back, in a hand-over. It
+// returns when node 3 has heard of the next term, and the old leader has not.
+func handOverBehind(l *harness, cmd command.Command, proposed bool) *Call {
+	old, next, from := l.node(1), l.node(2), l.node(3)
+	c := l.submit(from, cmd)
+	if proposed {
+		l.turn(from, 0)
+	}
+	old.r.leader.target = next.id
+	old.r.HandOver()
+	for old.r.leader.transferee == 0 {
+		l.turn(next, 0)
+		l.turn(old, 0)
+	}
+	answers := from.calls // they come over another stream than raft's messages
+	from.calls, old.stopped = nil, true
+	l.turn(from, 0)
+	l.settle()
+	from.calls = answers
+	if from.r.lead != next.id {
+		l.t.Fatal("node 2 has not taken over")
+	}
+	return c
+}
+
+func TestForwardedCallSurvivesAHandOver(t *testing.T) {
+	for _, proposed := range []bool{true, false} {
+		l := newHarness(t, 3)
+		old := l.leader()
+		c := handOverBehind(l, acquireOf("a", "me"), proposed)
+		old.stopped = false
+		l.settle()
+		l.pass(testTick)
+		if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+			t.Errorf("proposed %t: answered %t, %+v", proposed, ok, rep.Failure)
+		}
+	}
+}
+
+// The old leader is paused. A renewal does not wait for it at all, because its TTL runs.
+func TestForwardedCallWaitsOnlyBrieflyForADeposedLeader(t *testing.T) {
+	for kind, wait := range map[command.Kind]time.Duration{command.Renew: 0, command.Release: 2 * testTick} {
+		l := newHarness(t, 3)
+		cmd := renewalOf(l, l.leader(), time.Hour)
+		cmd.Kind = kind
+		c := handOverBehind(l, cmd, false)
+		if room := l.node(3).r.forwards.sent; room != ([lanes]load{}) {
+			t.Errorf("%v takes room at the next leader: %+v", kind, room)
+		}
+		l.pass(wait)
+		if rep, ok := repliedTo(c); !ok || rep.Failure != failure.LeaderLost || l.node(3).r.intake.pending() != 0 {
+			t.Errorf("%v: answered %t, %+v", kind, ok, rep.Failure)
+		}
+	}
+}
+
+// The deposed leader has the call, so it must hear that the caller has gone.
+func TestDeposedLeaderHearsThatACallerHasLeft(t *testing.T) {
+	l := newHarness(t, 3)
+	old, from := l.leader(), l.node(3)
+	c := handOverBehind(l, acquireOf("a", "me"), false)
+	from.r.Leave(c, frame.Cancelled)
+	l.turn(from, 0)
+	if last := old.calls[len(old.calls)-1].msg; last.Kind != frame.Leave || from.r.Status().AtLeader != 0 {
+		t.Errorf("its last message is %+v", last)
 	}
 }

@@ -110,7 +110,7 @@ func (in *intake) admit(c *Call, limits *Limits) bool {
 // uncount counts a call out: it is answered, or it waits in a lock's queue.
 func (in *intake) uncount(c *Call) {
 	switch c.stage {
-	case stageHeld, stageQueued, stageProposed, stageForwarded:
+	case stageHeld, stageQueued, stageProposed, stageForwarded, stageParted:
 		if c.lane != laneNone {
 			in.load[c.lane].add(c, -1)
 		}

@@ -131,11 +131,15 @@ func (r *Replica) Leave(c *Call, how frame.Departure) {
 		}
 	case stageAttached:
 		r.unattach(c, how)
-	case stageForwarded, stageAway:
+	case stageForwarded, stageAway, stageParted:
+		to := r.lead
+		if c.stage == stageParted {
+			to = r.forwards.partedFrom
+		}
 		r.intake.uncount(c)
 		r.forwards.leave(c)
 		c.stage = stageNone
-		r.tell(r.lead, frame.Forward{Kind: frame.Leave, ID: c.id, How: how})
+		r.tell(to, frame.Forward{Kind: frame.Leave, ID: c.id, How: how})
 	}
 }
 

@@ -51,7 +51,7 @@ func (r *Replica) Status() Status {
 		DiskHangs: r.disk.hangs, Installing: len(r.snapshots.arriving) > 0,
 		Commit: r.commit, Applied: r.applied, Roster: r.roster, Conf: r.conf,
 		Pending: r.intake.pending(), Waiters: len(r.waiters.attached),
-		Forwarded: len(r.waiters.forwarded), AtLeader: len(r.forwards.calls) + len(r.forwards.away),
+		Forwarded: len(r.waiters.forwarded), AtLeader: len(r.forwards.calls) + len(r.forwards.away) + len(r.forwards.parted),
 	}
 }
 

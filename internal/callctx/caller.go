@@ -58,7 +58,19 @@ func QuotaOf(ctx context.Context) Quota {
 // Origin is who makes a remote call, for the log.
 type Origin struct{ Name, Address string }
 
-type originKey struct{}
+type (
+	originKey struct{}
+	remoteKey struct{}
+)
+
+// WithRemote marks the waits that a server makes with the context. Their callers can go to
+// another member, so they must hear if this one gets nowhere.
+func WithRemote(ctx context.Context) context.Context {
+	return context.WithValue(ctx, remoteKey{}, true)
+}
+
+// IsRemote reports whether the context comes from WithRemote.
+func IsRemote(ctx context.Context) bool { return ctx.Value(remoteKey{}) != nil }
 
 // WithOrigin names the caller of the calls that are made with the context.
 func WithOrigin(ctx context.Context, origin Origin) context.Context {

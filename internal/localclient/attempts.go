@@ -59,6 +59,7 @@ func (c *localClient) runWith(ctx context.Context, op string, cmd *command.Comma
 			m.countSuspends(&a.Reply, a.Reply.At, before)
 			return a, "", nil
 		}
+		r.cutOff = r.queued && (leaderLost(f) || leaderStalls(f) && !callctx.IsRemote(ctx))
 		f = r.note(f, a, cmd)
 		if ctxErr == nil && r.again(f, cmd) {
 			var inTime bool
@@ -81,7 +82,7 @@ type repeats struct {
 	tries    int
 	unsure   bool // an attempt may have been applied
 	queued   bool // an attempt has stood in the lock's queue
-	cutOff   bool // the last attempt came to claim that place, and its leader was lost
+	cutOff   bool // the last attempt came to claim that place, and its leader was lost or stalled
 }
 
 // newAttempt makes the next attempt. A repeat gets only the rest of the request timeout. A wait
@@ -116,7 +117,6 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 		}
 		r.begun = r.begun.Add(-a.Spent) // it may have waited for the first start
 	}
-	r.cutOff = r.queued && f.Code == pb.ErrorCode_UNAVAILABLE && f.Outcome() == failure.OutcomeUnknown
 	switch {
 	case f.Outcome() == failure.OutcomeUnknown:
 		// Only now may another attempt find the traces of an earlier one.
@@ -129,6 +129,16 @@ func (r *repeats) note(f *failure.Failure, a *replica.Call, cmd *command.Command
 		f = f.AtClosing()
 	}
 	return f
+}
+
+func leaderLost(f *failure.Failure) bool {
+	return f.Code == pb.ErrorCode_UNAVAILABLE && f.Outcome() == failure.OutcomeUnknown
+}
+
+// leaderStalls reports whether the leader has let the time of an attempt pass. The failure may
+// be a copy from another member. A remote caller must hear of it: the fault may be this member's.
+func leaderStalls(f *failure.Failure) bool {
+	return f.Code == pb.ErrorCode_TIMEOUT && f.Outcome() == failure.OutcomeUnknown || f.Message == failure.NotProposed.Message
 }
 
 // again reports whether the call may be made again. One whose wait was

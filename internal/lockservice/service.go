@@ -279,6 +279,7 @@ func (s *Service) carry(ctx context.Context, waits bool, run func(context.Contex
 	lose := func() { cancel(callctx.ErrConnectionLost) }
 	defer context.AfterFunc(ctx, lose)()
 	if waits {
+		call = callctx.WithRemote(call)
 		defer context.AfterFunc(s.leaving, lose)()
 		if !isOurs(ctx) {
 			go s.whileCutOff(call, lose)

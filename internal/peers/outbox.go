@@ -49,6 +49,9 @@ type outbox struct {
 		// greeting: a stream is being opened. The peer has it, and counts on
 		// our answers, before we know that it is up.
 		greeting bool
+		// expected: the peer has opened a stream since the last dial began. So the next one
+		// begins soon, and raft's messages wait for it: nobody repeats a vote.
+		expected bool
 		queue    frame.Frame
 		bytes    int // of queue.messages
 		room     int // bytes of queue.forwards and of backlog
@@ -123,7 +126,7 @@ var errRemovedPeer = errors.New("the peer is no member any more")
 func (o *outbox) send(messages []*raftpb.Message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.mu.up && !o.mu.greeting {
+	if !o.mu.up && !o.mu.greeting && !o.mu.expected {
 		return
 	}
 	for _, m := range messages {
@@ -229,6 +232,9 @@ func (o *outbox) noteInbound() {
 	if o.calls != nil {
 		o.calls.noteInbound()
 	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.expected = true
 	select {
 	case o.came <- struct{}{}:
 	default:
@@ -271,12 +277,16 @@ func (o *outbox) connect(ctx context.Context) (Stream, error) {
 	return stream, nil
 }
 
-// empty drops what is queued while no stream is up.
+// empty drops what is queued while no stream is up. raft's messages stay until a dial has failed.
 func (o *outbox) empty(greeting bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mu.greeting, o.mu.overflowed = greeting, false
-	o.mu.queue.Messages, o.mu.bytes = nil, 0
+	if greeting {
+		o.mu.expected = false
+	} else {
+		o.mu.queue.Messages, o.mu.bytes = nil, 0
+	}
 	o.dropForwards()
 }
 
@@ -363,7 +373,7 @@ func (o *outbox) markDown() {
 		}
 	}
 	calls := !o.mu.apart
-	o.mu.up, o.mu.apart, o.mu.end, o.mu.queue = false, false, nil, frame.Frame{}
+	o.mu.up, o.mu.apart, o.mu.end, o.mu.queue, o.mu.bytes = false, false, nil, frame.Frame{}, 0
 	o.dropForwards()
 	o.mu.Unlock()
 	o.peers.loop.DoInOrder(func(r *replica.Replica) { // behind the answers that have come

@@ -7,13 +7,17 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -235,4 +239,46 @@ func (s *silentStream) Recv() ([]byte, error) {
 func (s *silentStream) Close() error {
 	s.once.Do(func() { close(s.closed) })
 	return nil
+}
+
+// voting is an agreeing peer that notes whether it gets a vote.
+type voting struct {
+	*agreeing
+	got *atomic.Bool
+}
+
+func (s voting) Send(b []byte) error {
+	f, _ := frame.Decode(b, command.NewestFormat) // a hello has no messages
+	if slices.ContainsFunc(f.Messages, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgVoteResp }) {
+		s.got.Store(true)
+	}
+	return s.agreeing.Send(b)
+}
+
+// A peer is back just after a dial has failed, and asks for a vote. raft does not repeat the
+// answer. But the answer is kept for one dial only, so that it does not come much too late.
+func TestMessageToAPeerThatIsBackWaitsForTheNextDial(t *testing.T) {
+	for closedFor, want := range map[time.Duration]bool{minRedial / 2: true, 2 * minRedial: false} {
+		synctest.Test(t, func(t *testing.T) {
+			var open, got atomic.Bool
+			m := startMember(t, storage.NewMemoryStorage(), func(context.Context, string) (Stream, error) {
+				if !open.Load() {
+					return nil, io.EOF
+				}
+				peer := &agreeing{silentStream: silentStream{closed: make(chan struct{})}, answer: make(chan []byte, 1), hold: new(atomic.Pointer[chan bool])}
+				return voting{peer, &got}, nil
+			})
+			m.addN2(t)
+			m.changeN2(t, membership.Change{Kind: membership.Bind, Node: 2})
+			o := m.peers.directory.Load().byName["n2"]
+			o.noteInbound()
+			o.send([]*raftpb.Message{{Type: raftpb.MsgVoteResp.Enum()}})
+			time.Sleep(closedFor)
+			open.Store(true)
+			time.Sleep(maxRedial)
+			if got.Load() != want {
+				t.Errorf("dials fail for another %v, and the vote arrives: %t", closedFor, !want)
+			}
+		})
+	}
 }

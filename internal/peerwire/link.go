@@ -23,7 +23,7 @@ type link struct {
 	tcp net.Conn
 	// forget takes the link off the transport's list.
 	forget func(*link)
-	// host is where an accepted link comes from.
+	// host is where an accepted link comes from, or where a dialled one goes.
 	host string
 	// findHost, unless it is nil, sets host. The handshake calls it, because the address of a
 	// wrapped connection may wait for the peer, as it does with the PROXY protocol.

@@ -280,6 +280,8 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 		link.allowance.Store(t.limits.untrusted)
 		t.mu.accepted++
 		t.mu.strangers = append(t.mu.strangers, link)
+	} else {
+		link.host = hostOf(conn)
 	}
 	return link, nil
 }
@@ -317,7 +319,27 @@ func (t *Transport) surplus(room int) *link {
 	if len(t.mu.strangers) < room && t.mu.accepted < t.limits.accepted {
 		return nil
 	}
-	return oldestOfFlood(t.mu.strangers)
+	var known, others []*link
+	dialled := t.dialledHosts()
+	for _, l := range t.mu.strangers {
+		if dialled[l.host] {
+			known = append(known, l)
+		} else {
+			others = append(others, l)
+		}
+	}
+	return oldestOfFlood(append(others, known...)) // of equal groups, the first one counts
+}
+
+// dialledHosts returns the hosts to which this member has connections. Members are there. mu is held.
+func (t *Transport) dialledHosts() map[string]bool {
+	hosts := map[string]bool{}
+	for l, accepted := range t.mu.links {
+		if !accepted {
+			hosts[l.host] = true
+		}
+	}
+	return hosts
 }
 
 // oldestOfFlood returns the oldest of the largest group of similar strangers. The oldest of

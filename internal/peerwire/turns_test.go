@@ -78,3 +78,30 @@ func TestFewHandshakesComputeAtATime(t *testing.T) {
 		}
 	})
 }
+
+// Each host of a flood has one connection, as a member has. But this member has dialled that one's host.
+func TestFloodFromManyHostsDoesNotDisplaceAMember(t *testing.T) {
+	const places, members = 8, 1
+	server := build(Config{MaxUntrusted: func() int { return places }}, defaultLimits)
+	defer server.Close()
+	connect := func(host byte, accepted bool) *link {
+		_, far := net.Pipe()
+		server.makeRoom()
+		l, err := server.admit(connFrom{far, host}, accepted)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if accepted {
+			server.findHost(l)
+		}
+		return l
+	}
+	connect(members, false)
+	member := connect(members, true)
+	for host := range byte(2 * places) {
+		connect(100+host, true)
+	}
+	if left := server.mu.strangers; len(left) != places || left[0] != member {
+		t.Errorf("%d connections are left, and the oldest is from %s", len(left), left[0].host)
+	}
+}

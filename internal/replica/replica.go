@@ -80,6 +80,7 @@ type Replica struct {
 	endTick    int    // when a leader that was removed ends; 0 in all others
 	endErr     error  // with what it ends
 	askedTerm  uint64 // the last term in which its requests for votes have left
+	voteTicks  int    // what a candidate still allows for the writes of its voters
 
 	takeOver *raftpb.Message // a request to take over that raft may have ignored; see retryTakeOver
 
@@ -227,7 +228,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()
-	if r.leads() || !r.disk.hangs && !r.waitsToAsk() { // without a disk it must not campaign
+	if r.leads() || !r.disk.hangs && !r.pausesElection() { // without a disk it must not campaign
 		r.raw.Tick()
 	}
 	r.refresh()

@@ -116,3 +116,19 @@ func (r *Replica) noteOwnVote(m *raftpb.Message) {
 // waitsToAsk reports whether this member is a candidate whose requests wait for the disk.
 // Its election timeout must not run yet: the voters need that time for their own writes.
 func (r *Replica) waitsToAsk() bool { return r.role == raft.StateCandidate && r.askedTerm < r.term }
+
+// pausesElection takes a tick, and reports whether it must not count towards the election timeout.
+// Otherwise slow disks would break off every election. A candidate gives the voters as long as
+// its own write has taken. A voter waits for its write: nobody can win before that.
+func (r *Replica) pausesElection() bool {
+	switch {
+	case r.waitsToAsk():
+		r.voteTicks++
+	case r.role == raft.StateCandidate && r.voteTicks > 0:
+		r.voteTicks--
+	default:
+		r.voteTicks = 0
+		return r.lead == 0 && r.disk.busy()
+	}
+	return true
+}

@@ -214,3 +214,23 @@ func TestCandidateWithAHangingDiskPassesCommandsOn(t *testing.T) {
 	}
 	mendDisk(l, successor)
 }
+
+// Each write takes almost as long as a disk may take. That is longer than raft lets the candidate
+// and the voter wait, so one election after another would fail.
+func TestElectionOutlastsSlowWrites(t *testing.T) {
+	const write = 2*testElection - testTick
+	l := newHarness(t, 3)
+	old, candidate, voter := l.leader(), l.node(2), l.node(3)
+	term := old.r.term
+	old.stopped, voter.stopped, candidate.diskHung = true, true, true
+	candidate.inbox = append(candidate.inbox, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &old.id, To: &candidate.id, Term: &term})
+	l.settle()
+	l.pass(write)
+	voter.stopped, voter.diskHung = false, true
+	l.mendDisks(candidate)
+	l.pass(write)
+	l.mendDisks(voter)
+	if !candidate.r.leader.serving() || candidate.r.term != term+1 {
+		t.Errorf("the candidate is a %v, %d terms later", candidate.r.role, candidate.r.term-term)
+	}
+}

@@ -56,11 +56,11 @@ func (u *unread) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&b, token)}, nil
 }
 
-// isListing is false for a lock without long lists. Such a read is never refused. If it
-// counted, one caller could take the room of all.
+// isListing is false for a lock without lists. A read that asks for none is never refused.
+// If it counted, one caller could take the room of all.
 func isListing(answer proto.Message) bool {
 	if one, ok := answer.(*pb.GetLockInfoResponse); ok {
-		return len(one.GetLockInfo().GetWaitersInfo()) > 0 || len(one.GetLockInfo().GetHolders()) > 1
+		return len(one.GetLockInfo().GetWaitersInfo()) > 0 || len(one.GetLockInfo().GetHolders()) > 0
 	}
 	_, ok := answer.(*pb.GetLocksResponse)
 	return ok

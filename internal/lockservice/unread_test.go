@@ -65,7 +65,7 @@ func TestUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
 			}
 			const eve, ada = "192.0.2.1", "192.0.2.2"
 			hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
-			leaveUnread(as(eve), t, hostile, 70, pb.RaftLock_GetLocks_FullMethodName)
+			leaveUnread(as(eve), t, hostile, 70, pb.RaftLock_GetLocks_FullMethodName, &pb.GetLocksRequest{})
 			if own, other := list(eve), list(ada); own != codes.ResourceExhausted || other != codes.OK {
 				t.Fatalf("its own listing ends with %v, that of another caller with %v", own, other)
 			}
@@ -87,8 +87,27 @@ func TestUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
 func TestUnreadReadsOfOneLockRefuseNoListing(t *testing.T) {
 	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
-	leaveUnread(within(t), t, hostile, 70, pb.RaftLock_GetLockInfo_FullMethodName)
+	leaveUnread(within(t), t, hostile, 70, pb.RaftLock_GetLockInfo_FullMethodName, &pb.GetLockInfoRequest{})
 	must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
+}
+
+// oneHolder is a client whose every lock lists one holder, with a megabyte.
+type oneHolder struct{ fake }
+
+func (oneHolder) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return &client.LockInfo{Holders: []*client.HolderInfo{{ClientID: strings.Repeat("x", 1<<20)}}}, nil
+}
+
+// A list of one holder repeats the metadata. So a real answer can have 21 KiB, and package
+// connmem counts only 16.
+func TestUnreadListsOfOneHolderAreBounded(t *testing.T) {
+	d := openDesk(t, lockservice.Config{Client: &oneHolder{}, Cluster: none, Leader: nobody})
+	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
+	ask := &pb.GetLockInfoRequest{IncludeWaiters: true}
+	leaveUnread(within(t), t, hostile, 70, pb.RaftLock_GetLockInfo_FullMethodName, ask)
+	if _, _, err := call(t, d.rpc.GetLockInfo, ask); status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("the next read ends with %v, want a refusal", err)
+	}
 }
 
 // At a busy member, many listings are under way between their check and their encoding.
@@ -198,7 +217,7 @@ func leaveListingsUnread(t *testing.T, host grpc.ServerOption, options ...grpc.C
 	// timer can keep the closed connection and its listings from the collector for a while.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer time.AfterFunc(patience, cancel).Stop()
-	leaveUnread(ctx, t, hostile, 100, pb.RaftLock_GetLocks_FullMethodName, options...)
+	leaveUnread(ctx, t, hostile, 100, pb.RaftLock_GetLocks_FullMethodName, &pb.GetLocksRequest{}, options...)
 	list := func() codes.Code {
 		_, _, err := call(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
 		return status.Code(err)
@@ -216,8 +235,8 @@ func leaveListingsUnread(t *testing.T, host grpc.ServerOption, options ...grpc.C
 	})
 }
 
-// leaveUnread makes n calls with empty requests, and reads only the headers of their answers.
-func leaveUnread(ctx context.Context, t *testing.T, hostile *grpc.ClientConn, n int, method string, options ...grpc.CallOption) {
+// leaveUnread makes n calls, and reads only the headers of their answers.
+func leaveUnread(ctx context.Context, t *testing.T, hostile *grpc.ClientConn, n int, method string, request any, options ...grpc.CallOption) {
 	t.Helper()
 	var streams []grpc.ClientStream
 	for range n {
@@ -225,7 +244,7 @@ func leaveUnread(ctx context.Context, t *testing.T, hostile *grpc.ClientConn, n 
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := stream.SendMsg(&pb.GetLocksRequest{}); err != nil {
+		if err := stream.SendMsg(request); err != nil {
 			t.Fatal(err)
 		}
 		if err := stream.CloseSend(); err != nil {

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/pb"
 )
 
 // How many refusals a stream gets at once in a second.
@@ -28,7 +30,7 @@ type brake struct {
 		successes, denials, refusals int64
 		allBefore                    int64 // the value of all at its start
 
-		lost [64]uint64 // hashes of grants whose renewal or release was refused
+		lost [64]uint64 // hashes of refusedGrant
 	}
 }
 
@@ -57,10 +59,18 @@ func (b *brake) denied(now time.Time) time.Duration {
 	return left
 }
 
-// repeats notes a refused renewal or release, and reports whether its grant was refused before.
-// It may forget one. The first refusal tells a holder to stop, so it must not be delayed.
-func (b *brake) repeats(lock string, token int64) bool {
-	hash := maphash.String(b.seed, lock) ^ uint64(token)
+// refusedGrant is a refusal of a renewal or release. The client and the code are part of it:
+// a refusal of another client, or of a TTL, does not tell the holder of a loss.
+type refusedGrant struct {
+	lock, client string
+	token        int64
+	code         pb.ErrorCode
+}
+
+// repeats notes a refusal, and reports whether the stream has had it before. It may forget
+// one. The first refusal tells a holder to stop, so it must not be delayed.
+func (b *brake) repeats(r refusedGrant) bool {
+	hash := maphash.Comparable(b.seed, r)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	slot := &b.mu.lost[hash%uint64(len(b.mu.lost))]

@@ -109,6 +109,43 @@ func TestOnlyRepeatedRefusalsOfAGrantAreSlowedDown(t *testing.T) {
 	}
 }
 
+// These refusals come while the grant stands. They have not told its holder of a loss.
+func TestNewsOfALossIsPromptAfterAnotherRefusal(t *testing.T) {
+	for name, mistake := range map[string]client.RenewRequest{
+		"of a TTL":          {LockID: "a", ClientID: "me", NewTTL: 1000 * 24 * time.Hour},
+		"of another client": {LockID: "a", ClientID: "you", NewTTL: time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				ctx, c, other := t.Context(), p.dial(client.StreamOn), p.dial(client.StreamOn)
+				p.cycle(ctx, c)
+				got, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: time.Minute})
+				if err != nil {
+					t.Fatal(err)
+				}
+				mistake.Version = got.Lock.Version
+				if _, err := c.Renew(ctx, &mistake); err == nil {
+					t.Fatal("the renewal has succeeded")
+				}
+				_, released := other.Release(ctx, &client.ReleaseRequest{LockID: "a", ClientID: "me", Version: mistake.Version})
+				_, err = other.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "other", TTL: time.Minute})
+				if err := errors.Join(released, err); err != nil {
+					t.Fatal(err)
+				}
+				for range 1000 { // these use up the prompt refusals
+					_, _ = c.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "spinner"})
+				}
+				p.cycle(ctx, other)
+				begun := time.Now()
+				_, err = c.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: mistake.Version, NewTTL: time.Minute})
+				if took := time.Since(begun); err == nil || took != 0 {
+					t.Errorf("after %v, the error is %v", took, err)
+				}
+			})
+		})
+	}
+}
+
 // Clients of the original SDK make only unary calls. They need the member, too.
 func TestUnaryCallsOfOthersSlowDownTries(t *testing.T) {
 	withPort(t, func(t *testing.T, p *port) {

@@ -128,7 +128,7 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 	case reply.Kind == callstream.Granted || reply.Kind == callstream.Released:
 		c.brake.succeeded()
 	case req.Wait || !refusedByTable(&reply):
-	case req.Kind == callstream.Acquire || c.brake.repeats(req.LockID, req.Version):
+	case req.Kind == callstream.Acquire || c.brake.repeats(refusedGrant{req.LockID, req.ClientID, req.Version, reply.Error.GetCode()}):
 		c.service.delay(ctx, req, begun, c.brake.refused(now))
 	}
 	return reply

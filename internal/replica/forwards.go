@@ -131,11 +131,12 @@ func (f *forwards) takeQueued() (exits []exit) {
 }
 
 // part keeps the calls that can wait a moment for a deposed leader. A renewal cannot: its TTL
-// runs. The leader must hear at once that a change or a forced release has ended.
+// runs. Nor can a claim: its turn is kept for only 2 s, and its repeat costs nothing.
+// The leader must hear at once that a change or a forced release has ended.
 func (f *forwards) part(leader uint64, tick int) {
 	f.partedFrom, f.partedAt = leader, tick
 	for _, c := range f.calls {
-		if c.Cmd.Kind != command.Renew && c.Change == nil && !c.Forced {
+		if c.Cmd.Kind != command.Renew && !c.Resumes && c.Change == nil && !c.Forced {
 			f.remove(c)
 			f.parted[c.id], c.stage = c, stageParted
 		}

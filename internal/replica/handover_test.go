@@ -392,3 +392,17 @@ func TestDeposedLeaderHearsThatACallerHasLeft(t *testing.T) {
 		t.Errorf("its last message is %+v", last)
 	}
 }
+
+// A waiter's turn is kept for 2 s, and two ticks may be longer.
+func TestClaimDoesNotWaitForADeposedLeader(t *testing.T) {
+	l := newHarness(t, 3)
+	old, from := l.leader(), l.node(3)
+	old.stopped = true
+	c := l.submit(from, labWait("a", "me"))
+	c.Resumes = true
+	l.settle()
+	l.elect(l.node(2))
+	if rep, ok := repliedTo(c); !ok || rep.Failure != failure.LeaderLost {
+		t.Errorf("answered %t, %+v", ok, rep.Failure)
+	}
+}

@@ -140,14 +140,17 @@ func (r *Replica) receiveStray(from uint64, m *frame.Forward) {
 	}
 }
 
-// forwardRefused ends a forwarded call. If another leader may take it, it is held instead.
+// forwardRefused ends a forwarded call. If another leader may take it, it is kept for that one.
 func (r *Replica) forwardRefused(c *Call, f *failure.Failure) {
 	r.forwards.remove(c)
-	if f.Again && c.untake() {
+	switch {
+	case !f.Again || !c.untake():
+		r.answer(c, Reply{Failure: f})
+	case c.stage == stageParted && !r.givenUp(c):
+		r.route(c) // the next leader may be known already
+	default:
 		r.intake.hold(c)
-		return
 	}
-	r.answer(c, Reply{Failure: f})
 }
 
 // Unsent takes back calls, by their numbers, that never left this member.

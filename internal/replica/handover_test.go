@@ -406,3 +406,15 @@ func TestClaimDoesNotWaitForADeposedLeader(t *testing.T) {
 		t.Errorf("answered %t, %+v", ok, rep.Failure)
 	}
 }
+
+// The next leader is known already, so only a tick would route a held call again.
+func TestCallThatADeposedLeaderGivesBackWaitsForNoTick(t *testing.T) {
+	l := newHarness(t, 3)
+	old := l.leader()
+	c := handOverBehind(l, acquireOf("a", "me"), false)
+	old.stopped = false
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || l.node(3).r.intake.pending() != 0 {
+		t.Errorf("answered %t, %+v", ok, rep.Failure)
+	}
+}

@@ -50,7 +50,7 @@ type AcquireRequest struct {
 	// Use a new one for each call, and never repeat one that was cancelled or
 	// granted: a cancelled call is withdrawn, which ends the grant of its RequestID.
 	// A client spares only the last 4 096 unreleased grants that it has returned itself,
-	// and only if the cancelled call's Attempt is at most 1.
+	// and only if the cancelled call's Attempt is at most 1. The clients of one Node share that number.
 	RequestID string
 
 	// Attempt counts the attempts of this call from 1; zero means unknown. The

@@ -2,6 +2,8 @@ package testcluster_test
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -122,4 +124,42 @@ func cancelAfterAGrant(t *testing.T, c *testcluster.Cluster, cl client.Client, l
 			t.Errorf("%s: the owner is %q, want %q", req.LockID, owner, row.owner)
 		}
 	}
+}
+
+// A member remembers a limited number of grants for its clients. Remote callers must not use that up.
+func TestRemoteGrantsDoNotDisplaceAMembersOwn(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		if !isRemote(cl) {
+			return
+		}
+		for i := range 3 {
+			take(t, c.Node(i).Client(), new(twinRequest(name(i))))
+		}
+		var callers sync.WaitGroup
+		for caller := range 64 {
+			callers.Go(func() {
+				for i := range 150 { // in all, well over twice the number
+					if _, err := cl.Acquire(t.Context(), new(twinRequest(fmt.Sprint(caller, "/", i)))); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		callers.Wait()
+		for i := range 3 {
+			c.DelayDisk(i, 20*time.Millisecond, 0)
+		}
+		for i := range 3 {
+			own, req := c.Node(i).Client(), twinRequest(name(i))
+			ctx, cancel := context.WithCancel(t.Context())
+			second := waiting(ctx, own, req)
+			time.Sleep(10 * time.Millisecond) // it is on its way to the disk
+			cancel()
+			ended(t, second, time.Second)
+			time.Sleep(200 * time.Millisecond)
+			if owner := look(t, own, req.LockID).OwnerID; owner != "me" {
+				t.Errorf("the owner is %q: the cancelled call has ended the grant of the first", owner)
+			}
+		}
+	})
 }

@@ -63,8 +63,8 @@ type (
 	remoteKey struct{}
 )
 
-// WithRemote marks the waits that a server makes with the context. Their callers can go to
-// another member, so they must hear if this one gets nowhere.
+// WithRemote marks the calls that a server makes for remote callers. These can go to another
+// member, and remember their grants themselves.
 func WithRemote(ctx context.Context) context.Context {
 	return context.WithValue(ctx, remoteKey{}, true)
 }

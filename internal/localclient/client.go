@@ -155,7 +155,9 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
 	ended = withdrawal.Granted
-	tracker.Told(ctx, key, rep.Result.Lock.Version)
+	if !callctx.IsRemote(ctx) { // a remote client remembers its grants itself
+		tracker.Told(ctx, key, rep.Result.Lock.Version)
+	}
 	return &client.AcquireResult{Acquired: true, Lock: lockOf(rep), Remaining: time.Duration(max(told, rep.Remaining))}, nil
 }
 

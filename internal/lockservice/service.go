@@ -274,12 +274,11 @@ func (s *Service) carry(ctx context.Context, waits bool, run func(context.Contex
 		return err
 	}
 	defer s.end()
-	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	call, cancel := context.WithCancelCause(callctx.WithRemote(context.WithoutCancel(ctx)))
 	defer cancel(nil)
 	lose := func() { cancel(callctx.ErrConnectionLost) }
 	defer context.AfterFunc(ctx, lose)()
 	if waits {
-		call = callctx.WithRemote(call)
 		defer context.AfterFunc(s.leaving, lose)()
 		if !isOurs(ctx) {
 			go s.whileCutOff(call, lose)

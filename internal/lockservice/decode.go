@@ -93,6 +93,7 @@ func (strictCodec) Unmarshal(data mem.BufferSlice, v any) error {
 		return nil
 	}
 	switch message.(type) {
+	//lint:ignore SA1019 the server still offers the old reflection, because tools use it
 	case *pb.Requests, *healthpb.HealthCheckRequest, *reflectionpb.ServerReflectionRequest, *alphapb.ServerReflectionRequest:
 		// gRPC would answer an error with INTERNAL. An envelope would hide all requests from
 		// the host's interceptors. So a broken one is empty but for a mark, which whyBroken finds.

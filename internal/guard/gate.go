@@ -154,7 +154,7 @@ func (c *caller) charge(ctx context.Context, limits access.Limits) *denial {
 	accounts := &c.gate.accounts
 	rule, _ := c.call.rule()
 	most := limits.Connections
-	if rule.second { // a client with the last connection needs it, too
+	if rule.kind != otherCalls && rule.kind != pings { // a client with the last connection needs a second one to keep and free its locks
 		most += min(most, math.MaxInt64-most)
 	}
 	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {

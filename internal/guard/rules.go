@@ -20,8 +20,6 @@ type rule struct {
 	verbs []access.Verb
 	// kind is the allowance that the call counts against.
 	kind callKind
-	// second: a client makes the call on its second connection, to keep and free its locks.
-	second bool
 }
 
 // callKind says which calls share an allowance. Each acquire can bring a release or a
@@ -39,13 +37,11 @@ const (
 
 func needs(verbs ...access.Verb) rule { return rule{verbs: verbs} }
 
-func ownGrant(kind callKind) rule {
-	return rule{verbs: []access.Verb{access.Lock}, kind: kind, second: true}
-}
+func ownGrant(kind callKind) rule { return rule{verbs: []access.Verb{access.Lock}, kind: kind} }
 
 var (
 	known  = rule{}
-	forced = rule{verbs: []access.Verb{access.Force}, kind: releases, second: true}
+	forced = rule{verbs: []access.Verb{access.Force}, kind: releases}
 )
 
 // rules has every method that a member serves to clients.

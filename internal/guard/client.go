@@ -76,7 +76,7 @@ const watchAfter = 10 * time.Millisecond
 // take makes a call that may win a lock. It may wait in a queue, or for a leader. If the caller
 // loses the permission meanwhile, the call ends as if the connection was lost.
 func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, Q) (*R, error), req Q) (*R, error) {
-	ctx, lose := context.WithCancelCause(c.withQuota(ctx))
+	ctx, lose := context.WithCancelCause(callctx.WithQuota(ctx, c.quota()))
 	defer lose(nil)
 	var watching sync.WaitGroup
 	watching.Add(1)

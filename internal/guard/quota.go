@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -18,10 +17,6 @@ func (c *caller) quota() callctx.Quota {
 	defer c.mu.Unlock()
 	limits := c.latest.Limits
 	return callctx.Quota{Locks: limits.Locks, Waiters: limits.Waiters, Bytes: limits.Bytes}
-}
-
-func (c *caller) withQuota(ctx context.Context) context.Context {
-	return callctx.WithQuota(ctx, c.quota())
 }
 
 // overQuota says which limit of the identity was reached, and writes that to the audit log.

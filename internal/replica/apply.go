@@ -39,7 +39,7 @@ func (r *Replica) mayPropose() bool {
 	case !l.serving() || l.handingOver && !l.stampWanted:
 		return false
 	case len(p.flight) == 0:
-		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now() || r.mustForget()
+		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now() || r.nextForgetting() <= r.clock.now()
 	case len(p.flight) >= maxInflight:
 		return false
 	}
@@ -56,12 +56,9 @@ func (r *Replica) endIsDue() bool {
 	return ok && end > r.proposals.last
 }
 
-// mustForget reports whether the table needs an entry to forget what a burst of calls has left.
+// nextForgetting is when the table needs an entry to forget what a burst has left, or command.Never.
 // Otherwise the first entry after a quiet time forgets it all, and that can cost the leader.
 // A nearly full table needs one, too: an entry drops freed locks only after it has refused its calls.
-func (r *Replica) mustForget() bool { return r.nextForgetting() <= r.clock.now() }
-
-// nextForgetting is when that entry is due; command.Never if none is needed.
 func (r *Replica) nextForgetting() command.Time {
 	const every = command.Span(100 * time.Millisecond)
 	room := r.table.NextRoom(int64(r.cfg.Limits.Locks)-maxBatchCommands, r.cfg.Limits.Bytes-maxBatchGrowth)

@@ -153,9 +153,8 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 // one that is there when it is called, under this name, and keeps its place for
 // the first one that comes with an empty storage. That one is a learner at first,
 // as after AddMember. If the old one comes back instead, it ends with ErrRemoved.
-// To replace the member once more is safe: whoever has come to the place by then
-// must come anew with an empty storage. Stop a new member before you replace it: while its
-// storage is still empty, it takes the place itself. If it is an initial member and crashes
+// Stop a new member before you replace it: while its storage is still empty,
+// it takes the place itself. If it is an initial member and crashes
 // while it catches up, its next Open must reach another member, or it returns ErrRemoved.
 //
 // Errors as of RemoveMember. If the name was removed meanwhile, it has no place, and

@@ -350,6 +350,7 @@ func handOverBehind(l *harness, cmd command.Command, proposed bool) *Call {
 	return c
 }
 
+// The next leader is known already, so a call that is given back must not wait for a tick.
 func TestForwardedCallSurvivesAHandOver(t *testing.T) {
 	for _, proposed := range []bool{true, false} {
 		l := newHarness(t, 3)
@@ -357,8 +358,7 @@ func TestForwardedCallSurvivesAHandOver(t *testing.T) {
 		c := handOverBehind(l, acquireOf("a", "me"), proposed)
 		old.stopped = false
 		l.settle()
-		l.pass(testTick)
-		if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+		if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK || l.node(3).r.intake.pending() != 0 {
 			t.Errorf("proposed %t: answered %t, %+v", proposed, ok, rep.Failure)
 		}
 	}
@@ -403,18 +403,6 @@ func TestClaimDoesNotWaitForADeposedLeader(t *testing.T) {
 	l.settle()
 	l.elect(l.node(2))
 	if rep, ok := repliedTo(c); !ok || rep.Failure != failure.LeaderLost {
-		t.Errorf("answered %t, %+v", ok, rep.Failure)
-	}
-}
-
-// The next leader is known already, so only a tick would route a held call again.
-func TestCallThatADeposedLeaderGivesBackWaitsForNoTick(t *testing.T) {
-	l := newHarness(t, 3)
-	old := l.leader()
-	c := handOverBehind(l, acquireOf("a", "me"), false)
-	old.stopped = false
-	l.settle()
-	if rep, ok := repliedTo(c); !ok || rep.Failure != nil || l.node(3).r.intake.pending() != 0 {
 		t.Errorf("answered %t, %+v", ok, rep.Failure)
 	}
 }

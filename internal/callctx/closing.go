@@ -1,6 +1,9 @@
 package callctx
 
-import "context"
+import (
+	"context"
+	"sync"
+)
 
 type endOnCloseKey struct{}
 
@@ -18,20 +21,41 @@ type closeNoticeKey struct{}
 type closeNotice struct {
 	closed context.Context
 	tell   context.CancelFunc
+
+	mu      sync.Mutex
+	watches []func() bool // each ends a watch of the last call's client
 }
 
-// WithCloseNotice is for a caller that pauses after a call. closed ends with ctx, and when a client
-// that has got the call is closed. The caller must call stop after its pause.
+// WithCloseNotice is for a caller that pauses after a call. closed ends with ctx, and when the client
+// that has got the last call is closed. The caller must call stop after its pause.
 func WithCloseNotice(ctx context.Context) (call, closed context.Context, stop context.CancelFunc) {
-	closed, stop = context.WithCancel(ctx)
-	return context.WithValue(ctx, closeNoticeKey{}, closeNotice{closed, stop}), closed, stop
+	n := new(closeNotice)
+	n.closed, n.tell = context.WithCancel(ctx)
+	return context.WithValue(ctx, closeNoticeKey{}, n), n.closed, func() {
+		n.tell()
+		n.watch(nil)
+	}
 }
 
-// NotifyOfClose tells the caller of a call when open ends, if it has asked for that. A client that
-// is closed already tells nothing: behind a wrapper that hides its error, the caller would spin.
-func NotifyOfClose(call, open context.Context) {
-	if n, ok := call.Value(closeNoticeKey{}).(closeNotice); ok && open.Err() == nil && n.closed.Err() == nil {
-		forget := context.AfterFunc(open, n.tell)
-		context.AfterFunc(n.closed, func() { forget() })
+// NotifyOfClose tells the caller of a call when one of open ends, if it has asked for that. A client
+// that is closed already tells nothing: behind a wrapper that hides its error, the caller would spin.
+func NotifyOfClose(call context.Context, open ...context.Context) {
+	if n, ok := call.Value(closeNoticeKey{}).(*closeNotice); ok {
+		n.watch(open)
+	}
+}
+
+// watch replaces the earlier watches: a long wait can have any number of calls.
+func (n *closeNotice) watch(open []context.Context) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, stop := range n.watches {
+		stop()
+	}
+	n.watches = nil
+	for _, ctx := range open {
+		if ctx.Err() == nil && n.closed.Err() == nil {
+			n.watches = append(n.watches, context.AfterFunc(ctx, n.tell))
+		}
 	}
 }

@@ -51,8 +51,7 @@ func (c *localClient) Close() error {
 
 // notifyOfClose lets Lead and Watch end their pause when this client or its member is closed.
 func (c *localClient) notifyOfClose(ctx context.Context) {
-	callctx.NotifyOfClose(ctx, c.open)
-	callctx.NotifyOfClose(ctx, c.member.life.Ctx)
+	callctx.NotifyOfClose(ctx, c.open, c.member.life.Ctx)
 }
 
 // Clock is the member's: what is held through this client counts by it.

@@ -94,6 +94,7 @@ type candidate struct {
 	options *holdOptions
 	client  RaftLockClient
 	clock   clock.Clock
+	notices callctx.CloseNotices
 	failure error     // the last one
 	warned  time.Time // when the last warning was logged
 }
@@ -101,7 +102,7 @@ type candidate struct {
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		call, closed, stop := callctx.WithCloseNotice(callctx.WithEndOnClose(ctx))
+		call, closed, stop := c.notices.Next(callctx.WithEndOnClose(ctx))
 		h, err := c.options.hold(call, ctx, c.client, c.clock.Now(), nil)
 		if err == nil || wouldRepeat(err) {
 			stop()

@@ -386,3 +386,50 @@ func (f *failing) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*c
 	_, err := f.Client.GetLocks(ctx, req)
 	return nil, f.fail(err)
 }
+
+// clientPerCall is a wrapper that closes its client after each call. The calls fail at once.
+type clientPerCall struct {
+	client.RaftLockClient
+	open   func() client.Client
+	failed func(calls int)
+	calls  int
+}
+
+func (p *clientPerCall) next() *failing {
+	p.calls++
+	return &failing{Client: p.open(), calls: p.calls - 1, failed: p.failed}
+}
+
+func (p *clientPerCall) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	c := p.next()
+	defer func() { _ = c.Close() }()
+	return c.Acquire(ctx, req)
+}
+
+func (p *clientPerCall) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	c := p.next()
+	defer func() { _ = c.Close() }()
+	return c.GetLocks(ctx, req)
+}
+
+func TestLeadAndWatchPauseBehindAWrapperThatClosesItsClients(t *testing.T) {
+	for name, run := range map[string]func(context.Context, client.RaftLockClient){
+		"Lead": func(ctx context.Context, c client.RaftLockClient) { _ = client.Lead(ctx, c, "a", never(t)) },
+		"Watch": func(ctx context.Context, c client.RaftLockClient) {
+			for range client.Watch(ctx, c, "a") {
+			}
+		},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			begun := time.Now()
+			run(ctx, &clientPerCall{open: c.Node(c.Leader()).Client, failed: func(calls int) {
+				if calls == 30 {
+					t.Errorf("%s made %d calls in %v", name, calls, time.Since(begun))
+					cancel()
+				}
+			}})
+		})
+	}
+}

@@ -70,6 +70,7 @@ type watcher struct {
 	known    map[string]lockState // what the loop was told last; free locks may be missing
 	stale    bool                 // the loop is to be told all locks, also those that it knows
 	failures int                  // in a row
+	notices  callctx.CloseNotices
 }
 
 // lockState is what a change of a lock changes.
@@ -99,7 +100,7 @@ func (w *watcher) run(ctx context.Context, yield func(*LockInfo, error) bool) {
 
 // round makes one call, yields what it tells, and pauses. It reports whether the loop goes on.
 func (w *watcher) round(ctx context.Context, yield func(*LockInfo, error) bool) bool {
-	call, closed, stop := callctx.WithCloseNotice(ctx)
+	call, closed, stop := w.notices.Next(ctx)
 	defer stop()
 	asked := w.clock.Now()
 	locks, err := w.next(call)

@@ -26,12 +26,24 @@ type closeNotice struct {
 	watches []func() bool // each ends a watch of the last call's client
 }
 
-// WithCloseNotice is for a caller that pauses after a call. closed ends with ctx, and when the client
-// that has got the last call is closed. The caller must call stop after its pause.
-func WithCloseNotice(ctx context.Context) (call, closed context.Context, stop context.CancelFunc) {
+// CloseNotices is for a loop that pauses after each call. The zero value is ready.
+type CloseNotices struct {
+	told bool // in the last round
+}
+
+// Next begins a round. closed ends with ctx, and when the client that has got the last call is
+// closed. The caller must call stop after its pause.
+//
+// No two rounds in a row get a notice. A wrapper may close a client after each call, and the loop would spin.
+func (c *CloseNotices) Next(ctx context.Context) (call, closed context.Context, stop context.CancelFunc) {
+	if c.told {
+		c.told = false
+		return ctx, ctx, func() {}
+	}
 	n := new(closeNotice)
 	n.closed, n.tell = context.WithCancel(ctx)
 	return context.WithValue(ctx, closeNoticeKey{}, n), n.closed, func() {
+		c.told = n.closed.Err() != nil
 		n.tell()
 		n.watch(nil)
 	}

@@ -25,7 +25,7 @@ func (w *watched) AfterFunc(func()) (stop func() bool) {
 // Lead makes all calls of a wait with one notice, perhaps for months.
 func TestCloseNoticeDoesNotGrowWithItsCalls(t *testing.T) {
 	open := &watched{Context: context.Background(), done: make(chan struct{})}
-	call, _, stop := WithCloseNotice(t.Context())
+	call, _, stop := new(CloseNotices).Next(t.Context())
 	defer stop()
 	for range 100 {
 		NotifyOfClose(call, open)

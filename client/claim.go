@@ -159,6 +159,13 @@ func (k *claim) isOver() bool {
 	return k.mu.over || slices.ContainsFunc(k.mu.senders, func(s *sender) bool { return s.call.client.life.Err() != nil && s.risks > 0 })
 }
 
+// isGivenUp reports whether the claim has ended, and nobody has got its grant.
+func (k *claim) isGivenUp() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.mu.over && !k.mu.kept
+}
+
 // finish ends the claim, unless it is over.
 func (k *claim) finish(outcome withdrawal.Outcome) {
 	k.mu.Lock()

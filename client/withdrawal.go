@@ -173,11 +173,21 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 			call, overdue = ctx, true
 		}
 		underWay := c.withdrawals.Withdrawals()
-		if overdue && (underWay > lastingWithdrawals || claimOf(caller, message.GetRequestId()) == nil) {
+		if overdue && (underWay > lastingWithdrawals || mayBeReused(caller, message)) {
 			return
 		}
 		crowded.Store(underWay > urgentWithdrawals)
 	}
+}
+
+// mayBeReused reports whether a later call may have the RequestID of a withdrawal. A wrapper that has
+// renamed a claim's request may repeat it through another client, until the claim is given up.
+func mayBeReused(caller context.Context, message *pb.CancelWaitRequest) bool {
+	if claimOf(caller, message.GetRequestId()) != nil {
+		return false
+	}
+	k := renamedClaimOf(caller, withdrawal.Key{Lock: message.GetLockId(), Request: message.GetRequestId()})
+	return k == nil || !k.isGivenUp()
 }
 
 func withdrawalLane(crowded bool) lane {

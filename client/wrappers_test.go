@@ -404,3 +404,25 @@ func TestWrapperThatRenamesRequestsKeepsItsOwn(t *testing.T) {
 		})
 	}
 }
+
+// A wrapper adds a prefix to the RequestID. The answer is lost, and the withdrawal meets an outage.
+func TestWithdrawalOfARenamedRequestOutlastsAnOutage(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		mended := time.Now().Add(time.Minute)
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method == pb.RaftLock_CancelWait_FullMethodName && time.Now().Before(mended) {
+				return status.Error(codes.Unavailable, "an outage")
+			}
+			return losesGrants(ctx, method, req, reply, conn, invoke, opts...)
+		})
+		m := newMachine(c)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			req.RequestID = "shop/" + req.RequestID
+			return c.Acquire(ctx, req)
+		})
+		_, err := client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour))
+		is(t, "the error", err, client.ErrOutcomeUnknown)
+		time.Sleep(time.Until(mended) + 10*time.Second)
+		isFree(t, s.Client(), "l")
+	})
+}

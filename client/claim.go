@@ -31,6 +31,7 @@ type claim struct {
 		sync.Mutex
 		senders []*sender
 		adopted []func() // withdrawals of clients in process
+		renamed bool     // a client in process has got the request with an extended RequestID
 		kept    bool     // the grant is being handed over
 		over    bool
 	}
@@ -127,6 +128,7 @@ func (k *claim) Adopt(request string, withdraw func()) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if request != k.req.RequestID {
+		k.mu.renamed = k.mu.renamed || strings.Contains(request, k.req.RequestID)
 		return false
 	}
 	if !k.mu.over {
@@ -141,7 +143,7 @@ func (k *claim) Adopt(request string, withdraw func()) bool {
 func (k *claim) wasSeen() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return len(k.mu.senders)+len(k.mu.adopted) > 0
+	return len(k.mu.senders)+len(k.mu.adopted) > 0 || k.mu.renamed
 }
 
 // keep prepares the handing over. It returns false if a Close withdraws the request.

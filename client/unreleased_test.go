@@ -407,3 +407,19 @@ func TestReleaseThatAWrapperFailsIsRepeated(t *testing.T) {
 		}
 	})
 }
+
+func TestReleaseBehindAWrapperThatRenamesTheRequestIsRepeated(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		for _, c := range []client.Client{s.Node(0).Client(), s.dial(0, 1, 2)} {
+			m := newMachine(c)
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				req.RequestID = "shop/" + req.RequestID
+				return c.Acquire(ctx, req)
+			})
+			m.onRelease(refusedRelease)
+			equal(t, "DoWithLock", client.DoWithLock(t.Context(), m, "a", "me", time.Hour, func(context.Context) error { return nil }), nil)
+			m.mendAndDrain()
+			isFree(t, c, "a")
+		}
+	})
+}

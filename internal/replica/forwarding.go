@@ -112,9 +112,13 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 			r.intake.uncount(c)
 			r.forwards.queued(c)
 		}
+		if c.stage == stageParted { // it must claim its place at the next leader
+			r.forwards.remove(c)
+			r.endForwards(from, []exit{{c, failure.WaitInterrupted}})
+		}
 	case frame.Result:
 		// If the call waited in a queue, remaining does not count from when it was sent.
-		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed && c.stage == stageForwarded}
+		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed && c.stage != stageAway}
 		if m.Result.Code == pb.ErrorCode_LOCK_HELD {
 			rep.Usual = r.table.UsualHold(m.Result.Lock.ID)
 		}

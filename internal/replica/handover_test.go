@@ -406,3 +406,25 @@ func TestClaimDoesNotWaitForADeposedLeader(t *testing.T) {
 		t.Errorf("answered %t, %+v", ok, rep.Failure)
 	}
 }
+
+// Without the time, the caller must ask the next leader. If it cannot, its grant seems to be over.
+func TestGrantOfADeposedLeaderKeepsItsTime(t *testing.T) {
+	l := newHarness(t, 3)
+	l.leader()
+	c := handOverBehind(l, labWait("a", "me"), true)
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || !rep.Timed || rep.Remaining <= 0 {
+		t.Errorf("answered %t, timed %t, with %v left", ok, rep.Timed, rep.Remaining)
+	}
+}
+
+// The time of a grant after a wait would not count from when the call was sent.
+func TestWaitAtADeposedLeaderComesBack(t *testing.T) {
+	l := newHarness(t, 3)
+	l.acquire(l.leader(), "a", "other", time.Hour)
+	c := handOverBehind(l, labWait("a", "me"), true)
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || rep.Failure != failure.WaitInterrupted || l.node(3).r.Status().AtLeader != 0 {
+		t.Errorf("answered %t, %+v", ok, rep.Failure)
+	}
+}

@@ -569,6 +569,8 @@ type simCall struct {
 	c    *replica.Call
 	sent bool
 	over bool
+
+	dropped bool // it has timed out, or its caller has left; both can happen
 	// answer is for a call that no client makes.
 	answer func(f *failure.Failure)
 }
@@ -676,9 +678,10 @@ func (k *simCall) lost() {
 // drop is the end of the call by its caller. The member hears of it.
 func (k *simCall) drop(how frame.Departure) {
 	k.over = true
-	if !k.sent {
+	if !k.sent || k.dropped { // a second Cancel would never return
 		return
 	}
+	k.dropped = true
 	m, life := k.m, k.life
 	m.s.after(m.s.delay(), func() {
 		switch {

@@ -1,11 +1,13 @@
 package lockservice
 
 import (
+	"context"
 	"hash/maphash"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -39,6 +41,51 @@ func (s *Service) served(err error) {
 	if err == nil {
 		s.successes.Add(1)
 	}
+}
+
+// slowRepeat delays the answer to a unary renewal or release, as a stream would. refused is nil
+// unless the lock table has refused the call.
+func (s *Service) slowRepeat(ctx context.Context, req grantRequest, begun time.Time, refused *pb.ErrorDetail) {
+	if refused == nil {
+		return
+	}
+	now := s.clock.Now()
+	b := s.unary.of(guard.CallOf(ctx, "", nil).From, now, &s.successes)
+	if !b.repeats(refusedGrant{req.GetLockId(), req.GetClientId(), req.GetVersion(), refused.GetCode()}) {
+		return
+	}
+	var within time.Duration
+	if left, ok := s.clock.Left(ctx); ok {
+		within = max(left+now.Sub(begun), 1)
+	}
+	s.delay(ctx, within, begun, b.refused(now))
+}
+
+// grantRequest is a renewal or a release.
+type grantRequest interface {
+	GetLockId() string
+	GetClientId() string
+	GetVersion() int64
+}
+
+// brakes has a brake for the unary calls of each connection. On a server of the host, the end of
+// a connection is not known. So it forgets all of them after a second.
+type brakes struct {
+	mu        sync.Mutex
+	since     time.Time
+	byAddress map[string]*brake
+}
+
+func (s *brakes) of(address string, now time.Time, all *atomic.Int64) *brake {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.since) >= time.Second {
+		s.since, s.byAddress = now, map[string]*brake{}
+	}
+	if s.byAddress[address] == nil {
+		s.byAddress[address] = &brake{all: all, seed: maphash.MakeSeed()}
+	}
+	return s.byAddress[address]
 }
 
 func (b *brake) succeeded() {

@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // A refusal that is held back must reach its caller before the attempt times out.
@@ -76,16 +81,24 @@ func TestSlowedRefusalDoesNotBecomeATimeout(t *testing.T) {
 func TestOnlyRepeatedRefusalsOfAGrantAreSlowedDown(t *testing.T) {
 	for name, tc := range map[string]struct {
 		release bool
+		unary   bool
 		grants  int
 		want    time.Duration
 	}{
 		"renewals of one grant":   {grants: 1, want: time.Second},
 		"releases of one grant":   {release: true, grants: 1, want: time.Second},
 		"renewals of many grants": {grants: 1100},
+
+		"unary renewals of one grant":   {unary: true, grants: 1, want: time.Second},
+		"unary releases of one grant":   {unary: true, release: true, grants: 1, want: time.Second},
+		"unary renewals of many grants": {unary: true, grants: 1100},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {
 				ctx, spinner, other := t.Context(), p.dial(client.StreamOn), p.dial(client.StreamOn)
+				if tc.unary {
+					spinner = p.dial(client.StreamOff)
+				}
 				begun := time.Now()
 				for i := range 1100 {
 					if i == 10 { // the second has begun
@@ -107,6 +120,35 @@ func TestOnlyRepeatedRefusalsOfAGrantAreSlowedDown(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A slowed unary refusal must not become a timeout, and must not delay other connections.
+func TestUnaryFloodOfRenewalsSlowsOnlyItself(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		const short = 400 * time.Millisecond
+		other := p.dial(client.StreamOff)
+		renew := func(port int) time.Duration {
+			ctx, cancel := context.WithTimeout(t.Context(), short)
+			defer cancel()
+			ctx, err := guard.NewGate(nil, nil).Admit(peer.NewContext(ctx, &peer.Peer{Addr: &net.TCPAddr{Port: port}}), guard.Call{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			begun := time.Now()
+			answer, err := p.service.Renew(ctx, &pb.RenewRequest{LockId: "lost", ClientId: "me", Version: 1, NewTtl: durationpb.New(time.Minute)})
+			if err != nil || answer.GetError() == nil {
+				t.Fatalf("the answer is %v, %v", answer, err)
+			}
+			return time.Since(begun)
+		}
+		for range 1001 {
+			renew(1)
+		}
+		p.cycle(t.Context(), other)
+		if got, want := [...]time.Duration{renew(2), renew(2), renew(1)}, [...]time.Duration{0, 0, short / 2}; got != want {
+			t.Errorf("the refusals took %v, want %v", got, want)
+		}
+	})
 }
 
 // These refusals come while the grant stands. They have not told its holder of a loss.

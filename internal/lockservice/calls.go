@@ -83,7 +83,7 @@ func (s *Service) defaultWait() time.Duration {
 
 // Release gives a lock back.
 func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
-	answer := new(pb.ReleaseResponse)
+	answer, begun := new(pb.ReleaseResponse), s.clock.Now()
 	err := s.carry(ctx, false, func(ctx context.Context) error {
 		result, err := s.locks.Release(ctx, &client.ReleaseRequest{
 			LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(),
@@ -96,6 +96,7 @@ func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.Rele
 	})
 	s.served(err)
 	answer.Error, err = settle(err)
+	s.slowRepeat(ctx, req, begun, answer.Error)
 	return answer, err
 }
 
@@ -105,7 +106,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 	if err != nil {
 		return nil, err
 	}
-	answer := new(pb.RenewResponse)
+	answer, begun := new(pb.RenewResponse), s.clock.Now()
 	err = s.carry(ctx, false, func(ctx context.Context) error {
 		result, err := s.locks.Renew(ctx, &client.RenewRequest{
 			LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), NewTTL: ttl,
@@ -117,6 +118,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 	})
 	s.served(err)
 	answer.Error, err = settle(err)
+	s.slowRepeat(ctx, req, begun, answer.Error)
 	return answer, err
 }
 

@@ -83,6 +83,7 @@ type Service struct {
 	unread *unread // on a server of the host's own, a listing counts only while its call runs
 
 	successes atomic.Int64 // see brake
+	unary     brakes
 
 	mu struct {
 		sync.Mutex

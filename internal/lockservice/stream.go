@@ -129,7 +129,7 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 		c.brake.succeeded()
 	case req.Wait || !refusedByTable(&reply):
 	case req.Kind == callstream.Acquire || c.brake.repeats(refusedGrant{req.LockID, req.ClientID, req.Version, reply.Error.GetCode()}):
-		c.service.delay(ctx, req, begun, c.brake.refused(now))
+		c.service.delay(ctx, req.Within, begun, c.brake.refused(now))
 	}
 	return reply
 }
@@ -186,18 +186,18 @@ func (c *streamCalls) notAdmitted(ctx context.Context, req *callstream.Request, 
 		}
 		return callstream.Reply{Kind: callstream.Declined}
 	}
-	s.delay(ctx, req, begun, c.brake.denied(s.clock.Now()))
+	s.delay(ctx, req.Within, begun, c.brake.denied(s.clock.Now()))
 	return callstream.Reply{Kind: callstream.Failed, Error: s.detailOf(err)}
 }
 
-// delay holds a reply back, unless the call or the service ends.
-func (s *Service) delay(ctx context.Context, req *callstream.Request, begun time.Time, d time.Duration) {
+// delay holds a reply back, unless the call or the service ends. within is the call's time limit, or 0.
+func (s *Service) delay(ctx context.Context, within time.Duration, begun time.Time, d time.Duration) {
 	if d <= 0 {
 		return
 	}
-	latest := time.Second // the refusal must not become a timeout; Within is 0 for limits of 2 s or more
-	if req.Within > 0 {
-		latest = min(latest, req.Within/2)
+	latest := time.Second // the refusal must not become a timeout; a stream tells no limit of 2 s or more
+	if within > 0 {
+		latest = min(latest, within/2)
 	}
 	if d = min(d, latest-s.clock.Now().Sub(begun)); d <= 0 {
 		return

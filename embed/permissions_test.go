@@ -494,6 +494,17 @@ func TestReleasesMayOpenAsManyConnectionsAgain(t *testing.T) {
 	}
 }
 
+// After a leader change, a client's second connection may make the first call.
+func TestLimitOfOneConnectionFitsAGoClient(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}}`)
+	ctx, holder := t.Context(), g.dial("ada", "n1")
+	holder.SetRetryPolicy(client.RetryPolicy{})
+	token := acquire(t, g.members["n1"], "a", "ada::holder")
+	g.must(errorOf(holder.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "holder", Version: token, NewTTL: longTTL})))
+	g.must(errorOf(holder.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"})))
+}
+
 // After a leader change, holders may only renew at the new leader. A further client must not
 // get a lock there if no place is left for its second connection.
 func TestClientAtTheLimitOfConnectionsCanKeepItsLock(t *testing.T) {

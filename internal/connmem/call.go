@@ -29,6 +29,8 @@ const (
 	itemCost = 64
 	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.
 	unpooled, pooled = 1 << 10, 16 << 10
+	// poolGrowth is how many times as large as its frame such a buffer can be.
+	poolGrowth = 4
 	// maxPadding is how much padding counts for a call. gRPC merges about 1 000 tiny frames into one.
 	maxPadding = 256 << 10
 	// inflated is how much a compressed message can grow. That is the limit of gzip.
@@ -58,11 +60,12 @@ type call struct {
 }
 
 func (c *call) cost() int64 {
-	waiting := c.backlog - c.arrived
-	if c.stream { // otherwise an idle client would pay for requests that were answered long ago
-		waiting -= untold
+	waiting := max(0, c.backlog-c.arrived)
+	unread := poolGrowth * max(0, waiting-untold)
+	if !c.stream { // otherwise an idle client would pay for requests that were answered long ago
+		unread += min(waiting, untold)
 	}
-	return callCost + c.headers + c.largest + c.padding + c.buffers + max(0, waiting)
+	return callCost + c.headers + c.largest + c.padding + c.buffers + unread
 }
 
 func (c *call) header(name, value string) {

@@ -10,6 +10,7 @@
 //
 // The estimate knows two things about gRPC: how it pools buffers, and that it writes
 // less than a full buffer only if it has nothing more to write. TestHostileClients
-// compares the estimate with the real heap. Other attacks have taken up to 20 times a
-// budget of 4 MiB. What every connection needs is not counted: package connlimit bounds that.
+// compares the estimate with the real heap. Known attacks take less than twice the estimate.
+// But what every connection needs is not counted: package connlimit bounds that. This includes
+// one stream of lock calls, in which a hostile client can hide about 300 KiB.
 package connmem

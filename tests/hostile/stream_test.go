@@ -1,6 +1,7 @@
 package hostile
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -164,5 +165,23 @@ func TestRepliesThatGRPCKeepsAreCounted(t *testing.T) {
 			a.send(renewals(lock, i, 1), 16<<10)
 			letCallsEnd(t, m, lock)
 		}
+	}
+}
+
+// A stream that has ended keeps its requests until its client reads. gRPC keeps each frame in a
+// buffer of its pool, which can be four times as large.
+func TestRequestsThatWaitInLargeBuffersAreCounted(t *testing.T) {
+	const frame, frames = 4097, 63 // they fill the window
+	requests := bytes.Repeat(message(0, make([]byte, frame-5)), frames)
+	m := openMember(t, nil)
+	before := inUse()
+	for !m.closed.Load() {
+		if took := inUse() - before; took > 2*budget {
+			t.Fatalf("the streams have taken %d MiB, and go on", took>>20)
+		}
+		a := connect(t, m) // the first stream of a connection costs least
+		a.call(pb.Calls_Open_FullMethodName)
+		a.send(requests, frame)
+		a.settle()
 	}
 }

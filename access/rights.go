@@ -101,6 +101,7 @@ type Limits struct {
 	// releases and cancels may open as many more. It has no effect on a gRPC server of the host's own.
 	// A connection counts from its first call until it closes. So a lower limit refuses only new
 	// connections, and an identity that is removed keeps those that it has.
+	// A Go client uses two connections, so 1 counts as 2.
 	Connections int64 `json:"connections"`
 }
 

@@ -482,14 +482,14 @@ func TestConnectionsOfAnIdentityAreLimited(t *testing.T) {
 
 func TestReleasesMayOpenAsManyConnectionsAgain(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}}`)
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 2}}}`)
 	var refused []bool
-	for range 3 {
+	for range 5 {
 		req := &pb.ReleaseRequest{LockId: "a", ClientId: "web", Version: 1}
 		_, err := pb.NewRaftLockClient(g.conn("ada", "n1")).Release(t.Context(), req, grpc.WaitForReady(true))
 		refused = append(refused, status.Code(err) == codes.ResourceExhausted)
 	}
-	if want := []bool{false, false, true}; !slices.Equal(refused, want) {
+	if want := []bool{false, false, false, false, true}; !slices.Equal(refused, want) {
 		t.Errorf("refused: %v, want %v", refused, want)
 	}
 }
@@ -509,11 +509,13 @@ func TestLimitOfOneConnectionFitsAGoClient(t *testing.T) {
 // get a lock there if no place is left for its second connection.
 func TestClientAtTheLimitOfConnectionsCanKeepItsLock(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 1}}}`)
-	ctx, holder, further := t.Context(), g.dial("ada", "n1"), g.dial("ada", "n1")
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"connections": 2}}}`)
+	ctx, further := t.Context(), g.dial("ada", "n1")
 	further.SetRetryPolicy(client.RetryPolicy{})
 	token := acquire(t, g.members["n1"], "a", "ada::holder")
-	g.must(errorOf(holder.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "holder", Version: token, NewTTL: longTTL})))
+	for range 2 {
+		g.must(errorOf(g.dial("ada", "n1").Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "holder", Version: token, NewTTL: longTTL})))
+	}
 	got, err := further.Acquire(ctx, &client.AcquireRequest{LockID: "b", ClientID: "web", TTL: longTTL})
 	if errors.Is(err, client.ErrRateLimit) {
 		return

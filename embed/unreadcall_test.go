@@ -13,7 +13,8 @@ import (
 
 // A call can time out before its request is read. That looks like a request that is missing.
 func TestCallWithoutARequestIsCountedButLacksNoPermission(t *testing.T) {
-	g := newGuarded(t, 1, `{"billing": {"lock": ["invoices/*"], "limits": {"connections": 1}}}`)
+	g := newGuarded(t, 1, `{"billing": {"lock": ["invoices/*"], "limits": {"connections": 2}}}`)
+	g.must(errorOf(pb.NewRaftLockClient(g.conn("billing", "n1")).Ping(t.Context(), new(pb.PingRequest)))) // one place is left
 	conn := g.conn("billing", "n1")
 	missing, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true}, pb.RaftLock_Acquire_FullMethodName)
 	g.must(err)
@@ -31,6 +32,6 @@ func TestCallWithoutARequestIsCountedButLacksNoPermission(t *testing.T) {
 	}
 	_, err = pb.NewRaftLockClient(g.conn("billing", "n1")).Ping(t.Context(), new(pb.PingRequest))
 	if status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("the first connection was not counted: %v", err)
+		t.Errorf("the connection of these calls was not counted: %v", err)
 	}
 }

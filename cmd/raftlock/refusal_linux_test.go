@@ -61,18 +61,20 @@ func TestStatusAndTopReportNoOutageAtALimit(t *testing.T) {
 	m, err := embed.Start(t.Context(), embed.Config{
 		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
 		Authorize: func(context.Context, access.Call) (access.Rights, error) {
-			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 1}}, nil
+			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 2}}, nil
 		},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() })
-	other, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}})
-	noError(t, err)
-	t.Cleanup(func() { _ = other.Close() })
-	_, err = other.GetStatus(t.Context(), &client.GetStatusRequest{}) // it takes the only connection
-	noError(t, err)
+	for range 2 { // they take both connections
+		other, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}})
+		noError(t, err)
+		t.Cleanup(func() { _ = other.Close() })
+		_, err = other.GetStatus(t.Context(), &client.GetStatusRequest{})
+		noError(t, err)
+	}
 	for _, command := range []string{"status", "top"} {
 		var out strings.Builder
 		code := run(t.Context(), []string{command, "--endpoints", m.ClientAddr()}, &out, &out)

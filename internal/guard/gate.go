@@ -153,6 +153,9 @@ func (c *caller) check(rights *access.Rights) *denial {
 func (c *caller) charge(ctx context.Context, limits access.Limits) *denial {
 	accounts := &c.gate.accounts
 	rule, _ := c.call.rule()
+	if limits.Connections == 1 { // a Go client has two, and the one for renewals may take the place first
+		limits.Connections = 2
+	}
 	most := limits.Connections
 	if rule.kind != otherCalls && rule.kind != pings { // a client with the last connection needs a second one to keep and free its locks
 		most += min(most, math.MaxInt64-most)

@@ -51,11 +51,13 @@ func TestBrokenRequestOfAStrangerCountsForNoIdentity(t *testing.T) {
 	m := openMemberWith(t, embed.Config{
 		ListenClient: "127.0.0.1:0", ServerOptions: []grpc.ServerOption{grpc.UnaryInterceptor(checkPassword)},
 		Authorize: func(context.Context, access.Call) (access.Rights, error) { // only billing has the password
-			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 1}}, nil
+			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 2}}, nil
 		},
 	})
-	if _, err := sendBroken(t.Context(), t, m); status.Code(err) != codes.Unauthenticated {
-		t.Errorf("a broken request without the password: %v", err)
+	for range 2 { // as many as billing may have
+		if _, err := sendBroken(t.Context(), t, m); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("a broken request without the password: %v", err)
+		}
 	}
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "password", "right")
 	conn, err := sendBroken(ctx, t, m)

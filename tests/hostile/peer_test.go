@@ -24,10 +24,10 @@ func TestConnectionsCountIfAnInterceptorReplacesThePeer(t *testing.T) {
 	m := openMemberWith(t, embed.Config{
 		ListenClient: "127.0.0.1:0", ServerOptions: []grpc.ServerOption{grpc.UnaryInterceptor(replace)},
 		Authorize: func(context.Context, access.Call) (access.Rights, error) {
-			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 1}}, nil
+			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 2}}, nil
 		},
 	})
-	for i, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
+	for i, want := range []codes.Code{codes.OK, codes.OK, codes.ResourceExhausted} {
 		if _, err := pb.NewRaftLockClient(dialGRPC(t, m, insecure.NewCredentials())).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != want {
 			t.Errorf("a call on connection %d ends with %v, want %v", i+1, err, want)
 		}

@@ -70,6 +70,10 @@ func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 
 // StatusTLS returns the TLS configuration of the client port, for an HTTP/1.1 server of
 // StatusHandler. It follows renewed files. It is nil if clients use no TLS.
+//
+// Your server makes the handshakes, so the limits of the client port do not apply. A stranger's
+// handshake can take over 100 ms of a processor, and a flood can starve the member. Keep strangers
+// away from that port, or limit the connections of each host.
 func (m *Member) StatusTLS() *tls.Config {
 	if m.certs.client == nil {
 		return nil

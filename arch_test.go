@@ -37,7 +37,7 @@ var arrows = map[string][]string{
 	"metrics":          {},
 	"client":           {"pb", "metrics", "internal/callstream", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
 
-	"internal/withdrawal": {},
+	"internal/withdrawal": {"internal/callctx"},
 	"internal/callstream": {"pb", "internal/clock", "internal/callctx"},
 
 	"internal/codec":           {},

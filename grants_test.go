@@ -175,7 +175,9 @@ func TestGoldenSnapshotWithShares(t *testing.T) {
 // A snapshot may come from a peer. Grants that the rules do not allow are refused, also if
 // checksums and hash are right.
 func TestImpossibleSharesAreNotLoaded(t *testing.T) {
-	share := func(weight, limit int32) *terms { return keepTerms(nil, command.Share{Weight: weight, Limit: limit}) }
+	share := func(weight, limit int32) *terms {
+		return keepTerms(nil, command.Share{Weight: weight, Limit: limit}, 0)
+	}
 	for name, change := range map[string]func(first, second *lockRecord){
 		"":                    func(_, _ *lockRecord) {},
 		"too much weight":     func(_, g *lockRecord) { g.terms = share(2, 3) },

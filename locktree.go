@@ -114,15 +114,31 @@ func (l *lockState) hashAfter(id uint64) uint64 {
 type terms struct {
 	metadata command.Metadata
 	share    command.Share
+	asker    uint64 // of every Acquire that has met the wait or grant; 0 if they differ
 }
 
 // keepTerms returns what a record keeps of a command. It does not point into the command,
 // so the entry can be freed.
-func keepTerms(m command.Metadata, share command.Share) *terms {
-	if len(m) == 0 && !share.IsSet() {
+func keepTerms(m command.Metadata, share command.Share, asker uint64) *terms {
+	if len(m) == 0 && !share.IsSet() && asker == 0 {
 		return nil
 	}
-	return &terms{m, share}
+	return &terms{m, share, asker}
+}
+
+func (t *terms) onlyAsker() uint64 {
+	if t == nil {
+		return 0
+	}
+	return t.asker
+}
+
+// alsoAskedBy returns the terms after one more Acquire of the same identity.
+func (t *terms) alsoAskedBy(asker uint64) *terms {
+	if t.onlyAsker() == 0 || t.asker == asker {
+		return t
+	}
+	return keepTerms(t.metadata, t.share, 0)
 }
 
 func (t *terms) pairs() command.Metadata {
@@ -156,6 +172,9 @@ func (t *terms) hash(h uint64) uint64 {
 	h = codec.HashWord(h, uint64(len(t.metadata)))
 	if t.share.IsSet() {
 		h = codec.HashWord(h, uint64(t.share.Weight)<<32|uint64(t.share.Limit))
+	}
+	if t.asker != 0 {
+		h = codec.HashWord(codec.HashWord(h, 0), t.asker) // no share is 0
 	}
 	return h
 }

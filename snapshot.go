@@ -87,9 +87,26 @@ func (r *request) appendTo(dst []byte) []byte {
 	return codec.PutUint(dst, 6, uint64(r.told.limit))
 }
 
-// appendTo writes the metadata as the field num, weight and limit as the next two.
+// appendTo writes the metadata as the field num, then weight, limit and asker.
 func (t *terms) appendTo(dst []byte, num protowire.Number) []byte {
-	return t.wants().AppendTo(t.pairs().AppendTo(dst, num), num+1)
+	dst = t.wants().AppendTo(t.pairs().AppendTo(dst, num), num+1)
+	return codec.PutUint(dst, num+3, t.onlyAsker())
+}
+
+// readField reads what appendTo wrote, starting at the field num.
+func (t *terms) readField(f *codec.Reader, num protowire.Number) {
+	switch protowire.Number(f.Num) - num {
+	case 0:
+		t.metadata.ReadPair(f)
+	case 1:
+		t.share.Weight = f.Int32()
+	case 2:
+		t.share.Limit = f.Int32()
+	case 3:
+		t.asker = f.Uint()
+	default:
+		f.Unknown()
+	}
 }
 
 // possible reports whether a grant or waiter with this request id can have these terms.
@@ -124,8 +141,7 @@ func (l *tableLoader) take(num snapshot.Record, b []byte) error {
 
 func (l *tableLoader) lock(b []byte) error {
 	var r lockRecord
-	var pairs command.Metadata
-	var share command.Share
+	var brought terms
 	f := codec.NewReader(b, "lock in a snapshot", 9)
 	for f.Next() {
 		switch f.Num {
@@ -145,17 +161,11 @@ func (l *tableLoader) lock(b []byte) error {
 			r.modified = int64(f.Uint())
 		case 8:
 			r.flags = lockFlags(f.Flags(uint64(lockUnclaimed | lockRetried | lockOneCall)))
-		case 9:
-			pairs.ReadPair(&f)
-		case 10:
-			share.Weight = f.Int32()
-		case 11:
-			share.Limit = f.Int32()
 		default:
-			f.Unknown()
+			brought.readField(&f, 9)
 		}
 	}
-	r.terms = keepTerms(pairs, share)
+	r.terms = keepTerms(brought.metadata, brought.share, brought.asker)
 	further := r.id == l.lastLock && r.shared()
 	switch {
 	case f.Err != nil:
@@ -189,8 +199,7 @@ func (l *tableLoader) mayFollow(g *lockRecord) bool {
 
 func (l *tableLoader) waiter(b []byte) error {
 	w := waiter{}
-	var pairs command.Metadata
-	var share command.Share
+	var brought terms
 	f := codec.NewReader(b, "waiter in a snapshot", 13)
 	for f.Next() {
 		switch f.Num {
@@ -218,17 +227,11 @@ func (l *tableLoader) waiter(b []byte) error {
 			w.priority = f.Zigzag32()
 		case 12:
 			w.flags = waiterFlags(f.Flags(uint64(waiterEnqueued | waiterRetried | waiterDetached | waiterOneCall | waiterNewTerm)))
-		case 13:
-			pairs.ReadPair(&f)
-		case 14:
-			share.Weight = f.Int32()
-		case 15:
-			share.Limit = f.Int32()
 		default:
-			f.Unknown()
+			brought.readField(&f, 13)
 		}
 	}
-	w.terms = keepTerms(pairs, share)
+	w.terms = keepTerms(brought.metadata, brought.share, brought.asker)
 	lock, _ := l.table.locks.get(w.lock)
 	_, twice := l.table.queue.index[callerKey{w.lock, w.identity()}]
 	switch {

@@ -34,7 +34,7 @@ const (
 // The rules that came after the first format, and the format of entries that
 // they came with. An entry of an older format is applied without them, so that an
 // old log still makes the same table. A new rule is a line here, a test of
-// follows where it holds, and a sentence in docs/locktable.md. Package command has two more.
+// follows where it holds, and a sentence in docs/locktable.md. Package command has more.
 const (
 	tellsAgain     command.Format = 2 // a repeat of a refused call is told what the call was told
 	forgetsUnheard command.Format = 2 // a grant whose holder never was heard of is not remembered
@@ -94,6 +94,14 @@ func newTable() *table {
 
 // follows reports whether a rule holds for the entry that is being applied.
 func (t *table) follows(rule command.Format) bool { return t.format.Has(rule) }
+
+// askerOf is the asker of a command, if it has one that counts.
+func (t *table) askerOf(c *command.Command) uint64 {
+	if c.Request == "" || !t.follows(command.Askers) {
+		return 0
+	}
+	return c.Asker
+}
 
 // bytes is what the locks and waiters take, by the count of docs/locktable.md.
 func (t *table) bytes() int64 { return t.locks.bytes + t.shares.bytes + t.queue.bytes }
@@ -278,7 +286,7 @@ func (t *table) take(l *openLock, c *command.Command, id command.Caller, r *comm
 	if listedFree {
 		t.freed.remove(uint64(l.since))
 	}
-	g := grant{id: id, end: t.at.Plus(c.TTL), terms: keepTerms(c.Metadata, c.Share)}
+	g := grant{id: id, end: t.at.Plus(c.TTL), terms: keepTerms(c.Metadata, c.Share, t.askerOf(c))}
 	if repeated(c) {
 		g.flags = lockRetried
 	}
@@ -321,8 +329,8 @@ func (t *table) reenter(l *openLock, g *lockRecord, c *command.Command) {
 	if end != g.end {
 		l.modified = t.wall
 	}
-	if end != g.end || flags != g.flags {
-		g.end, g.flags = end, flags
+	if terms := g.terms.alsoAskedBy(t.askerOf(c)); end != g.end || flags != g.flags || terms != g.terms {
+		g.end, g.flags, g.terms = end, flags, terms
 		t.saveGrant(l, g)
 	}
 }
@@ -436,6 +444,13 @@ func (t *table) withdraw(l *openLock, c *command.Command, due command.Time, r *c
 		t.endWait(l, &w, fsm.Cancelled, due)
 	}
 	if g := t.grantTo(l, id); g != nil {
+		if asker := t.askerOf(c); asker != 0 && asker != g.terms.onlyAsker() {
+			// Another client may have been told of the grant, or may ask again to be told.
+			// So the request is remembered only when the grant ends.
+			g.flags |= lockRetried
+			t.saveGrant(l, g)
+			return
+		}
 		r.Promoted = t.endGrant(l, g, fsm.Withdrawn, due) > 0
 	}
 	if id.Request != "" {

@@ -630,9 +630,9 @@ func TestHashSeesEveryField(t *testing.T) {
 		"request": func(l *lockRecord) { l.request = "s" }, "version": func(l *lockRecord) { l.version++ },
 		"end": func(l *lockRecord) { l.end++ }, "since": func(l *lockRecord) { l.since++ },
 		"modified": func(l *lockRecord) { l.modified++ }, "metadata": func(l *lockRecord) { l.terms = &terms{metadata: m} },
-		"share":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}) },
-		"weight":   func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 2, Limit: 3}) },
-		"limit":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 2}) },
+		"share":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}, 0) },
+		"weight":   func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 2, Limit: 3}, 0) },
+		"limit":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 2}, 0) },
 		"one call": func(l *lockRecord) { l.flags = lockOneCall },
 		"flags":    func(l *lockRecord) { l.flags = lockRetried }, "moved": func(l *lockRecord) { l.owner, l.request = "Ar", "" },
 	} {
@@ -648,7 +648,7 @@ func TestHashSeesEveryField(t *testing.T) {
 		"timeout": func(w *waiter) { w.timeout++ }, "detached": func(w *waiter) { w.detach(9) }, "detached later": func(w *waiter) { w.detach(10) },
 		"joined": func(w *waiter) { w.joined++ }, "priority": func(w *waiter) { w.priority = -w.priority },
 		"metadata": func(w *waiter) { w.terms = &terms{metadata: m} },
-		"share":    func(w *waiter) { w.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}) },
+		"share":    func(w *waiter) { w.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}, 0) },
 		"enqueued": func(w *waiter) { w.flags = waiterEnqueued },
 	} {
 		c := w

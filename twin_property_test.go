@@ -33,6 +33,7 @@ type logMaker struct {
 	bounds                   command.Bounds
 	format                   command.Format
 	shares                   []command.Share // what Acquires with a request ask for; none in half of the logs
+	askers                   []uint64        // none in most logs
 }
 
 // makeLog returns the log of a seed.
@@ -112,10 +113,18 @@ func drawLogs(rng *rand.Rand) *logMaker {
 		all := []command.Share{reader, reader, {}, {Weight: 1, Limit: 3}, {Weight: 2, Limit: 4}, {Weight: 1, Limit: 2}, {Weight: math.MaxInt32 - 1, Limit: math.MaxInt32}}
 		m.shares, m.requests = all[:2+m.rng.IntN(6)], []string{"", "r", "s", "t"}
 	}
+	if m.format == 2 && len(m.locks)%2 == 1 {
+		m.askers, m.format = []uint64{1, 0, 1, 1, 1, math.MaxUint64}, command.Askers
+	}
 	return m
 }
 
 func (m *logMaker) add(e command.Entry) {
+	for i := range e.Commands {
+		if len(m.askers) > 0 {
+			e.Commands[i].Asker = m.askers[(len(m.log)*5+i)%len(m.askers)]
+		}
+	}
 	if e.Format = m.format.For(&e); e.Format < 2 {
 		e.Bounds.Bytes = 0
 	}
@@ -406,7 +415,7 @@ func logText(log []command.Entry) string {
 		for _, c := range e.Commands {
 			fmt.Fprintf(&b, "   %s %s %s/%q arrival=%d", names[c.Kind], c.Lock, c.Client, c.Request, c.Arrival)
 			fmt.Fprintf(&b, " wait=%v attempt=%d priority=%d", c.Wait, c.Attempt, c.Priority)
-			fmt.Fprintf(&b, " version=%d ttl=%d timeout=%d claim=%d %v share=%v\n", c.Version, c.TTL, c.Timeout, c.Claim, c.Metadata, c.Share)
+			fmt.Fprintf(&b, " version=%d ttl=%d timeout=%d claim=%d %v share=%v asker=%d\n", c.Version, c.TTL, c.Timeout, c.Claim, c.Metadata, c.Share, c.Asker)
 		}
 	}
 	return b.String()
@@ -1196,6 +1205,7 @@ var mustOccur = []string{
 	"acquire: the holder would shorten",
 	"acquire: the holder's request again",
 	"acquire: the holder's request is retried",
+	"acquire: a grant has a second asker",
 	"acquire: a second call is told of a grant",
 	"acquire: told again LOCK_HELD",
 	"acquire: told again RATE_LIMITED",
@@ -1208,6 +1218,7 @@ var mustOccur = []string{
 	"claim: a plain call prolongs the wait",
 	"claim: a plain call would shorten the wait",
 	"claim: marks the wait as retried",
+	"claim: a wait has a second asker",
 	"claim: a second call waits",
 	"claim: of a detached wait",
 	"claim: of an enqueued wait",
@@ -1294,4 +1305,6 @@ var mustOccur = []string{
 	"withdraw: a remembered request",
 	"withdraw: a wait",
 	"withdraw: promotes",
+	"withdraw: spares the grant of another asker",
+	"withdraw: the grant of its asker",
 }

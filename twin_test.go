@@ -77,6 +77,7 @@ type twinGrant struct {
 	// retried: a later attempt of the holder's request was seen.
 	retried bool
 	oneCall bool
+	asker   uint64
 }
 
 // find returns the grant that is wanted, or nil. l may be nil.
@@ -137,6 +138,7 @@ type twinWait struct {
 	retried   bool
 	oneCall   bool
 	newTerm   bool
+	asker     uint64
 }
 
 type twinRequest struct {
@@ -160,7 +162,10 @@ func (m *twin) apply(e *command.Entry) fsm.Outcome {
 		m.newTerm(e.Floor)
 	}
 	for i := range e.Commands {
-		c := &e.Commands[i]
+		c := new(e.Commands[i])
+		if e.Format < 4 || c.Request == "" || c.Kind == command.Enqueue {
+			c.Asker = 0
+		}
 		share := c.Kind == command.Acquire && c.Request != "" && 1 <= c.Share.Weight && c.Share.Weight < c.Share.Limit
 		if c.Lock == "" || c.Client == "" || c.Share != (command.Share{}) && !share {
 			m.out.Results = append(m.out.Results, command.Result{Code: pb.ErrorCode_INVALID_ARGUMENT, Lock: command.Lock{ID: c.Lock}})
@@ -273,7 +278,7 @@ func (m *twin) acquire(c *command.Command) command.Result {
 	}
 	return m.join(&twinWait{
 		lock: c.Lock, id: id, priority: c.Priority, ttl: c.TTL,
-		timeout: m.time.Plus(c.Timeout), metadata: c.Metadata, share: c.Share, retried: retry, oneCall: m.second,
+		timeout: m.time.Plus(c.Timeout), metadata: c.Metadata, share: c.Share, retried: retry, oneCall: m.second, asker: c.Asker,
 	})
 }
 
@@ -298,6 +303,10 @@ func (m *twin) reacquire(c *command.Command, l *twinLock, g *twinGrant, retry bo
 	}
 	m.noteIf(retry && !g.retried, "acquire: the holder's request is retried")
 	g.retried = g.retried || retry
+	if g.asker != c.Asker {
+		m.noteIf(g.asker != 0, "acquire: a grant has a second asker")
+		g.asker = 0
+	}
 	if g.end != before {
 		l.modified = m.wall
 	}
@@ -313,6 +322,10 @@ func (m *twin) claim(c *command.Command, w *twinWait, retry bool) command.Result
 	w.oneCall = m.second && w.detached
 	w.claim, w.detached, w.detachEnd, w.newTerm = m.seq, false, 0, false
 	w.retried = w.retried || retry
+	if w.asker != c.Asker {
+		m.noteIf(w.asker != 0, "claim: a wait has a second asker")
+		w.asker = 0
+	}
 	if c.Request == "" && c.Attempt <= 1 {
 		m.noteIf(m.time.Plus(c.Timeout) > w.timeout, "claim: a plain call prolongs the wait")
 		m.noteIf(m.time.Plus(c.Timeout) < w.timeout, "claim: a plain call would shorten the wait")
@@ -342,7 +355,7 @@ func (m *twin) take(c *command.Command, l *twinLock, retry bool) command.Result 
 		m.locks = append(m.locks, l)
 	}
 	g := m.grant(l, c.Caller(), m.time.Plus(c.TTL), c.Metadata, c.Share)
-	g.retried, g.oneCall = retry, m.second && c.Kind == command.Acquire
+	g.retried, g.oneCall, g.asker = retry, m.second && c.Kind == command.Acquire, c.Asker
 	return command.Result{Code: pb.ErrorCode_OK, Claim: g.only()}
 }
 
@@ -538,7 +551,13 @@ func (m *twin) withdraw(c *command.Command, due command.Time) command.Result {
 		m.quit(w, fsm.Cancelled, due)
 	}
 	if l := m.lock(c.Lock); l.named(c) != nil {
+		if g := l.named(c); c.Asker != 0 && c.Asker != g.asker {
+			m.note("withdraw: spares the grant of another asker")
+			g.retried = true
+			return r
+		}
 		m.note("withdraw: a grant")
+		m.noteIf(c.Asker != 0, "withdraw: the grant of its asker")
 		r.Promoted = m.free(l, l.named(c), due) > 0
 		m.noteIf(r.Promoted, "withdraw: promotes")
 	}
@@ -689,7 +708,7 @@ func (m *twin) promote(l *twinLock, w *twinWait) {
 	m.noteIf(w.enqueued, "promotion: of an enqueued wait")
 	m.noteIf(w.retried, "promotion: of a retried request")
 	g := m.grant(l, w.id, end, w.metadata, w.share)
-	g.unclaimed, g.retried = w.detached, w.retried
+	g.unclaimed, g.retried, g.asker = w.detached, w.retried, w.asker
 	g.oneCall = m.second && w.oneCall && !w.detached
 	m.leave(w, fsm.Granted)
 	m.out.Events[len(m.out.Events)-1].Claim = g.only()

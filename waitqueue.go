@@ -412,7 +412,7 @@ func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags w
 		lock: l.id, client: id.Client, request: id.Request,
 		number: t.seq, claim: t.seq,
 		ttl: c.TTL, timeout: t.at.Plus(c.Timeout), joined: t.wall,
-		terms: keepTerms(c.Metadata, c.Share), priority: c.Priority, flags: flags,
+		terms: keepTerms(c.Metadata, c.Share, t.askerOf(c)), priority: c.Priority, flags: flags,
 	}
 	if flags&waiterEnqueued != 0 {
 		w.version = c.Version
@@ -429,7 +429,7 @@ func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags w
 // claim attaches a call to the wait that its identity has already.
 func (t *table) claim(l *openLock, w *waiter, c *command.Command, r *command.Result) {
 	t.seq++
-	w.claim = t.seq
+	w.claim, w.terms = t.seq, w.terms.alsoAskedBy(t.askerOf(c))
 	alone := w.flags&waiterDetached != 0 && t.follows(command.KnowsWhoIsTold)
 	w.attach()
 	if alone {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/internal/withdrawal"
 )
@@ -26,6 +27,7 @@ type claim struct {
 	unsure   bool           // the answers say that the request may have a wait or a grant
 	repeated bool           // by giveUp
 	won      *lease         // nil unless an answer had a grant; it may have been given up
+	dropped  atomic.Bool    // nobody will get the grant
 
 	mu struct {
 		sync.Mutex
@@ -70,10 +72,20 @@ func claimOf(ctx context.Context, request string) *claim {
 // renamedClaimOf returns the claim whose RequestID a wrapper has extended, or nil. A call for
 // another lock, or with a RequestID of another make, may be the wrapper's own.
 func renamedClaimOf(ctx context.Context, key withdrawal.Key) *claim {
-	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.req.LockID == key.Lock && strings.Contains(key.Request, k.req.RequestID) {
+	if k, ok := ctx.Value(withdrawal.ClaimKey{}).(*claim); ok && k.isRenamedAs(key) {
 		return k
 	}
 	return nil
+}
+
+func (k *claim) isRenamedAs(key withdrawal.Key) bool {
+	return k.req.LockID == key.Lock && strings.Contains(key.Request, k.req.RequestID)
+}
+
+// Decides implements withdrawal.Claim. A wrapper may repeat a renamed request through another
+// client, until the claim is given up.
+func (k *claim) Decides(key withdrawal.Key) bool {
+	return key.Request == k.req.RequestID || k.isRenamedAs(key) && k.dropped.Load()
 }
 
 // begin takes note of a call that its client has counted in. It returns nil if the claim has ended.
@@ -161,13 +173,6 @@ func (k *claim) isOver() bool {
 	return k.mu.over || slices.ContainsFunc(k.mu.senders, func(s *sender) bool { return s.call.client.life.Err() != nil && s.risks > 0 })
 }
 
-// isGivenUp reports whether the claim has ended, and nobody has got its grant.
-func (k *claim) isGivenUp() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.mu.over && !k.mu.kept
-}
-
 // finish ends the claim, unless it is over.
 func (k *claim) finish(outcome withdrawal.Outcome) {
 	k.mu.Lock()
@@ -177,6 +182,7 @@ func (k *claim) finish(outcome withdrawal.Outcome) {
 	}
 	k.mu.over, k.mu.kept = true, outcome == withdrawal.Granted
 	if !k.mu.kept {
+		k.dropped.Store(true)
 		for _, withdraw := range k.mu.adopted {
 			withdraw()
 		}
@@ -197,6 +203,7 @@ func (k *claim) giveUp(ctx context.Context) {
 	k.mu.Lock()
 	k.mu.kept = false // a handOver may have failed halfway
 	k.mu.Unlock()
+	k.dropped.Store(true)
 	if k.unsure && !k.repeated {
 		k.repeated = true
 		ended, end := context.WithCancel(ctx)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/pb"
@@ -28,13 +29,13 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		return &AcquireResult{Error: detail}, err
 	}
 	defer call.returned()
-	fault := faulty(checkAcquire(req))
+	fault, asker := faulty(checkAcquire(req)), c.withdrawals.Asker(ctx, call.key)
 	var t streamed
 	if fault == nil {
 		t = c.tryStream(ctx, laneCalls, &callstream.Request{
 			Kind: callstream.Acquire, LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID,
 			Attempt: max(req.Attempt, 1), TTL: req.TTL, Wait: req.Wait, WaitTimeout: req.WaitTimeout,
-			Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
+			Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit, Asker: asker,
 		})
 	}
 	if t.is(callstream.Granted) {
@@ -49,7 +50,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		lock: req.LockID, owner: req.ClientID, streamed: t.pending(),
 		wait: req.Wait, timeout: req.WaitTimeout, first: req.Attempt, plain: req.RequestID == "" && req.Attempt <= 1,
 		answer: answer, accepted: func() bool { return answer.GetAcquired() && answer.GetLock() != nil },
-		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, attempt, left) },
+		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, asker, attempt, left) },
 	}
 	f := c.run(ctx, x)
 	result := &AcquireResult{
@@ -69,9 +70,9 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	return call.deliver(ctx, result)
 }
 
-func askAcquire(req *AcquireRequest, attempt int32, left time.Duration) *pb.AcquireRequest {
+func askAcquire(req *AcquireRequest, asker uint64, attempt int32, left time.Duration) *pb.AcquireRequest {
 	return &pb.AcquireRequest{
-		LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID, Attempt: attempt,
+		LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID, Asker: asker, Attempt: attempt,
 		Ttl: askDuration(req.TTL), Wait: req.Wait, WaitTimeout: askDuration(left),
 		Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
 	}
@@ -243,7 +244,7 @@ func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*Cance
 		unnamed: req.RequestID == "", withdraws: req.RequestID != "",
 		fault: faulty(cmp.Or(checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID))),
 		ask: always(&pb.CancelWaitRequest{
-			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,
+			LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID, Asker: callctx.AskerOf(ctx),
 		}),
 		answer: answer, accepted: answer.GetCancelled,
 		converged: func(f *failure) bool { // a member names the owner only if the waiter has got the lock

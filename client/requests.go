@@ -47,10 +47,14 @@ type AcquireRequest struct {
 	// call that is repeated with its RequestID gets its own grant back. Empty
 	// is a value like any other.
 	//
-	// Use a new one for each call, and never repeat one that was cancelled or
-	// granted: a cancelled call is withdrawn, which ends the grant of its RequestID.
-	// A client spares only the last 4 096 unreleased grants that it has returned itself,
-	// and only if the cancelled call's Attempt is at most 1. The clients of one Node share that number.
+	// Use a new one for each call. Calls with the same one are one holder: each
+	// can get the grant, and each can release it.
+	//
+	// A cancelled call is withdrawn, which ends its wait or grant. A grant stays if
+	// another client has asked for it, too, even if no caller uses it. It also
+	// stays if this client has returned it, unless the cancelled call's Attempt
+	// is above 1. The clients of one Node count as one. While a member or client
+	// runs a version from before this rule, a withdrawal can end any grant of its RequestID.
 	RequestID string
 
 	// Attempt counts the attempts of this call from 1; zero means unknown. The

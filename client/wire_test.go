@@ -88,6 +88,9 @@ func TestRequestsAreSentWhole(t *testing.T) {
 			if err := call(); err != nil {
 				t.Fatal(err)
 			}
+			if first, ok := m.calls[i].req.(*pb.AcquireRequest); ok && i == 0 {
+				want[i].(*pb.AcquireRequest).Asker = max(first.GetAsker(), 1) // it is random, but not 0
+			}
 			if got := m.calls[i].req; !proto.Equal(got, want[i]) {
 				t.Errorf("sent %v, want %v", got, want[i])
 			}

@@ -132,7 +132,7 @@ func (t *trackedCall) end(outcome withdrawal.Outcome) {
 	go func() {
 		defer c.end()
 		defer c.withdrawals.Done(t.key)
-		c.withdraw(t.caller, &pb.CancelWaitRequest{LockId: t.key.Lock, ClientId: t.key.Client, RequestId: t.key.Request})
+		c.withdraw(t.caller, t.key)
 	}()
 }
 
@@ -143,7 +143,12 @@ func (t *trackedCall) end(outcome withdrawal.Outcome) {
 //
 // Close does not wait until a silent connection has used up an attempt. So halfway through
 // closeGrace, a copy goes over the other connection, and then to other members.
-func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest) {
+func (c *remote) withdraw(caller context.Context, key withdrawal.Key) {
+	send := func(ctx context.Context, l lane, places chan struct{}) *failure {
+		return c.cancelWait(ctx, l, places, &pb.CancelWaitRequest{
+			LockId: key.Lock, ClientId: key.Client, RequestId: key.Request, Asker: c.withdrawals.Asker(caller, key),
+		})
+	}
 	var other sync.WaitGroup
 	defer other.Wait()
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), discardLimit)
@@ -158,7 +163,7 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 		}
 		rest, stop := c.clock.WithTimeout(ctx, closeGrace/2) // a silent member gets only its share of that
 		defer stop()
-		if rest.Err() == nil && c.cancelWait(rest, withdrawalLane(!crowded.Load()), c.copying, message) == nil {
+		if rest.Err() == nil && send(rest, withdrawalLane(!crowded.Load()), c.copying) == nil {
 			cancel()
 		}
 	})
@@ -166,28 +171,18 @@ func (c *remote) withdraw(caller context.Context, message *pb.CancelWaitRequest)
 	defer stop()
 	overdue := false
 	for failures := 0; ctx.Err() == nil; failures++ {
-		if f := c.cancelWait(call, withdrawalLane(crowded.Load()), c.withdrawing, message); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
+		if f := send(call, withdrawalLane(crowded.Load()), c.withdrawing); f == nil || f.final || wouldRepeat(f.err("CancelWait")) {
 			return // nobody is left to be told
 		}
 		if pause(call, c.clock, pauseAfter(failures)); call.Err() != nil {
 			call, overdue = ctx, true
 		}
 		underWay := c.withdrawals.Withdrawals()
-		if overdue && (underWay > lastingWithdrawals || mayBeReused(caller, message)) {
+		if overdue && (underWay > lastingWithdrawals || !withdrawal.IsDecided(caller, key)) {
 			return
 		}
 		crowded.Store(underWay > urgentWithdrawals)
 	}
-}
-
-// mayBeReused reports whether a later call may have the RequestID of a withdrawal. A wrapper that has
-// renamed a claim's request may repeat it through another client, until the claim is given up.
-func mayBeReused(caller context.Context, message *pb.CancelWaitRequest) bool {
-	if claimOf(caller, message.GetRequestId()) != nil {
-		return false
-	}
-	k := renamedClaimOf(caller, withdrawal.Key{Lock: message.GetLockId(), Request: message.GetRequestId()})
-	return k == nil || !k.isGivenUp()
 }
 
 func withdrawalLane(crowded bool) lane {

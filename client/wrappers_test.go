@@ -405,6 +405,49 @@ func TestWrapperThatRenamesRequestsKeepsItsOwn(t *testing.T) {
 	}
 }
 
+// A wrapper adds a prefix to the RequestID, and turns to a second client after a timeout. The first
+// client's withdrawal arrives after the second has got the grant. It must spare that. But if
+// both clients fail, the grant must end.
+func TestWrapperThatRenamesTheRequestAndFailsOver(t *testing.T) {
+	for _, bothFail := range []bool{false, true} {
+		serve(t, func(t *testing.T, s *served) {
+			slow := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				if method == pb.RaftLock_CancelWait_FullMethodName {
+					time.Sleep(time.Second)
+				}
+				err := invoke(ctx, method, req, reply, conn, opts...)
+				if method == pb.RaftLock_Acquire_FullMethodName {
+					<-ctx.Done()
+					return status.FromContextError(ctx.Err()).Err()
+				}
+				return err
+			}
+			first, second := s.dialThrough(slow), s.dial(0, 1, 2)
+			if bothFail {
+				second = s.dialThrough(slow)
+			}
+			m := newMachine(second)
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				req.RequestID = "shop/" + req.RequestID
+				short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+				defer cancel()
+				_, _ = first.Acquire(short, req)
+				return second.Acquire(ctx, req)
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+			defer cancel()
+			held, err := client.Hold(ctx, m, "l", client.WithTTL(time.Hour), client.WithClientID("web"))
+			equal(t, "whether Hold failed", err != nil, bothFail)
+			time.Sleep(5 * time.Second)
+			if err == nil {
+				equal(t, "the holder", info(t, s.Client(), "l").OwnerID, "web")
+				equal(t, "Release", held.Release(t.Context()), nil)
+			}
+			isFree(t, s.Client(), "l")
+		})
+	}
+}
+
 // A wrapper adds a prefix to the RequestID. The answer is lost, and the withdrawal meets an outage.
 func TestWithdrawalOfARenamedRequestOutlastsAnOutage(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {

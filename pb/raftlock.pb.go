@@ -284,7 +284,10 @@ type AcquireRequest struct {
 	Weight int32 `protobuf:"varint,101,opt,name=weight,proto3" json:"weight,omitempty"`
 	// How much of the lock may be held in total while this grant lasts; 0 means 1.
 	// If it is greater than `weight`, the grant is a share and needs a `request_id`.
-	Limit         int32 `protobuf:"varint,102,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,102,opt,name=limit,proto3" json:"limit,omitempty"`
+	// A random number that tells this client from others that may send the same
+	// `request_id`; 0 is unknown. See CancelWaitRequest.
+	Asker         uint64 `protobuf:"varint,110,opt,name=asker,proto3" json:"asker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +395,13 @@ func (x *AcquireRequest) GetWeight() int32 {
 func (x *AcquireRequest) GetLimit() int32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *AcquireRequest) GetAsker() uint64 {
+	if x != nil {
+		return x.Asker
 	}
 	return 0
 }
@@ -1264,7 +1274,10 @@ type CancelWaitRequest struct {
 	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// Withdraws the Acquire of this request id: its wait ends, so does a grant
 	// that it won meanwhile, and a late attempt of it is refused.
-	RequestId     string `protobuf:"bytes,100,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,100,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Unless it is 0, the grant ends only if every Acquire that has met it had this
+	// `asker`. Otherwise another client may be using it.
+	Asker         uint64 `protobuf:"varint,110,opt,name=asker,proto3" json:"asker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1325,6 +1338,13 @@ func (x *CancelWaitRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *CancelWaitRequest) GetAsker() uint64 {
+	if x != nil {
+		return x.Asker
+	}
+	return 0
 }
 
 // CancelWaitResponse answers a CancelWaitRequest.
@@ -3007,7 +3027,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\adetails\x18\x03 \x03(\v2\".raftlock.ErrorDetail.DetailsEntryR\adetails\x1a:\n" +
 	"\fDetailsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x03\n" +
 	"\x0eAcquireRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12+\n" +
@@ -3020,7 +3040,8 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"request_id\x18\b \x01(\tR\trequestId\x12\x18\n" +
 	"\aattempt\x18d \x01(\x05R\aattempt\x12\x16\n" +
 	"\x06weight\x18e \x01(\x05R\x06weight\x12\x14\n" +
-	"\x05limit\x18f \x01(\x05R\x05limit\x1a;\n" +
+	"\x05limit\x18f \x01(\x05R\x05limit\x12\x14\n" +
+	"\x05asker\x18n \x01(\x04R\x05asker\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x02\n" +
@@ -3084,13 +3105,14 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\benqueued\x18\x01 \x01(\bR\benqueued\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x05R\bposition\x12Q\n" +
 	"\x17estimated_wait_duration\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x15estimatedWaitDuration\x12+\n" +
-	"\x05error\x18\x04 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\x82\x01\n" +
+	"\x05error\x18\x04 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\x98\x01\n" +
 	"\x11CancelWaitRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x03R\aversion\x12\x1d\n" +
 	"\n" +
-	"request_id\x18d \x01(\tR\trequestId\"_\n" +
+	"request_id\x18d \x01(\tR\trequestId\x12\x14\n" +
+	"\x05asker\x18n \x01(\x04R\x05asker\"_\n" +
 	"\x12CancelWaitResponse\x12\x1c\n" +
 	"\tcancelled\x18\x01 \x01(\bR\tcancelled\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"/\n" +

@@ -37,7 +37,9 @@ type Requests struct {
 	// `within` is the time until the caller's deadline, or 0 if it has none.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// Counts the client's messages on this stream from 1, as in Replies.
-	Number        uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The `asker` of each Acquire in this message, as in AcquireRequest.
+	Asker         uint64 `protobuf:"varint,3,opt,name=asker,proto3" json:"asker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -82,6 +84,13 @@ func (x *Requests) GetItems() []byte {
 func (x *Requests) GetNumber() uint64 {
 	if x != nil {
 		return x.Number
+	}
+	return 0
+}
+
+func (x *Requests) GetAsker() uint64 {
+	if x != nil {
+		return x.Asker
 	}
 	return 0
 }
@@ -185,10 +194,11 @@ var File_pb_stream_proto protoreflect.FileDescriptor
 
 const file_pb_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x0fpb/stream.proto\x12\braftlock\"8\n" +
+	"\x0fpb/stream.proto\x12\braftlock\"N\n" +
 	"\bRequests\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"}\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05asker\x18\x03 \x01(\x04R\x05asker\"}\n" +
 	"\aReplies\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +

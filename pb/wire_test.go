@@ -14,7 +14,7 @@ import (
 // never generated, so that no run of a generator can move it.
 var fieldsOf = map[string]string{
 	"AcquireRequest": `1 lock_id:string, 2 client_id:string, 3 ttl:Duration, 4 wait:bool, 5 wait_timeout:Duration, 6 priority:int32,
-		7 metadata:map<string, string>, 8 request_id:string, 100 attempt:int32, 101 weight:int32, 102 limit:int32`,
+		7 metadata:map<string, string>, 8 request_id:string, 100 attempt:int32, 101 weight:int32, 102 limit:int32, 110 asker:uint64`,
 	"AcquireResponse": `1 acquired:bool, 2 lock:Lock, 3 backoff_advice:BackoffAdvice, 4 error:ErrorDetail, 5 queue_position:int32,
 		6 estimated_wait_duration:Duration`,
 	"ReleaseRequest":        `1 lock_id:string, 2 client_id:string, 3 version:int64, 100 force:bool, 101 reason:string`,
@@ -27,7 +27,7 @@ var fieldsOf = map[string]string{
 	"GetLocksResponse":      `1 locks:repeated LockInfo, 2 total_matching_filter:int32, 3 has_more:bool, 100 revision:int64, 101 since:int64, 102 waited:Duration, 103 scope:int64`,
 	"EnqueueWaiterRequest":  `1 lock_id:string, 2 client_id:string, 3 timeout:Duration, 4 priority:int32, 5 version:int64`,
 	"EnqueueWaiterResponse": `1 enqueued:bool, 2 position:int32, 3 estimated_wait_duration:Duration, 4 error:ErrorDetail`,
-	"CancelWaitRequest":     `1 lock_id:string, 2 client_id:string, 3 version:int64, 100 request_id:string`,
+	"CancelWaitRequest":     `1 lock_id:string, 2 client_id:string, 3 version:int64, 100 request_id:string, 110 asker:uint64`,
 	"CancelWaitResponse":    `1 cancelled:bool, 2 error:ErrorDetail`,
 	"BackoffAdviceRequest":  `1 lock_id:string`,
 	"BackoffAdviceResponse": `1 advice:BackoffAdvice`,

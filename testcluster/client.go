@@ -178,7 +178,8 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		err := client.NewClientError("Acquire", client.ErrNotWaiting, pb.ErrorCode_NOT_WAITING, nil)
 		return &client.AcquireResult{Error: detailOf(err)}, err
 	}
-	result, err := c.acquire(withdrawal.Relayed(ctx), req) // a withdrawal must not get past a cut line
+	relayed := withdrawal.Relayed(callctx.WithAsker(ctx, c.withdrawals.Asker(ctx, key)))
+	result, err := c.acquire(relayed, req) // a withdrawal must not get past a cut line
 	outcome := withdrawal.Failed
 	if err == nil {
 		outcome = withdrawal.Granted
@@ -213,13 +214,13 @@ func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 
 // withdraw takes a call back behind its caller's back. As a client over the network does, it
 // repeats that whatever the retry policy says, and goes on after Close.
-func (c *Client) withdraw(key withdrawal.Key) {
+func (c *Client) withdraw(key withdrawal.Key, asker uint64) {
 	c.cluster.behind(func() {
 		defer c.withdrawals.Done(key)
 		req := &client.CancelWaitRequest{LockID: key.Lock, ClientID: key.Client, RequestID: key.Request}
 		sender, until := c.sibling(), c.Clock().Now().Add(withdrawLimit)
 		for {
-			_, err := sender.CancelWait(context.Background(), req)
+			_, err := sender.CancelWait(callctx.WithAsker(context.Background(), asker), req)
 			if err == nil || errors.Is(err, client.ErrInvalidArgument) || !c.Clock().Now().Before(until) || !c.rest(withdrawPause) {
 				return
 			}

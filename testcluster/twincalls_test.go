@@ -126,6 +126,46 @@ func cancelAfterAGrant(t *testing.T, c *testcluster.Cluster, cl client.Client, l
 	}
 }
 
+// A client cannot know what another was told. So the table spares a grant that another has asked for.
+func TestOneRequestIDThroughTwoClients(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		other := c.Node((follower(c) + 1) % 3).Client()
+		for i := range 3 {
+			c.DelayDisk(i, 20*time.Millisecond, 0)
+		}
+		for name, pair := range map[string][2]client.Client{"given": {cl, other}, "other": {other, cl}} {
+			leaves, stays := pair[0], pair[1]
+			for _, lock := range []string{name + " first", name + " second", name + " alone"} {
+				var kept <-chan outcome
+				if lock == name+" second" {
+					kept = waiting(t.Context(), stays, twinRequest(lock))
+					time.Sleep(100 * time.Millisecond)
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				left := waiting(ctx, leaves, twinRequest(lock))
+				time.Sleep(5 * time.Millisecond) // it is on its way to the disk
+				if lock == name+" first" {
+					kept = waiting(t.Context(), stays, twinRequest(lock))
+					time.Sleep(5 * time.Millisecond)
+				}
+				cancel()
+				ended(t, left, time.Second)
+				want := ""
+				if kept != nil {
+					if o := ended(t, kept, time.Second); o.err != nil {
+						t.Fatalf("%s: the call that was not cancelled: %v", lock, o.err)
+					}
+					want = "me"
+				}
+				time.Sleep(500 * time.Millisecond)
+				if owner := look(t, cl, lock).OwnerID; owner != want {
+					t.Errorf("%s: the owner is %q, want %q", lock, owner, want)
+				}
+			}
+		}
+	})
+}
+
 // A member remembers a limited number of grants for its clients. Remote callers must not use that up.
 func TestRemoteGrantsDoNotDisplaceAMembersOwn(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {

@@ -84,3 +84,19 @@ func OriginOf(ctx context.Context) Origin {
 	}
 	return Origin{Name: "the host program", Address: "this process"}
 }
+
+type askerKey struct{}
+
+// WithAsker passes on the asker of a call that another client has made. See package withdrawal.
+func WithAsker(ctx context.Context, asker uint64) context.Context {
+	if asker == 0 {
+		return ctx
+	}
+	return context.WithValue(ctx, askerKey{}, asker)
+}
+
+// AskerOf returns what WithAsker has set, or 0.
+func AskerOf(ctx context.Context) uint64 {
+	asker, _ := ctx.Value(askerKey{}).(uint64)
+	return asker
+}

@@ -48,6 +48,7 @@ type Request struct {
 
 	// These are for Acquire.
 	RequestID                        string
+	Asker                            uint64 // a call with 0 may get that of another call in its message
 	Wait                             bool
 	WaitTimeout                      time.Duration
 	Attempt, Priority, Weight, Limit int32

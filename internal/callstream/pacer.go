@@ -17,6 +17,7 @@ const (
 type batch struct {
 	missing atomic.Int32              // callers that are not back yet
 	sent    atomic.Pointer[time.Time] // nil until then, and for a small batch
+	asker   uint64                    // of its acquires; Stream.mu guards it until the batch is taken
 }
 
 // pacer makes the writer wait until the callers of a large batch are back. The leader has

@@ -201,14 +201,14 @@ func (x *session) read() error {
 		if size := len(frame.GetItems()); size == 0 || size > maxFrame {
 			return violation{fmt.Errorf("a message has %d bytes of items", size)}
 		}
-		if err := x.dispatch(frame.GetItems()); err != nil {
+		if err := x.dispatch(frame.GetItems(), frame.GetAsker()); err != nil {
 			return err
 		}
 	}
 }
 
 // dispatch starts the calls of a message, as one burst.
-func (x *session) dispatch(items []byte) error {
+func (x *session) dispatch(items []byte, asker uint64) error {
 	starting := new(atomic.Int64) // workers that were woken and do not run yet, and this function
 	starting.Add(1)
 	if x.server.Bursts != nil {
@@ -222,6 +222,7 @@ func (x *session) dispatch(items []byte) error {
 		requests := requestRoom[:0]
 		for len(d.rest) > 0 && len(requests) < atOnce {
 			requests = append(requests, d.request())
+			requests[len(requests)-1].Asker = asker
 		}
 		if d.err != nil {
 			return violation{d.err}

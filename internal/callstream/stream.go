@@ -1,6 +1,7 @@
 package callstream
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -103,13 +104,14 @@ func (s *Stream) Start(req *Request) *Call {
 		c = &Call{stream: s, events: make(chan bool, 2)}
 	}
 	s.mu.Lock()
-	if !s.open.Load() || req.Kind == Acquire && s.mu.out.bytes > maxQueued || !s.assign(c, req.Kind.lane()) {
+	if !s.open.Load() || req.Kind == Acquire && !s.takes(req) || !s.assign(c, req.Kind.lane()) {
 		s.mu.Unlock()
 		s.pool.Put(c)
 		return nil
 	}
 	req.tag, c.batch, c.sweeps = c.tag, s.mu.batch, s.mu.sweeps
 	c.batch.missing.Add(1)
+	c.batch.asker = cmp.Or(req.Asker, c.batch.asker)
 	s.queue(req)
 	if !s.mu.sweeping {
 		s.mu.sweeping = true
@@ -117,6 +119,12 @@ func (s *Stream) Start(req *Request) *Call {
 	}
 	s.mu.Unlock()
 	return c
+}
+
+// takes reports whether the next batch can take an Acquire. A batch has one asker. s.mu is held.
+func (s *Stream) takes(req *Request) bool {
+	asker := s.mu.batch.asker
+	return s.mu.out.bytes <= maxQueued && (req.Asker == 0 || asker == 0 || req.Asker == asker)
 }
 
 func sizeOf(m map[string]string) (size int) {

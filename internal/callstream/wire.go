@@ -62,7 +62,7 @@ func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
 		frames, taken := s.takeBatch()
 		s.pacer.sends(taken)
 		for _, items := range frames {
-			if err := wire.Send(&pb.Requests{Items: items, Number: sent.next()}); err != nil {
+			if err := wire.Send(&pb.Requests{Items: items, Number: sent.next(), Asker: taken.asker}); err != nil {
 				return err
 			}
 		}

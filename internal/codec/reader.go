@@ -16,7 +16,7 @@ var (
 )
 
 // NewestFormat is the newest format of log entries that this build reads.
-const NewestFormat = 3
+const NewestFormat = 4
 
 // Reader reads a message field by field. After the first error next returns
 // false, and the readers return zero.

@@ -17,7 +17,8 @@ import (
 //	                    9 bytes (since format 2) }
 //	command = format, { 1 kind, 2 wait, 3 attempt, 4 priority, 5 lock, 6 client, 7 request, 8 version,
 //	                    9 ttl, 10 timeout, 11 claim, 12 age, 13 pair*,
-//	                    14 weight, 15 limit, 16 quota of locks, 17 of waiters, 18 of bytes (since format 3) }
+//	                    14 weight, 15 limit, 16 quota of locks, 17 of waiters, 18 of bytes (since format 3),
+//	                    19 asker (since format 4) }
 //	result  = format, { 1 code, 2 queued, 3 promoted, 4 waiter, 5 claim, 6 position, 7 limit, 8 lock }
 //	lock    = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 acquired, 7 modified, 8 waiters, 9 pair*,
 //	            10 floor (since format 3) }
@@ -149,7 +150,11 @@ func (v Format) appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	if v.Has(Shares) { // an older member is asked for the lock alone
 		dst = c.Share.AppendTo(dst, 14)
 	}
-	return v.appendQuota(dst, &c.Quota)
+	dst = v.appendQuota(dst, &c.Quota)
+	if v.Has(Askers) {
+		dst = codec.PutUint(dst, 19, c.Asker)
+	}
+	return dst
 }
 
 func (v Format) appendQuota(dst []byte, q *Quota) []byte {
@@ -211,6 +216,8 @@ func (v Format) decodeCommandFields(b []byte, stamp Time, names *codec.RecentNam
 			c.Share.Limit = v.since(Shares, &f).Int32()
 		case 16, 17, 18:
 			v.readQuota(&f, &c.Quota)
+		case 19:
+			c.Asker = v.since(Askers, &f).Uint()
 		default:
 			f.Unknown()
 		}

@@ -59,6 +59,7 @@ func goldenEntries() map[string]Entry {
 		e.Format = 1
 		es[name] = e
 	}
+	es["asker"] = Entry{Format: 4, Stamp: 1, Commands: []Command{{Kind: Withdraw, Arrival: 1, Asker: 5}}}
 	es["quota"] = Entry{Format: 3, Stamp: 1, Commands: []Command{{Kind: Acquire, Arrival: 1, Quota: Quota{Locks: 1, Waiters: 2, Bytes: 3}}}}
 	es["share"] = Entry{Format: 3, Stamp: 1, Commands: []Command{{Kind: Acquire, Arrival: 1, Share: Share{Weight: 2, Limit: math.MaxInt32}}}}
 	es["format-2"] = Entry{
@@ -113,14 +114,15 @@ func TestDecodersRefuse(t *testing.T) {
 	}{
 		{"no bytes", entries, nil, codec.ErrMalformed},
 		{"format 0", entries, []byte{0}, codec.ErrMalformed},
-		{"format 4", entries, []byte{4}, codec.ErrUnknownFormat},
-		{"format 4 of a command", commands, []byte{4, 0xff}, codec.ErrUnknownFormat},
-		{"format 4 of a result", results, []byte{4}, codec.ErrUnknownFormat},
+		{"format 5", entries, []byte{5}, codec.ErrUnknownFormat},
+		{"format 5 of a command", commands, []byte{5, 0xff}, codec.ErrUnknownFormat},
+		{"format 5 of a result", results, []byte{5}, codec.ErrUnknownFormat},
 		{"field 9 of an entry of format 1", entries, []byte{1, 0x48, 1}, codec.ErrUnknownFormat},
 		{"field 10 of an entry", entries, []byte{2, 0x50, 1}, codec.ErrUnknownFormat},
 		{"field 9 of a result", results, []byte{1, 0x48, 1}, codec.ErrUnknownFormat},
 		{"field 10 of a lock", results, []byte{1, 0x42, 2, 0x50, 1}, codec.ErrUnknownFormat},
 		{"field 14 of a command", commands, inCommand(0x70, 1), codec.ErrUnknownFormat},
+		{"an asker in format 3", commands, []byte{3, 0x08, 1, 0x98, 1, 1}, codec.ErrUnknownFormat},
 		{"a quota in format 2", commands, []byte{2, 0x08, 1, 0x80, 1, 1}, codec.ErrUnknownFormat},
 		{"field 3 of a pair", commands, inCommand(0x6a, 2, 0x18, 1), codec.ErrUnknownFormat},
 		{"kind 9", commands, []byte{1, 0x08, 9}, codec.ErrUnknownFormat},
@@ -158,7 +160,7 @@ func TestDecodersRefuse(t *testing.T) {
 			if !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
-			if c.want == codec.ErrUnknownFormat && !strings.Contains(err.Error(), "format 3") {
+			if c.want == codec.ErrUnknownFormat && !strings.Contains(err.Error(), "format 4") {
 				t.Errorf("does not say what this build knows: %v", err)
 			}
 		})

@@ -65,6 +65,7 @@ type Command struct {
 	TTL     Span   // Acquire, Renew, Enqueue
 	Timeout Span   // Acquire with wait, Enqueue: how long the wait may last
 	Claim   uint64 // Abandon, Detach: the claim that it ends; a newer one stands
+	Asker   uint64 // Acquire, Withdraw: which client sends the request, or 0; see package withdrawal
 	Arrival Time   // when it reached the leader, never later than the entry's stamp
 
 	Metadata Metadata // Acquire
@@ -165,6 +166,9 @@ func (c *Command) Size() int {
 	size := 64 + len(c.Lock) + len(c.Client) + len(c.Request)
 	if c.Quota != (Quota{}) {
 		size += 36
+	}
+	if c.Asker != 0 {
+		size += 12
 	}
 	for _, p := range c.Metadata {
 		size += 8 + len(p.Key) + len(p.Value)

@@ -22,24 +22,29 @@ const (
 
 	Quotas Format = 3 // a command can carry the limits of its identity
 	Shares Format = 3 // commands have a weight and a limit, results a floor
+
+	Askers Format = 4 // a command can name its asker
 )
 
 // Has reports whether a rule holds for entries of a format.
 func (v Format) Has(rule Format) bool { return v >= rule }
 
-// For returns the format of an entry among members that all read v. An entry gets format 3
-// only for a share or a quota. So a cluster that never had one can go back to an older build.
-// An entry with a share always gets it: the leader has checked that it may.
+// For returns the format of an entry among members that all read v. An entry gets a format
+// above 2 only for what it uses of it. So a cluster that never did can go back to an older build.
+// An entry with a share always gets format 3 or more: the leader has checked that it may.
 func (v Format) For(e *Entry) Format {
-	quotas := false
+	wanted := Shares - 1
 	for i := range e.Commands {
-		if e.Commands[i].Share.IsSet() {
-			return max(v, Shares)
+		c := &e.Commands[i]
+		if c.Share.IsSet() {
+			v, wanted = max(v, Shares), max(wanted, Shares)
 		}
-		quotas = quotas || e.Commands[i].Quota != Quota{}
+		if c.Quota != (Quota{}) {
+			wanted = max(wanted, Quotas)
+		}
+		if c.Asker != 0 && v.Has(Askers) {
+			wanted = Askers
+		}
 	}
-	if v == Shares && !quotas {
-		return Shares - 1
-	}
-	return v
+	return min(v, wanted)
 }

@@ -15,7 +15,8 @@ func TestNormalShares(t *testing.T) {
 	}
 }
 
-func TestFormatThreeIsUsedOnlyWhenNeeded(t *testing.T) {
+func TestNewerFormatsAreUsedOnlyWhenNeeded(t *testing.T) {
+	asker := Command{Asker: 1}
 	plain, share, quota := Command{Kind: Acquire}, Command{Share: Share{1, 2}}, Command{Quota: Quota{Locks: 1}}
 	for _, c := range []struct {
 		all, want Format
@@ -24,6 +25,8 @@ func TestFormatThreeIsUsedOnlyWhenNeeded(t *testing.T) {
 		{1, 1, []Command{plain}}, {2, 2, []Command{plain}}, {3, 2, []Command{plain}}, {3, 2, nil},
 		{2, 2, []Command{quota}}, {3, 3, []Command{quota, plain}},
 		{1, 3, []Command{quota, share}}, {3, 3, []Command{plain, share}},
+		{4, 2, []Command{plain}}, {4, 3, []Command{share, quota}}, {4, 4, []Command{asker, share, quota}},
+		{3, 2, []Command{asker}}, {1, 3, []Command{share, asker}},
 	} {
 		if got := c.all.For(&Entry{Commands: c.commands}); got != c.want {
 			t.Errorf("all read format %d: %+v gets format %d, want %d", c.all, c.commands, got, c.want)
@@ -34,7 +37,7 @@ func TestFormatThreeIsUsedOnlyWhenNeeded(t *testing.T) {
 // An older member is sent nothing that it does not know.
 func TestSharesAreLeftOutForAnOlderMember(t *testing.T) {
 	const old = Shares - 1
-	if got, want := old.AppendCommand(nil, &Command{Kind: Acquire, Share: Share{1, 2}}), old.AppendCommand(nil, &Command{Kind: Acquire}); !bytes.Equal(got, want) {
+	if got, want := old.AppendCommand(nil, &Command{Kind: Acquire, Share: Share{1, 2}, Asker: 1}), old.AppendCommand(nil, &Command{Kind: Acquire}); !bytes.Equal(got, want) {
 		t.Errorf("the command is %x, want %x", got, want)
 	}
 	if got, want := old.AppendResult(nil, &Result{Lock: Lock{Version: 2, Floor: 1}}), old.AppendResult(nil, &Result{Lock: Lock{Version: 2}}); !bytes.Equal(got, want) {

@@ -59,7 +59,7 @@ type Forward struct {
 }
 
 const (
-	forwardBytes = 288 // of a Forward itself, beyond what its command and its result count
+	forwardBytes = 296 // of a Forward itself, beyond what its command and its result count
 	failureBytes = 480 // of a failure, without its texts
 )
 

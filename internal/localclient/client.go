@@ -124,6 +124,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 			return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
 		}
 		defer func() { tracker.Finish(ctx, key, tracker.Spare(key, req.Attempt, ended), c.member.withdraw) }()
+		cmd.Asker = tracker.Asker(ctx, key)
 	}
 	a, outcome, err := c.run(ctx, op, &cmd)
 	if err != nil {
@@ -250,7 +251,7 @@ func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequ
 	}
 	cmd := command.Command{Kind: command.Cancel, Lock: req.LockID, Client: req.ClientID, Version: req.Version}
 	if req.RequestID != "" {
-		cmd.Kind, cmd.Request, cmd.Version = command.Withdraw, req.RequestID, 0
+		cmd.Kind, cmd.Request, cmd.Version, cmd.Asker = command.Withdraw, req.RequestID, 0, callctx.AskerOf(ctx)
 	}
 	a, _, err := c.run(ctx, op, &cmd)
 	if err != nil {

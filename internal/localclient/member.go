@@ -79,8 +79,8 @@ func (m *Member) CatchUp(ctx context.Context, op string) error {
 }
 
 // withdraw takes cancelled calls back in the background: their wait, or the grant that won the race.
-func (m *Member) withdraw(key withdrawal.Key) {
-	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request}
+func (m *Member) withdraw(key withdrawal.Key, asker uint64) {
+	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request, Asker: asker}
 	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
 	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -34,7 +35,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 	}
 	answer := new(pb.AcquireResponse)
 	err = s.carry(ctx, ask.Wait, func(ctx context.Context) error {
-		result, err := s.locks.Acquire(ctx, ask)
+		result, err := s.locks.Acquire(callctx.WithAsker(ctx, req.GetAsker()), ask)
 		if result == nil {
 			return err
 		}
@@ -212,7 +213,7 @@ func (s *Service) EnqueueWaiter(ctx context.Context, req *pb.EnqueueWaiterReques
 func (s *Service) CancelWait(ctx context.Context, req *pb.CancelWaitRequest) (*pb.CancelWaitResponse, error) {
 	answer := new(pb.CancelWaitResponse)
 	err := s.carry(ctx, false, func(ctx context.Context) error {
-		result, err := s.locks.CancelWait(ctx, &client.CancelWaitRequest{
+		result, err := s.locks.CancelWait(callctx.WithAsker(ctx, req.GetAsker()), &client.CancelWaitRequest{
 			LockID: req.GetLockId(), ClientID: req.GetClientId(),
 			Version: req.GetVersion(), RequestID: req.GetRequestId(),
 		})

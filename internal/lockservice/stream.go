@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/connlimit"
 	"github.com/raftlock/raftlock/internal/guard"
@@ -230,7 +231,7 @@ func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (c
 	if ask.Wait {
 		ask.WaitTimeout = req.WaitTimeout
 	}
-	result, err := s.locks.Acquire(ctx, ask)
+	result, err := s.locks.Acquire(callctx.WithAsker(ctx, req.Asker), ask)
 	switch {
 	case err == nil:
 		return s.granted(result.Lock), nil

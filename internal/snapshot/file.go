@@ -28,13 +28,17 @@ const (
 	snapshotMagic = "raftlock"
 	firstVersion  = 1
 	sharesVersion = 2 // of a cluster whose log has had format 3: it may have shares
+	askersVersion = 3 // the same for format 4 and askers
 
 	snapshotPreamble = 16
 	blockHead        = 8
 )
 
 func (h *Header) version() uint32 {
-	if h.Format.Has(command.Shares) {
+	switch {
+	case h.Format.Has(command.Askers):
+		return askersVersion
+	case h.Format.Has(command.Shares):
 		return sharesVersion
 	}
 	return firstVersion
@@ -74,8 +78,8 @@ func readPreamble(r io.Reader) (version, sum uint32, err error) {
 	if string(head[:8]) != snapshotMagic || binary.LittleEndian.Uint32(head[12:]) != sum {
 		return 0, 0, fmt.Errorf("%w: not the beginning of a snapshot", codec.ErrMalformed)
 	}
-	if version != firstVersion && version != sharesVersion {
-		return 0, 0, fmt.Errorf("%w: snapshot of version %d, this build knows up to %d", codec.ErrUnknownFormat, version, sharesVersion)
+	if version < firstVersion || version > askersVersion {
+		return 0, 0, fmt.Errorf("%w: snapshot of version %d, this build knows up to %d", codec.ErrUnknownFormat, version, askersVersion)
 	}
 	return version, sum, nil
 }

@@ -23,9 +23,9 @@ import (
 //	members  = { 1 index, 2 member* }
 //	member   = { 1 name, 2 since, 3 node, 4 incarnation, 5 voter, 6 address }
 //	lock     = { 1 id, 2 owner, 3 request, 4 version, 5 end, 6 since, 7 modified, 8 flags, 9 pair*,
-//	             10 weight, 11 limit }
+//	             10 weight, 11 limit, 12 asker }
 //	waiter   = { 1 lock, 2 client, 3 request, 4 number, 5 claim, 6 version, 7 ttl, 8 timeout,
-//	             9 detachEnd, 10 joined, 11 priority, 12 flags, 13 pair*, 14 weight, 15 limit }
+//	             9 detachEnd, 10 joined, 11 priority, 12 flags, 13 pair*, 14 weight, 15 limit, 16 asker }
 //	request  = { 1 end, 2 lock, 3 client, 4 request, 5 code, 6 limit }
 //	end      = { 1 locks, 2 waiters, 3 requests, 4 hash }
 //

@@ -8,10 +8,19 @@ type Claim interface {
 	// Adopt takes over the withdrawal of a request. It calls withdraw when it gives the request up,
 	// or at once if it has done so. It returns false if the request is not its own.
 	Adopt(request string, withdraw func()) bool
+	// Decides reports whether the claim knows that no withdrawal of the key can end a grant that
+	// is in use. It takes no lock.
+	Decides(key Key) bool
 }
 
 // ClaimKey finds a Claim in the context of an Acquire.
 type ClaimKey struct{}
+
+// IsDecided reports whether the context has a Claim that decides about the key.
+func IsDecided(ctx context.Context, key Key) bool {
+	claim, ok := ctx.Value(ClaimKey{}).(Claim)
+	return ok && claim.Decides(key)
+}
 
 // relayKey marks the context of a call that another client has passed on.
 type relayKey struct{}
@@ -21,12 +30,12 @@ func Relayed(ctx context.Context) context.Context { return context.WithValue(ctx
 
 // Finish is End for a call that may belong to a Claim. If a withdrawal is due, it calls withdraw:
 // at once, or when the claim gives up. withdraw must not block, and must have Done called.
-func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw func(Key)) {
+func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw func(key Key, asker uint64)) {
 	if outcome == Cancelled && t.leaveToClaim(ctx, key, withdraw) {
 		outcome = Failed
 	}
 	if t.End(key, outcome) {
-		withdraw(key)
+		withdraw(key, t.Asker(ctx, key))
 	}
 	// A wrapper may still drop the grant, or the repeat that would withdraw it.
 	if (outcome == Granted || outcome == Unsure) && ctx.Value(relayKey{}) == nil {
@@ -34,11 +43,11 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 	}
 }
 
-func (t *Tracker) leaveToClaim(ctx context.Context, key Key, withdraw func(Key)) bool {
+func (t *Tracker) leaveToClaim(ctx context.Context, key Key, withdraw func(key Key, asker uint64)) bool {
 	claim, ok := ctx.Value(ClaimKey{}).(Claim)
 	return ok && claim.Adopt(key.Request, func() {
 		if t.Begin(key) && t.End(key, givenUp) {
-			withdraw(key)
+			withdraw(key, t.Asker(ctx, key))
 		}
 	})
 }

@@ -44,6 +44,9 @@ func (t *Tracker) Told(ctx context.Context, key Key, token int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if max(len(t.newer.tokens), len(t.newer.requests)) >= keptGrants {
+		if len(t.older.tokens) > 0 {
+			t.asker = 0 // under a new number, the table spares the grants that are forgotten here
+		}
 		t.older, t.newer = t.newer, grants{}
 	}
 	t.newer.add(key, token)

@@ -4,6 +4,7 @@
 // RequestID share both. So a client withdraws only when the last of these calls has
 // ended, and only if none of them was granted the lock. While it withdraws, it refuses
 // new calls with that RequestID. It also spares a grant that an earlier call has returned: see Spare.
+// The lock table spares the grants of other clients: see Asker.
 //
 //	if !tracker.Begin(key) {
 //		return refused
@@ -43,6 +44,7 @@ type Tracker struct {
 	withdrawals map[Key]struct{}
 
 	newer, older grants // when newer is full, it replaces older
+	asker        uint64 // 0 until it is needed
 }
 
 // overlap is the calls of one key since none of them was running.

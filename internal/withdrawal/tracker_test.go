@@ -52,8 +52,15 @@ func TestOnlyTheLastUnreleasedGrantsAreSpared(t *testing.T) {
 	keyOf := func(token int) Key { return Key{"lock", "client", strconv.Itoa(token)} }
 	spared := func(token int) bool { return tracker.Spare(keyOf(token), 1, Cancelled) == Failed }
 	const last = 2*keptGrants + 1
+	asker := tracker.Asker(t.Context(), keyOf(1))
 	for token := 1; token <= last; token++ {
+		if got := tracker.Asker(t.Context(), keyOf(token)); got != asker {
+			t.Fatalf("the asker has changed at grant %d, though none is forgotten", token)
+		}
 		tracker.Told(t.Context(), keyOf(token), int64(token))
+	}
+	if now := tracker.Asker(t.Context(), keyOf(1)); now == asker || now == 0 {
+		t.Errorf("a withdrawal with the asker %d can end the forgotten grant 1", now)
 	}
 	if oldest := last - keptGrants + 1; spared(1) || !spared(oldest) {
 		t.Errorf("grant 1 is spared: %t; grant %d: %t", spared(1), oldest, spared(oldest))

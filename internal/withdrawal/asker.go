@@ -1,0 +1,31 @@
+package withdrawal
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+
+	"github.com/raftlock/raftlock/internal/callctx"
+)
+
+// Asker returns the number to send with an Acquire, or with its withdrawal.
+//
+// A Tracker cannot know whether another client was told of the key's grant. The lock table can:
+// a withdrawal with an asker ends only a grant for which nobody else has asked. Each Tracker has
+// a random number for that. A withdrawal with 0 ends any grant of its key.
+func (t *Tracker) Asker(ctx context.Context, key Key) uint64 {
+	if key.Request == "" || IsDecided(ctx, key) {
+		return 0
+	}
+	if asker := callctx.AskerOf(ctx); asker != 0 || callctx.IsRemote(ctx) {
+		return asker
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.asker == 0 {
+		var random [8]byte
+		rand.Read(random[:])
+		t.asker = binary.LittleEndian.Uint64(random[:]) | 1<<63
+	}
+	return t.asker
+}

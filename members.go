@@ -103,8 +103,8 @@ func endedLook(ctx context.Context, op string) error {
 // vote when it has caught up. Until it is there it counts for nothing.
 // With package embed, an address off the loopback interface needs TLS or Insecure.
 //
-// Do not remove the name before AddMember has returned: if an answer is lost, AddMember
-// asks again, and makes the empty place again.
+// If an answer is lost while the members change, client.ErrOutcomeUnknown may be in the error.
+// Do not remove the name before AddMember has returned: a delayed repeat can make the empty place again.
 //
 // The name must be one that no member has; to add it once more with the same
 // address is no error. Errors: ErrMemberExists, ErrChangeRefused if the cluster has

@@ -1001,19 +1001,26 @@ func TestSlowHandOverToAMemberThatCannotWinIsRefused(t *testing.T) {
 	})
 }
 
+// addUnanswered has member 1 add the name "new". Member 0 makes the place, and its answer is lost.
+func addUnanswered(t *testing.T, c *testcluster.Cluster) <-chan error {
+	t.Helper()
+	c.TransferLeadership(0)
+	c.Delay(1, 0, 2*tick, 0)
+	n, added := c.Node(1), make(chan error, 1)
+	go func() { added <- n.AddMember(limit(t, time.Minute), "new", "here:1") }()
+	time.Sleep(3 * tick) // it has read, and its request is on the way
+	c.Cut(0, 1)
+	until(t, "the addition", func() bool {
+		names, _ := memberList(t, c.Node(0))
+		return len(names) == 4
+	})
+	return added
+}
+
 // The answer to an addition is lost. Before the repeat, the name is removed and added elsewhere.
 func TestAdditionThatIsOvertakenIsNoRefusal(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		c.TransferLeadership(0)
-		c.Delay(1, 0, 2*tick, 0)
-		n, added := c.Node(1), make(chan error, 1)
-		go func() { added <- n.AddMember(limit(t, time.Minute), "new", "here:1") }()
-		time.Sleep(3 * tick) // it has read, and its request is on the way
-		c.Cut(0, 1)
-		until(t, "the addition", func() bool {
-			names, _ := memberList(t, c.Node(0))
-			return len(names) == 4
-		})
+		added := addUnanswered(t, c)
 		ctx := limit(t, time.Minute)
 		if err := errors.Join(c.Node(0).RemoveMember(ctx, "new"), c.Node(0).AddMember(ctx, "new", "there:1")); err != nil {
 			t.Fatal(err)
@@ -1023,6 +1030,30 @@ func TestAdditionThatIsOvertakenIsNoRefusal(t *testing.T) {
 			t.Errorf("the addition was made, and the call says: %v", err)
 		}
 	})
+}
+
+func TestUnansweredAdditionUndoesNoRemoval(t *testing.T) {
+	for _, test := range []struct {
+		removed string
+		want    error
+		members []string
+	}{
+		{"new", client.ErrOutcomeUnknown, []string{"n1", "n2", "n3"}},
+		{"other", nil, []string{"n1", "n2", "n3", "new"}},
+	} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			added := addUnanswered(t, c)
+			n, ctx := c.Node(0), limit(t, time.Minute)
+			if err := errors.Join(n.AddMember(ctx, test.removed, "here:1"), n.RemoveMember(ctx, test.removed)); err != nil {
+				t.Fatal(err)
+			}
+			c.Heal()
+			err := <-added
+			if names, _ := memberList(t, n); !errors.Is(err, test.want) || !slices.Equal(names, test.members) {
+				t.Errorf("%q was removed: the members are %v, and the addition says: %v", test.removed, names, err)
+			}
+		})
+	}
 }
 
 // A hand-over fails. The leader loses its majority, and is elected again long after the

@@ -181,10 +181,10 @@ func PlaceGone(name string) *Failure {
 	return RefusedChange(ChangeGone, pb.ErrorCode_UNAVAILABLE, "member %q was removed meanwhile, and has no place", name).StillUnknown()
 }
 
-// AdditionOvertaken ends an addition whose repeat was refused. An earlier attempt may have made
-// the place, and it was removed since.
-func AdditionOvertaken(name string, refusal *Failure) *Failure {
-	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q may have been added and removed meanwhile; %s", name, refusal.Message).StillUnknown()
+// AdditionOvertaken ends an addition that must not be repeated, or whose repeat was refused.
+// An earlier attempt may have made the place, and it was removed since.
+func AdditionOvertaken(name, advice string) *Failure {
+	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q may have been added and removed meanwhile; %s", name, advice).StillUnknown()
 }
 
 // NoSuchMember refuses a membership request that names nobody.

@@ -142,7 +142,16 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 	// A transfer's outcome is always unsure: it may have succeeded while its call waits for the new leader.
 	// So is a removal's: it waits again after its first step, which has taken the member's vote.
 	unsure := req.Transfer != "" || req.Vacates()
+	var before *membership.Roster
+	if req.Change.Kind == membership.Add { // it names no tenancy, so its repeat could undo a removal
+		before = l.roster(ctx)
+	}
 	for {
+		if unsure && before != nil {
+			if now := l.newerRoster(ctx, before); now != nil {
+				return lacksPlace(now, &req.Change), nil
+			}
+		}
 		c := l.NewCall(l.cfg.RequestTimeout)
 		c.Change = req
 		f, err := l.Await(ctx, c)
@@ -152,20 +161,55 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 			return nil, nil
 		}
 		unsure = unsure || f.Outcome() == failure.OutcomeUnknown
-		refused := f.Details[failure.DetailChange] != ""
-		over := err != nil || f.Closed || refused
-		if !over && (f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_NO_LEADER) {
+		if err == nil && mayRepeatChange(f) {
 			if err = l.life.Pause(ctx, l.cfg.Tick); err == nil {
 				continue
 			}
 		}
-		if unsure && !refused {
-			f = f.StillUnknown()
-		} else if unsure && req.Change.Kind == membership.Add {
-			f = failure.AdditionOvertaken(req.Change.Name, f)
-		}
-		return f, err
+		return lastFailure(req, f, unsure), err
 	}
+}
+
+func isRefusal(f *failure.Failure) bool { return f.Details[failure.DetailChange] != "" }
+
+func mayRepeatChange(f *failure.Failure) bool {
+	return !f.Closed && !isRefusal(f) && (f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_NO_LEADER)
+}
+
+// lastFailure is what the failure of a request's last attempt means. unsure says that an attempt may have had an effect.
+func lastFailure(req *membership.Request, f *failure.Failure, unsure bool) *failure.Failure {
+	switch {
+	case unsure && !isRefusal(f):
+		return f.StillUnknown()
+	case unsure && req.Change.Kind == membership.Add:
+		return failure.AdditionOvertaken(req.Change.Name, f.Message)
+	}
+	return f
+}
+
+// roster returns the members as of the last applied entry. It is nil if ctx or the member has ended.
+func (l *Loop) roster(ctx context.Context) *membership.Roster {
+	status, _ := Look(ctx, l, (*replica.Replica).Status)
+	return status.Roster
+}
+
+// newerRoster asks a majority for the members. It is nil if they have not changed, or if ctx or the member has ended.
+func (l *Loop) newerRoster(ctx context.Context, old *membership.Roster) *membership.Roster {
+	if !l.CatchUp(ctx) {
+		return nil
+	}
+	if now := l.roster(ctx); now != nil && now.Index > old.Index {
+		return now
+	}
+	return nil
+}
+
+// lacksPlace judges an addition whose answer was lost. It returns nil if the place is there.
+func lacksPlace(now *membership.Roster, add *membership.Change) *failure.Failure {
+	if m := now.Find(add.Name); m != nil && m.Address == add.Address {
+		return nil
+	}
+	return failure.AdditionOvertaken(add.Name, "list the members before you add it again")
 }
 
 // CatchUp waits until this member and its network know all changes of the members that

@@ -244,9 +244,12 @@ func (n *Node) run(found *bootstrap.Recovered) {
 		err = context.Cause(n.life.Ctx)
 	}
 	n.life.End(err)
-	if errors.Is(err, ErrClosed) {
+	switch {
+	case errors.Is(err, ErrClosed):
 		err = nil
-	} else {
+	case errors.Is(err, ErrRemoved): // an operator has asked for that
+		n.life.Logger.Info("this member was removed, and ends", "reason", err)
+	default:
 		n.life.Logger.Error("member has failed", "error", err)
 	}
 	n.mu.Lock()

@@ -113,6 +113,9 @@ func TestRemoveMember(t *testing.T) {
 					if !errors.Is(n.Err(), raftlock.ErrRemoved) {
 						t.Errorf("it has ended with %v", n.Err())
 					}
+					if log := c.LogText(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "level=WARN") {
+						t.Error("a healthy removal logs an error or a warning")
+					}
 					stays := c.Leader()
 					if names, voters := memberList(t, c.Node(stays)); len(names) != 2 || voters != 2 {
 						t.Errorf("left are %v, %d voters", names, voters)

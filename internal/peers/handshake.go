@@ -223,7 +223,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	defer timer.Stop()
 	b, err := stream.Recv()
 	if err != nil {
-		return bootstrap.Hello{}, fmt.Errorf("receive hello: %w", err)
+		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
 	}
 	theirs, err := p.hellos.decode(stream, b)
 	if err != nil {
@@ -273,6 +273,16 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		_, _ = stream.Recv() // likewise
 	}
 	return theirs, nil
+}
+
+// missHello is the error of a stream without a hello. One that only ends is no fault: a member
+// may end while it dials. If that member goes on, it warns itself.
+func (p *Peers) missHello(why error, timedOut bool) error {
+	if timedOut {
+		return fmt.Errorf("receive hello: %w", why)
+	}
+	p.life.Logger.Debug("a connection has ended before its hello", "reason", why)
+	return nil
 }
 
 // helloTurns decodes one large hello at a time, and one small one. A stranger can send

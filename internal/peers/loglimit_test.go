@@ -178,9 +178,11 @@ type hungUp struct{ recited }
 func (*hungUp) Send([]byte) error { return io.ErrClosedPipe }
 
 // Members stop dialing an empty place when it is taken, also in the middle of a handshake.
+// A removed member ends while it dials, before it has said hello.
 func TestMemberThatHangsUpCausesNoWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBesieged(t)
+		b.node.peers.Accept(&hungUp{})
 		b.node.peers.Accept(&hungUp{recited{frames: b.says(bootstrap.Asks)}})
 		if b.node.log.count("was refused, or is broken") != 0 {
 			t.Errorf("the log is %q", b.node.log.lines)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/buildinfo"
 )
 
 // What differs from run to run in what is said of locks and members.
@@ -26,7 +27,7 @@ var (
 )
 
 func calm(said string) string {
-	said = blanks.ReplaceAllString(said, "  ")
+	said = blanks.ReplaceAllString(strings.ReplaceAll(said, buildinfo.Version(), "BUILD"), "  ")
 	for _, sub := range []struct {
 		pattern *regexp.Regexp
 		by      string

@@ -22,8 +22,8 @@ func statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the health of each member",
 		Long: `Asks each of --endpoints for its name, its role, how far it has applied the log, how
-many locks are held, and whether it can serve. The leader also reports how far the
-others are behind.
+many locks are held, its version, and whether it can serve. The leader also reports the
+versions of the others, and how far they are behind.
 
 It exits with 0 if all of them serve, with 1 if some do not, and with 69 if none
 answers.`,
@@ -59,6 +59,7 @@ type memberView struct {
 	Locks    int32               `json:"locks"`
 	Waiters  int32               `json:"waiters"`
 	Uptime   float64             `json:"uptime_seconds,omitempty"`
+	Version  string              `json:"version,omitempty"`
 	Peers    map[string]peerView `json:"peers,omitempty"`
 
 	refused  bool // it has answered, but not with its status
@@ -68,9 +69,10 @@ type memberView struct {
 
 // peerView is a member as its leader sees it.
 type peerView struct {
-	Match  uint64 `json:"match_index"`
-	Lag    uint64 `json:"lag"`
-	Active bool   `json:"active"`
+	Match   uint64 `json:"match_index"`
+	Lag     uint64 `json:"lag"`
+	Active  bool   `json:"active"`
+	Version string `json:"version,omitempty"`
 }
 
 func (s *asking) run(cmd *cobra.Command, _ []string) error {
@@ -119,21 +121,27 @@ func (s *asking) ask(ctx context.Context, cfg client.Config) (v memberView, err 
 	}
 	v.answered = true
 	v.fill(status)
-	if v.Member == v.Leader && v.Applied != 0 { // a policy hides the peers together with the indexes
-		v.addAbsent(ctx, member)
+	if v.Applied != 0 { // a policy hides the members together with the indexes
+		v.addMembers(ctx, member)
 	}
 	return v, nil
 }
 
-// addAbsent adds to a leader's peers the members that have not joined. It is a call of its own,
-// because it can take a second. If it fails, the status still stands.
-func (v *memberView) addAbsent(ctx context.Context, leader client.Client) {
-	status, err := leader.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
+// addMembers adds the versions, and to a leader's peers the members that have not joined. It is
+// a call of its own, because it can take a second. If it fails, the status still stands.
+func (v *memberView) addMembers(ctx context.Context, endpoint client.Client) {
+	status, err := endpoint.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
 	if err != nil {
 		return
 	}
 	for _, m := range status.Members {
-		if _, known := v.Peers[m.Name]; !known && m.Name != v.Member && !m.Answers {
+		switch peer, known := v.Peers[m.Name]; {
+		case m.Name == v.Member:
+			v.Version = m.Version
+		case known:
+			peer.Version = m.Version
+			v.Peers[m.Name] = peer
+		case v.Member == v.Leader && !m.Answers:
 			v.Peers[m.Name] = peerView{Lag: v.Commit}
 		}
 	}
@@ -164,7 +172,7 @@ func (v *memberView) fill(status *client.ClusterStatus) {
 }
 
 func (s *asking) print(out io.Writer, views []memberView) error {
-	rows := [][]string{{"ENDPOINT", "MEMBER", "ROLE", "LEADER", "TERM", "APPLIED", "LOCKS", "WAITERS", "UP", "STATE"}}
+	rows := [][]string{{"ENDPOINT", "MEMBER", "ROLE", "LEADER", "TERM", "APPLIED", "LOCKS", "WAITERS", "UP", "VERSION", "STATE"}}
 	var behind [][]string
 	for _, v := range views {
 		state := strings.TrimSuffix("serving; "+v.Warning, "; ")
@@ -176,19 +184,19 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 			if v.refused {
 				state = "refused: "
 			}
-			rows = append(rows, []string{v.Endpoint, "-", "-", "-", "-", "-", "-", "-", "-", state + v.Problem})
+			rows = append(rows, []string{v.Endpoint, "-", "-", "-", "-", "-", "-", "-", "-", "-", state + v.Problem})
 			continue
 		}
 		rows = append(rows, []string{
 			v.Endpoint, orDash(v.Member), orDash(v.Role), orDash(v.Leader), fmt.Sprint(v.Term), ifKnown(v.Applied != 0, v.Applied),
-			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), span(v.Uptime), state,
+			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), span(v.Uptime), orDash(v.Version), state,
 		})
 		for _, name := range slices.Sorted(maps.Keys(v.Peers)) {
 			peer, alive := v.Peers[name], "no"
 			if peer.Active {
 				alive = "yes"
 			}
-			behind = append(behind, []string{name, fmt.Sprint(peer.Match), fmt.Sprint(peer.Lag), alive})
+			behind = append(behind, []string{name, fmt.Sprint(peer.Match), fmt.Sprint(peer.Lag), alive, orDash(peer.Version)})
 		}
 	}
 	if err := table(out, rows); err != nil || len(behind) == 0 {
@@ -197,7 +205,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 	if _, err := fmt.Fprintln(out, "\nThe others as the leader sees them:"); err != nil {
 		return err
 	}
-	return table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS"}}, behind...))
+	return table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS", "VERSION"}}, behind...))
 }
 
 // ifKnown prints a number, or a dash if the member did not tell it.

@@ -336,3 +336,49 @@ func TestWatchdogThatHangsAtItsStartIsAFailure(t *testing.T) {
 		t.Errorf("got %v, want a failure of the watchdog", err)
 	}
 }
+
+// The supervisor is stopped until its time is over. Only the watchdog can tell whether the
+// command had finished by then.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestCommandThatFinishesWhileTheSupervisorIsStopped(t *testing.T) {
+	for name, c := range map[string]struct {
+		script    string
+		meanwhile func(*supervisor)
+		left      time.Duration // until the end, when the watchdog looks
+		want      Reason
+	}{
+		"in time":              {script: "exit", left: long / 2, want: ByItself},
+		"a child still runs":   {script: "sleep 45 & exit", left: long / 2, want: OutOfTime},
+		"the watchdog is late": {script: "exit", want: OutOfTime},
+		"it was told to end":   {script: "exec sleep 45", meanwhile: func(s *supervisor) { s.begin(OutOfTime) }, left: long / 2, want: OutOfTime},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lost := make(chan struct{})
+			spec := Spec{
+				Path: "/bin/sh", Args: []string{"sh", "-c", c.script}, Env: os.Environ(),
+				Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Name: "jobs", Grace: long / 2, Lost: lost,
+			}
+			s := &supervisor{Spec: spec, end: Now().Add(long), family: family{known: map[int]int{}}}
+			if err := s.start(); err != nil {
+				t.Fatal(err)
+			}
+			if c.meanwhile != nil {
+				c.meanwhile(s)
+			}
+			for range s.events { // until the command has ended
+			}
+			s.end = Now().Add(c.left)
+			if err := s.dog.tell(order{End: s.end}); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 { // that it is due, and what it has done
+				s.heard(<-s.said, true)
+			}
+			close(lost)
+			if result, err := s.run(); err != nil || result.Reason != c.want {
+				t.Errorf("%+v, %v; want the reason %d", result, err, c.want)
+			}
+		})
+	}
+}

@@ -52,7 +52,8 @@
 // new group and live for only milliseconds may be ended late.
 //
 // After exec in a shell with background jobs, the orphans of those jobs fall to the supervisor, too.
-// It then goes by the process group: an orphan counts as the command's unless it is in the supervisor's group.
+// It spares those in its own process group, and in a group or session that such a job leads. Any other
+// orphan counts as the command's: for example, one that timeout has started within a job's script.
 //
 // A read of /proc is slow if there are thousands of processes, and it can hang. Then:
 //

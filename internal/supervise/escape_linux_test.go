@@ -155,14 +155,18 @@ func TestOrphanInTheGroupOfAJob(t *testing.T) {
 	r.died()
 }
 
-// A shell has a job in the background, and then becomes the supervisor, as bash -c does. The job's
-// orphan falls to the supervisor. It is not the command's, unlike an orphan in a new group.
+// A shell has jobs in the background, and then becomes the supervisor, as bash -c does. Their orphans
+// fall to the supervisor: in its group, or in a job's own group or session. They are not the
+// command's, unlike an orphan in a new group.
 func TestOrphanOfAnEarlierJobIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	// After a failure, the removal of the directory ends the orphan.
-	const earlier = `(until test -e go; do sleep 0.02; done
-		(sh -c 'until test -e ask || ! test -e go; do sleep 0.02; done; : >answer' &); : >orphaned) >/dev/null 2>&1 &`
-	const script = "say go; until test -e orphaned; do sleep 0.02; done\n"
+	const earlier = `cat >job <<'END'
+until test -e go; do sleep 0.02; done
+($2 sh -c 'until test -e ask || ! test -e go; do sleep 0.02; done; : >answer-$0' $1 &); : >orphaned-$1
+END
+{ sh job plain & timeout 600 sh job group & setsid sh job session 'timeout 600' & } >/dev/null 2>&1`
+	const script = "say go; for job in plain group session; do until test -e orphaned-$job; do sleep 0.02; done; done\n"
 	for name, c := range map[string]struct {
 		last string
 		end  func(*rig)
@@ -177,7 +181,9 @@ func TestOrphanOfAnEarlierJobIsLeftAlone(t *testing.T) {
 			c.end(r)
 			r.died()
 			r.tell("ask")
-			r.hears("answer")
+			for _, job := range []string{"plain", "group", "session"} {
+				r.hears("answer-" + job)
+			}
 		})
 	}
 }

@@ -155,7 +155,7 @@ func (f family) living(table map[int]process) (list []process) {
 	adopts := f.adopter != 0 && (f.adopter == self || table[self].parent == f.adopter)
 	for _, p := range table {
 		children[p.parent] = append(children[p.parent], p.pid)
-		adopted := adopts && p.parent == f.adopter && !slices.Contains(f.others, p.pid) && !f.inShared(p)
+		adopted := adopts && p.parent == f.adopter && !slices.Contains(f.others, p.pid) && !f.ofOthers(p)
 		if p.group == f.group || p.pid == f.group || adopted || f.knows(p) || f.inJob(p, table) {
 			next = append(next, p.pid)
 		}
@@ -179,7 +179,11 @@ func (f family) living(table map[int]process) (list []process) {
 	return list
 }
 
-func (f family) inShared(p process) bool { return f.shared != 0 && p.group == f.shared }
+// ofOthers reports whether an orphan is in the shared group, or in a group or session that one
+// of the others has made. Their numbers are not reused: the adopter does not reap its earlier children.
+func (f family) ofOthers(p process) bool {
+	return f.shared != 0 && (p.group == f.shared || slices.Contains(f.others, p.group) || slices.Contains(f.others, p.session))
+}
 
 // inJob reports whether a process is in one of the jobs. The system reuses group numbers,
 // so a group with another session or an unknown leader does not count.

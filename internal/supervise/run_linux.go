@@ -514,7 +514,7 @@ func (s *supervisor) reapOrphans() (members, ofDaemons int) {
 			continue
 		}
 		switch pid, err := unix.Wait4(p.pid, nil, unix.WNOHANG, nil); {
-		case err != nil || pid != p.pid || s.family.inShared(p):
+		case err != nil || pid != p.pid || s.family.ofOthers(p):
 		case s.family.isDaemon(p):
 			ofDaemons++
 		default:

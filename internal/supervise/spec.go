@@ -70,7 +70,8 @@ type Spec struct {
 	// Adopt makes this process the one that orphans among its descendants
 	// fall to (PR_SET_CHILD_SUBREAPER), and counts them to the command. It is
 	// for a program that does nothing else; children that it has already are
-	// left alone. If it has any, so are orphans in its own process group.
+	// left alone. If it has any, so are orphans in its own process group, and in
+	// the groups and sessions that those children lead.
 	Adopt bool
 
 	// PauseGC turns the garbage collector off while processes are started. It may be nil.

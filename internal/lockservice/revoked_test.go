@@ -24,6 +24,25 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// allowUntilRevoked gives every caller the rights. After revoke, the port learns that they
+// have changed: the caller is refused, or with a nil refusal keeps only its identity.
+func (p *port) allowUntilRevoked(rights access.Rights, refusal error) (revoke func()) {
+	changed := make(chan struct{})
+	rights.Changed = changed
+	p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+		select {
+		case <-changed:
+		default:
+			return rights, nil
+		}
+		if refusal != nil {
+			return access.Rights{}, refusal
+		}
+		return access.Rights{Identity: rights.Identity}, nil
+	}, nil)
+	return func() { close(changed) }
+}
+
 // A caller that is no longer accepted must not learn who leads, whatever it sends on its stream.
 func TestRevokedStreamIsNotToldTheLeader(t *testing.T) {
 	const cancel = byte(callstream.Renew) + 1
@@ -95,20 +114,10 @@ func TestLastAnswerToARevokedCallerHasNoLeader(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {
-				var revoked atomic.Bool
-				changed := make(chan struct{})
-				p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
-					if revoked.Load() {
-						return access.Rights{}, errors.New("revoked")
-					}
-					return access.Rights{Identity: "ada", Lock: []string{"*"}, Changed: changed}, nil
-				}, nil)
+				revoke := p.allowUntilRevoked(access.Rights{Identity: "ada", Lock: []string{"*"}}, errors.New("revoked"))
 				p.cfg.Client = stuckAcquires{p.cfg.Client}
 				p.serve(true)
-				time.AfterFunc(time.Second, func() {
-					revoked.Store(true)
-					close(changed)
-				})
+				time.AfterFunc(time.Second, revoke)
 				if leader, err := leaderOf(t.Context(), p.connect()); leader != "" || err != nil {
 					t.Errorf("the answer names the leader %q; the error is %v", leader, err)
 				}
@@ -152,14 +161,7 @@ func (stuckAcquires) Acquire(ctx context.Context, _ *client.AcquireRequest) (*cl
 // The first request of a stream is admitted with the stream, but may come much later.
 func TestFirstRequestOfARevokedStreamIsRefused(t *testing.T) {
 	withPort(t, func(t *testing.T, p *port) {
-		var revoked atomic.Bool
-		changed := make(chan struct{})
-		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
-			if revoked.Load() {
-				return access.Rights{}, errors.New("revoked")
-			}
-			return access.Rights{Identity: "ada", Changed: changed}, nil
-		}, nil)
+		revoke := p.allowUntilRevoked(access.Rights{Identity: "ada"}, errors.New("revoked"))
 		p.serve(true)
 		conn := p.connect()
 		wire, err := reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(t.Context())
@@ -167,8 +169,7 @@ func TestFirstRequestOfARevokedStreamIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		revoked.Store(true)
-		close(changed)
+		revoke()
 		synctest.Wait()
 		list := &reflectionpb.ServerReflectionRequest_ListServices{}
 		_ = wire.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: list}) // Recv tells why it fails
@@ -196,20 +197,10 @@ func TestRevokedOperatorLosesItsWaitingCalls(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {
-				var revoked atomic.Bool
-				changed := make(chan struct{})
-				p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
-					if revoked.Load() {
-						return access.Rights{Identity: "ada"}, nil
-					}
-					return access.Rights{Identity: "ada", Force: []string{"*"}, Administer: true, Changed: changed}, nil
-				}, nil)
+				revoke := p.allowUntilRevoked(access.Rights{Identity: "ada", Force: []string{"*"}, Administer: true}, nil)
 				p.cfg.Client, p.cfg.Members = stuckReleases{p.cfg.Client}, &register{stuck: make(chan struct{}, 1)}
 				p.serve(true)
-				time.AfterFunc(time.Second, func() {
-					revoked.Store(true)
-					close(changed)
-				})
+				time.AfterFunc(time.Second, revoke)
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()
 				if err := send(ctx, p.connect()); status.Code(err) != codes.PermissionDenied {

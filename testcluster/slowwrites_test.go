@@ -27,3 +27,22 @@ func TestHolderAtAFollowerOutlastsSlowWrites(t *testing.T) {
 		}
 	})
 }
+
+// Each write takes so long that the disk counts as hanging. If each new leader gave up at its
+// first write, none would ever serve.
+func TestClusterServesIfAllDisksAreVerySlow(t *testing.T) {
+	for _, write := range []time.Duration{25 * tick, 40 * tick} {
+		synctest.Test(t, func(t *testing.T) {
+			c := New(t, 3)
+			other := c.Node((c.CrashLeader() + 1) % 3).Client()
+			for i := range 3 {
+				c.DelayDisk(i, write, 0)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			if _, err := other.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Minute}); err != nil {
+				t.Errorf("writes of %v: %v", write, err)
+			}
+		})
+	}
+}

@@ -12,6 +12,9 @@ import (
 // takes it, it sends nothing more until another leader is elected. It does not campaign
 // while the disk hangs. When the disk answers again, the member simply goes on.
 //
+// All disks may be that slow. Then each new leader would give up at its first write, and none
+// would ever serve. So a leader waits longer by the time that its election has taken.
+//
 // watchDisk in election.go takes these steps.
 type diskWatch struct {
 	electionTicks int
@@ -20,6 +23,9 @@ type diskWatch struct {
 	mark        uint64 // what was given at the tick since
 	since       int
 	hangs       bool
+
+	campaigned int // the tick at which this member last became a candidate
+	election   int // how many ticks the election took that it won last
 
 	offered  bool // the leadership was offered
 	until    int  // the tick at which the offer ends
@@ -56,6 +62,12 @@ func (w *diskWatch) drops(m *raftpb.Message) bool {
 		return true
 	}
 	return false
+}
+
+// outlastsElection reports whether a leader's disk hangs for longer than its election explains.
+// An election takes two writes. It may have met a single long one, so there is a limit.
+func (w *diskWatch) outlastsElection(tick int) bool {
+	return tick-w.since >= min(2*w.electionTicks+w.election, stallTimeouts*w.electionTicks)
 }
 
 // beginOffer reports whether the leadership is to be offered now.

@@ -107,6 +107,23 @@ func TestLeaderWithAHangingDisk(t *testing.T) {
 	mendDisk(l, n)
 }
 
+// One write hung during the election. That must not hide a later hang for as long.
+func TestLongElectionExcusesAHangingDiskOnlyForAWhile(t *testing.T) {
+	l := newHarness(t, 3)
+	old, n, term := l.leader(), l.node(2), l.node(2).r.term
+	old.stopped, l.node(3).stopped, n.diskHung = true, true, true
+	n.inbox = append(n.inbox, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &old.id, To: &n.id, Term: &term})
+	l.pass(3 * stallTimeouts * testElection)
+	l.node(3).stopped = false
+	l.mendDisks(n)
+	old.stopped = false
+	l.settle()
+	if hung, _ := hangLeader(l); hung != n {
+		t.Fatalf("node %d leads", hung.id)
+	}
+	otherLeader(l, n, (stallTimeouts+1)*testElection)
+}
+
 // When its successor does not take the leadership, the leader falls silent, and
 // the others elect one.
 func TestLeaderWithAHangingDiskWhoseOfferIsLost(t *testing.T) {

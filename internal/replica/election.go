@@ -25,8 +25,11 @@ func (r *Replica) refresh() {
 	if old.leads() && (!r.leads() || r.term != old.term) {
 		r.stepDown()
 	}
+	if r.role == raft.StateCandidate {
+		r.disk.campaigned = r.ticks
+	}
 	if !old.leads() && r.leads() {
-		r.beat = r.ticks
+		r.beat, r.disk.election = r.ticks, r.ticks-r.disk.campaigned
 		clear(r.snapshots.failures)
 	}
 	if r.lead != 0 && !r.leads() {
@@ -357,6 +360,9 @@ func (r *Replica) watchDisk(given, done uint64) {
 // leadership without an entry first, because its log takes none. The successor's
 // cluster time may be behind then, which only makes locks last longer.
 func (r *Replica) offerLeadership() {
+	if !r.disk.outlastsElection(r.ticks) {
+		return
+	}
 	if r.disk.beginOffer(r.ticks) {
 		if to := r.successor(); to != 0 {
 			r.raw.TransferLeader(to)

@@ -228,7 +228,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()
-	if r.leads() || !r.disk.hangs && !r.pausesElection() { // without a disk it must not campaign
+	if r.leads() || !r.pausesElection() && !r.disk.hangs { // without a disk it must not campaign
 		r.raw.Tick()
 	}
 	r.refresh()

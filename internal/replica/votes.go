@@ -119,11 +119,11 @@ func (r *Replica) waitsToAsk() bool { return r.role == raft.StateCandidate && r.
 
 // pausesElection takes a tick, and reports whether it must not count towards the election timeout.
 // Otherwise slow disks would break off every election. A candidate gives the voters as long as
-// its own write has taken. A voter waits for its write: nobody can win before that.
+// its own write has taken, up to a limit. A voter waits for its write: nobody can win before that.
 func (r *Replica) pausesElection() bool {
 	switch {
 	case r.waitsToAsk():
-		r.voteTicks++
+		r.voteTicks = min(r.voteTicks+1, stallTimeouts*r.cfg.ElectionTicks)
 	case r.role == raft.StateCandidate && r.voteTicks > 0:
 		r.voteTicks--
 	default:

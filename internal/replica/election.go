@@ -235,6 +235,8 @@ func (r *Replica) watchHandOver() {
 
 // successor is the target of the transfer, if there is one. Otherwise it is the
 // reachable voter that has most of the log. 0 means nobody. A hand-over asks each member once.
+// Among equals it is the next id after this member's, in a ring: otherwise two members with
+// bad disks could hand over to each other for ever.
 // raft's own RecentActive is of no use here: raft clears it once in every election timeout.
 func (r *Replica) successor() uint64 {
 	var best, match uint64
@@ -246,7 +248,7 @@ func (r *Replica) successor() uint64 {
 		if slices.Contains(r.leader.asked, id) {
 			return
 		}
-		if best == 0 || pr.Match > match || pr.Match == match && id < best {
+		if best == 0 || pr.Match > match || pr.Match == match && id-r.cfg.Self < best-r.cfg.Self {
 			best, match = id, pr.Match
 		}
 	})
@@ -275,6 +277,7 @@ func (r *Replica) watchCommits() {
 	if len(r.snapshots.sending) > 0 {
 		r.snapshots.gaveUpAt = r.commit
 	}
+	r.stalledAt = r.commit
 	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
 	if to := r.successor(); to != 0 && r.offerIsInVain(to) {
 		r.resign(to) // the followers must be free to vote for another

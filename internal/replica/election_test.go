@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/command"
@@ -277,6 +278,40 @@ func TestLeaderWhoseOfferIsNotTakenStepsDown(t *testing.T) {
 	l.pass((2*stallTimeouts + 1) * testElection)
 	if old.r.term == term {
 		t.Error("the leader has kept the leadership")
+	}
+}
+
+// The fault may be in its own disk. If it won again, the cluster would stall again. But it may be
+// the only member that can win.
+func TestLeaderThatCouldNotCommitCampaignsLast(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	l.node(2).refuses, l.node(3).refuses = raftpb.MsgTimeoutNow, raftpb.MsgApp
+	l.node(4).stopped, l.node(5).stopped = true, true
+	l.submit(old, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	for i := 0; old.r.leads() && i < 3*stallTimeouts*testElectionTicks; i++ {
+		l.pass(testTick)
+	}
+	old.cut = true
+	if l.pass(4 * testElection); old.r.role != raft.StateFollower {
+		t.Errorf("it is a %v before the others had their turn", old.r.role)
+	}
+	if l.pass(2 * testElection); old.r.role != raft.StatePreCandidate {
+		t.Errorf("it stays a %v", old.r.role)
+	}
+}
+
+// A leader hands over if its disk keeps a snapshot from a member. Several disks may be that bad.
+func TestHandOversReachEveryMember(t *testing.T) {
+	l, led := newHarness(t, 5), map[uint64]bool{}
+	for range l.nodes {
+		n := l.leader()
+		led[n.id] = true
+		n.r.HandOver()
+		l.pass(testTick)
+	}
+	if len(led) != len(l.nodes) {
+		t.Errorf("only these have led: %v", led)
 	}
 }
 

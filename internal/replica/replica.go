@@ -77,6 +77,7 @@ type Replica struct {
 
 	handedTerm uint64 // the last term for which a leader has handed over to this member
 	retiredAt  int    // the tick at which it last retired, or missed time while retired; 0 if never
+	stalledAt  uint64 // the commit index at which it last gave up leading; 0 if never
 	endTick    int    // when a leader that was removed ends; 0 in all others
 	endErr     error  // with what it ends
 	askedTerm  uint64 // the last term in which its requests for votes have left

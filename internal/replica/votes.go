@@ -128,7 +128,15 @@ func (r *Replica) pausesElection() bool {
 		r.voteTicks--
 	default:
 		r.voteTicks = 0
-		return r.lead == 0 && r.disk.busy()
+		return r.lead == 0 && r.disk.busy() || r.letsOthersGoFirst()
 	}
 	return true
+}
+
+// letsOthersGoFirst reports whether this member puts off its campaign, because it has failed to
+// commit as leader, and nobody has committed since. Each time it won again, the cluster would
+// stall again. The others need two of their longest timeouts: their first try may come while
+// the voters still believe in the last leader.
+func (r *Replica) letsOthersGoFirst() bool {
+	return r.stalledAt != 0 && r.stalledAt == r.commit && r.ticks-r.beat <= 4*r.cfg.ElectionTicks
 }

@@ -2,7 +2,9 @@ package testcluster_test
 
 import (
 	"errors"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/testcluster"
@@ -411,5 +413,26 @@ func TestListHasTheAddressOfAMemberThatIsRemovedMeanwhile(t *testing.T) {
 				t.Errorf("with a removal after %v, the list has %+v", after, last)
 			}
 		}
+	})
+}
+
+// Open asks the others about a list that the disk does not know. A goroutine that waits for a
+// mutex meanwhile would stop the bubble's time, and the answer would never come.
+func TestClusterCanBeUsedWhileARestartWaits(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		c.Crash(1)
+		added := c.Add()
+		votes(t, c, 4)
+		c.Configure(1, 0, 2, added)
+		for _, peer := range []int{0, 2, added} {
+			c.Delay(peer, 1, time.Millisecond, 0)
+		}
+		var beside sync.WaitGroup
+		beside.Go(func() { c.Restart(1) })
+		synctest.Wait()
+		beside.Go(func() { c.Crash(1) }) // it waits for the start
+		c.Leader()
+		beside.Wait()
 	})
 }

@@ -77,6 +77,9 @@ type member struct {
 	name, addr string
 	faults     faults
 	warp       *clock.Warp
+	// busy holds a token during a start or a crash. A start may wait for the other members, and
+	// in a bubble no time passes while somebody waits for a mutex.
+	busy chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -180,11 +183,29 @@ func (c *Cluster) start(i int) {
 	}
 	present := c.present()
 	present[m.name] = m.addr
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.mu.node != nil {
+	m.busy <- struct{}{}
+	defer func() { <-m.busy }()
+	if c.running(i) != nil {
 		c.tb.Fatalf("testcluster: member %d runs already", i)
 	}
+	node, err := raftlock.Open(c.equip(i, present))
+	if err != nil {
+		c.tb.Fatalf("testcluster: start member %d: %v", i, err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.node, m.mu.former, m.mu.removed = node, node, false
+	if c.front != nil {
+		c.front.open(clientAddress(i), node, m.mu.hold.process)
+	}
+}
+
+// equip gives member i its disk and its network for one run. At its first start on that disk,
+// its InitialCluster is present.
+func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
+	m := c.roll.list()[i]
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.mu.disk = m.mu.disk.Reopen()
 	m.mu.hold = newFaultyDisk(m.mu.disk, &m.faults, m.warp.Clock())
 	m.mu.hold.rest = c.rest
@@ -192,18 +213,11 @@ func (c *Cluster) start(i int) {
 	if m.mu.initial == nil {
 		m.mu.initial = present
 	}
-	node, err := raftlock.Open(raftlock.Config{
+	return raftlock.Config{
 		Name: m.name, ClusterName: clusterName, InitialCluster: m.mu.initial,
 		Storage: m.mu.hold, Transport: nic{m.mu.transport, m.mu.hold.process},
 		Logger:        slog.New(slog.NewTextHandler(&c.journal, nil)),
 		ClientAddress: c.clientAddress(i), TickInterval: c.tick, Limits: c.limits, Snapshots: c.snaps,
-	})
-	if err != nil {
-		c.tb.Fatalf("testcluster: start member %d: %v", i, err)
-	}
-	m.mu.node, m.mu.former, m.mu.removed = node, node, false
-	if c.front != nil {
-		c.front.open(clientAddress(i), node, m.mu.hold.process)
 	}
 }
 
@@ -368,6 +382,7 @@ func explained(err error, lost bool) bool {
 // crash stops a member; take leaves its disk as it will find it.
 func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bool {
 	m := c.roll.list()[i]
+	m.busy <- struct{}{}
 	m.mu.Lock()
 	node, transport := m.mu.node, m.mu.transport
 	m.mu.node = nil
@@ -378,6 +393,7 @@ func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) b
 		m.mu.hold.pull()            // and sends nothing
 	}
 	m.mu.Unlock()
+	<-m.busy
 	if node == nil {
 		return false
 	}

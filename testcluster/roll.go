@@ -32,7 +32,7 @@ func (r *roll) enter(seed uint64) int {
 	defer r.mu.Unlock()
 	i := len(r.members)
 	name := fmt.Sprintf("n%d", i+1)
-	m := &member{name: name, addr: "mem://" + name, warp: clock.NewWarp()}
+	m := &member{name: name, addr: "mem://" + name, warp: clock.NewWarp(), busy: make(chan struct{}, 1)}
 	m.faults.mu.dice = dice(seed, "disk", name)
 	m.mu.disk = raftlock.NewMemoryStorage()
 	r.members = append(slices.Clip(r.members), m) // in a new array: others range over the old one

@@ -71,6 +71,9 @@ func (s *Store) bootstrap(act string, id raftlock.Identity, join bool) error {
 
 // removeUnfinished removes what an earlier Bootstrap left behind.
 func (s *Store) removeUnfinished() error {
+	if err := s.checkLock(); err != nil { // the files may be another store's
+		return err
+	}
 	for _, name := range []string{newWALName + tmpSuffix, newWALName, walName} {
 		if err := os.RemoveAll(filepath.Join(s.dir, name)); err != nil {
 			return err

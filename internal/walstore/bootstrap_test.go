@@ -141,6 +141,32 @@ func TestBootstrapIsTakenBackOverACrash(t *testing.T) {
 	}
 }
 
+// The lock goes with the directory. A directory that the store made again would have none, and
+// one that is there again may belong to another process.
+func TestFirstStartEndsIfItsDirectoryIsDeleted(t *testing.T) {
+	for name, write := range map[string]func(*Store) error{
+		"Bootstrap":    func(s *Store) error { return s.Bootstrap(storagetest.ID()) },
+		"Join":         func(s *Store) error { return s.Join(storagetest.Joined()) },
+		"SaveIdentity": func(s *Store) error { return s.SaveIdentity(storagetest.Bare()) },
+	} {
+		for others := range 2 {
+			dir := testsize.MemoryDir(t)
+			s := open(t, dir)
+			_, err := s.Load()
+			must(t, err)
+			must(t, s.SaveIdentity(storagetest.Bare()))
+			must(t, os.RemoveAll(dir))
+			if others > 0 {
+				open(t, dir)
+			}
+			err = write(s)
+			if files, _ := os.ReadDir(dir); err == nil || len(files) != others { // each has made a LOCK
+				t.Errorf("%s beside %d other stores: %v, and the directory has %v", name, others, err, files)
+			}
+		}
+	}
+}
+
 // A crash within SaveIdentity leaves the earlier identity or the later one.
 func TestSaveIdentityCrashesAnywhere(t *testing.T) {
 	dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)

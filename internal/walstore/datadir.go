@@ -65,6 +65,20 @@ func lockDir(dir string) (*fileutil.LockedFile, error) {
 	return lock, nil
 }
 
+// checkLock returns an error if the directory has lost the file that this store has locked.
+// etcd's code would make a deleted directory again, and nothing would keep a second process out.
+func (s *Store) checkLock() error {
+	held, err := s.lock.Stat()
+	if err != nil {
+		return err
+	}
+	found, err := os.Stat(filepath.Join(s.dir, lockName))
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(held, found) {
+		return fmt.Errorf("the data directory %s, or its %s, was deleted or replaced while in use: start again", s.dir, lockName)
+	}
+	return err
+}
+
 // makeDir makes dir and its missing parents, and each name durable in its
 // parent: a log that is fsynced in a directory that is not can vanish whole.
 func makeDir(dir string) error {

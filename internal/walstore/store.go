@@ -240,6 +240,9 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	if err != nil {
 		return err
 	}
+	if err := s.checkLock(); err != nil {
+		return fmt.Errorf("save identity: %w", err)
+	}
 	if err := replaceFile(s.identityPath(), file, s.trace); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}

@@ -104,16 +104,8 @@ func (c *Call) FirstArrival() time.Time { return c.since }
 
 // Cancel is for a caller that gives up; any goroutine may call it. It reports whether
 // the call may have been proposed. Then the replica must be told, by leave.
-func (c *Call) Cancel() (proposed bool) {
-	for {
-		if c.state.CompareAndSwap(callWaits, callLeft) {
-			return false
-		}
-		if c.state.CompareAndSwap(callTaken, callLeft) {
-			return true
-		}
-	}
-}
+// A second Cancel changes nothing. It reports true, because it cannot know.
+func (c *Call) Cancel() (proposed bool) { return c.state.Swap(callLeft) != callWaits }
 
 // IsCancelled reports whether Cancel was called; any goroutine may ask.
 func (c *Call) IsCancelled() bool { return c.state.Load() == callLeft }

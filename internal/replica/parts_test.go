@@ -43,6 +43,17 @@ func inFlight(calls ...*Call) *proposals {
 	return p
 }
 
+// A second Cancel must not say that a proposed call had no effect.
+func TestCallMayBeCancelledTwice(t *testing.T) {
+	c := arrived(command.Acquire, "me")
+	c.take()
+	for try := range 2 {
+		if !c.Cancel() || !c.IsCancelled() || c.untake() {
+			t.Errorf("after Cancel %d, the call is not both proposed and cancelled", try+1)
+		}
+	}
+}
+
 func TestProposalsSkipCallsThatWereGivenUp(t *testing.T) {
 	var p proposals
 	left, acquire, release := arrived(command.Acquire, "left"), arrived(command.Acquire, "me"), arrived(command.Release, "you")

@@ -678,7 +678,7 @@ func (k *simCall) lost() {
 // drop is the end of the call by its caller. The member hears of it.
 func (k *simCall) drop(how frame.Departure) {
 	k.over = true
-	if !k.sent || k.dropped { // a second Cancel would never return
+	if !k.sent || k.dropped { // a caller leaves only once
 		return
 	}
 	k.dropped = true

@@ -379,3 +379,32 @@ func TestCloseDuringTheQuestionForAnEndLeavesNoGrant(t *testing.T) {
 		}
 	})
 }
+
+// The end counts from before the call, so the grant seems to be over. A caller that believed
+// that would leave the lock held.
+func TestAcquireLearnsAnEndThatSeemsPastByARenewal(t *testing.T) {
+	for name, req := range map[string]*AcquireRequest{
+		"a wait":               {LockID: "l", ClientID: "me", RequestID: "r1", Wait: true, TTL: time.Second},
+		"a plain default wait": {LockID: "l", ClientID: "me", Wait: true},
+		"a try":                {LockID: "l", ClientID: "me", RequestID: "r1", TTL: time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			member := grantsAndReads(2*time.Second, overLimit)
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				answer, err := member(ctx, method, req)
+				if granted, ok := answer.(*pb.AcquireResponse); ok {
+					granted.Lock.Remaining = durationpb.New(time.Second)
+				}
+				return answer, err
+			})
+			res, err := f.client(nil, n1).Acquire(t.Context(), req)
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
+			}
+			if left := time.Until(res.Lock.ExpiresAt); left < time.Second/2 {
+				t.Errorf("%s: %v are left of the grant", name, left)
+			}
+		})
+	}
+}

@@ -29,7 +29,7 @@ type Lock struct {
 	// It has no margin for clocks that run at different rates: the grant can end
 	// sooner, by 1.8 s in an hour at 500 ppm. Stop 1 % early, as Hold does.
 	//
-	// If a member cannot confirm the end of a grant, ExpiresAt is in the past. Do not
+	// If the cluster stops answering just after a grant, ExpiresAt can be in the past. Do not
 	// work under such a grant. Release it, or it may stay for its TTL.
 	ExpiresAt time.Time
 

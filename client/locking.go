@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/callstream"
 	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -82,18 +83,35 @@ func askAcquire(req *AcquireRequest, asker uint64, attempt int32, left time.Dura
 // the attempt was sent, before it is worth another exchange to count anew.
 const waitedShare = 500
 
-// confirm asks once more how long a grant has left when it was waited for: its
+// confirm corrects the end of a new grant, and returns AcquireResult.Remaining.
+//
+// A caller might leave a grant held if it seems to be over. So a renewal asks for its end: a
+// member that cannot read still passes that on. A claim renews by itself. If the renewal
+// fails, the call still succeeds, because its caller needs the token for a release.
+func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) time.Duration {
+	remaining, over := c.readEnd(ctx, lock, waited, sent, took)
+	if over || lock.ExpiresAt.After(c.clock.Now()) || ctx.Value(withdrawal.ClaimKey{}) != nil {
+		return remaining
+	}
+	l := &lease{client: c, clock: c.clock, lockID: lock.LockID, clientID: lock.OwnerID, version: lock.Version}
+	if o := (offer{lock: lock, from: c.clock.Mark(), ttl: remaining}); l.confirm(ctx, &o) == nil {
+		lock.ExpiresAt = o.lock.ExpiresAt
+	}
+	return remaining
+}
+
+// readEnd asks once more how long a grant has left when it was waited for: its
 // end counts from when the attempt was sent, and most of the time since then was
-// the wait. An end that cannot be confirmed stays as it is, too early.
+// the wait. An end that cannot be read stays as it is, too early.
 //
 // It also asks if the member answered zero, because it could not tell. Only
-// RequestTimeout bounds that question. confirm returns the most that an answer said was left.
+// RequestTimeout bounds that question. readEnd returns the most that an answer said was left.
 // That is nearest to the TTL: this process may have been stopped between the answers.
-func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) time.Duration {
-	remaining := lock.ExpiresAt.Sub(sent)
+func (c *remote) readEnd(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) (remaining time.Duration, over bool) {
+	remaining = lock.ExpiresAt.Sub(sent)
 	if remaining != 0 {
 		if !waited || took <= remaining/waitedShare {
-			return remaining
+			return remaining, false
 		}
 		var cancel context.CancelFunc
 		ctx, cancel = c.clock.WithTimeout(ctx, remaining/2) // the other half is for a renewal
@@ -113,9 +131,9 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time
 			lock.ExpiresAt = end
 		}
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
-		lock.ExpiresAt = sent // it is over already
+		lock.ExpiresAt, over = sent, true
 	}
-	return remaining
+	return remaining, over
 }
 
 func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {

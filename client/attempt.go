@@ -111,6 +111,7 @@ func always(m proto.Message) func(int32, time.Duration) proto.Message {
 const (
 	clusterHeader = "raftlock-cluster"
 	leaderHeader  = "raftlock-leader"
+	ttlHeader     = "raftlock-default-ttl"
 )
 
 // answerer is a message that can refuse.
@@ -213,8 +214,11 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 		return conn.Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
 	})
 	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))
-	if err == nil && alien == "" && x.lock != "" && c.mayStream(ctx) {
-		c.endpoints.offerStream(c.life, e)
+	if err == nil && alien == "" && x.lock != "" {
+		c.hearDefaultTTL(told(ttlHeader, header, trailer))
+		if c.mayStream(ctx) {
+			c.endpoints.offerStream(c.life, e)
+		}
 	}
 	return alien, err
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 	"github.com/raftlock/raftlock/pb"
@@ -42,6 +43,7 @@ func (k *claim) call(ctx context.Context) (*lease, error) {
 	}
 	l.mu.over = errReleased // until it begins
 	from, claimed := l.clock.Mark(), context.WithValue(ctx, withdrawal.ClaimKey{}, k)
+	claimed, usual := callctx.AskDefaultTTL(claimed)
 	res, err := acquireInTime(claimed, c, want)
 	if longest, ok := longestAllowed(err); ok && asLongAsCtx {
 		want.WaitTimeout = longest
@@ -57,7 +59,7 @@ func (k *claim) call(ctx context.Context) (*lease, error) {
 	}
 	k.unsure = k.unsure || err == nil
 	l.version, k.won = res.Lock.Version, l
-	offer := l.offerOf(res, from, want.TTL)
+	offer := l.offerOf(res, from, want.TTL, usual())
 	if err == nil && ctx.Err() != nil {
 		err = endedError("Acquire", ctx)
 	}
@@ -108,12 +110,12 @@ type offer struct {
 	span time.Duration // the most that was left when the cluster told the end
 }
 
-// offerOf is the grant in an answer. Only the cluster knows its default TTL. What it says is left
-// stands for that. If a client does not pass that on, the time of the call counts too.
+// offerOf is the grant in an answer. usual is the cluster's default TTL. If that is not told, what
+// is left stands for it. If a client does not pass that on, the time of the call counts too.
 // More than ttl may be left: a wrapper may have asked for more.
-func (l *lease) offerOf(res *AcquireResult, from clock.Mark, ttl time.Duration) offer {
+func (l *lease) offerOf(res *AcquireResult, from clock.Mark, ttl, usual time.Duration) offer {
 	lock := completed(res.Lock, from, ttl)
-	ttl = cmp.Or(ttl, res.Remaining)
+	ttl = cmp.Or(ttl, max(usual, res.Remaining))
 	told := cmp.Or(res.Remaining, lock.ExpiresAt.Sub(from.Time()))
 	return offer{lock: lock, from: from, ttl: ttl, span: max(ttl, told, lock.ExpiresAt.Sub(l.clock.Now()))}
 }

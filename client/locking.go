@@ -30,6 +30,9 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		return &AcquireResult{Error: detail}, err
 	}
 	defer call.returned()
+	if req.TTL == 0 {
+		defer c.tellDefaultTTL(ctx) // the answer may be the first that names it
+	}
 	fault, asker := faulty(checkAcquire(req)), c.withdrawals.Asker(ctx, call.key)
 	var t streamed
 	if fault == nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/internal/clock"
 	"github.com/raftlock/raftlock/internal/withdrawal"
 )
@@ -21,6 +22,8 @@ type remote struct {
 	policy    atomic.Pointer[RetryPolicy]
 	metrics   *counters // nil when off
 	endpoints *endpoints
+
+	usualTTL atomic.Int64 // the cluster's default TTL, as the last member told it; 0 if none has
 
 	withdrawals withdrawal.Tracker
 	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
@@ -77,6 +80,17 @@ func (c *remote) Clock() clock.Clock { return c.clock }
 
 // Logger is Config.Logger, for Lead.
 func (c *remote) Logger() *slog.Logger { return c.cfg.Logger }
+
+// hearDefaultTTL takes in a header. A member of an earlier build sends none.
+func (c *remote) hearDefaultTTL(header string) {
+	if ttl, err := time.ParseDuration(header); err == nil && ttl > 0 {
+		c.usualTTL.Store(int64(ttl))
+	}
+}
+
+func (c *remote) tellDefaultTTL(ctx context.Context) {
+	callctx.TellDefaultTTL(ctx, time.Duration(c.usualTTL.Load()))
+}
 
 // begin counts a call in, unless the client is closed; end counts it out.
 func (c *remote) begin() *failure {

@@ -63,6 +63,9 @@ func (c *localClient) Logger() *slog.Logger { return c.member.life.Logger }
 // DefaultWait is the member's, for a server that ends waits before their callers' deadlines.
 func (c *localClient) DefaultWait() time.Duration { return c.member.cfg.Limits.DefaultWait }
 
+// DefaultTTL is the member's, for a server that tells it to its callers.
+func (c *localClient) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
+
 // BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
 func (c *localClient) BeginBurst() { c.member.loop.BeginBurst() }
 func (c *localClient) EndBurst()   { c.member.loop.EndBurst() }
@@ -88,6 +91,9 @@ func (c *localClient) GetLeaderAddress() string {
 }
 
 func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req != nil && req.TTL == 0 {
+		callctx.TellDefaultTTL(ctx, c.DefaultTTL())
+	}
 	if !callctx.EndsOnClose(ctx) {
 		return c.acquire(ctx, req)
 	}

@@ -23,13 +23,15 @@ import (
 )
 
 // Every answer, errors included, carries these headers: the id of the cluster,
-// and where its leader serves clients. One that is not known is left out.
+// where its leader serves clients, and the default TTL, such as "30s". One that is not
+// known is left out.
 //
 // Calls of this project's client carry ClusterHeader, too: the cluster that they are
 // for, "" if any will do.
 const (
 	ClusterHeader = "raftlock-cluster"
 	LeaderHeader  = "raftlock-leader"
+	ttlHeader     = "raftlock-default-ttl"
 )
 
 // Config is what a service serves.
@@ -70,6 +72,8 @@ type Service struct {
 	locks guard.Client
 	clock clock.Clock
 
+	defaultTTL string // for ttlHeader; "" if Config.Client does not tell it
+
 	logger *slog.Logger
 	panics loglimit.Limiter // a caller may be able to repeat one
 
@@ -101,6 +105,9 @@ func New(cfg Config) *Service {
 	}
 	if s.gate == nil {
 		s.gate = guard.NewGate(nil, nil)
+	}
+	if member, ok := cfg.Client.(interface{ DefaultTTL() time.Duration }); ok {
+		s.defaultTTL = member.DefaultTTL().String()
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()
@@ -215,6 +222,9 @@ func (s *Service) sign(ctx context.Context) {
 	}
 	if _, address := s.cfg.Leader(); address != "" {
 		header.Set(LeaderHeader, address)
+	}
+	if s.defaultTTL != "" {
+		header.Set(ttlHeader, s.defaultTTL)
 	}
 	_ = grpc.SetHeader(ctx, header) // it fails when the caller is gone
 }

@@ -127,7 +127,7 @@ var (
 // attempt makes one attempt over one endpoint. It returns nil when the cluster has
 // answered; the answer may be a refusal. others is how many endpoints the pass has left.
 func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
-	message, limit := x.ask(s.attempt, c.left(ctx, x, s)), c.share(ctx, x, s, others)
+	message, limit := c.message(ctx, x, s), c.share(ctx, x, s, others)
 	size := proto.Size(message)
 	if size > c.cfg.MaxMessageSize {
 		return tooLarge(size, c.cfg.MaxMessageSize)
@@ -181,6 +181,15 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 		return f
 	}
 	return x.takeAnswer()
+}
+
+// message is what the next attempt sends.
+func (c *remote) message(ctx context.Context, x *exchange, s *course) proto.Message {
+	message := x.ask(s.attempt, c.left(ctx, x, s))
+	if acquire, ok := message.(*pb.AcquireRequest); ok && s.resumesDefault(x) {
+		acquire.Waited = askDuration(c.clock.Now().Sub(s.begun))
+	}
+	return message
 }
 
 // ranOut reports whether ctx has ended, or its deadline has passed: gRPC may see that first.

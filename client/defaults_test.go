@@ -35,3 +35,22 @@ func TestLateAnswerDoesNotShortenADefaultTTL(t *testing.T) {
 		})
 	}
 }
+
+// The connection breaks, and stays down until the wait has lost its place.
+func TestRepeatedWaitLastsTheDefaultOfItsCluster(t *testing.T) {
+	for _, wait := range []time.Duration{10 * time.Second, 90 * time.Second} {
+		serve(t, func(t *testing.T, s *served) {
+			holdForAnHour(t, s.Cluster)
+			leader := s.Leader()
+			time.AfterFunc(time.Second, s.at[addressOf(leader)].shut)
+			time.AfterFunc(5*time.Second, func() { s.open(leader) })
+			cl, policy := s.dial(leader), client.DefaultRetryPolicy()
+			policy.MaxRetries = 10
+			cl.SetRetryPolicy(policy)
+			begun := time.Now()
+			_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Wait: true})
+			is(t, "the error", err, client.ErrTimeout)
+			equal(t, "the length of the wait", time.Since(begun).Round(time.Second), wait)
+		}, testcluster.WithLimits(raftlock.Limits{DefaultWait: wait}))
+	}
+}

@@ -321,10 +321,16 @@ func (c *remote) leftOfWait(x *exchange, s *course) time.Duration {
 	switch {
 	case x.timeout > 0:
 		return max(x.timeout-waited, minWait)
-	case waited < defaultWait && s.unsure && !s.noGuess: // an earlier attempt may have waited
+	case waited < defaultWait && s.resumesDefault(x): // a guess, for members that do not know the field waited
 		return defaultWait - waited
 	}
 	return x.timeout // only the cluster knows its default
+}
+
+// resumesDefault reports whether the next attempt asks for the rest of the cluster's default
+// wait, because an earlier one may have waited.
+func (s *course) resumesDefault(x *exchange) bool {
+	return x.wait && x.timeout == 0 && s.unsure && !s.noGuess && !s.begun.IsZero()
 }
 
 // share bounds one attempt, so that a member that has stopped does not cost the

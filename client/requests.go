@@ -25,9 +25,8 @@ type AcquireRequest struct {
 
 	// WaitTimeout bounds the stay in the queue. Zero means the cluster's
 	// default (60 s); at most 24 h. It means nothing when Wait is false.
-	// After a lost attempt, zero may count as 60 s, or begin again: the client
-	// does not know the default. Without a RequestID, the wait may then also end
-	// with a shorter one of the same ClientID.
+	// After a lost attempt, a default wait without a RequestID may end with a
+	// shorter one of the same ClientID.
 	// Like a TTL, it can be paused while the cluster commits nothing.
 	// Calls of one ClientID without a RequestID share one wait. It can last for
 	// the longest of their timeouts, even that of a call that was cancelled

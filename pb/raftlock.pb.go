@@ -285,6 +285,10 @@ type AcquireRequest struct {
 	// How much of the lock may be held in total while this grant lasts; 0 means 1.
 	// If it is greater than `weight`, the grant is a share and needs a `request_id`.
 	Limit int32 `protobuf:"varint,102,opt,name=limit,proto3" json:"limit,omitempty"`
+	// For the repeat of a call that waits for the server's default: how long it has
+	// waited. If this is set, the call waits for the rest of that default. Older
+	// servers ignore it, and use `wait_timeout`.
+	Waited *durationpb.Duration `protobuf:"bytes,103,opt,name=waited,proto3" json:"waited,omitempty"`
 	// A random number that tells this client from others that may send the same
 	// `request_id`; 0 is unknown. See CancelWaitRequest.
 	Asker         uint64 `protobuf:"varint,110,opt,name=asker,proto3" json:"asker,omitempty"`
@@ -397,6 +401,13 @@ func (x *AcquireRequest) GetLimit() int32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *AcquireRequest) GetWaited() *durationpb.Duration {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
 }
 
 func (x *AcquireRequest) GetAsker() uint64 {
@@ -3027,7 +3038,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\adetails\x18\x03 \x03(\v2\".raftlock.ErrorDetail.DetailsEntryR\adetails\x1a:\n" +
 	"\fDetailsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdf\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x92\x04\n" +
 	"\x0eAcquireRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12+\n" +
@@ -3040,7 +3051,8 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"request_id\x18\b \x01(\tR\trequestId\x12\x18\n" +
 	"\aattempt\x18d \x01(\x05R\aattempt\x12\x16\n" +
 	"\x06weight\x18e \x01(\x05R\x06weight\x12\x14\n" +
-	"\x05limit\x18f \x01(\x05R\x05limit\x12\x14\n" +
+	"\x05limit\x18f \x01(\x05R\x05limit\x121\n" +
+	"\x06waited\x18g \x01(\v2\x19.google.protobuf.DurationR\x06waited\x12\x14\n" +
 	"\x05asker\x18n \x01(\x04R\x05asker\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -3379,87 +3391,88 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	43, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
 	43, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
 	37, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
-	27, // 5: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
-	31, // 6: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
-	2,  // 7: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
-	43, // 8: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	2,  // 9: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
-	43, // 10: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
-	27, // 11: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
-	2,  // 12: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
-	28, // 13: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
-	2,  // 14: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
-	26, // 15: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	43, // 16: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
-	28, // 17: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	43, // 18: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
-	43, // 19: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	43, // 20: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	2,  // 21: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
-	2,  // 22: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	31, // 23: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	32, // 24: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	34, // 25: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	35, // 26: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
-	21, // 27: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
-	43, // 28: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
-	1,  // 29: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	35, // 30: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	44, // 31: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	44, // 32: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	38, // 33: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	44, // 34: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 35: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	39, // 36: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	43, // 37: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	44, // 38: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 39: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	30, // 40: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	40, // 41: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	44, // 42: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	43, // 43: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	29, // 44: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
-	44, // 45: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	43, // 46: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
-	41, // 47: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
-	44, // 48: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	44, // 49: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	43, // 50: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	43, // 51: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	42, // 52: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	44, // 53: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	43, // 54: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 55: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	43, // 56: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	44, // 57: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	33, // 58: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 59: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 60: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 61: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 62: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 63: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 64: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 65: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 66: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 67: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	22, // 68: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	24, // 69: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 70: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 71: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 72: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 73: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 74: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 75: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 76: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 77: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 78: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	23, // 79: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	25, // 80: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	70, // [70:81] is the sub-list for method output_type
-	59, // [59:70] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	43, // 5: raftlock.AcquireRequest.waited:type_name -> google.protobuf.Duration
+	27, // 6: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
+	31, // 7: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
+	2,  // 8: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
+	43, // 9: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	2,  // 10: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
+	43, // 11: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
+	27, // 12: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
+	2,  // 13: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
+	28, // 14: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
+	2,  // 15: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
+	26, // 16: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
+	43, // 17: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	28, // 18: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
+	43, // 19: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
+	43, // 20: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	43, // 21: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	2,  // 22: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
+	2,  // 23: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
+	31, // 24: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	32, // 25: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	34, // 26: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	35, // 27: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	21, // 28: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
+	43, // 29: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	1,  // 30: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	35, // 31: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	44, // 32: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	44, // 33: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	38, // 34: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	44, // 35: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 36: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	39, // 37: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	43, // 38: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	44, // 39: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 40: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	30, // 41: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	40, // 42: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	44, // 43: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	43, // 44: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	29, // 45: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	44, // 46: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	43, // 47: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	41, // 48: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	44, // 49: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	44, // 50: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	43, // 51: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	43, // 52: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	42, // 53: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	44, // 54: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	43, // 55: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 56: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	43, // 57: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	44, // 58: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	33, // 59: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 60: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 61: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 62: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 63: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 64: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 65: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 66: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 67: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 68: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	22, // 69: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	24, // 70: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 71: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 72: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 73: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 74: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 75: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 76: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 77: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 78: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 79: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	23, // 80: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	25, // 81: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	71, // [71:82] is the sub-list for method output_type
+	60, // [60:71] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }

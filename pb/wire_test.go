@@ -14,7 +14,8 @@ import (
 // never generated, so that no run of a generator can move it.
 var fieldsOf = map[string]string{
 	"AcquireRequest": `1 lock_id:string, 2 client_id:string, 3 ttl:Duration, 4 wait:bool, 5 wait_timeout:Duration, 6 priority:int32,
-		7 metadata:map<string, string>, 8 request_id:string, 100 attempt:int32, 101 weight:int32, 102 limit:int32, 110 asker:uint64`,
+		7 metadata:map<string, string>, 8 request_id:string, 100 attempt:int32, 101 weight:int32, 102 limit:int32,
+		103 waited:Duration, 110 asker:uint64`,
 	"AcquireResponse": `1 acquired:bool, 2 lock:Lock, 3 backoff_advice:BackoffAdvice, 4 error:ErrorDetail, 5 queue_position:int32,
 		6 estimated_wait_duration:Duration`,
 	"ReleaseRequest":        `1 lock_id:string, 2 client_id:string, 3 version:int64, 100 force:bool, 101 reason:string`,

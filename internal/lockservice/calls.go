@@ -28,7 +28,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 		RequestID: req.GetRequestId(), Attempt: req.GetAttempt(), Weight: req.GetWeight(), Limit: req.GetLimit(),
 	}
 	if ask.Wait { // otherwise it means nothing, whatever it is
-		if ask.WaitTimeout, err = spanOf("wait_timeout", req.GetWaitTimeout()); err != nil {
+		if ask.WaitTimeout, err = s.waitOf(req); err != nil {
 			return nil, err
 		}
 		ask.WaitTimeout = s.waitWithin(ctx, ask.WaitTimeout)
@@ -58,6 +58,15 @@ const (
 	// of what is left: the answer has to arrive.
 	inTime = 250 * time.Millisecond
 )
+
+// waitOf is the wait that a call asks for.
+func (s *Service) waitOf(req *pb.AcquireRequest) (time.Duration, error) {
+	if req.GetWaited() == nil {
+		return spanOf("wait_timeout", req.GetWaitTimeout())
+	}
+	waited, err := spanOf("waited", req.GetWaited())
+	return max(s.defaultWait()-max(waited, 0), time.Millisecond), err // 0 would mean the default
+}
 
 // waitWithin is the time for which a call may wait. Clients of the original SDK have
 // their deadline pass together with the wait, and then begin again: they must be told

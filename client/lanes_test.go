@@ -344,6 +344,61 @@ func TestCrowdStaysOnASlowFirstConnection(t *testing.T) {
 	}
 }
 
+// A crowd has more patience than a few calls, but does not wait for the keepalive. Large
+// requests add to that patience: they may still be on their way.
+func TestCrowdLeavesADeadFirstConnection(t *testing.T) {
+	const calls = 2 * maxAhead
+	for _, test := range []struct {
+		others     []string
+		size, want int
+	}{{nil, 0, calls}, {[]string{n2}, 0, calls}, {[]string{n2}, 256, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			first, second := f.member(n1, waits), f.member(n2, waits)
+			w := newTwoWires(f, test.others...)
+			w.conns[laneCalls].dead.Store(true)
+			req, text := waitReq(time.Hour), strings.Repeat("x", test.size)
+			req.Metadata = map[string]string{"a": text, "b": text}
+			for range calls {
+				go func() { _, _ = w.client.Acquire(t.Context(), req) }()
+			}
+			time.Sleep(13 * time.Second)
+			if n := len(first.acquires()) + len(second.acquires()); n != test.want {
+				t.Errorf("%+v: %d waits have arrived", test, n)
+			}
+		})
+	}
+}
+
+// However late a ping is behind a crowd, a connection that brings answers is not dead.
+func TestCrowdStaysWhileAnswersArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, grantsAllButHeld(8*time.Second))
+		other := f.member(n2, waits)
+		var crowded *grpc.ClientConn
+		late := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if method == pb.RaftLock_Ping_FullMethodName && conn == crowded {
+				ctx.Value(sentKey{}).(*atomic.Bool).Store(true) // or it would take the other connection
+				<-ctx.Done()
+			}
+			return call(ctx, method, req, reply, conn, opts...)
+		}
+		c := f.client(func(cfg *Config) { cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(late)) }, n1, n2)
+		crowded = c.endpoints.snapshot()[0].conns[laneCalls]
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		for range 2 * maxAhead {
+			go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+		}
+		go func() { _, _ = c.Acquire(t.Context(), acquireReq()) }()
+		time.Sleep(15 * time.Second)
+		if n := len(other.acquires()); n > 0 {
+			t.Errorf("%d waits have left", n)
+		}
+	})
+}
+
 // twoWires is a client of n1 whose connections a test can break one by one.
 type twoWires struct {
 	client  *remote

@@ -36,6 +36,11 @@ const (
 	// counts once for each KiB. Behind a crowd, a ping is late at every member, and the crowd
 	// would move on for ever.
 	maxAhead = 64
+	// crowdPatience is the pause between two pings behind a crowd, and the least that each may take.
+	// Each byte of the crowd adds perByte, as on a link of 32 KiB/s. A call has callOverhead beside its message.
+	crowdPatience = 5 * time.Second
+	perByte       = time.Second >> 15
+	callOverhead  = 256
 )
 
 // silence is why an attempt that waited has left its member.
@@ -82,6 +87,7 @@ func (x *exchange) waitsOn() lane {
 type pinger struct {
 	conn   lane
 	waits  list.List       // of *waitingAttempt, the oldest first
+	heard  bool            // an answer has arrived since the last call of backlog
 	first  clock.Timer     // most waits are over before it fires
 	latest context.Context // of the latest wait that is left; its values may be the credentials for a ping
 	ctx    context.Context
@@ -119,6 +125,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int
 		e.pingMu.Lock()
 		defer e.pingMu.Unlock()
 		p.waits.Remove(wait)
+		p.heard = p.heard || attempt.arriving.Load()
 		if left := p.waits.Back(); left != nil {
 			p.latest = left.Value.(*waitingAttempt).ctx // this one may have failed for lack of credentials
 		} else if answered || c.life.Err() != nil {
@@ -175,6 +182,20 @@ func (e *endpoint) pingLane(p *pinger) lane {
 	return lanePassing
 }
 
+// backlog returns how many bytes of requests may be ahead of a ping. It also reports whether an
+// answer is arriving, or has arrived since the last call.
+func (e *endpoint) backlog(p *pinger) (bytes int, heard bool) {
+	e.pingMu.Lock()
+	defer e.pingMu.Unlock()
+	heard, p.heard = p.heard, false
+	for wait := p.waits.Front(); wait != nil; wait = wait.Next() {
+		attempt := wait.Value.(*waitingAttempt)
+		bytes += callOverhead + attempt.size
+		heard = heard || attempt.arriving.Load()
+	}
+	return bytes, heard
+}
+
 // keepPinging pings a member until nobody waits there.
 func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	if c.begin() != nil {
@@ -182,20 +203,22 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	}
 	defer c.end()
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
+	if p.conn == laneCalls {
+		var behind sync.WaitGroup
+		defer behind.Wait()
+		behind.Go(func() { c.pingBehindCrowds(e, p) })
+	}
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)
 		ctx, done := e.pingContext(p)
 		l := e.pingLane(p)
-		better := c.betterThan(ctx, e, l, &alone)
+		better := c.betterThan(ctx, e, l, pingPatience, &alone)
 		done()
 		if l == lanePassing && e.pingLane(p) != l {
 			better = nil // something has got ahead of the ping; the next one decides
 		}
 		if better != nil {
-			c.endpoints.foundSilent(e)
-			e.pingMu.Lock()
-			e.endPings(p, silence{better})
-			e.pingMu.Unlock()
+			c.moveWaits(e, p, better)
 			return
 		}
 		if alone != 1 { // the first answer without a leader decides nothing
@@ -205,13 +228,38 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	}
 }
 
+// pingBehindCrowds checks the first connection while other pings avoid it. The connection is dead
+// if the crowd has had time to pass, and neither the ping nor any call was answered.
+func (c *remote) pingBehindCrowds(e *endpoint, p *pinger) {
+	for pause(p.ctx, c.clock, crowdPatience); p.ctx.Err() == nil; pause(p.ctx, c.clock, crowdPatience) {
+		if e.pingLane(p) == lanePassing {
+			continue
+		}
+		bytes, _ := e.backlog(p)
+		ctx, done := e.pingContext(p)
+		better := c.betterThan(ctx, e, lanePassing, crowdPatience+time.Duration(bytes)*perByte, new(int))
+		done()
+		if _, heard := e.backlog(p); better != nil && !heard {
+			c.moveWaits(e, p, better)
+		}
+	}
+}
+
+// moveWaits ends a pinger, and sends its waits to another endpoint.
+func (c *remote) moveWaits(e *endpoint, p *pinger, to *endpoint) {
+	c.endpoints.foundSilent(e)
+	e.pingMu.Lock()
+	defer e.pingMu.Unlock()
+	e.endPings(p, silence{to})
+}
+
 // betterThan pings a member, and returns where its waits should go, nil if they should
 // stay. When it does not answer in time, this process may have been stopped, or the
 // whole cluster may be slow; when it has no leader, there may be an election. So the
 // waits leave only for a member that serves: others may have fallen silent, too. alone
 // counts the answers without a leader: a new one is not heard of everywhere at once.
-func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int) *endpoint {
-	ctx, cancel := c.clock.WithTimeout(ctx, 2*pingPatience)
+func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, within time.Duration, alone *int) *endpoint {
+	ctx, cancel := c.clock.WithTimeout(ctx, within+pingPatience)
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer cancel()
@@ -221,7 +269,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 			here <- leader
 		}
 	})
-	patience := c.clock.NewTimer(pingPatience)
+	patience := c.clock.NewTimer(within)
 	defer patience.Stop()
 	silent := false
 	select {

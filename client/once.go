@@ -47,7 +47,7 @@ const (
 // The job runs at least once, not exactly once: if the process dies right after fn has
 // returned, fn runs again. If that is a problem, store the date of the run in the same
 // transaction as its result, and check it first. Choose a period that is longer than the job
-// plus any network delay: a record that arrives after its period can count for the next run.
+// plus any network delay: a late record that comes and goes while a call waits counts for that call.
 //
 // Once holds the lock name while fn runs. The options are those of Hold, and apply to that
 // lock. It records a success by taking the lock name+":done", which nobody releases. To run
@@ -70,6 +70,7 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 		return false, badArgument("Once", "and", name+doneSuffix, "must not be the lock that records the job's success: Once takes that itself")
 	}
 	j := &job{options: o, client: c, clock: clock.Of(c), done: name + doneSuffix, period: period, shortest: shortestPeriod}
+	j.called = j.clock.Date()
 	return j.run(ctx, fn)
 }
 
@@ -81,6 +82,7 @@ type job struct {
 	done    string // the lock that records a success
 	period  time.Duration
 
+	called   time.Time     // the date at which the call began
 	shortest time.Duration // the shortest TTL of the record; the cluster may raise it
 }
 
@@ -159,6 +161,13 @@ func isDoneAt(record *LockInfo, at time.Time) bool {
 	return record.OwnerID != "" && (err != nil || at.Before(until))
 }
 
+// succeededSince reports whether a record has come since the first look, and counts for this call
+// although its period is over. One whose period was over before the call has only arrived late.
+// One that has ended shows no date.
+func (j *job) succeededSince(before, record *LockInfo) bool {
+	return record.Version > before.Version && (record.OwnerID == "" || isDoneAt(record, j.called))
+}
+
 // checkDue looks again, now that no other instance can run the job.
 func (j *job) checkDue(h *Held, before *LockInfo, begun time.Time) error {
 	var done bool
@@ -186,7 +195,7 @@ func (j *job) lookAgain(ctx context.Context, before *LockInfo) (done bool, _ err
 	var refusal error
 	for {
 		record, err := j.look(ctx)
-		done = err == nil && (j.isDone(record) || record.Version > before.Version)
+		done = err == nil && (j.isDone(record) || j.succeededSince(before, record))
 		if err != nil || done || record.OwnerID == "" {
 			return done, err
 		}

@@ -678,3 +678,20 @@ func TestOnceNamesItsShortestPeriod(t *testing.T) {
 		})
 	}
 }
+
+// The record of an earlier run arrives between the two looks. Its period was over before this call began.
+func TestOnceRunsDespiteARecordThatComesAPeriodLate(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl, late := c.Client(), lateRecord()
+		time.Sleep(period)
+		m := newMachine(cl)
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			m.onAcquire(nil)
+			_, _ = cl.Acquire(ctx, late)
+			return cl.Acquire(ctx, req)
+		})
+		ran, err := client.Once(t.Context(), m, "job", period, func(context.Context, int64) error { return nil })
+		succeeds(t, err)
+		equal(t, "whether the job ran", ran, true)
+	})
+}

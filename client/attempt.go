@@ -209,6 +209,10 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 		}
 		return "", errDeclined
 	}
+	if x.wait {
+		e.waits.Add(1)
+		defer e.waits.Add(-1)
+	}
 	var header, trailer metadata.MD
 	x.sent = c.clock.Now()
 	err = c.send(ctx, x, s, e, sent, func(ctx context.Context, conn *grpc.ClientConn) error {

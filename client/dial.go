@@ -20,7 +20,8 @@ import (
 // identity, so that a repeat never takes a second grant. Renewals, releases and
 // withdrawals do not queue behind other calls. Once a member has answered, Acquire,
 // Release and Renew share one stream to it: see Config.Stream. A client has about 16 000 calls
-// open at a member. If waits take all of these places, further acquires and reads wait too.
+// open at a member. If waits take these places at all of its endpoints, further acquires and
+// reads wait too.
 //
 // Let no proxy or interceptor repeat calls. A copy of an Acquire that arrives after the
 // release takes the lock again, for one TTL.

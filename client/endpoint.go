@@ -32,6 +32,8 @@ type endpoint struct {
 	alien        atomic.Bool  // its last answer came from another cluster
 	woken        atomic.Int64 // when its reconnecting was last hurried, likewise
 
+	waits atomic.Int32 // the attempts that may keep a place on the first connection for long
+
 	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
 	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
 

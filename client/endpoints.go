@@ -172,9 +172,9 @@ func (p *endpoints) awaitChange(ctx context.Context, list []*endpoint, l lane, l
 	return waited
 }
 
-// rank sorts the list: who is connected before who is not, the leader first
-// among equals, then as configured. Suspects come last and take turns: a call without
-// retries may get no further than the first of them.
+// rank sorts the list: who is connected before who is not, who has room before who is full
+// of waits, the leader first among equals, then as configured. Suspects come last and take
+// turns: a call without retries may get no further than the first of them.
 func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 	now := p.since()
 	ranks := make(map[*endpoint]standing, len(list))
@@ -187,6 +187,9 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 			s.rank = 1
 		case state == connectivity.TransientFailure, state == connectivity.Shutdown:
 			s.rank = 3
+		}
+		if l == laneCalls && e.waits.Load() >= maxWaits {
+			s.full = 1
 		}
 		if e.name != leader {
 			s.follower = 1
@@ -207,10 +210,11 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 }
 
 // standing is what endpoints are sorted by, field by field. Less comes first.
-type standing struct{ rank, suspectUntil, follower int64 }
+type standing struct{ rank, suspectUntil, full, follower int64 }
 
 func (s standing) compare(other standing) int {
-	return cmp.Or(cmp.Compare(s.rank, other.rank), cmp.Compare(s.suspectUntil, other.suspectUntil), cmp.Compare(s.follower, other.follower))
+	return cmp.Or(cmp.Compare(s.rank, other.rank), cmp.Compare(s.suspectUntil, other.suspectUntil),
+		cmp.Compare(s.full, other.full), cmp.Compare(s.follower, other.follower))
 }
 
 // hurry has endpoints that are down try again to connect, instead of waiting for

@@ -32,6 +32,10 @@ const (
 // it takes its spare. send waits longer if the call cannot be repeated.
 const ownPatience = 100 * time.Millisecond
 
+// maxWaits is how many waits on the first connection make calls prefer another member. A member
+// takes 16 384 calls on a connection. The rest is for calls that have chosen it already.
+const maxWaits = 16_000
+
 // connsOf returns the connection of a lane, and its spare if that is up.
 func (e *endpoint) connsOf(l lane) (own, spare *grpc.ClientConn) {
 	own, spare = e.conns[laneCalls], e.conns[laneUrgent]

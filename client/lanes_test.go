@@ -399,6 +399,37 @@ func TestCrowdStaysWhileAnswersArrive(t *testing.T) {
 	})
 }
 
+// A member takes only so many calls on a connection, and waits can keep all places for hours.
+func TestCallsAvoidAMemberThatIsFullOfWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places = 2
+		f := newFleet(t)
+		leader, other := f.member(n1, grantsAllButHeld(0)), f.member(n2, nil)
+		leader.server.Stop()
+		leader.start(grpc.MaxConcurrentStreams(places))
+		c := f.client(nil, n1, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		c.endpoints.snapshot()[0].waits.Add(maxWaits - places)
+		waiting, leave := context.WithCancel(t.Context())
+		for range places {
+			go func() { _, _ = Hold(waiting, c, "held") }()
+		}
+		for _, then := range []func(){leave, synctest.Wait} {
+			synctest.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			if _, err := c.Acquire(ctx, waitReq(time.Hour)); err != nil {
+				t.Error(err)
+			}
+			cancel()
+			then()
+		}
+		if n := len(other.acquires()); n != 1 {
+			t.Errorf("the other member got %d calls, want only the one while the first was full", n)
+		}
+	})
+}
+
 // twoWires is a client of n1 whose connections a test can break one by one.
 type twoWires struct {
 	client  *remote

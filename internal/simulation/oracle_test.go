@@ -33,6 +33,9 @@ type simOracle struct {
 	gaps     int
 	made     []membership.Change // of the members, in order
 	oldRules time.Duration       // when the last entry was applied that the old rules of the table hold for
+	oldTerm  uint64              // the term of that entry
+	begun    command.Time        // the stamp of the last term's first entry
+	sweep    uint64              // the last entry without commands, first entries aside
 
 	left   map[simAsk]simLeft // callers who have gone
 	kept   map[string]simKept // locks that were granted to them
@@ -216,7 +219,12 @@ func (o *simOracle) first(m *simMember, e *raftpb.Entry) {
 			return
 		}
 		if !decoded.Format.Has(command.KnowsWhoIsTold) {
-			o.oldRules = o.s.now
+			o.oldRules, o.oldTerm = o.s.now, e.GetTerm()
+		}
+		if decoded.First {
+			o.begun = decoded.Stamp
+		} else if len(decoded.Commands) == 0 && decoded.Format.Has(command.KnowsWhoIsTold) {
+			o.sweep = e.GetIndex()
 		}
 		o.stamp(e, &decoded)
 		o.noteAttempts(e.GetTerm(), decoded.Commands)
@@ -315,12 +323,35 @@ func (o *simOracle) compare(m *simMember) {
 	known, old := o.states[index]
 	if !old {
 		o.states[index] = hash
+		o.grants(m, index)
 		o.noteToken(index, m.r.Table().LastToken())
 		return
 	}
 	o.compared++
 	if known != hash {
 		o.s.fail("%s has state %x after entry %d, another has %x", m.name, hash, index, known)
+	}
+}
+
+// grants looks at the grants of an entry. A waiter that has not come back since the leader changed
+// keeps a lock for simKeeps of the new term at most. After that it gets none.
+func (o *simOracle) grants(m *simMember, index uint64) {
+	table, term := m.r.Table(), o.entries[index].term
+	if len(o.tokens) == 0 || table.LastToken() == o.tokens[len(o.tokens)-1].last {
+		return
+	}
+	held := false
+	for lock := range o.s.shape.locks {
+		v, _ := table.Info(simLock(lock))
+		held = held || v.Held() && (v.Version == table.LastToken() || v.Holders > 1) // v shows only the first share
+		asked, waits := o.asks[simAsk{v.ID, v.Owner, v.Request}]
+		away := waits && v.Request != "" && asked >= o.oldTerm && asked < term // a plain wait may be enqueued
+		if away && v.Version > o.tokens[len(o.tokens)-1].last && v.End > o.begun.Plus(simKeeps) {
+			o.s.fail("%s is kept for %v of term %d for %q of %s, who has not asked in that term", v.ID, time.Duration(v.End-o.begun), term, v.Request, v.Owner)
+		}
+	}
+	if index == o.sweep && !held {
+		o.s.fail("entry %d gives token %d to a waiter whose turn is over", index, table.LastToken())
 	}
 }
 

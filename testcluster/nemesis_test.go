@@ -37,6 +37,8 @@ type nemesis struct {
 	// contested: the lost one was replaced while it was new. With its disk still empty, it may
 	// have taken the emptied place itself. Then its successor needs another replacement.
 	contested bool
+	// vacated: the lost one started after ReplaceMember had returned. The place is its own, unless contested.
+	vacated bool
 	// replacements counts the calls of ReplaceMember for the latest lost disk. After an unknown
 	// outcome, the second one replaces a successor that has come meanwhile.
 	replacements atomic.Int32
@@ -224,7 +226,8 @@ func (n *nemesis) restart(i int) bool {
 		n.c.LoseDisk(i) // as the error advises
 		r = nil
 	}
-	if r != nil && (errors.Is(r.Err(), raftlock.ErrRemoved) || n.joined[i] && errors.Is(r.Err(), raftlock.ErrDiskLost)) && !slices.Contains(n.gone, i) {
+	hasPlace := n.joined[i] || i == n.lost && n.vacated && !n.contested
+	if r != nil && (errors.Is(r.Err(), raftlock.ErrRemoved) || hasPlace && errors.Is(r.Err(), raftlock.ErrDiskLost)) && !slices.Contains(n.gone, i) {
 		n.lab.t.Errorf("member %s has ended by itself, at %v: %v", memberName(i), time.Since(n.lab.begun), r.Err())
 	}
 	n.c.MendDisk(i)
@@ -323,7 +326,7 @@ func (n *nemesis) relent() (limit time.Time) {
 			limit = time.Now().Add(simRecovers) // only now has the last fault ended
 		}
 		if n.idle() && n.votes() {
-			n.lost, n.contested = -1, false
+			n.lost, n.contested, n.vacated = -1, false, false
 			n.replacements.Store(0)
 			for _, i := range n.members {
 				n.joined[i] = true

@@ -89,14 +89,37 @@ func (n *nemesis) replaceMember(i int) bool {
 // vacate calls ReplaceMember, and then starts member i on an empty disk.
 func (n *nemesis) vacate(i int) bool {
 	n.leaving = i
+	behind, again := n.member(), n.dice.IntN(2) == 0
+	misses := !again && !n.contested && behind != i && n.dice.IntN(2) == 0
+	if misses {
+		n.c.Isolate(behind)
+	}
 	return n.begin("replace", true, func(ctx context.Context, r *raftlock.Node) error { return r.ReplaceMember(ctx, memberName(i)) }, func(bool) {
 		n.c.LoseDisk(i)
-		n.leaving, n.joined[i], n.lost = -1, false, i
+		n.leaving, n.joined[i], n.lost, n.vacated = -1, false, i, true
+		if misses {
+			n.meetOnly(i, behind)
+		}
 		n.restart(i)
-		if n.dice.IntN(2) == 0 {
+		if again {
 			n.loseAgain(i)
 		}
 	})
+}
+
+// meetOnly starts a newcomer while only one other member runs. That one may have missed the replacement.
+func (n *nemesis) meetOnly(i, behind int) {
+	for _, other := range n.members {
+		if other != i && other != behind {
+			n.stop(other, n.c.Crash)
+			defer n.restart(other)
+		}
+	}
+	n.c.Heal()
+	n.restart(behind)
+	n.restart(i)
+	n.struck.add("replacement missed", 1)
+	time.Sleep(1500 * time.Millisecond) // so long it tries to catch up before it answers
 }
 
 // loseAgain takes the disk of a newcomer while it is being admitted. So a second one asks for

@@ -646,6 +646,9 @@ func (k *simCall) reply(m *simMember) {
 	}
 	rep := k.c.Reply
 	at := m.s.now - m.clock.back(m.s.now, rep.At)
+	if rep.Timed && rep.Remaining > 0 && rep.Result.Lock.Held() {
+		m.s.oracle.promises(m, &rep.Result.Lock, at+time.Duration(rep.Remaining))
+	}
 	m.s.after(m.s.delay(), func() {
 		switch {
 		case k.over || k.run.over:

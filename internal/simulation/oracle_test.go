@@ -25,6 +25,7 @@ type simOracle struct {
 	handed   map[uint64]bool // terms whose leader was asked to hand over
 	removed  map[uint64]bool // nodes
 	slowest  time.Duration   // the least that a stamp was ahead of true time
+	ahead    time.Duration   // how far the last one was
 	stamps   int
 	ended    map[uint64]time.Duration // when the leader of a term died or was stopped
 	stamper  simStamp                 // of the last entry, unless that was full
@@ -259,6 +260,7 @@ func (o *simOracle) stamp(e *raftpb.Entry, decoded *command.Entry) {
 		o.s.fail("cluster time runs ahead: entry %d of term %d, stamped %v at %v, is %v ahead of an earlier one", e.GetIndex(), e.GetTerm(), time.Duration(decoded.Stamp), at, ahead-o.slowest)
 	}
 	o.gap(e, decoded, at)
+	o.ahead = ahead
 	if o.stamps > 1 && len(decoded.Commands) == o.s.shape.batch {
 		// It may have the time of a renewal that it left behind. So it is no measure for later stamps.
 		o.stamper = simStamp{}
@@ -268,6 +270,14 @@ func (o *simOracle) stamp(e *raftpb.Entry, decoded *command.Entry) {
 		o.slowest = ahead
 	}
 	o.stamper = simStamp{e.GetTerm(), decoded.Stamp, at}
+}
+
+// promises checks the end of a grant that a member tells. The next leader may go on from the
+// stamps in the log. So the end must not be later than by those, even if nobody takes the lock.
+func (o *simOracle) promises(m *simMember, lock *command.Lock, until time.Duration) {
+	if late := until - (time.Duration(lock.End) - o.ahead); late > simTick {
+		o.s.fail("%s promises %s to %s for %v longer than the log does", m.name, lock.ID, lock.Owner, late)
+	}
 }
 
 // gap holds that time without a leader does not count: a new leader goes on where

@@ -1,6 +1,7 @@
 package withdrawal
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -22,6 +23,11 @@ func (t *Tracker) Asker(ctx context.Context, key Key) uint64 {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return cmp.Or(t.calls[key].asker, t.withdrawals[key].asker, t.newestAsker())
+}
+
+// newestAsker is the number for calls that begin now. t.mu is held.
+func (t *Tracker) newestAsker() uint64 {
 	if t.asker == 0 {
 		var random [8]byte
 		rand.Read(random[:])

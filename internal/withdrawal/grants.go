@@ -44,12 +44,24 @@ func (t *Tracker) Told(ctx context.Context, key Key, token int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if max(len(t.newer.tokens), len(t.newer.requests)) >= keptGrants {
-		if len(t.older.tokens) > 0 {
-			t.asker = 0 // under a new number, the table spares the grants that are forgotten here
-		}
-		t.older, t.newer = t.newer, grants{}
+		t.forgetOlder()
 	}
 	t.newer.add(key, token)
+}
+
+// forgetOlder makes room for more grants. Under a new asker, the table spares the forgotten ones.
+// Calls for other keys keep their asker, or the table would spare their grants, too. t.mu is held.
+func (t *Tracker) forgetOlder() {
+	if len(t.older.tokens) > 0 {
+		t.asker = 0
+	}
+	for key := range t.older.tokens {
+		if o, ok := t.calls[key]; ok {
+			o.asker = t.newestAsker()
+			t.calls[key] = o
+		}
+	}
+	t.older, t.newer = t.newer, grants{}
 }
 
 // Releasing notes that a caller gives a grant up. It does not matter whether the release succeeds.

@@ -41,7 +41,7 @@ const (
 type Tracker struct {
 	mu          sync.Mutex
 	calls       map[Key]overlap
-	withdrawals map[Key]struct{}
+	withdrawals map[Key]underWay
 
 	newer, older grants // when newer is full, it replaces older
 	asker        uint64 // 0 until it is needed
@@ -51,6 +51,12 @@ type Tracker struct {
 type overlap struct {
 	running int
 	outcome Outcome // the greatest of those that have ended
+	asker   uint64  // the Tracker's may change before the withdrawal
+}
+
+// underWay is a withdrawal that has begun.
+type underWay struct {
+	asker uint64
 }
 
 // Begin counts a call in. It returns false while the key is being withdrawn: the
@@ -62,10 +68,12 @@ func (t *Tracker) Begin(key Key) bool {
 		return false
 	}
 	if t.calls == nil {
-		t.calls, t.withdrawals = map[Key]overlap{}, map[Key]struct{}{}
+		t.calls, t.withdrawals = map[Key]overlap{}, map[Key]underWay{}
 	}
 	o := t.calls[key]
-	o.running++
+	if o.running++; o.running == 1 {
+		o.asker = t.newestAsker()
+	}
 	t.calls[key] = o
 	return true
 }
@@ -86,7 +94,7 @@ func (t *Tracker) End(key Key, outcome Outcome) (withdraw bool) {
 	if o.outcome != Cancelled && o.outcome != givenUp {
 		return false
 	}
-	t.withdrawals[key] = struct{}{}
+	t.withdrawals[key] = underWay{asker: o.asker}
 	return true
 }
 

@@ -73,3 +73,22 @@ func TestOnlyTheLastUnreleasedGrantsAreSpared(t *testing.T) {
 		t.Error("the release of an expired grant counts for the next grant of its request")
 	}
 }
+
+// The table ends a grant only for the asker of its Acquire.
+func TestCallKeepsItsAskerWhileOtherGrantsAreForgotten(t *testing.T) {
+	var tracker Tracker
+	waits, holds := Key{"lock", "client", "waits"}, Key{"lock", "client", "holds"}
+	tracker.Told(t.Context(), holds, 1)
+	tracker.Begin(waits)
+	tracker.Begin(holds)
+	asker := tracker.Asker(t.Context(), waits)
+	for i := range 2 * keptGrants {
+		tracker.Told(t.Context(), Key{strconv.Itoa(i), "client", "r"}, 2)
+	}
+	for key, want := range map[Key]bool{waits: true, holds: false} {
+		tracker.End(key, Cancelled)
+		if ends := tracker.Asker(t.Context(), key) == asker; ends != want {
+			t.Errorf("the withdrawal of %q ends its grant: %t, want %t", key.Request, ends, want)
+		}
+	}
+}

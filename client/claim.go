@@ -33,7 +33,8 @@ type claim struct {
 		sync.Mutex
 		senders []*sender
 		adopted []func() // withdrawals of clients in process
-		renamed bool     // a client in process has got the request with an extended RequestID
+		renamed bool     // Adopt has got the request with an extended RequestID
+		last    func()   // the withdrawal of the last such call, or nil
 		kept    bool     // the grant is being handed over
 		over    bool
 	}
@@ -136,11 +137,17 @@ func (k *claim) end(s *sender, mayHaveWon bool) withdrawal.Outcome {
 }
 
 // Adopt implements withdrawal.Claim.
-func (k *claim) Adopt(request string, withdraw func()) bool {
+//
+// A client withdraws a renamed call itself. But the table spares the grant if two clients have asked
+// for it. So the claim withdraws the last such call again. A wrapper may make any number of them.
+func (k *claim) Adopt(key withdrawal.Key, withdraw func()) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if request != k.req.RequestID {
-		k.mu.renamed = k.mu.renamed || strings.Contains(request, k.req.RequestID)
+	if key.Request != k.req.RequestID {
+		k.mu.renamed = k.mu.renamed || strings.Contains(key.Request, k.req.RequestID)
+		if k.isRenamedAs(key) {
+			k.mu.last = withdraw
+		}
 		return false
 	}
 	if !k.mu.over {
@@ -185,6 +192,9 @@ func (k *claim) finish(outcome withdrawal.Outcome) {
 		k.dropped.Store(true)
 		for _, withdraw := range k.mu.adopted {
 			withdraw()
+		}
+		if k.mu.last != nil {
+			k.mu.last()
 		}
 	}
 	for _, s := range k.mu.senders {

@@ -110,6 +110,17 @@ func (c *remote) beginAnother() {
 	c.mu.running++
 }
 
+// beginUnlessDrained is begin, but also works while Close waits for other calls.
+func (c *remote) beginUnlessDrained() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.closed && c.mu.running == 0 {
+		return false
+	}
+	c.mu.running++
+	return true
+}
+
 func (c *remote) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

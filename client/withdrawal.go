@@ -118,17 +118,34 @@ func (t *trackedCall) returned() {
 	case t.claim != nil:
 		t.end(t.claim.end(t.sender, t.outcome != withdrawal.Failed))
 	case t.client != nil:
+		if t.outcome == withdrawal.Cancelled {
+			t.client.withdrawals.LeaveToClaim(t.caller, t.key, t.withdrawAgain)
+		}
 		t.end(t.client.withdrawals.Spare(t.key, t.attempt, t.outcome))
 	}
 }
 
 // end counts the call out, and starts the withdrawal if one is due. Close waits for that.
 func (t *trackedCall) end(outcome withdrawal.Outcome) {
-	c := t.client
-	if !c.withdrawals.End(t.key, outcome) {
-		c.end()
-		return
+	if t.client.withdrawals.End(t.key, outcome) {
+		t.startWithdrawal()
+	} else {
+		t.client.end()
 	}
+}
+
+// withdrawAgain is for a renamed call whose claim is given up: see Adopt.
+func (t *trackedCall) withdrawAgain(withdrawal.Key, uint64) {
+	if t.client.beginUnlessDrained() {
+		t.startWithdrawal()
+	} else {
+		t.client.withdrawals.Done(t.key)
+	}
+}
+
+// startWithdrawal needs a call that is counted in. It counts that out at the end.
+func (t *trackedCall) startWithdrawal() {
+	c := t.client
 	go func() {
 		defer c.end()
 		defer c.withdrawals.Done(t.key)

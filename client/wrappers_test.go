@@ -448,6 +448,45 @@ func TestWrapperThatRenamesTheRequestAndFailsOver(t *testing.T) {
 	}
 }
 
+// A wrapper adds a prefix to the RequestID, and asks through two clients at once. Both calls time out.
+// The table spares the grant at each withdrawal. So Hold must end it when it gives up.
+func TestRenamedRequestThatTwoClientsHaveCancelled(t *testing.T) {
+	for name, connect := range map[string]func(s *served, i int) client.Client{
+		"remote":      func(s *served, i int) client.Client { return s.dial(0, 1, 2) },
+		"in process":  func(s *served, i int) client.Client { return s.Node(i).Client() },
+		"testcluster": func(s *served, i int) client.Client { return s.ClientOn(i) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				first, second := connect(s, 0), connect(s, 1)
+				acquired(t, first, "first", time.Second)
+				acquired(t, second, "second", time.Second)
+				for i := range 3 {
+					s.DelayDisk(i, 20*time.Millisecond, 0)
+				}
+				m := newMachine(first)
+				m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+					req.RequestID = "shop/" + req.RequestID
+					short, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
+					defer cancel()
+					go func() { _, _ = first.Acquire(short, req) }()
+					_, _ = second.Acquire(short, req)
+					<-ctx.Done()
+					return nil, ctx.Err()
+				})
+				for _, limit := range []time.Duration{10 * time.Millisecond, 11 * time.Millisecond, time.Second} {
+					ctx, cancel := context.WithTimeout(t.Context(), limit)
+					defer cancel()
+					_, err := client.Hold(ctx, m, "l", client.WithTTL(time.Hour))
+					is(t, "the error", err, context.DeadlineExceeded)
+					time.Sleep(5 * time.Second)
+					isFree(t, s.Client(), "l")
+				}
+			})
+		})
+	}
+}
+
 // A wrapper adds a prefix to the RequestID. The answer is lost, and the withdrawal meets an outage.
 func TestWithdrawalOfARenamedRequestOutlastsAnOutage(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {

@@ -7,7 +7,8 @@ import "context"
 type Claim interface {
 	// Adopt takes over the withdrawal of a request. It calls withdraw when it gives the request up,
 	// or at once if it has done so. It returns false if the request is not its own.
-	Adopt(request string, withdraw func()) bool
+	// It may still call withdraw then, if a wrapper has renamed its request.
+	Adopt(key Key, withdraw func()) bool
 	// Decides reports whether the claim knows that no withdrawal of the key can end a grant that
 	// is in use. It takes no lock.
 	Decides(key Key) bool
@@ -31,7 +32,7 @@ func Relayed(ctx context.Context) context.Context { return context.WithValue(ctx
 // Finish is End for a call that may belong to a Claim. If a withdrawal is due, it calls withdraw:
 // at once, or when the claim gives up. withdraw must not block, and must have Done called.
 func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw func(key Key, asker uint64)) {
-	if outcome == Cancelled && t.leaveToClaim(ctx, key, withdraw) {
+	if outcome == Cancelled && t.LeaveToClaim(ctx, key, withdraw) {
 		outcome = Failed
 	}
 	if t.End(key, outcome) {
@@ -39,15 +40,23 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 	}
 	// A wrapper may still drop the grant, or the repeat that would withdraw it.
 	if (outcome == Granted || outcome == Unsure) && ctx.Value(relayKey{}) == nil {
-		t.leaveToClaim(ctx, key, withdraw)
+		t.LeaveToClaim(ctx, key, withdraw)
 	}
 }
 
-func (t *Tracker) leaveToClaim(ctx context.Context, key Key, withdraw func(key Key, asker uint64)) bool {
+// LeaveToClaim offers the withdrawal of a key to the context's Claim, and returns the result of Adopt.
+func (t *Tracker) LeaveToClaim(ctx context.Context, key Key, withdraw func(key Key, asker uint64)) bool {
 	claim, ok := ctx.Value(ClaimKey{}).(Claim)
-	return ok && claim.Adopt(key.Request, func() {
+	if !ok {
+		return false
+	}
+	start, hasAsker := func() { withdraw(key, t.Asker(ctx, key)) }, !claim.Decides(key)
+	return claim.Adopt(key, func() {
+		if hasAsker && t.follow(key, start) { // the withdrawal that is under way may spare the grant
+			return
+		}
 		if t.Begin(key) && t.End(key, givenUp) {
-			withdraw(key, t.Asker(ctx, key))
+			start()
 		}
 	})
 }

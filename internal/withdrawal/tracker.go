@@ -57,6 +57,7 @@ type overlap struct {
 // underWay is a withdrawal that has begun.
 type underWay struct {
 	asker uint64
+	next  func() // starts another withdrawal of the key, or is nil
 }
 
 // Begin counts a call in. It returns false while the key is being withdrawn: the
@@ -101,8 +102,27 @@ func (t *Tracker) End(key Key, outcome Outcome) (withdraw bool) {
 // Done says that the withdrawal of a key has ended, or was given up.
 func (t *Tracker) Done(key Key) {
 	t.mu.Lock()
+	next := t.withdrawals[key].next
+	if next == nil {
+		delete(t.withdrawals, key)
+		t.mu.Unlock()
+		return
+	}
+	t.withdrawals[key] = underWay{}
+	t.mu.Unlock()
+	next()
+}
+
+// follow lets Done start the next withdrawal of a key. It returns false if none is under way.
+func (t *Tracker) follow(key Key, next func()) bool {
+	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.withdrawals, key)
+	w, ok := t.withdrawals[key]
+	if ok {
+		w.next = next
+		t.withdrawals[key] = w
+	}
+	return ok
 }
 
 // Withdrawals is how many are under way.

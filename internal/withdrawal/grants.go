@@ -36,9 +36,10 @@ func (g *grants) remove(released grant) {
 	}
 }
 
-// Told notes that a call returns a grant. Call it before End. A Claim protects its grant itself.
+// Told notes that a call returns a grant. Call it before End. A Claim protects its grant itself,
+// unless a wrapper has changed its RequestID.
 func (t *Tracker) Told(ctx context.Context, key Key, token int64) {
-	if key.Request == "" || ctx.Value(ClaimKey{}) != nil {
+	if key.Request == "" || IsDecided(ctx, key) {
 		return
 	}
 	t.mu.Lock()

@@ -52,8 +52,12 @@ type AcquireRequest struct {
 	// A cancelled call is withdrawn, which ends its wait or grant. A grant stays if
 	// another client has asked for it, too, even if no caller uses it. It also
 	// stays if this client has returned it, unless the cancelled call's Attempt
-	// is above 1. The clients of one Node count as one. While a member or client
-	// runs a version from before this rule, a withdrawal can end any grant of its RequestID.
+	// is above 1. The clients of one Node count as one. A client that leaves thousands
+	// of grants unreleased may count as another one in a later call.
+	//
+	// A withdrawal can end any grant of its RequestID while a member or client runs a
+	// version from before this rule. The same holds if the cluster has never used
+	// the rule, and the leader has not reached every member since it started.
 	RequestID string
 
 	// Attempt counts the attempts of this call from 1; zero means unknown. The

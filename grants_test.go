@@ -154,15 +154,33 @@ func sharedTable() *frozen {
 }
 
 // TestGoldenSnapshotWithShares pins version 2 of the file.
-func TestGoldenSnapshotWithShares(t *testing.T) {
-	const file = "testdata/snapshot2.hex"
-	got := snapshotBytes(t, sharedTable())
+func TestGoldenSnapshotWithShares(t *testing.T) { pinSnapshot(t, 2, sharedTable()) }
+
+// TestGoldenSnapshotWithAskers pins version 3. A first grant, a further one and a waiter have an asker.
+func TestGoldenSnapshotWithAskers(t *testing.T) {
+	commands := readersOf("a", 3, twinSecond)
+	commands[2].Share = command.Share{}
+	for i := range commands {
+		commands[i].Asker = 1<<63 + uint64(i)
+	}
+	tab, e := newTable(), roomyEntry(twinSecond, commands...)
+	e.Format = command.Askers
+	tab.apply(&e)
+	state := snapshotOf(tab)
+	state.header.Format = command.Askers
+	pinSnapshot(t, 3, state)
+}
+
+func pinSnapshot(t *testing.T, version byte, state *frozen) {
+	t.Helper()
+	file := fmt.Sprintf("testdata/snapshot%d.hex", version)
+	got := snapshotBytes(t, state)
 	if *rewriteGolden {
 		if err := os.WriteFile(file, []byte(hex.Dump(got)), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if want, err := os.ReadFile(file); err != nil || hex.Dump(got) != string(want) || got[len(fileMagic)] != 2 {
+	if want, err := os.ReadFile(file); err != nil || hex.Dump(got) != string(want) || got[len(fileMagic)] != version {
 		t.Errorf("%v: the snapshot is\n%s", err, hex.Dump(got))
 	}
 	_, loaded, err := loadSnapshot(bytes.NewReader(got))

@@ -186,6 +186,7 @@ func (c *simClient) twice(op history.Op, cmd command.Command) {
 	c.s.tally.Faults["same call twice"]++
 	a, b := c.run(op, cmd), c.run(op, cmd)
 	a.shared, b.shared = true, true
+	b.cmd.Asker <<= 32 // as if another client made it
 	left := 2
 	both := func() {
 		if left--; left > 0 {
@@ -326,6 +327,9 @@ func (c *simClient) run(op history.Op, cmd command.Command) *simRun {
 		op.ClientID = ""
 	}
 	cmd.Lock, cmd.Client, cmd.Request, cmd.Attempt = op.Lock, c.name, op.RequestID, 1
+	if c.s.shape.askers && op.RequestID != "" {
+		cmd.Asker = uint64(1 + c.number)
+	}
 	delete(c.s.oracle.left, simAsk{op.Lock, c.name, op.RequestID})
 	c.ops = append(c.ops, op)
 	c.doing = fmt.Sprintf("%s %s since %v", op.Call, op.Lock, c.s.now)

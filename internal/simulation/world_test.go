@@ -44,6 +44,7 @@ type simShape struct {
 	clients   int
 	locks     int
 	shares    bool // the first lock has readers and semaphores
+	askers    bool // calls with a RequestID name their client
 	snapshots replica.Compaction
 	limits    replica.Limits
 	batch     int           // commands in a full entry
@@ -121,6 +122,7 @@ func shapeOf(dice *rand.Rand) simShape {
 		length: 7500 * time.Millisecond,
 		think:  time.Duration(2+dice.IntN(16)) * time.Millisecond,
 	}
+	s.askers = s.locks%2 == 0
 	s.changes = s.size == 1 || dice.IntN(2) == 0
 	if s.changes && s.size < 5 && dice.IntN(2) == 0 { // so little is done that two members often have the same log
 		s.clients, s.think = 2, 100*time.Millisecond

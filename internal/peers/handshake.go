@@ -226,6 +226,9 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
 	}
 	theirs, err := p.hellos.decode(stream, b)
+	if errors.Is(err, errUnread) {
+		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
+	}
 	if err != nil {
 		return bootstrap.Hello{}, err
 	}
@@ -315,6 +318,8 @@ func newHelloTurns() helloTurns {
 // watched is a stream that tells when its connection is closed.
 type watched interface{ Gone() <-chan struct{} }
 
+var errUnread = errors.New("the connection was closed before its hello was read")
+
 // decode waits only while the stream is open. So the transport's limits on strangers bound the
 // queue. Otherwise a stranger who says hello and hangs up could keep it full.
 func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
@@ -333,7 +338,7 @@ func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
 	select {
 	case queue.turn <- struct{}{}:
 	case <-gone:
-		return bootstrap.Hello{}, errors.New("the connection was closed before its hello was read")
+		return bootstrap.Hello{}, errUnread
 	}
 	defer func() { <-queue.turn }()
 	return bootstrap.DecodeHello(b)

@@ -217,3 +217,18 @@ func TestRemovedMemberCausesNoWarning(t *testing.T) {
 		}
 	})
 }
+
+// A removed member may also end just after its hello. Only a hello that waits too long is a fault.
+func TestHangingUpBeforeTheHelloIsReadCausesNoWarning(t *testing.T) {
+	for after, want := range map[time.Duration]int{0: 0, bootstrap.HandshakeTimeout + time.Millisecond: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			n, gone := startMember(t, storage.NewMemoryStorage(), nil), make(chan struct{})
+			n.peers.hellos.small.turn <- struct{}{}
+			time.AfterFunc(after, func() { close(gone) })
+			n.peers.Accept(&leaving{recited{frames: [][]byte{[]byte("{}")}}, gone})
+			if n.log.count("was refused, or is broken") != want {
+				t.Errorf("closed after %v, the log is %q", after, n.log.lines)
+			}
+		})
+	}
+}

@@ -284,7 +284,9 @@ func (p *Peers) missHello(why error, timedOut bool) error {
 	if timedOut {
 		return fmt.Errorf("receive hello: %w", why)
 	}
-	p.life.Logger.Debug("a connection has ended before its hello", "reason", why)
+	if p.strangerLogLimit.isNew("no hello") {
+		p.life.Logger.Debug("a connection has ended before its hello", "reason", why)
+	}
 	return nil
 }
 

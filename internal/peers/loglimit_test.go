@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -231,4 +232,19 @@ func TestHangingUpBeforeTheHelloIsReadCausesNoWarning(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A stranger can hang up thousands of times a second, also while an operator debugs.
+func TestStreamsWithoutAHelloDoNotFillTheDebugLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startMember(t, storage.NewMemoryStorage(), nil)
+		synctest.Wait()
+		n.life.Logger = slog.New(slog.NewTextHandler(&n.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		for range 10 {
+			n.peers.Accept(&recited{})
+		}
+		if got := n.log.count("before its hello"); got != 1 {
+			t.Errorf("%d lines are logged, want 1", got)
+		}
+	})
 }

@@ -57,6 +57,9 @@ func newLink(tcp net.Conn, forget func(*link)) *link {
 	return &link{Conn: tcp, tcp: tcp, forget: forget, gone: make(chan struct{})}
 }
 
+// excessError ends the link of a stranger who has sent too much.
+type excessError struct{ error }
+
 func (l *link) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	if n > 0 {
@@ -64,7 +67,7 @@ func (l *link) Read(p []byte) (int, error) {
 	}
 	if allowed := l.allowance.Load(); allowed > 0 {
 		if l.read += int64(n); l.read > allowed {
-			n, err = 0, fmt.Errorf("the peer sent more than %d bytes before it was accepted as a member", allowed)
+			n, err = 0, excessError{fmt.Errorf("the peer sent more than %d bytes before it was accepted as a member", allowed)}
 		}
 	}
 	l.note(err)

@@ -18,7 +18,7 @@ const (
 	pieceBytes = 128
 )
 
-var errManyPieces = errors.New("the peer sent too many TLS records or HTTP/2 frames before it was accepted as a member")
+var errManyPieces error = excessError{errors.New("the peer sent too many TLS records or HTTP/2 frames before it was accepted as a member")}
 
 // pieces counts the records or frames that are read from an accepted link, until it is trusted.
 type pieces struct {

@@ -1,6 +1,7 @@
 package walstore
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -163,6 +164,31 @@ func TestFirstStartEndsIfItsDirectoryIsDeleted(t *testing.T) {
 			if files, _ := os.ReadDir(dir); err == nil || len(files) != others { // each has made a LOCK
 				t.Errorf("%s beside %d other stores: %v, and the directory has %v", name, others, err, files)
 			}
+		}
+	}
+}
+
+// A second cluster takes Started back as it ends. Without that, it would grant locks at its next
+// start. But it must not write over the right directory, which the operator may have put back.
+func TestStartedIsTakenBackWithoutTheLock(t *testing.T) {
+	for _, putBack := range []bool{false, true} {
+		dir := testsize.MemoryDir(t)
+		s := open(t, dir)
+		_, err := s.Load()
+		must(t, err)
+		id := storagetest.ID()
+		id.Started = true
+		must(t, errors.Join(s.SaveIdentity(storagetest.Bare()), s.Bootstrap(id)))
+		must(t, os.Remove(filepath.Join(dir, lockName)))
+		if putBack {
+			other := id
+			other.ClusterID++
+			file, err := encodeIdentity(other)
+			must(t, errors.Join(err, writeSynced(s.identityPath(), file)))
+		}
+		id.Started = false
+		if err := s.SaveIdentity(id); (err != nil) != putBack {
+			t.Errorf("another directory: %t, but the error is %v", putBack, err)
 		}
 	}
 }

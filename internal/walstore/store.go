@@ -240,7 +240,7 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkLock(); err != nil {
+	if err := s.checkLock(); err != nil && !s.isStartedOnDisk() {
 		return fmt.Errorf("save identity: %w", err)
 	}
 	if err := replaceFile(s.identityPath(), file, s.trace); err != nil {
@@ -248,6 +248,14 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	}
 	s.identity = cloneIdentity(id)
 	return nil
+}
+
+// isStartedOnDisk reports whether the directory still has this store's identity, and that is
+// Started. A second cluster must be able to take that back, also if it has lost its LOCK.
+func (s *Store) isStartedOnDisk() bool {
+	file, _ := os.ReadFile(s.identityPath()) // without it there is no identity
+	found, _ := decodeIdentity(file)
+	return found.Started && s.identity != nil && sameIdentity(found, *s.identity)
 }
 
 // Append implements raftlock.Storage. A hard state that changes only the commit

@@ -420,19 +420,42 @@ func TestListHasTheAddressOfAMemberThatIsRemovedMeanwhile(t *testing.T) {
 // mutex meanwhile would stop the bubble's time, and the answer would never come.
 func TestClusterCanBeUsedWhileARestartWaits(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		c.TransferLeadership(0)
-		c.Crash(1)
-		added := c.Add()
-		votes(t, c, 4)
-		c.Configure(1, 0, 2, added)
-		for _, peer := range []int{0, 2, added} {
-			c.Delay(peer, 1, time.Millisecond, 0)
-		}
 		var beside sync.WaitGroup
-		beside.Go(func() { c.Restart(1) })
-		synctest.Wait()
+		restartSlowly(t, c, &beside)
 		beside.Go(func() { c.Crash(1) }) // it waits for the start
 		c.Leader()
 		beside.Wait()
 	})
+}
+
+// A restart that waits for LoseDisk must not get the disk that is being lost.
+func TestRestartBehindLoseDiskGetsAnEmptyDisk(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		var beside sync.WaitGroup
+		restartSlowly(t, c, &beside)
+		beside.Go(func() { c.LoseDisk(1) })
+		synctest.Wait()
+		c.Restart(1)
+		beside.Wait()
+		select {
+		case <-c.Node(1).Ready():
+			t.Error("the member serves on its old disk")
+		case <-c.Node(1).Done():
+		}
+	})
+}
+
+// restartSlowly begins a restart of member 1 that waits for the answers of the others.
+func restartSlowly(t *testing.T, c *testcluster.Cluster, beside *sync.WaitGroup) {
+	t.Helper()
+	c.TransferLeadership(0)
+	c.Crash(1)
+	added := c.Add()
+	votes(t, c, 4)
+	c.Configure(1, 0, 2, added)
+	for _, peer := range []int{0, 2, added} {
+		c.Delay(peer, 1, time.Millisecond, 0)
+	}
+	beside.Go(func() { c.Restart(1) })
+	synctest.Wait()
 }

@@ -383,6 +383,13 @@ func explained(err error, lost bool) bool {
 func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bool {
 	m := c.roll.list()[i]
 	m.busy <- struct{}{}
+	defer func() { <-m.busy }()
+	return c.stop(i, take)
+}
+
+// stop is crash for a caller that has the member's token.
+func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bool {
+	m := c.roll.list()[i]
 	m.mu.Lock()
 	node, transport := m.mu.node, m.mu.transport
 	m.mu.node = nil
@@ -393,7 +400,6 @@ func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) b
 		m.mu.hold.pull()            // and sends nothing
 	}
 	m.mu.Unlock()
-	<-m.busy
 	if node == nil {
 		return false
 	}

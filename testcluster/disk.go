@@ -227,8 +227,10 @@ func (c *Cluster) LoseDisk(i int) {
 	if !c.isAlive("LoseDisk") {
 		return
 	}
-	c.crash(i, (*faultyDisk).keep)
 	m := c.roll.list()[i]
+	m.busy <- struct{}{}
+	defer func() { <-m.busy }()
+	c.stop(i, (*faultyDisk).keep)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.disk, m.mu.initial, m.mu.lost = raftlock.NewMemoryStorage(), nil, true

@@ -414,7 +414,7 @@ func (l *locking) ended(s *invocation, result supervise.Result, held holding) er
 	if result.Reason == supervise.LockLost && !grantIsOver(held.Err()) {
 		result.Reason = supervise.OutOfTime // the hold and the watchdog give up at the same time
 	}
-	const over = "the command was ended, unless it had finished by then" // a pause can hide which came first
+	const over = "the command was ended, unless it had finished by then" // after a stop, this process cannot know
 	switch result.Reason {
 	case supervise.OutOfTime:
 		return &exit{exitLost, fmt.Errorf("the lock %s could not be renewed in time%s; %s", l.what(), s.witness.whyNotRenewed(), over)}

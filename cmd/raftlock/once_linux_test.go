@@ -263,3 +263,29 @@ func TestOnceThatFailsUnderAForcedLock(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
+
+// raftlock is stopped beyond the TTL. Meanwhile the lock is forced, and then the command finishes.
+// After the TTL, the refused release looks like an expiry. So raftlock must not report a success.
+func TestLockThatIsForcedDuringAStop(t *testing.T) {
+	t.Parallel()
+	const ttl = 3 * time.Second
+	f := newFleet(t, 1, nil)
+	for name, line := range map[string]string{"a": "lock a", "b": "once b --every 1h"} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done"
+			p := f.raftlock(append(strings.Fields(line), "--ttl", ttl.String(), "--", "sh", "-c", script)...).start()
+			eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) || p.ended() })
+			_ = p.Process.Signal(unix.SIGSTOP) // on a busy machine, it may have lost the lock and ended
+			end := supervise.Now().Add(ttl)
+			f.raftlock("release", name, "--force").run() // it fails if the lock has expired
+			touch(t, filepath.Join(dir, "go"))
+			eventually(t, "the TTL is over", func() bool { return supervise.Now() > end })
+			_ = p.Process.Signal(unix.SIGCONT)
+			if code := p.end(); code != exitLost {
+				t.Errorf("exit code %d: %s", code, &p.err)
+			}
+		})
+	}
+}

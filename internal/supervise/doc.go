@@ -33,10 +33,6 @@
 // What has made itself a session of its own, as a daemon does, is left alone when
 // the command ends by itself, and ended too when the time is over.
 //
-// If the whole family has ended when the watchdog's SIGTERM is due, the command has ended by itself.
-// That also holds if the supervisor was stopped meanwhile, but only if the watchdog sees it within
-// Spec.Grace, and before the supervisor wakes up.
-//
 // What the command leaves behind gets SIGTERM, and SIGKILL after Spec.Grace. There is one
 // exception: if the command has died of a SIGTERM that was passed on, its group gets no second one.
 // So a process that was started in that group after the signal gets only SIGKILL.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
 	"testing"
 	"time"
@@ -262,5 +263,29 @@ func TestExecOfAnotherThreadIsNoEnd(t *testing.T) {
 		if err != nil || !ok || p.ended() == c.runs {
 			t.Errorf("%s: %+v, %v, %v", name, p, ok, err)
 		}
+	}
+}
+
+// The command has ended, and the table lacks a process of its group. That gets SIGTERM first, too.
+func TestWatchdogAsksWhomTheTableLacks(t *testing.T) {
+	t.Parallel()
+	command, rest := exec.Command("true"), exec.Command("sleep", "45")
+	command.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
+	if err := command.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = command.Wait() }()
+	group := command.Process.Pid
+	rest.SysProcAttr = &unix.SysProcAttr{Setpgid: true, Pgid: group}
+	if err := rest.Start(); err != nil {
+		t.Fatal(err)
+	}
+	// An adopter is never listed as a member.
+	dog := &watcher{out: &lockedBuffer{}, log: &lockedBuffer{}}
+	dog.take(order{Group: group, Adopter: rest.Process.Pid, Grace: long / 2, End: Now().Add(long)})
+	eventually(t, "the command has ended", func() bool { return len(dog.family().left(true)) == 0 })
+	dog.begin("the test says so")
+	if err := rest.Wait(); err == nil || err.Error() != "signal: terminated" {
+		t.Errorf("it has ended with %v; the watchdog said %q", err, dog.out)
 	}
 }

@@ -194,13 +194,8 @@ func (s *supervisor) heard(word string, alive bool) {
 		s.due = true
 	case word == saidEnding:
 		s.stop(OutOfTime)
-	default:
-		s.noteFinish(word)
 	}
 }
-
-// noteFinish takes saidFinished, and ignores other words.
-func (s *supervisor) noteFinish(word string) { _, _ = fmt.Sscanf(word, saidFinished, &s.finishedBy) }
 
 // dismissWatchdog ends the watchdog. It reports whether the watchdog may have sent
 // SIGTERM to the command.
@@ -210,9 +205,5 @@ func (s *supervisor) dismissWatchdog() (ending bool) {
 		return s.due
 	}
 	s.said = nil
-	last := s.dog.dismiss()
-	for _, word := range last {
-		s.noteFinish(word)
-	}
-	return slices.Contains(last, saidDue) || s.due
+	return slices.Contains(s.dog.dismiss(), saidDue) || s.due
 }

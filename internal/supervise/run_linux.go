@@ -70,9 +70,6 @@ type supervisor struct {
 	killer   *time.Timer // kills the group at killAt; nil if none is set
 	killed   bool        // look has sent SIGKILL
 	over     bool
-
-	reasonAt   Instant // when reason was set
-	finishedBy Instant // see saidFinished; 0 unless the watchdog has said that
 }
 
 // start makes the three processes, or none.
@@ -249,9 +246,6 @@ func (s *supervisor) run() (Result, error) {
 		s.look()
 		s.attend()
 	}
-	if s.finishedBy != 0 && s.finishedBy < s.reasonAt {
-		s.reason = ByItself // nobody was left to end
-	}
 	return s.finish()
 }
 
@@ -336,7 +330,7 @@ func (s *supervisor) begin(reason Reason) {
 // stop notes that the command has been told to end, and until when it may.
 func (s *supervisor) stop(reason Reason) {
 	if s.reason == ByItself {
-		s.reason, s.reasonAt = reason, Now()
+		s.reason = reason
 	}
 	at := min(Now().Add(s.Grace), s.killBy(s.end))
 	if !s.stopping || at < s.killAt {

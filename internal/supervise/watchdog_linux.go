@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"math"
@@ -31,13 +30,11 @@ type order struct {
 	Quit         bool          `json:",omitempty"`
 }
 
-// What a watchdog says, one to a line.
+// What a watchdog says, one word to a line.
 const (
 	saidArmed  = "armed"  // it knows what to end, and when
 	saidDue    = "due"    // it is about to send SIGTERM
 	saidEnding = "ending" // the family has got SIGTERM
-	// Instead of saidEnding: the family had ended by this Instant, without the watchdog's doing.
-	saidFinished = "finished %d"
 )
 
 // writeLimit is how long an order may take to be written. A watchdog that does
@@ -270,11 +267,6 @@ func (w *watcher) begin(why string) {
 	w.say(saidDue) // this process may be stopped right after the signal
 	defer w.haltOnTime().Stop()
 	w.finishRead()
-	if at, ok := w.finished(); ok {
-		w.over = true
-		w.say(fmt.Sprintf(saidFinished, at))
-		return
-	}
 	w.family().terminate(w.term, true, w.killAt)
 	w.say(saidEnding)
 	// Beside the work: a reader who has stopped reading must not stop it.
@@ -283,15 +275,6 @@ func (w *watcher) begin(why string) {
 		defer close(w.told)
 		complain(w.log, why)
 	}()
-}
-
-// finished reports whether the whole family has ended in time, and by when. A supervisor that
-// is stopped cannot see that. A command that /proc hides does not count as ended.
-func (w *watcher) finished() (at Instant, ok bool) {
-	command, shown, _ := readProcess(os.ReadFile, w.Group) // after an error it is not shown
-	ok = shown && command.ended() && w.gone()
-	at = Now()
-	return at, ok && at < w.killAt
 }
 
 // haltOnTime keeps the group from running beyond killAt while the table is read. Without a

@@ -289,3 +289,33 @@ func TestWatchdogAsksWhomTheTableLacks(t *testing.T) {
 		t.Errorf("it has ended with %v; the watchdog said %q", err, dog.out)
 	}
 }
+
+// The supervisor reaps a watchdog that has died. A process of the command may then get its number.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestOrphanWithTheNumberOfADeadWatchdog(t *testing.T) {
+	for name, end := range map[string]func(*supervisor){
+		"killed": func(s *supervisor) {
+			_ = s.dog.cmd.Process.Kill()
+			s.heard(<-s.said, false)
+		},
+		"dismissed": func(*supervisor) {},
+	} {
+		spec := Spec{Path: "/bin/sh", Args: []string{"sh", "-c", ":"}, Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr}
+		s := &supervisor{Spec: spec, end: Now().Add(long), family: family{known: map[int]int{}}}
+		if err := s.start(); err != nil {
+			t.Fatal(err)
+		}
+		end(s)
+		if _, err := s.run(); err != nil {
+			t.Fatal(err)
+		}
+		s.last.close()
+		s.family.adopter = os.Getpid()
+		pid := s.dog.cmd.Process.Pid
+		orphan := process{pid: pid, parent: s.family.adopter, group: pid, session: pid}
+		if len(s.family.living(map[int]process{pid: orphan})) == 0 {
+			t.Errorf("the watchdog was %s, and the orphan is spared", name)
+		}
+	}
+}

@@ -188,7 +188,7 @@ func (s *supervisor) keepTime(read func()) {
 func (s *supervisor) heard(word string, alive bool) {
 	switch {
 	case !alive:
-		s.said = nil
+		s.forgetWatchdog()
 		s.begin(Unwatched)
 	case word == saidDue:
 		s.due = true
@@ -204,6 +204,12 @@ func (s *supervisor) dismissWatchdog() (ending bool) {
 		s.dog.close()
 		return s.due
 	}
-	s.said = nil
+	defer s.forgetWatchdog()
 	return slices.Contains(s.dog.dismiss(), saidDue) || s.due
+}
+
+// forgetWatchdog notes that the watchdog is reaped. A process of the command may get its number now.
+func (s *supervisor) forgetWatchdog() {
+	s.said = nil
+	s.family.others = slices.DeleteFunc(s.family.others, func(pid int) bool { return pid == s.dog.cmd.Process.Pid })
 }

@@ -319,3 +319,16 @@ func TestOrphanWithTheNumberOfADeadWatchdog(t *testing.T) {
 		}
 	}
 }
+
+// After unshare --pid, a script's group belongs to another namespace, and shows as 0.
+func TestOrphanOfAnEarlierJobInGroupZero(t *testing.T) {
+	const command, job = 1 << 30, 1<<30 + 1 // above every real pid
+	f := family{group: command, adopter: os.Getpid(), others: []int{job}, known: map[int]int{}}
+	table := map[int]process{}
+	for i, group := range []int{0, job, command + 2} {
+		table[job+1+i] = process{pid: job + 1 + i, parent: f.adopter, group: group}
+	}
+	if got := f.living(table); len(got) != 1 || got[0].group != command+2 {
+		t.Errorf("the members are %v, want only the orphan in a new group", got)
+	}
+}

@@ -135,6 +135,7 @@ type family struct {
 	others  []int
 	// shared is the adopter's group if it had children before the command, and otherwise 0.
 	// A script's background jobs stay in that group, so orphans in it are theirs.
+	// A group of another PID namespace shows as 0, too. The command cannot join such a group.
 	shared int
 	// known has the start time of each member at the last look, by pid. A member
 	// stays one when its parent dies and no adopter is left. Never nil.
@@ -182,7 +183,7 @@ func (f family) living(table map[int]process) (list []process) {
 // ofOthers reports whether an orphan is in the shared group, or in a group or session that one
 // of the others has made. Their numbers are not reused: the adopter does not reap its earlier children.
 func (f family) ofOthers(p process) bool {
-	return f.shared != 0 && (p.group == f.shared || slices.Contains(f.others, p.group) || slices.Contains(f.others, p.session))
+	return p.group == f.shared || slices.Contains(f.others, p.group) || slices.Contains(f.others, p.session)
 }
 
 // inJob reports whether a process is in one of the jobs. The system reuses group numbers,

@@ -231,25 +231,34 @@ func TestRefusedChangeSaysWhy(t *testing.T) {
 	}
 }
 
-// The first endpoint makes a removal, and its answer is lost. The next one knows no such
-// member any more, or does not admit the caller. That is no refusal of the command.
-func TestChangeWhoseAnswerIsLostIsNotRefused(t *testing.T) {
+// The first endpoint makes a change, and its answer is lost. By then a new member may have
+// the name. A repeat at the next endpoint would end it, or undo its removal.
+func TestChangeWhoseAnswerIsLostIsNotRepeated(t *testing.T) {
 	t.Parallel()
-	for code, text := range map[codes.Code]string{
-		codes.InvalidArgument:   "there is no member",
-		codes.PermissionDenied:  "permission denied",
-		codes.ResourceExhausted: "request rate limited",
-		codes.Unauthenticated:   "the token has expired",
-		codes.Unavailable:       "EOF",
-		codes.Unimplemented:     "unknown service",
-		codes.Internal:          "internal error",
-		codes.Unknown:           "an interceptor has failed",
-	} {
-		s := &session{t: t, endpoints: failing(t, codes.Unavailable, "EOF") + "," + failing(t, code, text)}
-		s.run("member", "remove", "n2")
-		if said := s.said.String(); strings.Contains(said, "refuses") || !strings.Contains(said, "may have been made") {
-			t.Error(said)
+	for _, change := range []string{"add n2 here:1", "remove n2", "replace n2"} {
+		first, next := readable{&register{refuse: status.Error(codes.Unavailable, "EOF")}}, &register{}
+		s := &session{t: t, endpoints: serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, first) }) +
+			"," + serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, next) })}
+		code, _ := s.run(strings.Fields("member " + change)...)
+		if said := s.said.String(); code != exitNoCluster || len(next.asked) > 0 || !strings.Contains(said, "may have been made") {
+			t.Errorf("the next endpoint was asked for %v:\n%s", next.asked, said)
 		}
+	}
+}
+
+// readable is a register that fails only changes.
+type readable struct{ *register }
+
+func (readable) List(context.Context, *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+	return &pb.ListMembersResponse{}, nil
+}
+
+// A change that was sent to such a proxy would be in doubt, and could not be repeated.
+func TestChangeLeavesAProxyWhoseMemberIsDown(t *testing.T) {
+	t.Parallel()
+	s := &session{t: t, endpoints: failing(t, codes.Unavailable, "no healthy upstream") + "," + failing(t, codes.OK, "")}
+	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+		t.Error(s.said.String())
 	}
 }
 
@@ -552,8 +561,7 @@ func TestMemberAtAPeerPortPointsToTheEndpoints(t *testing.T) {
 // By now the name may belong to a new member, which a repeat would remove.
 func TestChangeInDoubtAdvisesALookBeforeARepeat(t *testing.T) {
 	t.Parallel()
-	lost := failing(t, codes.Unavailable, "EOF")
-	for _, endpoints := range []string{lost, failing(t, codes.Internal, "it has failed"), lost + "," + failing(t, codes.PermissionDenied, "not now")} {
+	for _, endpoints := range []string{failing(t, codes.Unavailable, "EOF"), failing(t, codes.Internal, "it has failed")} {
 		for _, change := range []string{"remove", "replace"} {
 			s := &session{t: t, endpoints: endpoints}
 			s.run("member", change, "n2")

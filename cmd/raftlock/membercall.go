@@ -36,6 +36,7 @@ type memberCall func(context.Context, pb.MembersClient) error
 
 // askMembers makes a call at one endpoint after the other, until one can be reached.
 // Any member takes any call. One that was silent gets a second turn after the others.
+// A change that may have been made is not repeated: see lookFirst.
 func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	cfg, err := c.config()
 	if err != nil {
@@ -58,11 +59,14 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 			return err
 		}
 		interrupted := errors.Is(ctx.Err(), context.Canceled)
-		if interrupted && (tried.unsure || last.mayBeMade()) {
+		if interrupted && last.mayBeMade() {
 			return errInterruptedChange
 		}
 		if interrupted || !last.worthAnotherEndpoint() {
-			return tried.endWith(last)
+			return last.asError()
+		}
+		if last.mayBeMade() {
+			return noAnswer(queue[i] + ": " + withoutGRPC(last.said.Message()) + "; " + inDoubt)
 		}
 		tried.add(queue[i], last)
 		if last.silent && i < len(cfg.Endpoints) {
@@ -131,7 +135,7 @@ func testEndpoint(ctx context.Context, m pb.MembersClient, patience time.Duratio
 	case err == nil || ctx.Err() != nil:
 	case limited.Err() != nil || said.Code() == codes.DeadlineExceeded:
 		return &attempt{said: status.New(codes.Unavailable, "no answer in time"), silent: true}
-	case errorDetail(said).GetCode() == pb.ErrorCode_NO_LEADER:
+	case said.Code() == codes.Unavailable:
 		return &attempt{said: said}
 	}
 	return nil
@@ -193,6 +197,24 @@ func (a *attempt) worthAnotherEndpoint() bool {
 	return a.said.Code() == codes.Unimplemented || a.said.Code() == codes.Unavailable && !a.isVerdict()
 }
 
+// asError is the error if this attempt ends the command.
+func (a *attempt) asError() error {
+	text, code := withoutGRPC(a.said.Message()), a.said.Code()
+	switch {
+	case a.isVerdict() && a.mayBeMade():
+		return errors.New(text) // the name has a new place, which a repeat would remove
+	case a.isVerdict(), code == codes.InvalidArgument:
+		text = "the cluster refuses this: " + reason(errors.New(text))
+	}
+	if a.mayBeMade() {
+		text += "; " + inDoubt
+	}
+	if code == codes.DeadlineExceeded {
+		return noAnswer(text)
+	}
+	return errors.New(text)
+}
+
 // errorDetail returns what a member adds to its errors, or nil.
 func errorDetail(said *status.Status) *pb.ErrorDetail {
 	for _, d := range said.Details() {
@@ -234,7 +256,6 @@ func (changeTracker) HandleConn(context.Context, stats.ConnStats) {}
 type failedAttempts struct {
 	reasons  []string
 	closed   int  // endpoints without the service
-	unsure   bool // one of them may have made the change
 	noLeader bool // one of them has answered that it knows no leader
 	silent   bool // one of them has not answered in time: it may wait for a leader
 }
@@ -246,7 +267,6 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 		why = "it does not let clients see or change the members"
 	}
 	f.reasons = append(f.reasons, endpoint+": "+why)
-	f.unsure = f.unsure || a.mayBeMade()
 	f.silent = f.silent || a.silent
 	f.noLeader = f.noLeader || errorDetail(a.said).GetCode() == pb.ErrorCode_NO_LEADER
 }
@@ -257,9 +277,6 @@ func (f *failedAttempts) noEndpoint() error {
 		return errors.New("no endpoint lets clients see or change the members: check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
 	}
 	text := strings.Join(f.reasons, "; ")
-	if f.unsure {
-		text += "; " + inDoubt
-	}
 	if f.noLeader {
 		return explain(fmt.Errorf("%w: %s", client.ErrLeaderUnavailable, text))
 	}
@@ -267,24 +284,4 @@ func (f *failedAttempts) noEndpoint() error {
 		return noAnswer(reason(errors.New(text)))
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
-}
-
-// endWith is the error if last ends the command.
-func (f *failedAttempts) endWith(last *attempt) error {
-	text, code := withoutGRPC(last.said.Message()), last.said.Code()
-	switch {
-	case f.unsure && last.answered.Load() && code != codes.DeadlineExceeded:
-		return fmt.Errorf("the change may have been made (%s); to its repeat the cluster says: %s; %s", strings.Join(f.reasons, "; "), text, lookFirst)
-	case last.isVerdict() && last.mayBeMade():
-		return errors.New(text) // the name has a new place, which a repeat would remove
-	case last.isVerdict(), code == codes.InvalidArgument:
-		text = "the cluster refuses this: " + reason(errors.New(text))
-	}
-	if f.unsure || last.mayBeMade() {
-		text += "; " + inDoubt
-	}
-	if code == codes.DeadlineExceeded {
-		return noAnswer(text)
-	}
-	return errors.New(text)
 }

@@ -130,6 +130,25 @@ func TestRemoveMember(t *testing.T) {
 	}
 }
 
+// The others dial the empty place at once, and reach the old member there.
+func TestReplacingARunningMemberCausesNoWarning(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		lead, gone := c.Leader(), follower(c)
+		c.Delay(gone, lead, tick, 0) // so it is greeted before its own hello is answered
+		c.Delay(gone, 3-lead-gone, tick, 0)
+		old := c.Node(gone)
+		if err := c.Node(lead).ReplaceMember(limit(t, time.Minute), name(gone)); err != nil {
+			t.Fatal(err)
+		}
+		if err := over(t, old); !errors.Is(err, raftlock.ErrRemoved) {
+			t.Errorf("it has ended with %v", err)
+		}
+		if strings.Contains(c.LogText(), "level=WARN") {
+			t.Error("a healthy replacement logs a warning")
+		}
+	})
+}
+
 // A member that was away when it was removed is told by the others, and its own
 // log does not let it start after that either.
 func TestRemovedWhileAway(t *testing.T) {

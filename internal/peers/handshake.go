@@ -187,6 +187,10 @@ func (p *Peers) logFailure(name string, err error) {
 		p.life.Logger.Info("a connection from a former member was refused", "reason", why)
 		return
 	}
+	if errors.Is(err, membership.ErrRemoved) { // it ends when its own hello is answered so
+		p.life.Logger.Info("another member says that this one was removed", "reason", why)
+		return
+	}
 	p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
 }
 

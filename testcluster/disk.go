@@ -193,7 +193,7 @@ func (d *faultyDisk) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb
 
 // HangDisk lets every write to member i's disk block, as a dying disk or a
 // stalled volume does, until MendDisk. The member runs on: a leader gives its
-// leadership away after two election time-outs, or later if its election was slow.
+// leadership away after two election time-outs, or later if the other disks are slow, too.
 func (c *Cluster) HangDisk(i int) {
 	if !c.isAlive("HangDisk") {
 		return

@@ -14,6 +14,7 @@ import (
 //
 // All disks may be that slow. Then each new leader would give up at its first write, and none
 // would ever serve. So a leader waits longer by the time that its election has taken.
+// It does not if the others commit without it: then their disks are faster.
 //
 // watchDisk in election.go takes these steps.
 type diskWatch struct {
@@ -26,6 +27,7 @@ type diskWatch struct {
 
 	campaigned int // the tick at which this member last became a candidate
 	election   int // how many ticks the election took that it won last
+	keptUp     int // the last tick at which the disk had all that was committed
 
 	offered  bool // the leadership was offered
 	until    int  // the tick at which the offer ends
@@ -69,6 +71,9 @@ func (w *diskWatch) drops(m *raftpb.Message) bool {
 func (w *diskWatch) outlastsElection(tick int) bool {
 	return tick-w.since >= min(2*w.electionTicks+w.election, stallTimeouts*w.electionTicks)
 }
+
+// lagsAlone reports whether the other disks are faster by as much as counts as a hang.
+func (w *diskWatch) lagsAlone(tick int) bool { return tick-w.keptUp > 2*w.electionTicks }
 
 // beginOffer reports whether the leadership is to be offered now.
 func (w *diskWatch) beginOffer(tick int) bool {

@@ -107,9 +107,9 @@ func TestLeaderWithAHangingDisk(t *testing.T) {
 	mendDisk(l, n)
 }
 
-// One write hung during the election. That must not hide a later hang for as long.
-func TestLongElectionExcusesAHangingDiskOnlyForAWhile(t *testing.T) {
-	l := newHarness(t, 3)
+// electSlowly returns a leader whose write hung for long during its election.
+func electSlowly(l *harness) *testNode {
+	l.t.Helper()
 	old, n, term := l.leader(), l.node(2), l.node(2).r.term
 	old.stopped, l.node(3).stopped, n.diskHung = true, true, true
 	n.inbox = append(n.inbox, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &old.id, To: &n.id, Term: &term})
@@ -118,10 +118,32 @@ func TestLongElectionExcusesAHangingDiskOnlyForAWhile(t *testing.T) {
 	l.mendDisks(n)
 	old.stopped = false
 	l.settle()
-	if hung, _ := hangLeader(l); hung != n {
-		t.Fatalf("node %d leads", hung.id)
+	if leader := l.leader(); leader != n {
+		l.t.Fatalf("node %d leads", leader.id)
 	}
-	otherLeader(l, n, (stallTimeouts+1)*testElection)
+	return n
+}
+
+// Holders cannot renew while the leader waits for its disk.
+func TestLongElectionDoesNotExcuseTheOnlyHangingDisk(t *testing.T) {
+	l := newHarness(t, 3)
+	n := electSlowly(l)
+	hangLeader(l)
+	otherLeader(l, n, 2*testElection+5*testTick)
+}
+
+// The other disks are no faster. Still, one long write must not hide a later hang for as long.
+func TestLongElectionExcusesAHangingDiskOnlyForAWhile(t *testing.T) {
+	l := newHarness(t, 3)
+	n := electSlowly(l)
+	l.node(1).diskHung, l.node(3).diskHung, n.diskHung = true, true, true
+	l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
+	if l.pass((stallTimeouts - 1) * testElection); n.r.disk.offered {
+		t.Error("it gives up too early")
+	}
+	if l.pass(2 * testElection); !n.r.disk.offered {
+		t.Error("it does not give up")
+	}
 }
 
 // When its successor does not take the leadership, the leader falls silent, and

@@ -348,6 +348,9 @@ func (r *Replica) watchDisk(given, done uint64) {
 	if r.disk.hangs {
 		r.takeOver = nil // the leader gives up soon, and must not be deposed after that
 	}
+	if written, _ := r.log.LastIndex(); written >= r.commit { // never fails
+		r.disk.keptUp = r.ticks
+	}
 	switch {
 	case r.disk.hangs && r.leads():
 		r.offerLeadership()
@@ -363,7 +366,7 @@ func (r *Replica) watchDisk(given, done uint64) {
 // leadership without an entry first, because its log takes none. The successor's
 // cluster time may be behind then, which only makes locks last longer.
 func (r *Replica) offerLeadership() {
-	if !r.disk.outlastsElection(r.ticks) {
+	if !r.disk.outlastsElection(r.ticks) && !r.disk.lagsAlone(r.ticks) {
 		return
 	}
 	if r.disk.beginOffer(r.ticks) {

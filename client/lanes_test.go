@@ -377,14 +377,7 @@ func TestCrowdStaysWhileAnswersArrive(t *testing.T) {
 		f.member(n1, grantsAllButHeld(8*time.Second))
 		other := f.member(n2, waits)
 		var crowded *grpc.ClientConn
-		late := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			if method == pb.RaftLock_Ping_FullMethodName && conn == crowded {
-				ctx.Value(sentKey{}).(*atomic.Bool).Store(true) // or it would take the other connection
-				<-ctx.Done()
-			}
-			return call(ctx, method, req, reply, conn, opts...)
-		}
-		c := f.client(func(cfg *Config) { cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(late)) }, n1, n2)
+		c := f.client(latePings(func(conn *grpc.ClientConn) bool { return conn == crowded }), n1, n2)
 		crowded = c.endpoints.snapshot()[0].conns[laneCalls]
 		c.endpoints.choose(t.Context(), laneCalls, false, false)
 		synctest.Wait() // both are connected, and the first comes first
@@ -428,6 +421,37 @@ func TestCallsAvoidAMemberThatIsFullOfWaits(t *testing.T) {
 			t.Errorf("the other member got %d calls, want only the one while the first was full", n)
 		}
 	})
+}
+
+// The waits would keep the old connections open, beside the new ones.
+func TestCrowdGetsNoNewConnectionsWhileAnswersArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, grantsAllButHeld(8*time.Second))
+		var old *endpoint
+		c := f.client(latePings(func(conn *grpc.ClientConn) bool { return conn == old.conns[laneCalls] }), n1)
+		old = c.endpoints.snapshot()[0]
+		for range 2 * maxAhead {
+			go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+		}
+		go func() { _, _ = c.Acquire(t.Context(), acquireReq()) }()
+		time.Sleep(15 * time.Second)
+		if c.endpoints.snapshot()[0] != old {
+			t.Error("the client has connected anew")
+		}
+	})
+}
+
+// latePings leaves a client's pings unanswered on some connections.
+func latePings(on func(*grpc.ClientConn) bool) func(*Config) {
+	late := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == pb.RaftLock_Ping_FullMethodName && on(conn) {
+			ctx.Value(sentKey{}).(*atomic.Bool).Store(true) // or it would take the other connection
+			<-ctx.Done()
+		}
+		return call(ctx, method, req, reply, conn, opts...)
+	}
+	return func(cfg *Config) { cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(late)) }
 }
 
 // twoWires is a client of n1 whose connections a test can break one by one.

@@ -212,7 +212,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 		next := c.clock.Now().Add(pingInterval)
 		ctx, done := e.pingContext(p)
 		l := e.pingLane(p)
-		better := c.betterThan(ctx, e, l, pingPatience, &alone)
+		better := c.betterThan(ctx, e, l, &alone)
 		done()
 		if l == lanePassing && e.pingLane(p) != l {
 			better = nil // something has got ahead of the ping; the next one decides
@@ -235,14 +235,26 @@ func (c *remote) pingBehindCrowds(e *endpoint, p *pinger) {
 		if e.pingLane(p) == lanePassing {
 			continue
 		}
-		bytes, _ := e.backlog(p)
 		ctx, done := e.pingContext(p)
-		better := c.betterThan(ctx, e, lanePassing, crowdPatience+time.Duration(bytes)*perByte, new(int))
-		done()
-		if _, heard := e.backlog(p); better != nil && !heard {
-			c.moveWaits(e, p, better)
+		if c.seemsDead(ctx, e, p) { // only then may betterThan connect anew
+			better := c.betterThan(ctx, e, lanePassing, new(int))
+			if _, heard := e.backlog(p); better != nil && !heard {
+				c.moveWaits(e, p, better)
+			}
 		}
+		done()
 	}
+}
+
+// seemsDead pings behind a crowd, and reports whether nothing was answered. It leaves
+// the last of the crowd's time to betterThan.
+func (c *remote) seemsDead(ctx context.Context, e *endpoint, p *pinger) bool {
+	bytes, _ := e.backlog(p)
+	ctx, cancel := c.clock.WithTimeout(ctx, crowdPatience-pingPatience+time.Duration(bytes)*perByte)
+	defer cancel()
+	answered, _ := c.ping(ctx, e, lanePassing)
+	_, heard := e.backlog(p)
+	return !answered && !heard && c.ranOut(ctx) && p.ctx.Err() == nil
 }
 
 // moveWaits ends a pinger, and sends its waits to another endpoint.
@@ -258,8 +270,8 @@ func (c *remote) moveWaits(e *endpoint, p *pinger, to *endpoint) {
 // whole cluster may be slow; when it has no leader, there may be an election. So the
 // waits leave only for a member that serves: others may have fallen silent, too. alone
 // counts the answers without a leader: a new one is not heard of everywhere at once.
-func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, within time.Duration, alone *int) *endpoint {
-	ctx, cancel := c.clock.WithTimeout(ctx, within+pingPatience)
+func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int) *endpoint {
+	ctx, cancel := c.clock.WithTimeout(ctx, 2*pingPatience)
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer cancel()
@@ -269,7 +281,7 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, within tim
 			here <- leader
 		}
 	})
-	patience := c.clock.NewTimer(within)
+	patience := c.clock.NewTimer(pingPatience)
 	defer patience.Stop()
 	silent := false
 	select {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -419,6 +420,28 @@ func TestCallsAvoidAMemberThatIsFullOfWaits(t *testing.T) {
 		}
 		if n := len(other.acquires()); n != 1 {
 			t.Errorf("the other member got %d calls, want only the one while the first was full", n)
+		}
+	})
+}
+
+// On a link that is too slow for a crowd's patience, every connection looks dead.
+func TestCrowdDoesNotMoveForEver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 2 * maxAhead
+		f := newFleet(t)
+		first, second := f.member(n1, waits), f.member(n2, waits)
+		var c *remote
+		c = f.client(latePings(func(conn *grpc.ClientConn) bool { // those behind the crowd
+			return slices.ContainsFunc(c.endpoints.snapshot(), func(e *endpoint) bool { return conn == e.conns[laneCalls] && e.waits.Load() > 0 })
+		}), n1, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		for range calls {
+			go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+		}
+		time.Sleep(70 * time.Second)
+		if n := len(first.acquires()) + len(second.acquires()); n > (1+maxLeaves)*calls {
+			t.Errorf("%d waits were sent %d times", calls, n)
 		}
 	})
 }

@@ -98,12 +98,13 @@ type pinger struct {
 type waitingAttempt struct {
 	ctx      context.Context
 	size     int         // of its request
+	moved    bool        // its call has left maxLeaves members already
 	arriving atomic.Bool // its answer has begun to arrive
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
 // the member falls silent. It has waited for age already. The caller must call leave.
-func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, age time.Duration) (_ context.Context, leave func()) {
+func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size, leaves int, age time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pingers[conn]
@@ -113,7 +114,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int
 		e.pingers[conn] = p
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
-	attempt := &waitingAttempt{ctx: ctx, size: size}
+	attempt := &waitingAttempt{ctx: ctx, size: size, moved: leaves >= maxLeaves}
 	wait := p.waits.PushBack(attempt)
 	p.latest = ctx
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, arrivingKey{}, &attempt.arriving))
@@ -182,18 +183,19 @@ func (e *endpoint) pingLane(p *pinger) lane {
 	return lanePassing
 }
 
-// backlog returns how many bytes of requests may be ahead of a ping. It also reports whether an
-// answer is arriving, or has arrived since the last call.
-func (e *endpoint) backlog(p *pinger) (bytes int, heard bool) {
+// backlog returns how many bytes of requests may be ahead of a ping. The crowd stays if an answer
+// is arriving, or has arrived since the last call. It also stays if moving has not helped
+// before: on a very slow link, it would move for ever.
+func (e *endpoint) backlog(p *pinger) (bytes int, stays bool) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
-	heard, p.heard = p.heard, false
+	stays, p.heard = p.heard, false
 	for wait := p.waits.Front(); wait != nil; wait = wait.Next() {
 		attempt := wait.Value.(*waitingAttempt)
 		bytes += callOverhead + attempt.size
-		heard = heard || attempt.arriving.Load()
+		stays = stays || attempt.moved || attempt.arriving.Load()
 	}
-	return bytes, heard
+	return bytes, stays
 }
 
 // keepPinging pings a member until nobody waits there.
@@ -238,7 +240,7 @@ func (c *remote) pingBehindCrowds(e *endpoint, p *pinger) {
 		ctx, done := e.pingContext(p)
 		if c.seemsDead(ctx, e, p) { // only then may betterThan connect anew
 			better := c.betterThan(ctx, e, lanePassing, new(int))
-			if _, heard := e.backlog(p); better != nil && !heard {
+			if _, stays := e.backlog(p); better != nil && !stays {
 				c.moveWaits(e, p, better)
 			}
 		}
@@ -253,8 +255,8 @@ func (c *remote) seemsDead(ctx context.Context, e *endpoint, p *pinger) bool {
 	ctx, cancel := c.clock.WithTimeout(ctx, crowdPatience-pingPatience+time.Duration(bytes)*perByte)
 	defer cancel()
 	answered, _ := c.ping(ctx, e, lanePassing)
-	_, heard := e.backlog(p)
-	return !answered && !heard && c.ranOut(ctx) && p.ctx.Err() == nil
+	_, stays := e.backlog(p)
+	return !answered && !stays && c.ranOut(ctx) && p.ctx.Err() == nil
 }
 
 // moveWaits ends a pinger, and sends its waits to another endpoint.

@@ -188,7 +188,7 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 		case state == connectivity.TransientFailure, state == connectivity.Shutdown:
 			s.rank = 3
 		}
-		if l == laneCalls && e.waits.Load() >= maxWaits {
+		if e.isFull(l) {
 			s.full = 1
 		}
 		if e.name != leader {

@@ -282,6 +282,9 @@ func worse(a, b *failure) *failure {
 
 // redirect is where an answer sends the call: nil to go on as before.
 func (c *remote) redirect(ctx context.Context, x *exchange, s *course, from *endpoint, f *failure) []*endpoint {
+	if f.serves != nil && f.serves.isFull(x.lane) {
+		return c.endpoints.choose(ctx, x.lane, x.itself, false)
+	}
 	if f.serves != nil {
 		return []*endpoint{f.serves}
 	}

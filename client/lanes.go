@@ -36,6 +36,9 @@ const ownPatience = 100 * time.Millisecond
 // takes 16 384 calls on a connection. The rest is for calls that have chosen it already.
 const maxWaits = 16_000
 
+// isFull reports whether waits may leave no place for a call of that lane.
+func (e *endpoint) isFull(l lane) bool { return l == laneCalls && e.waits.Load() >= maxWaits }
+
 // connsOf returns the connection of a lane, and its spare if that is up.
 func (e *endpoint) connsOf(l lane) (own, spare *grpc.ClientConn) {
 	own, spare = e.conns[laneCalls], e.conns[laneUrgent]

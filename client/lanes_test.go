@@ -465,6 +465,27 @@ func TestCrowdGetsNoNewConnectionsWhileAnswersArrive(t *testing.T) {
 	})
 }
 
+// The member that answers a ping first may have no room for the waits of a silent one.
+func TestWaitsLeaveASilentMemberForOneWithRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, waits)
+		f.member(n2, waits)
+		roomy := f.member(n3, waits)
+		var list []*endpoint
+		c := f.client(latePings(func(conn *grpc.ClientConn) bool { return conn != list[1].conns[laneCalls] }), n1, n2, n3)
+		list = c.endpoints.snapshot()
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // all are connected, and the first comes first
+		list[1].waits.Add(maxWaits)
+		go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+		time.Sleep(pingInterval + pingPatience + ownPatience)
+		if n := len(roomy.acquires()); n != 1 {
+			t.Errorf("the member with room got %d calls, want 1", n)
+		}
+	})
+}
+
 // latePings leaves a client's pings unanswered on some connections.
 func latePings(on func(*grpc.ClientConn) bool) func(*Config) {
 	late := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {

@@ -172,9 +172,9 @@ func (p *endpoints) awaitChange(ctx context.Context, list []*endpoint, l lane, l
 	return waited
 }
 
-// rank sorts the list: who is connected before who is not, who has room before who is full
-// of waits, the leader first among equals, then as configured. Suspects come last and take
-// turns: a call without retries may get no further than the first of them.
+// rank sorts the list: who is connected, who is connecting, who is full of waits, who is down.
+// The leader comes first among equals, then they are as configured. Suspects come last and
+// take turns: a call without retries may get no further than the first of them.
 func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 	now := p.since()
 	ranks := make(map[*endpoint]standing, len(list))
@@ -189,7 +189,7 @@ func (p *endpoints) rank(list []*endpoint, l lane, leader string) {
 			s.rank = 3
 		}
 		if e.isFull(l) {
-			s.full = 1
+			s.rank, s.full = max(s.rank, 2), 1 // a new connection comes sooner than a place
 		}
 		if e.name != leader {
 			s.follower = 1

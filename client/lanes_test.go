@@ -486,6 +486,27 @@ func TestWaitsLeaveASilentMemberForOneWithRoom(t *testing.T) {
 	})
 }
 
+// A new client's first member may fill up before its other connections stand.
+func TestCallsPreferAConnectingMemberToAFullOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil)
+		roomy := f.member(n2, nil)
+		c := f.client(f.wrapping(func(conn net.Conn, to string) net.Conn {
+			if to == n2 {
+				time.Sleep(time.Millisecond)
+			}
+			return conn
+		}), n1, n2)
+		c.endpoints.snapshot()[0].waits.Add(maxWaits)
+		_, err := c.Acquire(t.Context(), acquireReq())
+		if n := len(roomy.acquires()); err != nil || n != 1 {
+			t.Errorf("the member with room got %d calls, want 1: %v", n, err)
+		}
+		time.Sleep(time.Millisecond) // for the dials
+	})
+}
+
 // latePings leaves a client's pings unanswered on some connections.
 func latePings(on func(*grpc.ClientConn) bool) func(*Config) {
 	late := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {

@@ -408,3 +408,28 @@ func TestAcquireLearnsAnEndThatSeemsPastByARenewal(t *testing.T) {
 		})
 	}
 }
+
+// The member hangs just after a grant. The read of its end and the renewal share one RequestTimeout.
+func TestQuestionsForAnEndShareTheRequestTimeout(t *testing.T) {
+	for _, told := range []time.Duration{0, grantedTTL} {
+		synctest.Test(t, func(t *testing.T) {
+			const wait = time.Minute
+			f := newFleet(t)
+			f.member(n1, func(ctx context.Context, _ string, req proto.Message) (proto.Message, error) {
+				acquire, ok := req.(*pb.AcquireRequest)
+				if !ok {
+					return nil, unanswered(ctx)
+				}
+				time.Sleep(wait)
+				answer := granted(acquire, 7)
+				answer.Lock.Remaining = durationpb.New(told)
+				return answer, nil
+			})
+			begun := time.Now()
+			_, err := f.client(nil, n1).Acquire(t.Context(), waitReq(time.Hour))
+			if took := time.Since(begun) - wait; err != nil || took > defaultRequestTimeout+suspectAfter {
+				t.Errorf("told %v: %v after the grant: %v", told, took, err)
+			}
+		})
+	}
+}

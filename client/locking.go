@@ -91,11 +91,18 @@ const waitedShare = 500
 // A caller might leave a grant held if it seems to be over. So a renewal asks for its end: a
 // member that cannot read still passes that on. A claim renews by itself. If the renewal
 // fails, the call still succeeds, because its caller needs the token for a release.
+// The renewal gets the rest of the RequestTimeout, but always time for one attempt.
 func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) time.Duration {
 	remaining, over := c.readEnd(ctx, lock, waited, sent, took)
 	if over || lock.ExpiresAt.After(c.clock.Now()) || ctx.Value(withdrawal.ClaimKey{}) != nil {
 		return remaining
 	}
+	spent := c.clock.Now().Sub(sent)
+	if waited {
+		spent -= took
+	}
+	ctx, cancel := c.clock.WithTimeout(ctx, max(c.cfg.RequestTimeout-spent, suspectAfter))
+	defer cancel()
 	l := &lease{client: c, clock: c.clock, lockID: lock.LockID, clientID: lock.OwnerID, version: lock.Version}
 	if o := (offer{lock: lock, from: c.clock.Mark(), ttl: remaining}); l.confirm(ctx, &o) == nil {
 		lock.ExpiresAt = o.lock.ExpiresAt

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -53,4 +54,19 @@ func TestRepeatedWaitLastsTheDefaultOfItsCluster(t *testing.T) {
 			equal(t, "the length of the wait", time.Since(begun).Round(time.Second), wait)
 		}, testcluster.WithLimits(raftlock.Limits{DefaultWait: wait}))
 	}
+}
+
+// A follower tells its own default, but the leader's counts. They differ while a new one is rolled out.
+func TestLongerDefaultOfAFollowerDoesNotExtendAGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		m := newMachine(testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl})).Client())
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			defer callctx.TellDefaultTTL(ctx, time.Hour)
+			return m.RaftLockClient.Acquire(ctx, req)
+		})
+		h := newHandle(t, m, "a")
+		succeeds(t, h.Acquire(t.Context(), 0, false))
+		equal(t, "what is left of the grant", time.Until(h.Lock().ExpiresAt).Round(time.Second), ttl)
+	})
 }

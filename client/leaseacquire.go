@@ -115,6 +115,9 @@ type offer struct {
 // More than ttl may be left: a wrapper may have asked for more.
 func (l *lease) offerOf(res *AcquireResult, from clock.Mark, ttl, usual time.Duration) offer {
 	lock := completed(res.Lock, from, ttl)
+	if res.Remaining > 0 { // a follower's default may be longer than what the leader has granted
+		usual = min(usual, res.Remaining+l.clock.Since(from))
+	}
 	ttl = cmp.Or(ttl, max(usual, res.Remaining))
 	told := cmp.Or(res.Remaining, lock.ExpiresAt.Sub(from.Time()))
 	return offer{lock: lock, from: from, ttl: ttl, span: max(ttl, told, lock.ExpiresAt.Sub(l.clock.Now()))}

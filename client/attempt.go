@@ -127,6 +127,10 @@ var (
 // attempt makes one attempt over one endpoint. It returns nil when the cluster has
 // answered; the answer may be a refusal. others is how many endpoints the pass has left.
 func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoint, others int) *failure {
+	if x.keepsPlace() { // before any mutex: a burst would queue there, with e chosen and not counted
+		e.waits.Add(1)
+		defer e.waits.Add(-1)
+	}
 	message, limit := c.message(ctx, x, s), c.share(ctx, x, s, others)
 	size := proto.Size(message)
 	if size > c.cfg.MaxMessageSize {
@@ -183,6 +187,9 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 	return x.takeAnswer()
 }
 
+// keepsPlace reports whether the next attempt may keep a place on the first connection for long.
+func (x *exchange) keepsPlace() bool { return x.wait && x.streamed == nil }
+
 // message is what the next attempt sends.
 func (c *remote) message(ctx context.Context, x *exchange, s *course) proto.Message {
 	message := x.ask(s.attempt, c.left(ctx, x, s))
@@ -208,10 +215,6 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 			return "", err
 		}
 		return "", errDeclined
-	}
-	if x.wait {
-		e.waits.Add(1)
-		defer e.waits.Add(-1)
 	}
 	var header, trailer metadata.MD
 	x.sent = c.clock.Now()

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -505,6 +506,22 @@ func TestCallsPreferAConnectingMemberToAFullOne(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond) // for the dials
 	})
+}
+
+// The calls of a burst queue at a mutex of the member that they have chosen. They must count there already.
+func TestBurstOfWaitsDoesNotOverfillAMember(t *testing.T) {
+	f := newFleet(t)
+	f.member(n1, waits)
+	c := f.client(nil, n1)
+	e := c.endpoints.snapshot()[0]
+	e.pingMu.Lock()
+	defer e.pingMu.Unlock()
+	go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
+	for begun := time.Now(); e.waits.Load() == 0; runtime.Gosched() {
+		if time.Since(begun) > 30*time.Second {
+			t.Fatal("the wait is not counted")
+		}
+	}
 }
 
 // latePings leaves a client's pings unanswered on some connections.

@@ -89,6 +89,9 @@ func (k *claim) Decides(key withdrawal.Key) bool {
 	return key.Request == k.req.RequestID || k.isRenamedAs(key) && k.dropped.Load()
 }
 
+// IsGivenUp implements withdrawal.Claim.
+func (k *claim) IsGivenUp() bool { return k.dropped.Load() }
+
 // begin takes note of a call that its client has counted in. It returns nil if the claim has ended.
 func (k *claim) begin(call *trackedCall) *sender {
 	k.mu.Lock()

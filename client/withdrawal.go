@@ -121,7 +121,7 @@ func (t *trackedCall) returned() {
 		if t.outcome == withdrawal.Cancelled {
 			t.client.withdrawals.LeaveToClaim(t.caller, t.key, t.withdrawAgain)
 		}
-		t.end(t.client.withdrawals.Spare(t.key, t.attempt, t.outcome))
+		t.end(t.client.withdrawals.Spare(t.caller, t.key, t.attempt, t.outcome))
 	}
 }
 

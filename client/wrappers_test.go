@@ -488,28 +488,34 @@ func TestRenamedRequestThatTwoClientsHaveCancelled(t *testing.T) {
 }
 
 // A wrapper adds a prefix to the RequestID. It cancels a copy of the call after Hold has got the grant.
+// Both have the same Attempt. Hold sets that to 2 after an unknown outcome.
 func TestLateCopyOfARenamedRequestSparesTheGrant(t *testing.T) {
-	serve(t, func(t *testing.T, s *served) {
-		for i := range 3 {
-			s.DelayDisk(i, 20*time.Millisecond, 0)
-		}
-		for _, c := range []client.Client{s.dial(0, 1, 2), s.Node(0).Client(), s.Client()} {
-			m := newMachine(c)
-			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-				req.RequestID = "shop/" + req.RequestID
-				defer time.AfterFunc(time.Second, func() {
-					short, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Millisecond)
-					defer cancel()
-					_, _ = c.Acquire(short, req)
+	for _, tc := range []struct {
+		attempt int32
+		from    int // the wrapper cuts the RequestID here, so that Hold cannot recognize it
+	}{{1, 0}, {2, 0}, {2, 1}} {
+		serve(t, func(t *testing.T, s *served) {
+			for i := range 3 {
+				s.DelayDisk(i, 20*time.Millisecond, 0)
+			}
+			for _, c := range []client.Client{s.dial(0, 1, 2), s.Node(0).Client(), s.Client()} {
+				m := newMachine(c)
+				m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+					req.RequestID, req.Attempt = "shop/"+req.RequestID[tc.from:], tc.attempt
+					defer time.AfterFunc(time.Second, func() {
+						short, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Millisecond)
+						defer cancel()
+						_, _ = c.Acquire(short, req)
+					})
+					return c.Acquire(ctx, req)
 				})
-				return c.Acquire(ctx, req)
-			})
-			held := must[*client.Held](t)(client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour), client.WithClientID("web")))
-			time.Sleep(5 * time.Second)
-			equal(t, "the holder", info(t, c, "l").OwnerID, "web")
-			equal(t, "Release", held.Release(t.Context()), nil)
-		}
-	})
+				held := must[*client.Held](t)(client.Hold(t.Context(), m, "l", client.WithTTL(time.Hour), client.WithClientID("web")))
+				time.Sleep(5 * time.Second)
+				equal(t, "the holder", info(t, c, "l").OwnerID, "web")
+				equal(t, "Release", held.Release(t.Context()), nil)
+			}
+		})
+	}
 }
 
 // A wrapper adds a prefix to the RequestID. The answer is lost, and the withdrawal meets an outage.

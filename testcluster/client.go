@@ -185,7 +185,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		outcome = withdrawal.Granted
 		c.withdrawals.Told(ctx, key, result.Lock.Version)
 	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
-		outcome = c.withdrawals.Spare(key, req.Attempt, withdrawal.Cancelled)
+		outcome = c.withdrawals.Spare(ctx, key, req.Attempt, withdrawal.Cancelled)
 	} else if errors.Is(err, client.ErrOutcomeUnknown) {
 		outcome = withdrawal.Unsure
 	}

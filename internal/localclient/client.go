@@ -129,7 +129,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest) (
 		if !tracker.Begin(key) {
 			return refusedAcquire(op, &replica.Reply{Result: command.Result{Code: pb.ErrorCode_NOT_WAITING}})
 		}
-		defer func() { tracker.Finish(ctx, key, tracker.Spare(key, req.Attempt, ended), c.member.withdraw) }()
+		defer func() { tracker.Finish(ctx, key, tracker.Spare(ctx, key, req.Attempt, ended), c.member.withdraw) }()
 		cmd.Asker = tracker.Asker(ctx, key)
 	}
 	a, outcome, err := c.run(ctx, op, &cmd)

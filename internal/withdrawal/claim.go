@@ -12,6 +12,8 @@ type Claim interface {
 	// Decides reports whether the claim knows that no withdrawal of the key can end a grant that
 	// is in use. It takes no lock.
 	Decides(key Key) bool
+	// IsGivenUp reports whether nobody will get the claim's grant. It takes no lock.
+	IsGivenUp() bool
 }
 
 // ClaimKey finds a Claim in the context of an Acquire.

@@ -75,8 +75,12 @@ func (t *Tracker) Releasing(lock, client string, token int64) {
 
 // Spare returns the outcome for End. A cancelled call needs no withdrawal if an earlier call
 // has the grant of its key. But an attempt above 1 repeats that call: its caller has dropped the grant.
-func (t *Tracker) Spare(key Key, attempt int32, outcome Outcome) Outcome {
-	if outcome != Cancelled || attempt > 1 {
+// A Claim knows that better: a wrapper's late copy can have any attempt.
+func (t *Tracker) Spare(ctx context.Context, key Key, attempt int32, outcome Outcome) Outcome {
+	if outcome != Cancelled {
+		return outcome
+	}
+	if claim, ok := ctx.Value(ClaimKey{}).(Claim); attempt > 1 && (!ok || claim.IsGivenUp()) {
 		return outcome
 	}
 	t.mu.Lock()

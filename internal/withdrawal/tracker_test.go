@@ -50,7 +50,7 @@ func TestKeyIsRefusedWhileItIsWithdrawn(t *testing.T) {
 func TestOnlyTheLastUnreleasedGrantsAreSpared(t *testing.T) {
 	var tracker Tracker
 	keyOf := func(token int) Key { return Key{"lock", "client", strconv.Itoa(token)} }
-	spared := func(token int) bool { return tracker.Spare(keyOf(token), 1, Cancelled) == Failed }
+	spared := func(token int) bool { return tracker.Spare(t.Context(), keyOf(token), 1, Cancelled) == Failed }
 	const last = 2*keptGrants + 1
 	asker := tracker.Asker(t.Context(), keyOf(1))
 	for token := 1; token <= last; token++ {

@@ -146,19 +146,18 @@ func (k *claim) end(s *sender, mayHaveWon bool) withdrawal.Outcome {
 func (k *claim) Adopt(key withdrawal.Key, withdraw func()) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if key.Request != k.req.RequestID {
-		k.mu.renamed = k.mu.renamed || strings.Contains(key.Request, k.req.RequestID)
-		if k.isRenamedAs(key) {
-			k.mu.last = withdraw
-		}
-		return false
-	}
-	if !k.mu.over {
-		k.mu.adopted = append(k.mu.adopted, withdraw)
-	} else if !k.mu.kept {
+	own := key.Request == k.req.RequestID
+	k.mu.renamed = k.mu.renamed || !own && strings.Contains(key.Request, k.req.RequestID)
+	switch {
+	case !own && !k.isRenamedAs(key), k.mu.over && k.mu.kept:
+	case k.mu.over:
 		withdraw()
+	case own:
+		k.mu.adopted = append(k.mu.adopted, withdraw)
+	default:
+		k.mu.last = withdraw
 	}
-	return true
+	return own
 }
 
 // wasSeen reports whether the request has reached a client of ours, perhaps through wrappers.

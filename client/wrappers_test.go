@@ -518,6 +518,30 @@ func TestLateCopyOfARenamedRequestSparesTheGrant(t *testing.T) {
 	}
 }
 
+// A wrapper adds a prefix to the RequestID, and lets the call run on after Hold has given up.
+func TestLateGrantOfARenamedRequestIsWithdrawn(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		for i := range 3 {
+			s.DelayDisk(i, 20*time.Millisecond, 0)
+		}
+		for _, c := range []client.Client{s.dial(0, 1, 2), s.Node(0).Client(), s.Client()} {
+			m := newMachine(c)
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				req.RequestID = "shop/" + req.RequestID
+				go func() { _, _ = c.Acquire(context.WithoutCancel(ctx), req) }()
+				<-ctx.Done()
+				return nil, ctx.Err()
+			})
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(5*time.Millisecond, cancel)
+			_, err := client.Hold(ctx, m, "l", client.WithTTL(time.Hour))
+			is(t, "the error", err, context.Canceled)
+			time.Sleep(5 * time.Second)
+			isFree(t, c, "l")
+		}
+	})
+}
+
 // A wrapper adds a prefix to the RequestID. The answer is lost, and the withdrawal meets an outage.
 func TestWithdrawalOfARenamedRequestOutlastsAnOutage(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {

@@ -3,9 +3,12 @@ package lockservice
 import (
 	"context"
 	"hash/maphash"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/peer"
 
 	"github.com/raftlock/raftlock/internal/guard"
 	"github.com/raftlock/raftlock/pb"
@@ -50,7 +53,7 @@ func (s *Service) slowRepeat(ctx context.Context, req grantRequest, begun time.T
 		return
 	}
 	now := s.clock.Now()
-	b := s.unary.of(guard.CallOf(ctx, "", nil).From, now, &s.successes)
+	b := s.unary.of(unaryCallerOf(ctx), now, &s.successes)
 	if !b.repeats(refusedGrant{req.GetLockId(), req.GetClientId(), req.GetVersion(), refused.GetCode()}) {
 		return
 	}
@@ -68,24 +71,39 @@ type grantRequest interface {
 	GetVersion() int64
 }
 
-// brakes has a brake for the unary calls of each connection. On a server of the host, the end of
-// a connection is not known. So it forgets all of them after a second.
-type brakes struct {
-	mu        sync.Mutex
-	since     time.Time
-	byAddress map[string]*brake
+// unaryCaller is a connection, and who calls on it. A proxy may have one connection for many identities.
+type unaryCaller struct {
+	name, address string
+	socket        *net.UnixAddr // all have the same address, but each connection has its own pointer
 }
 
-func (s *brakes) of(address string, now time.Time, all *atomic.Int64) *brake {
+func unaryCallerOf(ctx context.Context) unaryCaller {
+	c := unaryCaller{name: guard.NameOf(ctx)}
+	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
+		c.address = from.Addr.String()
+		c.socket, _ = from.Addr.(*net.UnixAddr)
+	}
+	return c
+}
+
+// brakes has a brake for the unary calls of each caller. On a server of the host, the end of
+// a connection is not known. So it forgets all of them after a second.
+type brakes struct {
+	mu       sync.Mutex
+	since    time.Time
+	byCaller map[unaryCaller]*brake
+}
+
+func (s *brakes) of(caller unaryCaller, now time.Time, all *atomic.Int64) *brake {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.Sub(s.since) >= time.Second {
-		s.since, s.byAddress = now, map[string]*brake{}
+		s.since, s.byCaller = now, map[unaryCaller]*brake{}
 	}
-	if s.byAddress[address] == nil {
-		s.byAddress[address] = &brake{all: all, seed: maphash.MakeSeed()}
+	if s.byCaller[caller] == nil {
+		s.byCaller[caller] = &brake{all: all, seed: maphash.MakeSeed()}
 	}
-	return s.byAddress[address]
+	return s.byCaller[caller]
 }
 
 func (b *brake) succeeded() {

@@ -151,6 +151,54 @@ func TestUnaryFloodOfRenewalsSlowsOnlyItself(t *testing.T) {
 	})
 }
 
+// spinOnLostGrant renews a lost grant as a caller at an address. It returns how long the last renewal took.
+func (p *port) spinOnLostGrant(from net.Addr, identity string, times int) (took time.Duration) {
+	p.t.Helper()
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+		return access.Rights{Identity: identity, Lock: []string{"*"}}, nil
+	}, nil)
+	ctx := peer.NewContext(p.t.Context(), &peer.Peer{Addr: from})
+	ctx, err := gate.Admit(ctx, guard.CallOf(ctx, pb.RaftLock_Renew_FullMethodName, nil))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	for range times {
+		begun := time.Now()
+		answer, err := p.service.Renew(ctx, &pb.RenewRequest{LockId: "lost", ClientId: "me", Version: 1, NewTtl: durationpb.New(time.Minute)})
+		if err != nil || answer.GetError() == nil {
+			p.t.Fatalf("the answer is %v, %v", answer, err)
+		}
+		took = time.Since(begun)
+	}
+	return took
+}
+
+// The clients of a Unix socket have one address, and so do those behind a proxy.
+func TestUnaryFloodSparesOthersAtItsAddress(t *testing.T) {
+	proxy := &net.TCPAddr{Port: 1}
+	for name, tc := range map[string]struct {
+		flooder, holder net.Addr
+		identity        string
+	}{
+		"another connection": {&net.UnixAddr{Name: "@"}, &net.UnixAddr{Name: "@"}, "ada"},
+		"another identity":   {proxy, proxy, "bob"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				other := p.dial(client.StreamOff)
+				p.spinOnLostGrant(tc.flooder, "ada", 1001)
+				p.cycle(t.Context(), other)
+				if took := p.spinOnLostGrant(tc.holder, tc.identity, 1); took != 0 {
+					t.Errorf("the first refusal of the holder took %v", took)
+				}
+				if took := p.spinOnLostGrant(tc.flooder, "ada", 1); took == 0 {
+					t.Error("the flood is not slowed")
+				}
+			})
+		})
+	}
+}
+
 // These refusals come while the grant stands. They have not told its holder of a loss.
 func TestNewsOfALossIsPromptAfterAnotherRefusal(t *testing.T) {
 	for name, mistake := range map[string]client.RenewRequest{

@@ -40,8 +40,13 @@ type brake struct {
 }
 
 // served counts a unary acquire, release or renewal, if it has succeeded.
-func (s *Service) served(err error) {
-	if err == nil {
+func (s *Service) served(ctx context.Context, err error) {
+	if err != nil {
+		return
+	}
+	if b := s.unary.find(ctx, s.clock.Now()); b != nil {
+		b.succeeded()
+	} else {
 		s.successes.Add(1)
 	}
 }
@@ -104,6 +109,16 @@ func (s *brakes) of(caller unaryCaller, now time.Time, all *atomic.Int64) *brake
 		s.byCaller[caller] = &brake{all: all, seed: maphash.MakeSeed()}
 	}
 	return s.byCaller[caller]
+}
+
+// find returns the brake of a call's caller, or nil if it has none in this second.
+func (s *brakes) find(ctx context.Context, now time.Time) *brake {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.since) >= time.Second {
+		return nil
+	}
+	return s.byCaller[unaryCallerOf(ctx)]
 }
 
 func (b *brake) succeeded() {

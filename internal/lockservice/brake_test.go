@@ -199,6 +199,27 @@ func TestUnaryFloodSparesOthersAtItsAddress(t *testing.T) {
 	}
 }
 
+// This client clears a lock before each use. Its own successes must not look like those of others.
+func TestLoneClientIsNotSlowedDown(t *testing.T) {
+	for name, mode := range map[string]client.StreamMode{"stream": client.StreamOn, "unary": client.StreamOff} {
+		t.Run(name, func(t *testing.T) {
+			withPort(t, func(t *testing.T, p *port) {
+				c := p.dial(mode)
+				begun := time.Now()
+				for range 1100 {
+					if _, err := c.Release(t.Context(), &client.ReleaseRequest{LockID: "cycle", ClientID: "me", Version: 1}); err == nil {
+						t.Fatal("the release has succeeded")
+					}
+					p.cycle(t.Context(), c)
+				}
+				if took := time.Since(begun); took != 0 {
+					t.Errorf("the calls took %v", took)
+				}
+			})
+		})
+	}
+}
+
 // These refusals come while the grant stands. They have not told its holder of a loss.
 func TestNewsOfALossIsPromptAfterAnotherRefusal(t *testing.T) {
 	for name, mistake := range map[string]client.RenewRequest{

@@ -46,7 +46,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 		answer.EstimatedWaitDuration = durationpb.New(result.EstimatedWaitDuration)
 		return err
 	})
-	s.served(err)
+	s.served(ctx, err)
 	answer.Error, err = settle(err)
 	return answer, err
 }
@@ -104,7 +104,7 @@ func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.Rele
 		}
 		return err
 	})
-	s.served(err)
+	s.served(ctx, err)
 	answer.Error, err = settle(err)
 	s.slowRepeat(ctx, req, begun, answer.Error)
 	return answer, err
@@ -126,7 +126,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 		}
 		return err
 	})
-	s.served(err)
+	s.served(ctx, err)
 	answer.Error, err = settle(err)
 	s.slowRepeat(ctx, req, begun, answer.Error)
 	return answer, err

@@ -48,6 +48,7 @@ type call struct {
 	headers int64
 	largest int64 // the cost of the largest message: the handler may still have it
 	backlog int64 // bytes that have arrived, less those that the server has taken
+	further int64 // the bytes of whole messages after the first
 	padding int64 // gRPC gives its window back at once, but keeps it with the frame
 
 	compressor encoding.Compressor // nil unless the host has registered it, and it is not gzip
@@ -63,7 +64,8 @@ func (c *call) cost() int64 {
 	waiting := max(0, c.backlog-c.arrived)
 	unread := poolGrowth * max(0, waiting-untold)
 	if !c.stream { // otherwise an idle client would pay for requests that were answered long ago
-		unread += min(waiting, untold)
+		// largest has the buffers of the first request. An honest unary call has no other.
+		unread += min(waiting, untold) + (poolGrowth-1)*min(waiting, untold, c.further)
 	}
 	return callCost + c.headers + c.largest + c.padding + c.buffers + unread
 }
@@ -116,6 +118,9 @@ func (c *call) follow(p []byte, unpackers *sync.Pool) (unmeasured [][]byte) {
 			unmeasured = append(unmeasured, c.packed)
 		case compressed:
 			size = unpackedSize(unpackers, c.packed, size*inflated)
+		}
+		if c.largest > 0 {
+			c.further += c.arrived
 		}
 		c.largest, c.arrived, c.buffers, c.packed = max(c.largest, c.buffers, size), 0, 0, nil
 	}

@@ -244,6 +244,29 @@ func TestSlowReaderCountsWhateverWriteBufferTheHostSets(t *testing.T) {
 	m.mustHaveClosed(t, true)
 }
 
+// While the writer is blocked, a call that has ended keeps the requests that followed its first one.
+func TestFurtherRequestsOfAUnaryCallAreCounted(t *testing.T) {
+	const frame, frames = 4097, 15      // gRPC keeps each in a buffer of 16 KiB
+	listener := bufconn.Listen(1 << 10) // a few answers fill it
+	m := openMemberWith(t, embed.Config{ClientListener: listener, AdvertiseClient: "127.0.0.1:7001", Insecure: true})
+	conn, err := listener.Dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	a := newAttacker(conn, conn)
+	before := inUse()
+	for calls := 0; !m.closed.Load(); calls++ {
+		if calls%10 == 0 && inUse()-before > 2*budget || calls > 1000 {
+			t.Fatalf("%d calls have taken %d MiB, and go on", calls, (inUse()-before)>>20)
+		}
+		a.call(pb.RaftLock_Ping_FullMethodName)
+		a.send(encode(&pb.PingRequest{}), frame)
+		a.send(bytes.Repeat(message(0, make([]byte, frame-5)), frames), frame)
+	}
+}
+
 // What has been answered costs nothing: a client can send many times the budget.
 func TestHonestClientKeepsItsConnection(t *testing.T) {
 	m := openMember(t, nil)

@@ -12,5 +12,5 @@
 // less than a full buffer only if it has nothing more to write. TestHostileClients
 // compares the estimate with the real heap. Known attacks take less than twice the estimate.
 // But what every connection needs is not counted: package connlimit bounds that. This includes
-// one stream of lock calls, in which a hostile client can hide about 300 KiB.
+// one stream of lock calls, in which a hostile client can hide over 400 KiB.
 package connmem

@@ -19,6 +19,7 @@ type simStorm struct {
 	s      *sim
 	kind   simStormKind
 	leader *simMember
+	shared *simMember // a follower at which all callers and the holder are, or nil
 	term   uint64
 	token  int64 // the holder's
 	open   int   // calls without an answer
@@ -56,6 +57,10 @@ func (s *sim) storm() {
 		st.kind = simRepeats
 	} else if s.one(2) {
 		st.kind = simLarge
+	}
+	living := s.living()
+	if m := living[s.dice.IntN(len(living))]; m != st.leader && st.kind != simRepeats && s.one(2) {
+		st.shared = m
 	}
 	s.tally.Faults[st.kind.name]++
 	st.term = st.leader.r.Status().Term
@@ -103,7 +108,7 @@ func (st *simStorm) follow() bool {
 	}
 	next := st.s.leader()
 	if next != nil {
-		st.leader, st.term = next, next.r.Status().Term
+		st.leader, st.term, st.shared = next, next.r.Status().Term, nil
 	}
 	return next != nil
 }
@@ -115,7 +120,7 @@ func (st *simStorm) call() {
 		cmd.Metadata = st.metadata
 	}
 	living := st.s.living()
-	if m := living[st.s.dice.IntN(len(living))]; m != st.leader {
+	if m := cmp.Or(st.shared, living[st.s.dice.IntN(len(living))]); m != st.leader {
 		st.ask(m, cmd, func(*replica.Reply) {})
 	}
 }
@@ -134,7 +139,7 @@ func (st *simStorm) othersFillLane() bool {
 	return len(requests) >= st.s.shape.limits.Pending
 }
 
-// renew is a renewal by the holder, in the leader's process.
+// renew is a renewal by the holder, in the leader's process or behind the callers at a follower.
 func (st *simStorm) renew() {
 	s, begun := st.s, st.s.now
 	if !st.follow() {
@@ -145,17 +150,23 @@ func (st *simStorm) renew() {
 		s.fail("%s: %s has lost the leadership, and nothing is broken", st.kind.name, st.leader.name)
 		return
 	}
-	st.ask(st.leader, command.Command{Kind: command.Renew, Client: "holder", Version: st.token, TTL: command.Span(time.Minute)}, func(rep *replica.Reply) {
+	at, limit, atFollower := st.leader, 500*time.Millisecond, st.shared != nil
+	if atFollower {
+		at, limit = st.shared, time.Second // the 4 MiB of calls that may be ahead take 400 ms
+	}
+	st.ask(at, command.Command{Kind: command.Renew, Client: "holder", Version: st.token, TTL: command.Span(time.Minute)}, func(rep *replica.Reply) {
 		switch {
 		case s.oracle.handed[term] && (st.leader.r.Status().Term != term || !st.leader.alive):
 			// It has followed the leadership, or its member was removed meanwhile.
+		case atFollower && (s.oracle.handed[term] || s.oracle.wasRemoved(at.node)):
+			// A follower may be in the next term before the leader is.
 		case rep.Failure == failure.Overloaded && (crowded || st.othersFillLane()):
 			// Other holders have reached the limit, not the storm's calls.
 		case rep.Failure != nil:
 			s.fail("%s: a renewal is refused: %v %s", st.kind.name, rep.Failure.Code, rep.Failure.Message)
 		case rep.Result.Code != pb.ErrorCode_OK:
 			s.fail("%s: a renewal is refused: %v", st.kind.name, rep.Result.Code)
-		case s.now-begun > 500*time.Millisecond:
+		case s.now-begun > limit:
 			s.fail("%s: a renewal took %v", st.kind.name, s.now-begun)
 		}
 	})

@@ -166,6 +166,9 @@ func (c *simClient) acquire() {
 	if op.Wait && s.one(5) {
 		s.after(s.draw(400*time.Millisecond), r.giveUp)
 	}
+	if min(op.TTL, op.Timeout) > time.Duration(simKeeps) && op.RequestID != "" && s.one(4) {
+		s.after(s.draw(s.shape.think), r.stayAway)
+	}
 	if s.one(300) {
 		s.after(s.draw(200*time.Millisecond), func() { c.vanish(r) })
 	}
@@ -399,6 +402,25 @@ func (r *simRun) try() {
 	}
 	r.call = &simCall{s: s, run: r, m: m, c: c}
 	r.call.send(limit)
+}
+
+// stayAway breaks the connection of a wait, until it has broken that of a repeat. Then the caller
+// stays away for longer than a lock is kept for it.
+func (r *simRun) stayAway() {
+	s := r.c.s
+	if r.over || r.call.over || s.calm {
+		return
+	}
+	r.call.drop(frame.Disconnected)
+	if r.cmd.Attempt == 1 {
+		r.lost()
+		s.after(30*time.Millisecond+s.draw(s.shape.think), r.stayAway)
+		return
+	}
+	s.faults.note("client stays away")
+	r.unsure = true
+	r.cmd.Attempt++
+	r.repeat(time.Duration(simKeeps) + s.draw(time.Second))
 }
 
 // lost is an attempt of which no answer comes.

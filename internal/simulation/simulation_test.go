@@ -179,7 +179,7 @@ func (p *simPlan) require(t *testing.T, seeds int, sum *simTally) {
 	for _, kind := range []string{
 		"crash", "power cut", "restart of all", "pause", "isolation", "one-way cut", "delays", "breaking streams", "broken stream",
 		"slow disk", "hanging disk", "failing disk", "failed write", "no room for a snapshot", "clock rate", "broken snapshot", "late snapshot",
-		"client cut off", "answers lost", "client vanishes", "call given up", "same call twice",
+		"client cut off", "answers lost", "client vanishes", "client stays away", "call given up", "same call twice",
 		"lost disk", "transfer", "member: add", "member: remove", "member: replace",
 		"pause in the first entry", "pause that loses what is sent", "power cut in a change", simLarge.name, simRefusals.name, simRepeats.name, simFlood,
 	} {

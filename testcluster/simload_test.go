@@ -23,11 +23,12 @@ type desk struct {
 	name          string
 	lab           *lab
 	machine       *testcluster.Client
+	remote        bool
 	paused        atomic.Bool
 }
 
 func (l *lab) newDesk(name string, member int, remote bool) *desk {
-	d := &desk{name: name, lab: l}
+	d := &desk{name: name, lab: l, remote: remote}
 	if remote {
 		cfg := l.c.ClientConfig()
 		if (l.seed+uint64(member))%3 == 0 { // the others use the stream

@@ -3,6 +3,7 @@ package testcluster_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -144,7 +145,7 @@ func (n *nemesis) loseAgain(i int) {
 }
 
 // silence stops one member while all else is well. Its connections stay open. The other
-// members must serve.
+// members must serve, and remote clients must find them.
 func (n *nemesis) silence() {
 	n.relent()
 	silent := n.member()
@@ -160,7 +161,16 @@ func (n *nemesis) silence() {
 			n.lab.t.Errorf("member %s does not serve while %s is silent: %v", memberName(i), memberName(silent), err)
 		}
 	}
-	time.Sleep(time.Duration(n.dice.Int64N(int64(2 * time.Second)))) // waits at the silent member lose their place
+	long := time.After(time.Duration(n.dice.Int64N(int64(2 * time.Second))))
+	for _, d := range n.lab.desks {
+		if !d.remote || len(n.gone) > 1 { // the silent member may be the only one left of its endpoints
+			continue
+		}
+		if err := n.lab.grants(ctx, d, fmt.Sprint(d.name, " at ", time.Since(n.lab.begun))); err != nil {
+			n.lab.t.Errorf("the client of %s is granted nothing while %s is silent: %v", d.name, memberName(silent), err)
+		}
+	}
+	<-long // waits at the silent member lose their place
 }
 
 // A new member that is not admitted yet has an empty disk. So it takes the place that

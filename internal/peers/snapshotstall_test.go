@@ -294,3 +294,23 @@ func TestLeaderWithABadDiskDoesNotKeepAMemberBehind(t *testing.T) {
 		})
 	}
 }
+
+// The only member that can send a snapshot is the last to get each entry.
+func TestLeadershipReachesAFarMemberWithAGoodDisk(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newPatientMembers(t)
+		bad, far, behind := c.names[:3], c.names[3], c.names[4]
+		c.leaveBehind(t, behind)
+		for _, name := range bad {
+			c.disks[name].readsFail.Store(true)
+			c.network.SetWeather(name, far, memnet.Weather{Delay: 2 * time.Millisecond})
+		}
+		c.network.Rejoin(behind)
+		for begun := time.Now(); time.Since(begun) < 5*time.Minute; time.Sleep(time.Second) {
+			if _, err := c.nodes[behind].Members(t.Context()); err == nil {
+				return
+			}
+		}
+		t.Error("a healthy member answers no read")
+	})
+}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -134,7 +135,7 @@ func (r *Replica) HandOver() {
 // HandOverToAny is HandOver for a leader that must go. If a transfer is under way, its target is
 // not the only member to ask any more. The request follows the leadership.
 func (r *Replica) HandOverToAny() {
-	r.leader.target = 0
+	r.leader.target, r.leader.enough = 0, 0
 	r.HandOver()
 }
 
@@ -248,8 +249,9 @@ func (r *Replica) successor() uint64 {
 		if slices.Contains(r.leader.asked, id) {
 			return
 		}
-		if best == 0 || pr.Match > match || pr.Match == match && id-r.cfg.Self < best-r.cfg.Self {
-			best, match = id, pr.Match
+		has := min(pr.Match, cmp.Or(r.leader.enough, pr.Match))
+		if best == 0 || has > match || has == match && id-r.cfg.Self < best-r.cfg.Self {
+			best, match = id, has
 		}
 	})
 	return best
@@ -278,7 +280,7 @@ func (r *Replica) watchCommits() {
 		r.snapshots.gaveUpAt = r.commit
 	}
 	r.stalledAt = r.commit
-	l.stalled, l.target = 0, 0 // the target of a hand-over may be the one that does not write
+	l.stalled, l.target, l.enough = 0, 0, 0 // the target of a hand-over may be the one that does not write
 	if to := r.successor(); to != 0 && r.offerIsInVain(to) {
 		r.resign(to) // the followers must be free to vote for another
 	} else if to != 0 {

@@ -24,6 +24,7 @@ type leadership struct {
 
 	handingOver bool     // the leadership is to go to another member
 	target      uint64   // to which; 0 means the one that has most of the log
+	enough      uint64   // members that have the log up to this index count as equals; 0 means none do
 	transferee  uint64   // the member that raft has been told of; 0 before that
 	asked       []uint64 // the members that have not taken this hand-over
 	tried       uint64   // the last transferee of this term. With a slow disk, it asks for votes after raft has given up
@@ -116,6 +117,8 @@ func (l *leadership) lateSuccessor(tick, electionTicks int) uint64 {
 // asked may campaign already: a second one would split the votes.
 func (l *leadership) mayAskSuccessor() bool { return l.handingOver && l.transferee == 0 }
 
-func (l *leadership) endHandOver() { l.handingOver, l.target, l.transferee, l.asked = false, 0, 0, nil }
+func (l *leadership) endHandOver() {
+	l.handingOver, l.target, l.enough, l.transferee, l.asked = false, 0, 0, 0, nil
+}
 
 func (l *leadership) stepDown() { *l = leadership{start: startEntry{number: l.start.number}} }

@@ -24,6 +24,7 @@ type snapshots struct {
 
 	unreadable map[uint64]int // transfers in a row whose snapshot this member could not read, by peer
 	withheld   int            // for how many ticks this leader's disk has kept a snapshot from a peer
+	lately     uint64         // the commit index one election timeout before it hands over for that
 
 	offer    *fsm.Loaded   // the leader's snapshot that raft is offered in this turn
 	arriving []*fsm.Loaded // those that raft has taken, and that are not installed yet

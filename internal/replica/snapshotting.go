@@ -111,12 +111,16 @@ func (r *Replica) watchOwnSnapshots() {
 		s.withheld = 0
 		return
 	}
-	if s.withheld++; s.withheld < patience {
+	if s.withheld++; s.withheld <= max(1, patience-r.cfg.ElectionTicks) {
+		s.lately = r.commit
+	}
+	if s.withheld < patience {
 		return
 	}
 	if to := r.successor(); to != 0 && r.raw.Status().Progress[to].Match >= r.commit {
 		r.cfg.Logger.Warn("this leader cannot send a snapshot, and hands over: check its disk")
 		s.withheld = 0
+		r.leader.enough = s.lately // else only the fastest members would take turns, and their disks may all be bad
 		r.HandOver()
 	}
 }

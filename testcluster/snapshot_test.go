@@ -172,6 +172,9 @@ func TestSnapshotTransferThatHangs(t *testing.T) {
 		lead := c.Leader()
 		behind := (lead + 1) % 3
 		cl := c.ClientOn(lead)
+		// The follower must first write what is committed. If its log hung, too, it would
+		// refuse each further transfer at once, and no poll would see one.
+		time.Sleep(2 * beat)
 		c.Isolate(behind)
 		churn(t, cl, 100)
 		c.HangDisk(behind)

@@ -336,3 +336,39 @@ func TestWatchdogThatHangsAtItsStartIsAFailure(t *testing.T) {
 		t.Errorf("got %v, want a failure of the watchdog", err)
 	}
 }
+
+// The command has died of the watchdog's SIGTERM, and a daemon has not. The watchdog must stay:
+// the supervisor may be stopped or killed before SIGKILL is due.
+func TestWatchdogStaysForTheDaemonsOfACommandThatItHasEnded(t *testing.T) {
+	t.Parallel()
+	for name, late := range map[string]func(*supervisor){
+		"the watchdog is not heard yet": func(*supervisor) {},
+		"a new end has come too late":   func(s *supervisor) { s.heard(saidDue, true); s.end = s.end.Add(long) },
+	} {
+		daemon := exec.Command("sleep", "600")
+		daemon.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+		if err := daemon.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _, _ = daemon.Process.Kill(), daemon.Wait() }()
+		member, _, err := readProcess(os.ReadFile, daemon.Process.Pid)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := byHand(t, nil, nil)
+		if s.dog.term, err = newTermOnce(); err != nil {
+			t.Fatal(err)
+		}
+		defer s.dog.term.close()
+		s.Grace, s.Guard, s.end = long, long, Now().Add(2*long)
+		s.dog.term.do(0, termSent, func(uint64) { _ = unix.Kill(s.family.group, unix.SIGTERM) })
+		eventually(t, "the command has ended", func() bool { return len(s.family.left(true)) == 0 })
+		s.family.known[member.pid] = member.started
+		late(s)
+		s.look()
+		s.stopKiller()
+		if s.over {
+			t.Errorf("%s: the watchdog is dismissed while the daemon runs", name)
+		}
+	}
+}

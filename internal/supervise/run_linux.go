@@ -357,6 +357,10 @@ func (s *supervisor) look() {
 	if !s.stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}
+	// The command may have died of the watchdog's SIGTERM. Then the watchdog must stay until the daemons have ended.
+	if s.events == nil && (s.due || Now() >= s.dueAt(s.end)) {
+		s.begin(OutOfTime)
+	}
 	daemons := s.reason != ByItself
 	if s.stopping && Now() >= s.killAt {
 		s.keepTime(func() { s.family.kill(daemons) })

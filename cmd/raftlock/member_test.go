@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -288,7 +289,7 @@ func TestChangeLeavesAnEndpointThatDoesNotAnswer(t *testing.T) {
 	for why, first := range map[string]string{"hangs": hangs.Addr().String(), "is cut off": waits} {
 		r := &register{}
 		s := &session{t: t, endpoints: first + "," + down + serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, r) })}
-		if code, _ := s.run("member", "remove", "n1"); code != 0 || strings.Join(r.asked, ", ") != "remove n1" {
+		if code, _ := s.run("member", "remove", "n1"); code != 0 || !slices.Contains(r.asked, "remove n1") {
 			t.Errorf("the first endpoint %s, and the last was asked for %v:\n%s", why, r.asked, s.said.String())
 		}
 	}
@@ -579,6 +580,18 @@ func TestChangeReturnsToAnEndpointThatWasSlow(t *testing.T) {
 	s := &session{t: t, endpoints: slow + ",127.0.0.1:1"}
 	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
 		t.Error(s.said.String())
+	}
+}
+
+// A change that was sent to the last endpoint would be in doubt, and the first would get no second turn.
+func TestChangeReturnsToASlowEndpointAfterALastOneThatCannotServe(t *testing.T) {
+	t.Parallel()
+	for _, last := range []string{failing(t, codes.Unavailable, "no healthy upstream"), failing(t, codes.DeadlineExceeded, "it is cut off")} {
+		slow := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &electing{}) })
+		s := &session{t: t, endpoints: slow + "," + last}
+		if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+			t.Error(s.said.String())
+		}
 	}
 }
 

@@ -76,14 +76,14 @@ func (c *connection) askMembers(ctx context.Context, call memberCall) error {
 	return tried.noEndpoint()
 }
 
-// patienceAt is how long testEndpoint may take in turn i of all turns. The last of the
-// configured endpoints needs no test: that is 0. Second turns share the time that is left.
+// patienceAt is how long testEndpoint may take in turn i of all turns. The last of the configured
+// endpoints needs no test if no second turn follows: that is 0. Second turns share the time that is left.
 func patienceAt(ctx context.Context, cfg *client.Config, i, turns int) time.Duration {
 	switch first := len(cfg.Endpoints); {
-	case i < first-1:
-		return cfg.RequestTimeout / time.Duration(first)
-	case i == first-1:
+	case i == first-1 && turns == first:
 		return 0
+	case i < first:
+		return cfg.RequestTimeout / time.Duration(first)
 	}
 	deadline, _ := ctx.Deadline()
 	return time.Until(deadline) / time.Duration(turns-i)

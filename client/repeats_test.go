@@ -280,3 +280,29 @@ func TestRepeatThatIsRefusedForItsTTLIsWithdrawn(t *testing.T) {
 		is(t, "Hold", err, client.ErrOutcomeUnknown)
 	}, testcluster.WithLimits(raftlock.Limits{MaxTTL: time.Hour}))
 }
+
+// A client gets a grant, and its member crashes. The next member does not know that the grant was returned.
+func TestCancelledCallAtAnotherMemberSparesTheGrant(t *testing.T) {
+	for name, connect := range map[string]func(*served) client.Client{
+		"remote":      func(s *served) client.Client { return s.dial(1, 0, 2) },
+		"testcluster": func(s *served) client.Client { return s.ClientOn(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				c, req := connect(s), &client.AcquireRequest{LockID: "l", ClientID: "web", RequestID: "r", TTL: time.Hour}
+				must[*client.AcquireResult](t)(c.Acquire(t.Context(), req))
+				s.crash(1)
+				time.Sleep(5 * time.Second)
+				info(t, c, "l") // the client moves
+				s.DelayDisk(0, 20*time.Millisecond, 0)
+				s.DelayDisk(2, 20*time.Millisecond, 0)
+				short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+				defer cancel()
+				_, err := c.Acquire(short, req)
+				is(t, "the error", err, client.ErrOutcomeUnknown)
+				time.Sleep(5 * time.Second)
+				equal(t, "the holder", info(t, c, "l").OwnerID, "web")
+			})
+		})
+	}
+}

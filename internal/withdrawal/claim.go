@@ -28,20 +28,21 @@ func IsDecided(ctx context.Context, key Key) bool {
 // relayKey marks the context of a call that another client has passed on.
 type relayKey struct{}
 
-// Relayed returns the context for a client that passes a call on, and withdraws its grant itself.
+// Relayed returns the context for a client that passes a call on, and withdraws it itself.
 func Relayed(ctx context.Context) context.Context { return context.WithValue(ctx, relayKey{}, true) }
 
 // Finish is End for a call that may belong to a Claim. If a withdrawal is due, it calls withdraw:
 // at once, or when the claim gives up. withdraw must not block, and must have Done called.
 func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw func(key Key, asker uint64)) {
-	if outcome == Cancelled && t.LeaveToClaim(ctx, key, withdraw) {
+	relayed := ctx.Value(relayKey{}) != nil
+	if outcome == Cancelled && (relayed || t.LeaveToClaim(ctx, key, withdraw)) {
 		outcome = Failed
 	}
 	if t.End(key, outcome) {
 		withdraw(key, t.Asker(ctx, key))
 	}
 	// A wrapper may still drop the grant, or the repeat that would withdraw it.
-	if (outcome == Granted || outcome == Unsure) && ctx.Value(relayKey{}) == nil {
+	if (outcome == Granted || outcome == Unsure) && !relayed {
 		t.LeaveToClaim(ctx, key, withdraw)
 	}
 }

@@ -306,3 +306,27 @@ func TestCancelledCallAtAnotherMemberSparesTheGrant(t *testing.T) {
 		})
 	}
 }
+
+// A member's own call is cancelled while it serves a call of the holder with the same RequestID.
+// That call ends last. The member must still withdraw in its own name.
+func TestMemberWithdrawsWithItsOwnAsker(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		holder, req := s.dial(0), client.AcquireRequest{LockID: "l", ClientID: "web", RequestID: "r", TTL: time.Hour}
+		must[*client.AcquireResult](t)(holder.Acquire(t.Context(), &req))
+		for i := range 3 {
+			s.DelayDisk(i, 20*time.Millisecond, 0)
+		}
+		short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		go func() { _, _ = holder.Acquire(short, &req) }()
+		time.Sleep(5 * time.Millisecond)
+		ended, end := context.WithCancel(t.Context())
+		end()
+		repeat := req
+		repeat.Attempt = 2
+		_, err := s.Node(0).Client().Acquire(ended, &repeat)
+		is(t, "the error", err, context.Canceled)
+		time.Sleep(5 * time.Second)
+		equal(t, "the holder", info(t, holder, "l").OwnerID, "web")
+	})
+}

@@ -26,6 +26,17 @@ func (t *Tracker) Asker(ctx context.Context, key Key) uint64 {
 	return cmp.Or(t.calls[key].asker, t.withdrawals[key].asker, t.newestAsker())
 }
 
+// dueAsker is the number for the withdrawal that the end of a call has made due. Unless that call
+// was cancelled, an earlier one needs the withdrawal. Then ctx may be that of another client.
+func (t *Tracker) dueAsker(ctx context.Context, key Key, outcome Outcome) uint64 {
+	if outcome == Cancelled {
+		return t.Asker(ctx, key)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.withdrawals[key].asker
+}
+
 // newestAsker is the number for calls that begin now. t.mu is held.
 func (t *Tracker) newestAsker() uint64 {
 	if t.asker == 0 {

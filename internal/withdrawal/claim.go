@@ -39,7 +39,7 @@ func (t *Tracker) Finish(ctx context.Context, key Key, outcome Outcome, withdraw
 		outcome = Failed
 	}
 	if t.End(key, outcome) {
-		withdraw(key, t.Asker(ctx, key))
+		withdraw(key, t.dueAsker(ctx, key, outcome))
 	}
 	// A wrapper may still drop the grant, or the repeat that would withdraw it.
 	if (outcome == Granted || outcome == Unsure) && !relayed {

@@ -95,6 +95,9 @@ func (t *Tracker) End(key Key, outcome Outcome) (withdraw bool) {
 	if o.outcome != Cancelled && o.outcome != givenUp {
 		return false
 	}
+	if o.outcome == givenUp {
+		o.asker = 0
+	}
 	t.withdrawals[key] = underWay{asker: o.asker}
 	return true
 }

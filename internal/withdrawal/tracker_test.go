@@ -92,3 +92,16 @@ func TestCallKeepsItsAskerWhileOtherGrantsAreForgotten(t *testing.T) {
 		}
 	}
 }
+
+// A claim gives up while a call is under way. The withdrawal must end any grant, whoever has asked.
+func TestWithdrawalOfAGivenUpRequestHasNoAsker(t *testing.T) {
+	var tracker Tracker
+	key, askers := Key{"l", "c", "r"}, []uint64{}
+	tracker.Begin(key)
+	tracker.Begin(key)
+	tracker.End(key, givenUp)
+	tracker.Finish(t.Context(), key, Failed, func(_ Key, asker uint64) { askers = append(askers, asker) })
+	if len(askers) != 1 || askers[0] != 0 {
+		t.Errorf("the withdrawals have the askers %v, want [0]", askers)
+	}
+}

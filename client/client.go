@@ -15,6 +15,10 @@ import "context"
 // has), ErrUnavailable (no member can be reached), ErrTimeout, ErrRateLimit
 // (the cluster is at a limit; try later) or ErrClientClosed. What else to
 // expect stands with each method.
+//
+// If you wrap a client, never change the RequestID of an Acquire, or drop its context's values.
+// Otherwise a cancelled retry or copy can end a grant that is in use, and the lock gets two holders.
+// All copies of a call share one grant. So do not release or cancel that of a slower copy.
 type RaftLockClient interface {
 	// Acquire takes a lock for req.TTL.
 	//

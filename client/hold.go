@@ -108,7 +108,7 @@ type Held struct {
 // the Token with every write, and let the receiver refuse smaller ones than it has seen.
 //
 // Call Release before you close the client. A closed client cannot renew or release: the
-// hold ends as lost at its next renewal.
+// hold ends as lost at its next renewal. If you wrap the client, follow the rule at RaftLockClient.
 //
 // All holds of a client share one timer. From 64 holds on, they renew a little early, in
 // batches. A batch needs only a few messages on the stream.

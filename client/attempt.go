@@ -150,7 +150,7 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 	}
 	if x.leavesSilence(s) {
 		var leave func()
-		ctx, leave = c.waitingAt(ctx, e, x.waitsOn(), size, s.leaves, age)
+		ctx, leave = c.waitingAt(ctx, e, x.waitsOn(), size, age)
 		defer leave()
 	}
 	ctx, sent := withMark(ctx)

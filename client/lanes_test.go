@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -320,7 +319,8 @@ func (declining) Open(wire pb.Calls_OpenServer) error {
 	return wire.Send(&pb.Replies{Last: true})
 }
 
-// A crowd's connection may be only slow. It would be as slow to the next member.
+// A crowd's connection may be only slow. It would be as slow to the next member, and the
+// waits would lose their places on the way. So only the keepalive ends it.
 func TestCrowdStaysOnASlowFirstConnection(t *testing.T) {
 	large := map[string]string{}
 	for i := range 32 {
@@ -338,60 +338,12 @@ func TestCrowdStaysOnASlowFirstConnection(t *testing.T) {
 			for range calls {
 				go func() { _, _ = w.client.Acquire(t.Context(), req) }()
 			}
-			time.Sleep(10 * time.Second)
+			time.Sleep(defaultKeepAliveTime)
 			if n := len(other.acquires()); n > 0 {
 				t.Errorf("%d of %d waits have left", n, calls)
 			}
 		})
 	}
-}
-
-// A crowd has more patience than a few calls, but does not wait for the keepalive. Large
-// requests add to that patience: they may still be on their way.
-func TestCrowdLeavesADeadFirstConnection(t *testing.T) {
-	const calls = 2 * maxAhead
-	for _, test := range []struct {
-		others     []string
-		size, want int
-	}{{nil, 0, calls}, {[]string{n2}, 0, calls}, {[]string{n2}, 256, 0}} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(t)
-			first, second := f.member(n1, waits), f.member(n2, waits)
-			w := newTwoWires(f, test.others...)
-			w.conns[laneCalls].dead.Store(true)
-			req, text := waitReq(time.Hour), strings.Repeat("x", test.size)
-			req.Metadata = map[string]string{"a": text, "b": text}
-			for range calls {
-				go func() { _, _ = w.client.Acquire(t.Context(), req) }()
-			}
-			time.Sleep(13 * time.Second)
-			if n := len(first.acquires()) + len(second.acquires()); n != test.want {
-				t.Errorf("%+v: %d waits have arrived", test, n)
-			}
-		})
-	}
-}
-
-// However late a ping is behind a crowd, a connection that brings answers is not dead.
-func TestCrowdStaysWhileAnswersArrive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.member(n1, grantsAllButHeld(8*time.Second))
-		other := f.member(n2, waits)
-		var crowded *grpc.ClientConn
-		c := f.client(latePings(func(conn *grpc.ClientConn) bool { return conn == crowded }), n1, n2)
-		crowded = c.endpoints.snapshot()[0].conns[laneCalls]
-		c.endpoints.choose(t.Context(), laneCalls, false, false)
-		synctest.Wait() // both are connected, and the first comes first
-		for range 2 * maxAhead {
-			go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
-		}
-		go func() { _, _ = c.Acquire(t.Context(), acquireReq()) }()
-		time.Sleep(15 * time.Second)
-		if n := len(other.acquires()); n > 0 {
-			t.Errorf("%d waits have left", n)
-		}
-	})
 }
 
 // A member takes only so many calls on a connection, and waits can keep all places for hours.
@@ -421,47 +373,6 @@ func TestCallsAvoidAMemberThatIsFullOfWaits(t *testing.T) {
 		}
 		if n := len(other.acquires()); n != 1 {
 			t.Errorf("the other member got %d calls, want only the one while the first was full", n)
-		}
-	})
-}
-
-// On a link that is too slow for a crowd's patience, every connection looks dead.
-func TestCrowdDoesNotMoveForEver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const calls = 2 * maxAhead
-		f := newFleet(t)
-		first, second := f.member(n1, waits), f.member(n2, waits)
-		var c *remote
-		c = f.client(latePings(func(conn *grpc.ClientConn) bool { // those behind the crowd
-			return slices.ContainsFunc(c.endpoints.snapshot(), func(e *endpoint) bool { return conn == e.conns[laneCalls] && e.waits.Load() > 0 })
-		}), n1, n2)
-		c.endpoints.choose(t.Context(), laneCalls, false, false)
-		synctest.Wait() // both are connected, and the first comes first
-		for range calls {
-			go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
-		}
-		time.Sleep(70 * time.Second)
-		if n := len(first.acquires()) + len(second.acquires()); n > (1+maxLeaves)*calls {
-			t.Errorf("%d waits were sent %d times", calls, n)
-		}
-	})
-}
-
-// The waits would keep the old connections open, beside the new ones.
-func TestCrowdGetsNoNewConnectionsWhileAnswersArrive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.member(n1, grantsAllButHeld(8*time.Second))
-		var old *endpoint
-		c := f.client(latePings(func(conn *grpc.ClientConn) bool { return conn == old.conns[laneCalls] }), n1)
-		old = c.endpoints.snapshot()[0]
-		for range 2 * maxAhead {
-			go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
-		}
-		go func() { _, _ = c.Acquire(t.Context(), acquireReq()) }()
-		time.Sleep(15 * time.Second)
-		if c.endpoints.snapshot()[0] != old {
-			t.Error("the client has connected anew")
 		}
 	})
 }

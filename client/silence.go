@@ -36,11 +36,6 @@ const (
 	// counts once for each KiB. Behind a crowd, a ping is late at every member, and the crowd
 	// would move on for ever.
 	maxAhead = 64
-	// crowdPatience is the pause between two pings behind a crowd, and the least that each may take.
-	// Each byte of the crowd adds perByte, as on a link of 32 KiB/s. A call has callOverhead beside its message.
-	crowdPatience = 5 * time.Second
-	perByte       = time.Second >> 15
-	callOverhead  = 256
 )
 
 // silence is why an attempt that waited has left its member.
@@ -87,7 +82,6 @@ func (x *exchange) waitsOn() lane {
 type pinger struct {
 	conn   lane
 	waits  list.List       // of *waitingAttempt, the oldest first
-	heard  bool            // an answer has arrived since the last call of backlog
 	first  clock.Timer     // most waits are over before it fires
 	latest context.Context // of the latest wait that is left; its values may be the credentials for a ping
 	ctx    context.Context
@@ -98,13 +92,12 @@ type pinger struct {
 type waitingAttempt struct {
 	ctx      context.Context
 	size     int         // of its request
-	moved    bool        // its call has left maxLeaves members already
 	arriving atomic.Bool // its answer has begun to arrive
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
 // the member falls silent. It has waited for age already. The caller must call leave.
-func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size, leaves int, age time.Duration) (_ context.Context, leave func()) {
+func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, age time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pingers[conn]
@@ -114,7 +107,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size, le
 		e.pingers[conn] = p
 		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
 	}
-	attempt := &waitingAttempt{ctx: ctx, size: size, moved: leaves >= maxLeaves}
+	attempt := &waitingAttempt{ctx: ctx, size: size}
 	wait := p.waits.PushBack(attempt)
 	p.latest = ctx
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, arrivingKey{}, &attempt.arriving))
@@ -126,7 +119,6 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size, le
 		e.pingMu.Lock()
 		defer e.pingMu.Unlock()
 		p.waits.Remove(wait)
-		p.heard = p.heard || attempt.arriving.Load()
 		if left := p.waits.Back(); left != nil {
 			p.latest = left.Value.(*waitingAttempt).ctx // this one may have failed for lack of credentials
 		} else if answered || c.life.Err() != nil {
@@ -183,21 +175,6 @@ func (e *endpoint) pingLane(p *pinger) lane {
 	return lanePassing
 }
 
-// backlog returns how many bytes of requests may be ahead of a ping. The crowd stays if an answer
-// is arriving, or has arrived since the last call. It also stays if moving has not helped
-// before: on a very slow link, it would move for ever.
-func (e *endpoint) backlog(p *pinger) (bytes int, stays bool) {
-	e.pingMu.Lock()
-	defer e.pingMu.Unlock()
-	stays, p.heard = p.heard, false
-	for wait := p.waits.Front(); wait != nil; wait = wait.Next() {
-		attempt := wait.Value.(*waitingAttempt)
-		bytes += callOverhead + attempt.size
-		stays = stays || attempt.moved || attempt.arriving.Load()
-	}
-	return bytes, stays
-}
-
 // keepPinging pings a member until nobody waits there.
 func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	if c.begin() != nil {
@@ -205,11 +182,6 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	}
 	defer c.end()
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
-	if p.conn == laneCalls {
-		var behind sync.WaitGroup
-		defer behind.Wait()
-		behind.Go(func() { c.pingBehindCrowds(e, p) })
-	}
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)
 		ctx, done := e.pingContext(p)
@@ -220,7 +192,10 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 			better = nil // something has got ahead of the ping; the next one decides
 		}
 		if better != nil {
-			c.moveWaits(e, p, better)
+			c.endpoints.foundSilent(e)
+			e.pingMu.Lock()
+			e.endPings(p, silence{better})
+			e.pingMu.Unlock()
 			return
 		}
 		if alone != 1 { // the first answer without a leader decides nothing
@@ -228,43 +203,6 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 		}
 		pause(p.ctx, c.clock, max(0, next.Sub(c.clock.Now())))
 	}
-}
-
-// pingBehindCrowds checks the first connection while other pings avoid it. The connection is dead
-// if the crowd has had time to pass, and neither the ping nor any call was answered.
-func (c *remote) pingBehindCrowds(e *endpoint, p *pinger) {
-	for pause(p.ctx, c.clock, crowdPatience); p.ctx.Err() == nil; pause(p.ctx, c.clock, crowdPatience) {
-		if e.pingLane(p) == lanePassing {
-			continue
-		}
-		ctx, done := e.pingContext(p)
-		if c.seemsDead(ctx, e, p) { // only then may betterThan connect anew
-			better := c.betterThan(ctx, e, lanePassing, new(int))
-			if _, stays := e.backlog(p); better != nil && !stays {
-				c.moveWaits(e, p, better)
-			}
-		}
-		done()
-	}
-}
-
-// seemsDead pings behind a crowd, and reports whether nothing was answered. It leaves
-// the last of the crowd's time to betterThan.
-func (c *remote) seemsDead(ctx context.Context, e *endpoint, p *pinger) bool {
-	bytes, _ := e.backlog(p)
-	ctx, cancel := c.clock.WithTimeout(ctx, crowdPatience-pingPatience+time.Duration(bytes)*perByte)
-	defer cancel()
-	answered, _ := c.ping(ctx, e, lanePassing)
-	_, stays := e.backlog(p)
-	return !answered && !stays && c.ranOut(ctx) && p.ctx.Err() == nil
-}
-
-// moveWaits ends a pinger, and sends its waits to another endpoint.
-func (c *remote) moveWaits(e *endpoint, p *pinger, to *endpoint) {
-	c.endpoints.foundSilent(e)
-	e.pingMu.Lock()
-	defer e.pingMu.Unlock()
-	e.endPings(p, silence{to})
 }
 
 // betterThan pings a member, and returns where its waits should go, nil if they should

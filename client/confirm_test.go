@@ -433,3 +433,27 @@ func TestQuestionsForAnEndShareTheRequestTimeout(t *testing.T) {
 		})
 	}
 }
+
+// The first attempt runs out of its share. The second gets a grant that seems to be over.
+func TestEarlierAttemptsCountAgainstTheRenewalForAnEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		script := func(ctx context.Context, _ string, req proto.Message) (proto.Message, error) {
+			acquire, ok := req.(*pb.AcquireRequest)
+			if !ok || acquire.GetAttempt() < 2 {
+				return nil, unanswered(ctx)
+			}
+			time.Sleep(2 * time.Second)
+			answer := granted(acquire, 7)
+			answer.Lock.Remaining = durationpb.New(time.Second)
+			return answer, nil
+		}
+		f.member(n1, script)
+		f.member(n2, script)
+		begun := time.Now()
+		_, err := f.client(nil, n1, n2).Acquire(t.Context(), acquireReq())
+		if took := time.Since(begun); err != nil || took > defaultRequestTimeout {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}

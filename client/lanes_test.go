@@ -103,7 +103,7 @@ func TestEndOfAGrantIsReadWhileTheFirstConnectionStalls(t *testing.T) {
 		defer cancel()
 		sent := time.Now().Add(-time.Hour)
 		lock := &Lock{LockID: "l", OwnerID: "me", Version: 7, ExpiresAt: sent.Add(grantedTTL)}
-		w.client.confirm(ctx, lock, true, sent, time.Hour)
+		w.client.confirm(ctx, lock, true, sent, sent, time.Hour)
 		if ctx.Err() != nil || !lock.ExpiresAt.After(time.Now()) {
 			t.Errorf("the grant has %v left, and the caller's context says %v", time.Until(lock.ExpiresAt), ctx.Err())
 		}

@@ -45,7 +45,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 	if t.is(callstream.Granted) {
 		lock := t.lock(req.LockID, req.ClientID)
 		took := c.succeeded(op, &t)
-		remaining := c.confirm(ctx, lock, req.Wait, t.sent, took)
+		remaining := c.confirm(ctx, lock, req.Wait, t.sent, t.sent, took)
 		return call.deliver(ctx, &AcquireResult{Acquired: true, Lock: lock, Remaining: remaining})
 	}
 	answer := new(pb.AcquireResponse)
@@ -56,6 +56,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		answer: answer, accepted: func() bool { return answer.GetAcquired() && answer.GetLock() != nil },
 		ask: func(attempt int32, left time.Duration) proto.Message { return askAcquire(req, asker, attempt, left) },
 	}
+	begun := c.clock.Now().Add(-c.age(x))
 	f := c.run(ctx, x)
 	result := &AcquireResult{
 		Acquired:              f == nil,
@@ -70,7 +71,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 		return result, err
 	}
 	result.Lock = lockOf(answer.GetLock(), x.sent)
-	result.Remaining = c.confirm(ctx, result.Lock, req.Wait, x.sent, x.took)
+	result.Remaining = c.confirm(ctx, result.Lock, req.Wait, begun, x.sent, x.took)
 	return call.deliver(ctx, result)
 }
 
@@ -92,15 +93,16 @@ const waitedShare = 500
 // member that cannot read still passes that on. A claim renews by itself. If the renewal
 // fails, the call still succeeds, because its caller needs the token for a release.
 // The renewal gets the rest of the RequestTimeout, but always time for one attempt.
-func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, sent time.Time, took time.Duration) time.Duration {
+// begun is of the whole call. sent and took are of its last attempt.
+func (c *remote) confirm(ctx context.Context, lock *Lock, waited bool, begun, sent time.Time, took time.Duration) time.Duration {
 	remaining, over := c.readEnd(ctx, lock, waited, sent, took)
 	if over || lock.ExpiresAt.After(c.clock.Now()) || ctx.Value(withdrawal.ClaimKey{}) != nil {
 		return remaining
 	}
-	spent := c.clock.Now().Sub(sent)
 	if waited {
-		spent -= took
+		begun = sent.Add(took)
 	}
+	spent := c.clock.Now().Sub(begun)
 	ctx, cancel := c.clock.WithTimeout(ctx, max(c.cfg.RequestTimeout-spent, suspectAfter))
 	defer cancel()
 	l := &lease{client: c, clock: c.clock, lockID: lock.LockID, clientID: lock.OwnerID, version: lock.Version}

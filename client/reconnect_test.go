@@ -216,7 +216,7 @@ func TestEndOfAGrantIsReadWithoutTheFirstConnection(t *testing.T) {
 		c := withOnlyTheUrgentConnection(t, f)
 		sent := time.Now().Add(-time.Hour)
 		lock := &Lock{LockID: "l", OwnerID: "me", Version: 7, ExpiresAt: sent.Add(grantedTTL)}
-		c.confirm(t.Context(), lock, true, sent, time.Hour)
+		c.confirm(t.Context(), lock, true, sent, sent, time.Hour)
 		if left := time.Until(lock.ExpiresAt); left != grantedTTL {
 			t.Errorf("after a wait of an hour, the grant has %v left, want %v", left, grantedTTL)
 		}

@@ -398,6 +398,31 @@ func TestWaitsLeaveASilentMemberForOneWithRoom(t *testing.T) {
 	})
 }
 
+// A busy member declines calls on the stream. They would then stand behind its waits.
+func TestStreamOfAFullLeaderIsPassedOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		leader := &fakeMember{script: yes, cluster: "c1", leader: n1}
+		server := grpc.NewServer(grpc.UnaryInterceptor(leader.answer))
+		pb.RegisterRaftLockServer(server, pb.UnimplementedRaftLockServer{})
+		pb.RegisterCallsServer(server, declining{})
+		f.serve(n1, server)
+		roomy := f.member(n2, nil)
+		c := f.client(func(cfg *Config) { cfg.Stream = StreamOn }, n1, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		for range 2 { // the first answer opens the stream
+			synctest.Wait()
+			if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
+				t.Fatal(err)
+			}
+			c.endpoints.snapshot()[0].waits.Store(maxWaits)
+		}
+		if n := len(roomy.acquires()); n != 1 {
+			t.Errorf("the member with room got %d calls, want 1", n)
+		}
+	})
+}
+
 // A new client's first member may fill up before its other connections stand.
 func TestCallsPreferAConnectingMemberToAFullOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

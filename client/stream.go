@@ -93,7 +93,7 @@ func (p *endpoints) streamEndpoint(l lane, now time.Time) (_ *endpoint, others i
 	defer p.mu.Unlock()
 	list := p.mu.list
 	i := slices.IndexFunc(list, func(e *endpoint) bool { return e.name == p.mu.leader })
-	if i < 0 || !list[i].streams(since) { // otherwise its open stream shows that it ranks first
+	if i < 0 || !list[i].streams(since) || list[i].isFull(l) { // otherwise its open stream shows that it ranks first
 		if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.streams(since) }) {
 			return nil, 0
 		}

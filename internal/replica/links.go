@@ -156,4 +156,5 @@ func (r *Replica) noteSilence(m *raftpb.Message) {
 
 // isMuted reports whether this follower hears its leader, but is not heard. A mark alone does not
 // show that: after a pause or an election, the follower's first answer is still on its way.
-func (r *Replica) isMuted() bool { return r.mutedAt != 0 && r.ticks-r.mutedAt > r.cfg.ElectionTicks }
+// It must be true before the leader drops this member's waits: their clients need up to 2 s to leave.
+func (r *Replica) isMuted() bool { return r.mutedAt != 0 && r.ticks-r.mutedAt > r.cfg.ElectionTicks/2 }

@@ -19,15 +19,16 @@ import (
 // which link it came.
 type acceptorCreds struct {
 	credentials.TransportCredentials
-	turns *connlimit.Turns
+	turns   *connlimit.Turns
+	refused func(net.Addr, error)
 }
 
-// newAcceptorCreds tells refused why a handshake has failed: gRPC tells nobody.
+// newAcceptorCreds tells refused why a handshake has failed, or a stranger was cut off: gRPC tells nobody.
 func newAcceptorCreds(source *certs.Source, refused func(net.Addr, error)) acceptorCreds {
 	if source == nil {
-		return acceptorCreds{insecure.NewCredentials(), connlimit.NewTurns()}
+		return acceptorCreds{insecure.NewCredentials(), connlimit.NewTurns(), refused}
 	}
-	return acceptorCreds{source.Credentials(refused), connlimit.NewTurns()}
+	return acceptorCreds{source.Credentials(refused), connlimit.NewTurns(), refused}
 }
 
 // linkInfo is the identity that gRPC attaches to a call, and the link.
@@ -60,11 +61,12 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 		return nil, nil, err
 	}
 	accepted.allowance.Store(allowed)
+	accepted.refused = c.refused
 	return countFrames(conn, accepted), linkInfo{info, accepted}, nil
 }
 
 func (c acceptorCreds) Clone() credentials.TransportCredentials {
-	return acceptorCreds{c.TransportCredentials.Clone(), c.turns}
+	return acceptorCreds{c.TransportCredentials.Clone(), c.turns, c.refused}
 }
 
 // Check says what a peer's certificate must name. Without TLS nothing is checked.

@@ -28,6 +28,9 @@ type link struct {
 	// findHost, unless it is nil, sets host. The handshake calls it, because the address of a
 	// wrapped connection may wait for the peer, as it does with the PROXY protocol.
 	findHost func()
+	// refused, unless it is nil, logs that the peer has sent too much. The acceptor sets it after
+	// the handshake, which logs its own failure.
+	refused func(net.Addr, error)
 	// gone is closed with the link.
 	gone chan struct{}
 
@@ -57,9 +60,6 @@ func newLink(tcp net.Conn, forget func(*link)) *link {
 	return &link{Conn: tcp, tcp: tcp, forget: forget, gone: make(chan struct{})}
 }
 
-// excessError ends the link of a stranger who has sent too much.
-type excessError struct{ error }
-
 func (l *link) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	if n > 0 {
@@ -67,7 +67,7 @@ func (l *link) Read(p []byte) (int, error) {
 	}
 	if allowed := l.allowance.Load(); allowed > 0 {
 		if l.read += int64(n); l.read > allowed {
-			n, err = 0, excessError{fmt.Errorf("the peer sent more than %d bytes before it was accepted as a member", allowed)}
+			return 0, l.refuse(fmt.Errorf("the peer sent more than %d bytes before it was accepted as a member", allowed))
 		}
 	}
 	l.note(err)
@@ -88,6 +88,14 @@ func (l *link) note(err error) {
 		return
 	}
 	l.cause.CompareAndSwap(nil, &err)
+}
+
+// refuse notes and logs that the peer has sent too much. It returns why.
+func (l *link) refuse(why error) error {
+	if l.cause.CompareAndSwap(nil, &why) && l.refused != nil {
+		l.refused(l.RemoteAddr(), why)
+	}
+	return why
 }
 
 // why returns what ended the connection, nil if nothing or nothing known.

@@ -18,7 +18,7 @@ const (
 	pieceBytes = 128
 )
 
-var errManyPieces error = excessError{errors.New("the peer sent too many TLS records or HTTP/2 frames before it was accepted as a member")}
+var errManyPieces = errors.New("the peer sent too many TLS records or HTTP/2 frames before it was accepted as a member")
 
 // pieces counts the records or frames that are read from an accepted link, until it is trusted.
 type pieces struct {
@@ -58,8 +58,7 @@ func (p *pieces) Read(to []byte) (int, error) {
 		return n, err
 	}
 	if p.scan(to[:n]); p.count > maxPieces {
-		p.link.note(errManyPieces)
-		return 0, errManyPieces
+		return 0, p.link.refuse(errManyPieces)
 	}
 	return n, err
 }

@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"io"
+	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -116,4 +118,29 @@ func TestMemberHasEnoughPieces(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+// The node never sees such a connection, so only the transport can warn.
+func TestStrangerThatSendsTooMuchBeforeItsCallIsLogged(t *testing.T) {
+	for want, excess := range map[string][]byte{
+		"sent more than": bytes.Repeat(h2Frame(dataFrame, 0, 1, make([]byte, 16<<10)), 12),
+		"sent too many":  bytes.Repeat(h2Frame(settingsFrame, 0, 0, nil), 2*maxPieces),
+	} {
+		var log lockedBuffer
+		server, addr := open(t, "", Config{UntrustedBytes: 128 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
+		serve(t, server, echoAll)
+		sendRaw(t, addr, excess)
+		waitUntil(t, "the log says "+want, func() bool { return strings.Contains(log.String(), want) })
+	}
+}
+
+// sendRaw begins HTTP/2, and sends frames. The connection stays open until the test ends.
+func sendRaw(t *testing.T, addr string, frames []byte) {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_, _ = conn.Write(slices.Concat([]byte(preface), h2Frame(settingsFrame, 0, 0, nil), frames)) // it may be closed already
 }

@@ -187,9 +187,6 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 		s.speaksFor = func(name, addr string) error { return t.speaksFor(&shown.State, name, addr) }
 	}
 	t.accept(s)
-	if cause := info.link.cause.Load(); cause != nil && errors.As(*cause, new(excessError)) {
-		t.warn("refuse a connection", from.Addr, *cause)
-	}
 	// The call may not be used once its handler has returned. The link stays
 	// for a moment, so that the last frames arrive.
 	s.broken.CompareAndSwap(nil, &errClosed)

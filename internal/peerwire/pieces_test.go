@@ -144,3 +144,14 @@ func sendRaw(t *testing.T, addr string, frames []byte) {
 	t.Cleanup(func() { _ = conn.Close() })
 	_, _ = conn.Write(slices.Concat([]byte(preface), h2Frame(settingsFrame, 0, 0, nil), frames)) // it may be closed already
 }
+
+// gRPC refuses it by its length alone, before the limit on bytes is reached.
+func TestOversizedFirstFrameIsLogged(t *testing.T) {
+	var log lockedBuffer
+	server, addr := open(t, "", Config{UntrustedBytes: 128 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
+	serve(t, server, echoAll)
+	call := callWithFrame()
+	binary.BigEndian.PutUint32(call[len(call)-4:], raftlock.MaxFrame+1)
+	sendRaw(t, addr, call)
+	waitUntil(t, "the log has a warning", func() bool { return strings.Contains(log.String(), "refuse a connection") })
+}

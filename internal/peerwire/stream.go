@@ -76,6 +76,9 @@ func (s *stream) Recv() ([]byte, error) {
 	}
 	var frame []byte
 	if err := s.call.RecvMsg(&frame); err != nil {
+		if status.Code(err) == codes.ResourceExhausted { // a frame above MaxFrame
+			err = s.link.refuse(explain(err, s.link))
+		}
 		return nil, fmt.Errorf("peerwire: receive from %s: %w", s.peer, s.fail(err))
 	}
 	return frame, nil

@@ -172,22 +172,22 @@ func (p *Peers) Accept(stream Stream) {
 	if errors.Is(err, bootstrap.ErrSplit) {
 		p.life.End(err) // it asks nobody itself, and grants locks that the first cluster has granted
 	} else if err != nil && !errors.Is(err, bootstrap.ErrTooEarly) && p.life.Ctx.Err() == nil {
-		p.logFailure(theirs.Name, err)
+		p.logFailure(&theirs, err)
 	}
 }
 
 // logFailure logs why a stream of a peer was refused, or has ended.
-func (p *Peers) logFailure(name string, err error) {
+func (p *Peers) logFailure(theirs *bootstrap.Hello, err error) {
 	why := err.Error()
 	why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
-	if !p.logLimitFor(name, err).isNew(why) {
+	if !p.logLimitFor(theirs.Name, err).isNew(why) {
 		return
 	}
 	if _, ok := errors.AsType[formerMemberError](err); ok {
 		p.life.Logger.Info("a connection from a former member was refused", "reason", why)
 		return
 	}
-	if errors.Is(err, membership.ErrRemoved) { // it ends when its own hello is answered so
+	if errors.Is(err, membership.ErrRemoved) && p.outboxOf(theirs) != nil { // it ends when its own hello is answered so
 		p.life.Logger.Info("another member says that this one was removed", "reason", why)
 		return
 	}

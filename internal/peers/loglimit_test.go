@@ -248,3 +248,16 @@ func TestStreamsWithoutAHelloDoNotFillTheDebugLog(t *testing.T) {
 		}
 	})
 }
+
+// The id of the cluster is no secret, and a stranger needs no more to say that.
+func TestStrangerWhoTellsOfARemovalCausesAWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		b.n2.Incarnation, b.n2.MembersAt = 9, 1<<40
+		b.n2.Members = map[string]storage.MemberID{"n2": {NodeID: 9, Incarnation: 9}}
+		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
+		if log := &b.node.log; log.count("another member says") != 0 || log.count("was refused, or is broken") != 1 {
+			t.Errorf("the log is %q", log.lines)
+		}
+	})
+}

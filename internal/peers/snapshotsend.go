@@ -67,7 +67,7 @@ func (p *Peers) SendSnapshot(s replica.SendOrder) {
 		case err == nil:
 			p.life.Logger.Info("snapshot sent", "peer", o.name, "index", s.Message.GetSnapshot().GetMetadata().GetIndex(), "took", p.life.Clock.Now().Sub(begun))
 		case o.ctx.Err() == nil:
-			p.life.Logger.Warn("snapshot is not sent", "peer", o.name, "error", err)
+			p.life.Logger.Warn("snapshot is not sent", "peer", o.name, "error", fmt.Sprintf("%.*v", maxLine, err))
 			_ = p.life.Pause(o.ctx, p.resendPause(s.Failures)) // ended: so has the peer
 		}
 		p.loop.Do(func(r *replica.Replica) { r.ReportSnapshot(to, err) })

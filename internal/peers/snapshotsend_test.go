@@ -2,6 +2,7 @@ package peers
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,10 +13,13 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/bootstrap"
 	"github.com/raftlock/raftlock/internal/codec"
 	"github.com/raftlock/raftlock/internal/frame"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/replica"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -194,4 +198,37 @@ func TestSnapshotPassesAStreamWithLittleRoom(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The receiver chooses the text of its refusal, and must not choose how long a line is.
+func TestRefusalOfASnapshotIsShort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		refusal, err := (&bootstrap.Hello{Refusal: &bootstrap.Refusal{Text: strings.Repeat("x", 1<<19)}}).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		disk := storage.NewMemoryStorage()
+		n := startMember(t, disk, func(context.Context, string) (Stream, error) { return &recited{frames: [][]byte{refusal}}, nil })
+		n.addN2(t)
+		n.changeN2(t, membership.Change{Kind: membership.Bind, Node: 7})
+		for i := range 100 { // enough for a snapshot
+			if _, err := n.client().Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		var newest uint64
+		for index := range uint64(200) {
+			if file, err := disk.OpenSnapshot(index); err == nil && file.Close() == nil {
+				newest = index
+			}
+		}
+		m := peerOffer().Message
+		m.To, m.Snapshot.Metadata.Index = new(uint64(7)), &newest
+		n.peers.SendSnapshot(replica.SendOrder{Message: m})
+		synctest.Wait()
+		if n.log.count("by n2: xxx") == 0 || n.log.count(strings.Repeat("x", 2*maxLine)) > 0 {
+			t.Errorf("the log is %.200q", n.log.lines)
+		}
+	})
 }

@@ -193,6 +193,50 @@ func TestStartedIsTakenBackWithoutTheLock(t *testing.T) {
 	}
 }
 
+// A volume is mounted late, over the directory on which a member has started. That member
+// must not remove the volume's snapshots, or put a segment into its log.
+func TestRunningStoreSparesADirectoryThatReplacesItsOwn(t *testing.T) {
+	snapshot := func(s *Store, index uint64) error {
+		if err := writeCommitted(s, storagetest.Meta(index, 2)); err != nil {
+			return err
+		}
+		return s.SaveSnapshot(storagetest.Meta(index, 2))
+	}
+	member := func(dir string, cluster uint64) *Store {
+		s, id := open(t, dir), storagetest.ID()
+		id.ClusterID, id.Started = cluster, true
+		_, err := s.Load()
+		must(t, errors.Join(err, s.SaveIdentity(storagetest.Bare()), s.Bootstrap(id)))
+		must(t, s.Append(storagetest.Hard(2, 7, 4), storagetest.Entries(2, 2, "a", "b", "c")))
+		return s
+	}
+	for name, write := range map[string]func(*Store) error{
+		"Append":       func(s *Store) error { return s.Append(nil, storagetest.Entries(2, 5, strings.Repeat("x", 64<<10))) },
+		"SaveSnapshot": func(s *Store) error { return snapshot(s, 4) },
+		"InstallSnapshot": func(s *Store) error {
+			meta := storagetest.Meta(9, 2)
+			return errors.Join(writeCommitted(s, meta), s.InstallSnapshot(meta, storagetest.Hard(2, 7, 9)))
+		},
+	} {
+		root := testsize.MemoryDir(t)
+		dir, volume := filepath.Join(root, "data"), filepath.Join(root, "volume")
+		right := member(volume, 1)
+		must(t, errors.Join(snapshot(right, 2), snapshot(right, 3), right.Close()))
+		want, err := tryLoad(t, volume)
+		must(t, errors.Join(err, writeSynced(filepath.Join(volume, walName, "0.tmp"), nil))) // as after a crash
+
+		s := member(dir, 2)
+		must(t, errors.Join(os.Rename(dir, filepath.Join(root, "hidden")), os.Rename(volume, dir)))
+		if err := write(s); err == nil {
+			t.Errorf("%s succeeds in the directory of another store", name)
+		}
+		_ = s.Close() // only the directory counts
+		if got, err := tryLoad(t, dir); err != nil || storagetest.Text(got) != storagetest.Text(want) {
+			t.Errorf("after %s, the directory has %s: %v", name, storagetest.Text(got), err)
+		}
+	}
+}
+
 // A crash within SaveIdentity leaves the earlier identity or the later one.
 func TestSaveIdentityCrashesAnywhere(t *testing.T) {
 	dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)

@@ -51,6 +51,9 @@ func (s *Store) saveSnapshot(m mark) error {
 	if s.wal == nil {
 		return errors.New("no log yet")
 	}
+	if err := s.checkOwner(); err != nil {
+		return err
+	}
 	if m.index <= s.newest().index {
 		return s.removeSnapshots()
 	}
@@ -88,6 +91,9 @@ func (s *Store) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.Hard
 func (s *Store) installSnapshot(m mark, hard *raftpb.HardState) error {
 	if s.wal == nil {
 		return errors.New("no log yet")
+	}
+	if err := s.checkOwner(); err != nil {
+		return err
 	}
 	if err := s.committed(m); err != nil {
 		return err

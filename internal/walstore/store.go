@@ -240,7 +240,7 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkLock(); err != nil && !s.isStartedOnDisk() {
+	if err := s.checkOwner(); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
 	if err := replaceFile(s.identityPath(), file, s.trace); err != nil {
@@ -250,8 +250,17 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	return nil
 }
 
-// isStartedOnDisk reports whether the directory still has this store's identity, and that is
-// Started. A second cluster must be able to take that back, also if it has lost its LOCK.
+// checkOwner returns an error if the path no longer leads to this store's directory. A volume may
+// have been mounted over it, and the store would damage that volume's files. Without its LOCK,
+// a started member goes on: a second cluster must be able to take Started back.
+func (s *Store) checkOwner() error {
+	if err := s.checkLock(); err != nil && !s.isStartedOnDisk() {
+		return err
+	}
+	return nil
+}
+
+// isStartedOnDisk reports whether the directory still has this store's identity, and that is Started.
 func (s *Store) isStartedOnDisk() bool {
 	file, _ := os.ReadFile(s.identityPath()) // without it there is no identity
 	found, _ := decodeIdentity(file)
@@ -278,6 +287,9 @@ func (s *Store) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 }
 
 func (s *Store) append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
+	if err := s.checkOwner(); err != nil { // any write may begin a new segment
+		return err
+	}
 	if raft.IsEmptyHardState(hard) {
 		hard = s.ledger.hard()
 	} else if hard.GetTerm() > s.ledger.term && len(entries) > 0 {

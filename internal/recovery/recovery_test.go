@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/recovery"
 	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/walstore"
 )
 
 var disasters = flag.Int("disasters", 0, "how often TestMajorityIsDestroyedUnderLoad does it")
@@ -297,6 +298,27 @@ func TestWhatIsRefused(t *testing.T) {
 	}
 	if _, err := os.Stat(fresh.Dir); err == nil {
 		t.Error("a refused call has made a directory")
+	}
+}
+
+// A member that was ended as a second cluster has served. It may even be the only real one.
+func TestSecondClusterIsRefusedForItsReason(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	s.stop("n1")
+	disk, err := walstore.Open(walstore.Config{Dir: s.dir("n1")})
+	s.must(err)
+	found, err := disk.Load()
+	s.must(err)
+	found.Identity.Started = false // as the member does when it ends
+	s.must(errors.Join(disk.SaveIdentity(*found.Identity), disk.Close()))
+
+	_, backup := recovery.Backup(t.Context(), s.dir("n1"), filepath.Join(t.TempDir(), "backup"))
+	_, recovered := recovery.Recover(t.Context(), s.dir("n1"), recovery.Options{Now: time.Now()})
+	for _, err := range []error{backup, recovered} {
+		if err == nil || !strings.Contains(err.Error(), "second cluster") {
+			t.Errorf("the error is %v", err)
+		}
 	}
 }
 

@@ -33,6 +33,10 @@ func read(disk storage.Storage) (*state, *storage.Identity, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if id := found.Identity; id != nil && !id.Started && found.Hard.GetTerm() > 1 { // it has taken Started back
+		return nil, nil, errors.New("this member has ended as a second cluster: use another member's directory; " +
+			"if it has met another cluster by mistake, correct the addresses, and let it serve again first")
+	}
 	if found.Identity == nil || !found.Identity.Started || found.Snapshot.GetIndex() == 0 {
 		return nil, nil, errors.New("this member has never served, and knows no locks: use another member's directory")
 	}

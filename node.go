@@ -77,8 +77,8 @@ const (
 // members have changed meanwhile.
 //
 // The first start needs all initial members up at some time together; a restart
-// needs a majority. Errors: a fault in cfg, or one around ErrCorrupt, ErrLocked
-// ErrWrongCluster or ErrRemoved.
+// needs a majority. Errors: a fault in cfg, or one around ErrCorrupt, ErrLocked,
+// ErrWrongCluster, ErrRemoved or ErrDiskLost.
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	n, found, err := open(cfg)
@@ -128,8 +128,8 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	})
 	if misfit := found.CheckNames(boot); misfit != nil {
 		excuses := func(answer *bootstrap.Hello) bool { return start.Excuses(found, answer) }
-		if behind, removed := n.peers.AnyAnswer(excuses); !behind {
-			err := cmp.Or(removed, misfit)
+		if behind, refused := n.peers.AnyAnswer(excuses); !behind {
+			err := cmp.Or(refused, misfit)
 			n.life.End(err)
 			return nil, nil, err
 		}

@@ -68,8 +68,8 @@ type Member struct {
 // Open opens a member: it recovers the data directory, listens, and begins to
 // look for the other members, without waiting for them. It needs no quorum.
 // Errors: a fault in cfg, which names the field, an address that cannot be
-// listened on, or one around raftlock.ErrLocked, ErrCorrupt, ErrWrongCluster or ErrRemoved.
-// On an error nothing stays open.
+// listened on, or one around raftlock.ErrLocked, ErrCorrupt, ErrWrongCluster, ErrRemoved
+// or ErrDiskLost. On an error nothing stays open.
 func Open(cfg Config) (*Member, error) {
 	cfg.setDefaults()
 	if cfg.isClient() {

@@ -229,3 +229,15 @@ func (c *Cluster) Wake(i int) {
 		c.roll.list()[i].warp.Wake()
 	}
 }
+
+// TryOpen returns the error of Open for member i, which is down, and stays so.
+func (c *Cluster) TryOpen(i int) error {
+	if !c.isAlive("TryOpen") {
+		return nil
+	}
+	node, err := raftlock.Open(c.equip(i, c.present()))
+	if err != nil {
+		return err
+	}
+	return node.Close()
+}

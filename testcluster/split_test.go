@@ -103,3 +103,20 @@ func TestClientThatFirstMeetsADoubtedFounder(t *testing.T) {
 		serving(t, cl)
 	}, grpcOnly()...)
 }
+
+// The operator gives a second cluster the list of all members, but keeps its directory. The
+// error must not tell them to start it alone again.
+func TestSecondClusterWithTheFullList(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		grow(t, c)
+		c.LoseDisk(0)
+		c.Configure(0)
+		c.Restart(0)
+		_ = over(t, c.Node(0))
+		c.Crash(0)
+		c.Configure(0, 1, 2)
+		if err := c.TryOpen(0); !errors.Is(err, raftlock.ErrDiskLost) {
+			t.Errorf("Open returns %v", err)
+		}
+	})
+}

@@ -120,7 +120,8 @@ func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 }
 
 // AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.
-// If a peer says that this member was removed, it returns that error. It blocks at most GreetLimit.
+// If a peer says that this member was removed, or is a second cluster, it returns that error.
+// It blocks at most GreetLimit.
 func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
 	ctx, cancel := context.WithCancelCause(p.life.Ctx)
 	defer cancel(nil)
@@ -136,7 +137,7 @@ func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
 				if err == nil {
 					_ = stream.Close() // it has answered
 				}
-				if errors.Is(err, membership.ErrRemoved) {
+				if isVerdict(err) {
 					cancel(err)
 				} else if fits(&answer) { // also with an error: this member may not know the peer yet
 					found.Store(true)
@@ -147,10 +148,15 @@ func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
 		})
 	}
 	asking.Wait()
-	if why := context.Cause(ctx); errors.Is(why, membership.ErrRemoved) {
+	if why := context.Cause(ctx); isVerdict(why) {
 		return false, why
 	}
 	return found.Load(), nil
+}
+
+// isVerdict reports whether a peer has refused this data directory, whatever InitialCluster names.
+func isVerdict(err error) bool {
+	return errors.Is(err, membership.ErrRemoved) || errors.Is(err, bootstrap.ErrSplit)
 }
 
 // Accept serves one stream of a peer: its hello, then its frames, until it ends.

@@ -64,10 +64,7 @@ func TestLargeHelloIsCutOff(t *testing.T) {
 	}
 	defer stream.Close()
 	_ = stream.Send(make([]byte, raftlock.MaxFrame)) // the log tells
-	eventually(t, "the member refuses it", func() bool { return s.log.says("was refused") })
-	if !s.log.says("was refused", "before it was accepted") {
-		t.Error("the member has read the whole frame")
-	}
+	eventually(t, "the member refuses it", func() bool { return s.log.says("refuse a connection", "before it was accepted") })
 }
 
 // The old machine of n3 comes back. Its certificate is not valid for the new host of n3.

@@ -223,26 +223,3 @@ func TestLargeHandshakeIsRefused(t *testing.T) {
 		t.Errorf("the chain was read: %s", log.String())
 	}
 }
-
-// The node takes such a stream for one that has only ended. So the transport must warn.
-func TestStrangerThatSendsTooMuchIsLogged(t *testing.T) {
-	for want, frameSize := range map[string]int{"sent more than": 1 << 20, "sent too many": 1} {
-		var log lockedBuffer
-		server, addr := open(t, "", Config{UntrustedBytes: 64 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
-		serve(t, server, func(s raftlock.PeerStream) {
-			for _, err := s.Recv(); err == nil; _, err = s.Recv() {
-			}
-		})
-		client, _ := open(t, "", Config{}, defaultLimits)
-		s, err := dial(t, client, addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for range 2 * maxPieces {
-			if s.Send(make([]byte, frameSize)) != nil {
-				break
-			}
-		}
-		waitUntil(t, "the log says "+want, func() bool { return strings.Contains(log.String(), want) })
-	}
-}

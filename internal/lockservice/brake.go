@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// How many refusals a stream gets at once in a second.
+// How many refusals a caller gets at once in a second.
 const (
 	promptDenials  = 100  // by the gate
 	promptRefusals = 1000 // by the lock table
@@ -22,8 +22,8 @@ const (
 	refusalsPerSuccess = 10
 )
 
-// brake slows down a stream whose calls are refused again and again. It delays the replies
-// until the second is over. A call keeps its tag meanwhile, so the stream runs out of tags.
+// brake slows down a caller whose calls are refused again and again. It delays the replies
+// until the second is over. A call keeps its tag meanwhile, so a stream runs out of tags.
 type brake struct {
 	all  *atomic.Int64 // the successes of all streams and unary calls
 	seed maphash.Seed
@@ -31,7 +31,7 @@ type brake struct {
 	mu struct {
 		sync.Mutex
 		since time.Time // the start of the second
-		// What this stream has had in that second.
+		// What this caller has had in that second.
 		successes, denials, refusals int64
 		allBefore                    int64 // the value of all at its start
 

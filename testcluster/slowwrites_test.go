@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,4 +46,29 @@ func TestClusterServesIfAllDisksAreVerySlow(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Slow disks are uneven. A leader that trusted a quick write would give up at the next slow one,
+// and holders would lose their locks in one slow election after another.
+func TestLeaderOfSlowDisksStaysAfterAQuickWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, 3)
+		other := c.Node((c.CrashLeader() + 1) % 3).Client()
+		var leaders []int
+		for _, write := range []time.Duration{25 * tick, 0, 25 * tick} {
+			for i := range 3 {
+				c.DelayDisk(i, write, 0)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			defer cancel()
+			lock := fmt.Sprint("l", len(leaders))
+			if _, err := other.Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: "me", TTL: time.Minute}); err != nil {
+				t.Fatalf("writes of %v: %v", write, err)
+			}
+			leaders = append(leaders, c.Leader())
+		}
+		if leaders[2] != leaders[0] {
+			t.Errorf("the leaders were %v", leaders)
+		}
+	})
 }

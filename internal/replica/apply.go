@@ -158,8 +158,6 @@ func (r *Replica) applyBatch(b *batch) {
 		r.leader.applied(b, r.ticks)
 		if b.starts != 0 {
 			r.changes.dirty = true // it may be paused again before the next tick
-		} else { // only later entries count: each leader must get as far as its first calls
-			r.disk.noteEntry(int(r.now.Sub(b.proposed) / r.cfg.Tick))
 		}
 		if b.handsOver && r.leader.mayAskSuccessor() {
 			r.transfer()

@@ -15,7 +15,6 @@ import (
 // All disks may be that slow. Then each new leader would give up at its first write, and none
 // would ever serve. So a leader waits longer by the time that its election has taken.
 // It does not if the others commit without it: then their disks are faster.
-// Nor does it after a quick entry: then the disks have recovered.
 //
 // watchDisk in election.go takes these steps.
 type diskWatch struct {
@@ -27,7 +26,7 @@ type diskWatch struct {
 	hangs       bool
 
 	campaigned int // the tick at which this member last became a candidate
-	election   int // how many ticks the election took that it won last; 0 after a quick entry
+	election   int // how many ticks the election took that it won last
 	keptUp     int // the last tick at which the disk had all that was committed
 
 	offered  bool // the leadership was offered
@@ -71,13 +70,6 @@ func (w *diskWatch) drops(m *raftpb.Message) bool {
 // An election takes two writes. It may have met a single long one, so there is a limit.
 func (w *diskWatch) outlastsElection(tick int) bool {
 	return tick-w.since >= min(2*w.electionTicks+w.election, stallTimeouts*w.electionTicks)
-}
-
-// noteEntry takes how many ticks a leader's entry took from its proposal until it was applied.
-func (w *diskWatch) noteEntry(ticks int) {
-	if ticks < w.electionTicks {
-		w.election = 0
-	}
 }
 
 // lagsAlone reports whether the other disks are faster by as much as counts as a hang.

@@ -121,7 +121,6 @@ func electSlowly(l *harness) *testNode {
 	if leader := l.leader(); leader != n {
 		l.t.Fatalf("node %d leads", leader.id)
 	}
-	n.r.disk.election = n.r.ticks - n.r.disk.campaigned // the entry for the old leader's return was quick
 	return n
 }
 
@@ -129,16 +128,6 @@ func electSlowly(l *harness) *testNode {
 func TestLongElectionDoesNotExcuseTheOnlyHangingDisk(t *testing.T) {
 	l := newHarness(t, 3)
 	n := electSlowly(l)
-	n.diskHung = true
-	l.submit(n, command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1})
-	otherLeader(l, n, 2*testElection+5*testTick)
-}
-
-// The others cannot commit without the leader, because it does not reach one of them.
-func TestLongElectionExcusesNothingAfterAQuickEntry(t *testing.T) {
-	l := newHarness(t, 3)
-	n := electSlowly(l)
-	l.node(3).cutFrom = n.id
 	hangLeader(l)
 	otherLeader(l, n, 2*testElection+5*testTick)
 }

@@ -31,7 +31,8 @@ const (
 	unpooled, pooled = 1 << 10, 16 << 10
 	// poolGrowth is how many times as large as its frame such a buffer can be.
 	poolGrowth = 4
-	// maxPadding is how much padding counts for a call. gRPC merges about 1 000 tiny frames into one.
+	// maxPadding is how much padding counts for a call, with the itemCost of further frames.
+	// gRPC merges about 1 000 tiny frames into one.
 	maxPadding = 256 << 10
 	// inflated is how much a compressed message can grow. That is the limit of gzip.
 	inflated = 1 << 10
@@ -85,6 +86,9 @@ func (c *call) header(name, value string) {
 // data counts the start of a DATA frame.
 func (c *call) data(f frame) {
 	c.backlog += int64(f.Length)
+	if !c.stream && c.largest > 0 { // nobody may take this frame, and a tiny one is mostly overhead
+		c.padding += itemCost
+	}
 	c.padding = min(c.padding+int64(f.Length)-int64(f.body), maxPadding)
 	size := int64(f.Length)
 	if size > unpooled {

@@ -82,3 +82,11 @@ func TestBufferPoolOfTheHostIsUsed(t *testing.T) {
 		t.Error("the server does not use the host's pool")
 	}
 }
+
+// gRPC keeps about 60 bytes for each frame, until it has 1 000 to merge.
+func TestTinyFramesAfterARequestAreCounted(t *testing.T) {
+	attackWithoutReading(t, func(a *attacker) {
+		a.failedCall()
+		a.send(make([]byte, 1000), 1)
+	})
+}

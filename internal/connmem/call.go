@@ -27,6 +27,11 @@ const (
 	streamCost = 240 << 10
 	// itemCost is what gRPC adds to a frame or a header field.
 	itemCost = 64
+	// escapeCost is a byte that is not UTF-8 in the text of an error. gRPC writes it as %EF%BF%BD.
+	escapeCost = 9
+	// maxSearched is how much of a call's headers is searched for such bytes. The rest counts as
+	// the worst case. A search of all would be slow, because one byte can stand for 4 KiB.
+	maxSearched = 64 << 10
 	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.
 	unpooled, pooled = 1 << 10, 16 << 10
 	// poolGrowth is how many times as large as its frame such a buffer can be.
@@ -72,7 +77,7 @@ func (c *call) cost() int64 {
 }
 
 func (c *call) header(name, value string) {
-	c.headers += itemCost + int64(len(name)+len(value))
+	c.headers += itemCost + int64(len(name)+len(value)) + escapeCost*c.escapes(value)
 	if name == ":path" && strings.HasSuffix(value, "/ServerReflectionInfo") {
 		c.headers += reflectionCost
 	}
@@ -81,6 +86,19 @@ func (c *call) header(name, value string) {
 			c.compressor = encoding.GetCompressor(value)
 		}
 	}
+}
+
+// escapes returns how many bytes gRPC may escape if an error repeats a header's value.
+func (c *call) escapes(value string) (n int64) {
+	if c.headers > maxSearched {
+		return int64(len(value))
+	}
+	for i := range len(value) {
+		if value[i] > '~' || value[i] == '%' {
+			n++
+		}
+	}
+	return n
 }
 
 // data counts the start of a DATA frame.

@@ -8,7 +8,7 @@
 //
 // It changes no bytes, but adds one kind of frame to those of the client: see confirmResets.
 //
-// The estimate knows two things about gRPC: how it pools buffers, and that it writes
+// The estimate knows how gRPC pools buffers, how it escapes errors, and that it writes
 // less than a full buffer only if it has nothing more to write. TestHostileClients
 // compares the estimate with the real heap. Known attacks take less than twice the estimate.
 // But what every connection needs is not counted: package connlimit bounds that. This includes

@@ -90,3 +90,8 @@ func TestTinyFramesAfterARequestAreCounted(t *testing.T) {
 		a.send(make([]byte, 1000), 1)
 	})
 }
+
+// gRPC's error repeats the name of an unknown service. Each of these bytes becomes nine.
+func TestEscapesInErrorsAreCounted(t *testing.T) {
+	attackWithoutReading(t, func(a *attacker) { a.call("/" + strings.Repeat("\xff", 15_000) + "/Method") })
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -329,4 +330,27 @@ func TestMemberWithdrawsWithItsOwnAsker(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		equal(t, "the holder", info(t, holder, "l").OwnerID, "web")
 	})
+}
+
+// Close ends an Acquire that has the context of Lead, such as a wrapper's own. A client of testcluster
+// must withdraw it, but spare a grant that it has returned.
+func TestCallThatEndsWithCloseIsWithdrawn(t *testing.T) {
+	for name, holder := range map[string]string{"first call": "", "second call": "web"} {
+		t.Run(name, func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				c, req := s.Client(), &client.AcquireRequest{LockID: "l", ClientID: "web", RequestID: "r", TTL: time.Hour}
+				if holder != "" {
+					must[*client.AcquireResult](t)(c.Acquire(t.Context(), req))
+				}
+				for i := range 3 {
+					s.DelayDisk(i, 20*time.Millisecond, 0)
+				}
+				time.AfterFunc(10*time.Millisecond, func() { _ = c.Close() })
+				_, err := c.Acquire(callctx.WithEndOnClose(t.Context()), req)
+				is(t, "the error", err, client.ErrOutcomeUnknown)
+				time.Sleep(time.Second) // after 2 s, the leader would end the grant itself
+				equal(t, "the holder", info(t, s.Client(), "l").OwnerID, holder)
+			})
+		})
+	}
 }

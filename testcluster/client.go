@@ -184,13 +184,18 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	if err == nil {
 		outcome = withdrawal.Granted
 		c.withdrawals.Told(ctx, key, result.Lock.Version)
-	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) {
+	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) || wasEndedByClose(ctx, err) {
 		outcome = c.withdrawals.Spare(ctx, key, req.Attempt, withdrawal.Cancelled)
 	} else if errors.Is(err, client.ErrOutcomeUnknown) {
 		outcome = withdrawal.Unsure
 	}
 	c.withdrawals.Finish(ctx, key, outcome, c.withdraw)
 	return result, err
+}
+
+// wasEndedByClose reports whether Close has cancelled an Acquire that may have won something.
+func wasEndedByClose(ctx context.Context, err error) bool {
+	return callctx.EndsOnClose(ctx) && errors.Is(err, client.ErrClientClosed) && errors.Is(err, client.ErrOutcomeUnknown)
 }
 
 func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {

@@ -563,3 +563,34 @@ func TestWithdrawalOfARenamedRequestOutlastsAnOutage(t *testing.T) {
 		isFree(t, s.Client(), "l")
 	})
 }
+
+// A wrapper sends a copy of Hold's call without the context's values, and cancels it. The table would spare
+// the grant at the copy's withdrawal. Hold gives up before or after the copy ends, and must still end the grant.
+func TestCancelledCopyWithoutContextValuesLeavesNoLock(t *testing.T) {
+	for _, answerAfter := range []time.Duration{5 * time.Millisecond, 15 * time.Millisecond} {
+		t.Run(answerAfter.String(), func(t *testing.T) {
+			serve(t, func(t *testing.T, s *served) {
+				for i := range 3 {
+					s.DelayDisk(i, 20*time.Millisecond, 0)
+				}
+				for lock, c := range map[string]client.Client{"local": s.Node(0).Client(), "testcluster": s.ClientOn(0)} {
+					m := newMachine(c)
+					m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+						must[*client.AcquireResult](t)(c.Acquire(ctx, req))
+						go func() {
+							short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+							defer cancel()
+							_, _ = c.Acquire(short, req)
+						}()
+						time.Sleep(answerAfter)
+						return nil, errBreakerOpen
+					})
+					_, err := client.Hold(t.Context(), m, lock, client.WithTTL(time.Hour), client.NoWait())
+					is(t, "the error", err, errBreakerOpen)
+					time.Sleep(3 * time.Second)
+					isFree(t, c, lock)
+				}
+			})
+		})
+	}
+}

@@ -28,13 +28,15 @@ func (t *Tracker) Asker(ctx context.Context, key Key) uint64 {
 
 // dueAsker is the number for the withdrawal that the end of a call has made due. Unless that call
 // was cancelled, an earlier one needs the withdrawal. Then ctx may be that of another client.
+// The number is always 0 if a Claim has given the key up.
 func (t *Tracker) dueAsker(ctx context.Context, key Key, outcome Outcome) uint64 {
-	if outcome == Cancelled {
+	t.mu.Lock()
+	asker := t.withdrawals[key].asker
+	t.mu.Unlock()
+	if outcome == Cancelled && asker != 0 {
 		return t.Asker(ctx, key)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.withdrawals[key].asker
+	return asker
 }
 
 // newestAsker is the number for calls that begin now. t.mu is held.

@@ -55,7 +55,7 @@ func (t *Tracker) LeaveToClaim(ctx context.Context, key Key, withdraw func(key K
 	}
 	start, hasAsker := func() { withdraw(key, t.Asker(ctx, key)) }, !claim.Decides(key)
 	return claim.Adopt(key, func() {
-		if hasAsker && t.follow(key, start) { // the withdrawal that is under way may spare the grant
+		if t.follow(key, start, hasAsker) { // the withdrawal that is under way may spare the grant
 			return
 		}
 		if t.Begin(key) && t.End(key, givenUp) {

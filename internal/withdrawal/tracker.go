@@ -117,15 +117,17 @@ func (t *Tracker) Done(key Key) {
 }
 
 // follow lets Done start the next withdrawal of a key. It returns false if none is under way.
-func (t *Tracker) follow(key Key, next func()) bool {
+// Unless always is set, it also returns false if that one has no asker, and so ends any grant.
+func (t *Tracker) follow(key Key, next func(), always bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w, ok := t.withdrawals[key]
-	if ok {
-		w.next = next
-		t.withdrawals[key] = w
+	if !ok || w.asker == 0 && !always {
+		return false
 	}
-	return ok
+	w.next = next
+	t.withdrawals[key] = w
+	return true
 }
 
 // Withdrawals is how many are under way.

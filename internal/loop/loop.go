@@ -75,7 +75,7 @@ type Loop struct {
 
 // View is who leads, and whether the disk hangs, as of the last turn.
 type View struct {
-	Lead      uint64        // the leader's id in raft; 0 if none is known, or it does not hear this member
+	Lead      uint64        // the leader's id in raft; 0 if none is known, or calls do not reach it
 	Leads     bool          // it is this member
 	DiskHangs bool          // this member applies no entries
 	changed   chan struct{} // closed when there is a newer view
@@ -352,7 +352,7 @@ func (l *Loop) publish(st *replica.Status) {
 		Lead: st.Lead, Leads: st.Leads(), DiskHangs: st.DiskHangs, changed: old.changed,
 		term: st.Term, serving: st.Serving, handingOver: st.HandingOver,
 	}
-	if st.Muted {
+	if !st.Leads() && !st.ReachesLeader {
 		view.Lead = 0 // callers must go to another member
 	}
 	if view == *old {

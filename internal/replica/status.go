@@ -24,7 +24,6 @@ type Status struct {
 	HandingOver bool
 	// ReachesLeader: this follower can forward calls.
 	ReachesLeader bool
-	Muted         bool // the leader does not hear this follower
 	DiskHangs     bool
 	Installing    bool // a snapshot of the leader waits for the disk
 
@@ -47,8 +46,8 @@ func (r *Replica) Status() Status {
 		Term: r.term, Lead: r.lead, Role: r.role,
 		Starting: r.leader.stage == leaderStarting && r.leader.start.proposed,
 		Serving:  r.leader.serving(), HandingOver: r.leader.handingOver,
-		ReachesLeader: r.links.takesCalls(r.lead) && !r.isMuted(), Muted: r.isMuted(),
-		DiskHangs: r.disk.hangs, Installing: len(r.snapshots.arriving) > 0,
+		ReachesLeader: r.links.takesCalls(r.lead) && !r.isMuted(),
+		DiskHangs:     r.disk.hangs, Installing: len(r.snapshots.arriving) > 0,
 		Commit: r.commit, Applied: r.applied, Roster: r.roster, Conf: r.conf,
 		Pending: r.intake.pending(), Waiters: len(r.waiters.attached),
 		Forwarded: len(r.waiters.forwarded), AtLeader: len(r.forwards.calls) + len(r.forwards.away) + len(r.forwards.parted),

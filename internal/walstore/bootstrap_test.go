@@ -194,7 +194,7 @@ func TestStartedIsTakenBackWithoutTheLock(t *testing.T) {
 }
 
 // A volume is mounted late, over the directory on which a member has started. That member
-// must not remove the volume's snapshots, or put a segment into its log.
+// must not remove or replace the volume's snapshots, or put a segment into its log.
 func TestRunningStoreSparesADirectoryThatReplacesItsOwn(t *testing.T) {
 	snapshot := func(s *Store, index uint64) error {
 		if err := writeCommitted(s, storagetest.Meta(index, 2)); err != nil {
@@ -211,12 +211,10 @@ func TestRunningStoreSparesADirectoryThatReplacesItsOwn(t *testing.T) {
 		return s
 	}
 	for name, write := range map[string]func(*Store) error{
-		"Append":       func(s *Store) error { return s.Append(nil, storagetest.Entries(2, 5, strings.Repeat("x", 64<<10))) },
-		"SaveSnapshot": func(s *Store) error { return snapshot(s, 4) },
-		"InstallSnapshot": func(s *Store) error {
-			meta := storagetest.Meta(9, 2)
-			return errors.Join(writeCommitted(s, meta), s.InstallSnapshot(meta, storagetest.Hard(2, 7, 9)))
-		},
+		"Append":          func(s *Store) error { return s.Append(nil, storagetest.Entries(2, 5, strings.Repeat("x", 64<<10))) },
+		"CreateSnapshot":  func(s *Store) error { return writeCommitted(s, storagetest.Meta(3, 2)) },
+		"SaveSnapshot":    func(s *Store) error { return s.SaveSnapshot(storagetest.Meta(4, 2)) },
+		"InstallSnapshot": func(s *Store) error { return s.InstallSnapshot(storagetest.Meta(9, 2), storagetest.Hard(2, 7, 9)) },
 	} {
 		root := testsize.MemoryDir(t)
 		dir, volume := filepath.Join(root, "data"), filepath.Join(root, "volume")
@@ -226,6 +224,7 @@ func TestRunningStoreSparesADirectoryThatReplacesItsOwn(t *testing.T) {
 		must(t, errors.Join(err, writeSynced(filepath.Join(volume, walName, "0.tmp"), nil))) // as after a crash
 
 		s := member(dir, 2)
+		must(t, errors.Join(writeCommitted(s, storagetest.Meta(4, 2)), writeCommitted(s, storagetest.Meta(9, 2))))
 		must(t, errors.Join(os.Rename(dir, filepath.Join(root, "hidden")), os.Rename(volume, dir)))
 		if err := write(s); err == nil {
 			t.Errorf("%s succeeds in the directory of another store", name)

@@ -41,6 +41,9 @@ func (s *Store) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.Snapshot
 	if s.mu.files == nil || m.index <= firstIndex || m.term == 0 || meta.GetConfState() == nil {
 		return nil, fmt.Errorf("create snapshot: no log yet, or not a snapshot of one: {%v}", meta)
 	}
+	if err := s.checkOwner(); err != nil { // Commit needs no check: its file would not be in another directory
+		return nil, fmt.Errorf("create snapshot: %w", err)
+	}
 	if err := s.makeSnapshotDir(); err != nil {
 		return nil, fmt.Errorf("create snapshot: %w", err)
 	}

@@ -246,6 +246,8 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	if err := replaceFile(s.identityPath(), file, s.trace); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
+	s.mu.Lock() // CreateSnapshot may read it meanwhile
+	defer s.mu.Unlock()
 	s.identity = cloneIdentity(id)
 	return nil
 }

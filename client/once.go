@@ -84,6 +84,7 @@ type job struct {
 
 	called   time.Time     // the date at which the call began
 	shortest time.Duration // the shortest TTL of the record; the cluster may raise it
+	outdated int64         // the token of the last record that lookAgain has tried to release
 }
 
 func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (ran bool, err error) {
@@ -163,9 +164,9 @@ func isDoneAt(record *LockInfo, at time.Time) bool {
 
 // succeededSince reports whether a record has come since the first look, and counts for this call
 // although its period is over. One whose period was over before the call has only arrived late.
-// One that has ended shows no date.
+// One that has ended shows no date, so it counts unless this call has found it outdated.
 func (j *job) succeededSince(before, record *LockInfo) bool {
-	return record.Version > before.Version && (record.OwnerID == "" || isDoneAt(record, j.called))
+	return record.Version > max(before.Version, j.outdated) && (record.OwnerID == "" || isDoneAt(record, j.called))
 }
 
 // checkDue looks again, now that no other instance can run the job.
@@ -188,7 +189,7 @@ func (j *job) checkDue(h *Held, before *LockInfo, begun time.Time) error {
 }
 
 // lookAgain reports whether the job is done, and releases a record whose period is over. After
-// a refusal it looks once more: the record may have ended, and a late one may have arrived. A
+// a refusal it looks again: the record may have ended, and a late one may have arrived. A
 // record that stays belongs to another identity. Then no success could be recorded, and every
 // instance would run the job.
 func (j *job) lookAgain(ctx context.Context, before *LockInfo) (done bool, _ error) {
@@ -199,9 +200,10 @@ func (j *job) lookAgain(ctx context.Context, before *LockInfo) (done bool, _ err
 		if err != nil || done || record.OwnerID == "" {
 			return done, err
 		}
-		if refusal != nil {
+		if refusal != nil && record.Version == j.outdated {
 			return false, fmt.Errorf("cannot release %q, which %s holds; give all instances the same identity, or release it by force: %w", j.done, record.OwnerID, refusal)
 		}
+		j.outdated = record.Version
 		if refusal = j.release(ctx, record); !isRefusal(refusal) {
 			return false, refusal
 		}

@@ -695,3 +695,37 @@ func TestOnceRunsDespiteARecordThatComesAPeriodLate(t *testing.T) {
 		equal(t, "whether the job ran", ran, true)
 	})
 }
+
+// Once has read the date of a late record. Whatever becomes of the release, that record is no success.
+func TestOnceRunsWhateverBecomesOfTheReleaseOfALateRecord(t *testing.T) {
+	for _, fault := range []string{"its answer is lost", "the record ends first", "another late record comes first"} {
+		t.Run(fault, func(t *testing.T) {
+			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+				cl, late := c.Client(), lateRecord()
+				time.Sleep(period)
+				m := newMachine(cl)
+				m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+					m.onAcquire(nil)
+					_, _ = cl.Acquire(ctx, late)
+					return cl.Acquire(ctx, req)
+				})
+				m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+					m.onRelease(nil)
+					if fault == "its answer is lost" {
+						cl.DropAnswers()
+						defer cl.Mend()
+						return cl.Release(ctx, req)
+					}
+					time.Sleep(late.TTL + time.Second)
+					if fault == "another late record comes first" {
+						_, _ = cl.Acquire(ctx, late)
+					}
+					return cl.Release(ctx, req)
+				})
+				ran, err := client.Once(t.Context(), m, "job", period, func(context.Context, int64) error { return nil }, client.WithWait(time.Minute))
+				succeeds(t, err)
+				equal(t, "whether the job ran", ran, true)
+			})
+		})
+	}
+}

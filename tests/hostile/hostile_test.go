@@ -224,12 +224,7 @@ func TestSlowReaderCountsWhateverWriteBufferTheHostSets(t *testing.T) {
 	m := openMemberWith(t, embed.Config{
 		ClientListener: listener, AdvertiseClient: "127.0.0.1:7001", Insecure: true, ServerOptions: []grpc.ServerOption{grpc.WriteBufferSize(4 << 10)},
 	})
-	conn, err := listener.Dial()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	conn := dialBuffer(t, listener)
 	a := newAttacker(conn, conn)
 	for range 5000 {
 		a.call("/" + strings.Repeat("#", 10_000) + "/Method") // the error repeats it
@@ -249,12 +244,7 @@ func TestFurtherRequestsOfAUnaryCallAreCounted(t *testing.T) {
 	const frame, frames = 4097, 15      // gRPC keeps each in a buffer of 16 KiB
 	listener := bufconn.Listen(1 << 10) // a few answers fill it
 	m := openMemberWith(t, embed.Config{ClientListener: listener, AdvertiseClient: "127.0.0.1:7001", Insecure: true})
-	conn, err := listener.Dial()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	conn := dialBuffer(t, listener)
 	a := newAttacker(conn, conn)
 	before := inUse()
 	for calls := 0; !m.closed.Load(); calls++ {

@@ -179,7 +179,8 @@ func (n *Node) Err() error {
 func (n *Node) IsLeader() bool { return n.loop.Leader().Leads }
 
 // Leader returns the name of raft's leader and the address where it serves
-// clients, as far as this member knows; both are empty when there is none.
+// clients, as far as this member knows; both are empty when there is none,
+// or while this member cannot reach it.
 func (n *Node) Leader() (name, clientAddress string) { return n.peers.Leader() }
 
 // ClusterID returns the id that the cluster got when it was made, in hexadecimal;

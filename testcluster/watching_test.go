@@ -458,6 +458,22 @@ func TestLookThatWaitsOutlivesItsLeader(t *testing.T) {
 	}
 }
 
+// A follower notices a crash at once, but no election begins before an election timeout has passed.
+// That time must not be taken from the five timeouts that slow elections need.
+func TestLookThatWaitsGivesAnElectionTimeAfterACrash(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		cl := c.ClientOn((leader + 1) % 3)
+		hold(t, cl, "other", "one")
+		answer := askForChanges(t, cl, "a", revisionAt(t, cl), time.Minute)
+		c.Crash((leader + 2) % 3)
+		c.Crash(leader)
+		got := <-answer
+		wantError(t, got.err, client.ErrLeaderUnavailable, pb.ErrorCode_NO_LEADER)
+		within(t, "the failure", got.took-late, 590*time.Millisecond, time.Second)
+	})
+}
+
 // A follower whose disk hangs still knows its leader, but applies no change.
 func TestLookThatWaitsAtAHungDiskFails(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

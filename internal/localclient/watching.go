@@ -61,8 +61,9 @@ func changesOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 }
 
 // electionPatience is for how many election timeouts a call that waits for changes may lack a
-// leader. That is enough for an election, also after a split vote.
-const electionPatience = 5
+// leader. Up to two pass between a crash and the first campaign. The others are enough for an
+// election, also after a split vote.
+const electionPatience = 7
 
 // sleep waits for a change, at most for d. A member without a leader hears of no change, and
 // must not let its caller believe that there is none. So sleep fails if no election helps.

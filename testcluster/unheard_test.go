@@ -52,3 +52,22 @@ func waiterKeepsItsPlace(t *testing.T, before time.Duration, cut func(c *Cluster
 		}
 	})
 }
+
+// The closing leader hears of its successor, but cannot reach it. It has nothing more to wait for.
+func TestCloseDoesNotWaitForASuccessorThatItCannotReach(t *testing.T) {
+	for after := time.Duration(0); after < 8*time.Millisecond; after += time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			c := New(t, 3)
+			leader := c.Leader()
+			c.Delay(Everyone, Everyone, time.Millisecond, 0)
+			time.Sleep(100 * time.Millisecond)
+			drop := time.AfterFunc(after, func() { c.Drop(leader, Everyone, 1) })
+			defer drop.Stop()
+			defer c.Crash(leader)
+			begun := time.Now()
+			if err := c.Node(leader).Close(); err != nil || time.Since(begun) >= 2*time.Second {
+				t.Errorf("connections break after %v: Close takes %v, and returns %v", after, time.Since(begun), err)
+			}
+		})
+	}
+}

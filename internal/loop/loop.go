@@ -80,7 +80,7 @@ type View struct {
 	DiskHangs bool          // this member applies no entries
 	changed   chan struct{} // closed when there is a newer view
 
-	term                 uint64
+	term, raftLead       uint64 // HandOver waits for raftLead, also if calls do not reach it
 	serving, handingOver bool
 }
 
@@ -350,7 +350,7 @@ func (l *Loop) publish(st *replica.Status) {
 	old := l.view.Load()
 	view := View{
 		Lead: st.Lead, Leads: st.Leads(), DiskHangs: st.DiskHangs, changed: old.changed,
-		term: st.Term, serving: st.Serving, handingOver: st.HandingOver,
+		term: st.Term, raftLead: st.Lead, serving: st.Serving, handingOver: st.HandingOver,
 	}
 	if !st.Leads() && !st.ReachesLeader {
 		view.Lead = 0 // callers must go to another member

@@ -46,8 +46,9 @@
 // or removed it. RequireReleased has it fail for a forgotten lock, too. What the
 // cluster's clients have seen is held against the rules of package history: by all of
 // them, unless the test has asked for a Node or for ClientConfig, whose clients may do
-// what nobody records, or has let clocks go wrong; then by those about tokens. What the
-// members log is shown if the test fails.
+// what nobody records, or has let clocks go wrong; then by those about tokens. Do not
+// use one ClientID for one lock through both a recorded and an unrecorded client: correct
+// tokens can then fail the test. What the members log is shown if the test fails.
 //
 // # In a bubble
 //

@@ -29,7 +29,8 @@ type watch struct {
 // more is not judged.
 const maxWatched = 50_000
 
-// tokenRules need not know of everybody.
+// tokenRules need not know of everybody, but they need all acquires and releases of
+// each identity that they know.
 var tokenRules = []history.Rule{history.UniqueTokens, history.GrowingTokens, history.OneToken}
 
 // client lets a client be watched.

@@ -23,7 +23,8 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		module, _, _ := strings.Cut(dep, "/")
 		standard := !strings.Contains(module, ".")
 		served := strings.HasPrefix(dep, "google.golang.org/grpc/health/") || strings.HasPrefix(dep, "google.golang.org/grpc/reflection") ||
-			strings.HasPrefix(dep, "google.golang.org/protobuf/") || dep == "google.golang.org/grpc/test/bufconn"
+			strings.HasPrefix(dep, "google.golang.org/protobuf/") || dep == "google.golang.org/grpc/test/bufconn" ||
+			dep == "google.golang.org/grpc/experimental" // the server's buffer pool
 		if !standard && !served && !slices.Contains(needed, dep) {
 			t.Errorf("testcluster links %s", dep)
 		}

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,8 +44,14 @@ func TestRepeatedWaitLastsTheDefaultOfItsCluster(t *testing.T) {
 		serve(t, func(t *testing.T, s *served) {
 			holdForAnHour(t, s.Cluster)
 			leader := s.Leader()
-			time.AfterFunc(time.Second, s.at[addressOf(leader)].shut)
-			time.AfterFunc(5*time.Second, func() { s.open(leader) })
+			var outage sync.WaitGroup
+			defer outage.Wait()
+			outage.Go(func() {
+				time.Sleep(time.Second)
+				s.at[addressOf(leader)].shut()
+				time.Sleep(4 * time.Second)
+				s.open(leader)
+			})
 			cl, policy := s.dial(leader), client.DefaultRetryPolicy()
 			policy.MaxRetries = 10
 			cl.SetRetryPolicy(policy)

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/experimental"
+	"google.golang.org/grpc/mem"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/connlimit"
@@ -58,7 +60,9 @@ func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *
 	if certs.client != nil {
 		creds.TransportCredentials = certs.client.Credentials(certs.handshakeFailed)
 	}
-	options := append([]grpc.ServerOption{grpc.ConnectionTimeout(greetLimit), grpc.Creds(creds)}, cfg.ServerOptions...)
+	// gRPC merges tiny frames into up to 45 KiB. After 32 KiB, its own pool's next size is 1 MiB.
+	pool := experimental.BufferPool(mem.NewTieredBufferPool(256, 4<<10, 16<<10, 32<<10, 64<<10))
+	options := append([]grpc.ServerOption{grpc.ConnectionTimeout(greetLimit), grpc.Creds(creds), pool}, cfg.ServerOptions...)
 	options = append(options, grpc.WriteBufferSize(connmem.WriteBuffer)) // with less, slow readers would not count
 	o := &outlet{
 		listener: connlimit.New(cfg.ClientListener, cfg.Logger),

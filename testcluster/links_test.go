@@ -23,8 +23,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		module, _, _ := strings.Cut(dep, "/")
 		standard := !strings.Contains(module, ".")
 		served := strings.HasPrefix(dep, "google.golang.org/grpc/health/") || strings.HasPrefix(dep, "google.golang.org/grpc/reflection") ||
-			strings.HasPrefix(dep, "google.golang.org/protobuf/") || dep == "google.golang.org/grpc/test/bufconn" ||
-			dep == "google.golang.org/grpc/experimental" // the server's buffer pool
+			strings.HasPrefix(dep, "google.golang.org/protobuf/") || dep == "google.golang.org/grpc/test/bufconn"
 		if !standard && !served && !slices.Contains(needed, dep) {
 			t.Errorf("testcluster links %s", dep)
 		}

@@ -679,17 +679,23 @@ func TestOnceNamesItsShortestPeriod(t *testing.T) {
 	}
 }
 
+// machineOvertakenBy returns a machine whose first Acquire arrives just after the late one.
+func machineOvertakenBy(late *client.AcquireRequest, cl client.RaftLockClient) *machine {
+	m := newMachine(cl)
+	m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+		m.onAcquire(nil)
+		_, _ = cl.Acquire(ctx, late)
+		return cl.Acquire(ctx, req)
+	})
+	return m
+}
+
 // The record of an earlier run arrives between the two looks. Its period was over before this call began.
 func TestOnceRunsDespiteARecordThatComesAPeriodLate(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		cl, late := c.Client(), lateRecord()
 		time.Sleep(period)
-		m := newMachine(cl)
-		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-			m.onAcquire(nil)
-			_, _ = cl.Acquire(ctx, late)
-			return cl.Acquire(ctx, req)
-		})
+		m := machineOvertakenBy(late, cl)
 		ran, err := client.Once(t.Context(), m, "job", period, func(context.Context, int64) error { return nil })
 		succeeds(t, err)
 		equal(t, "whether the job ran", ran, true)
@@ -703,12 +709,7 @@ func TestOnceRunsWhateverBecomesOfTheReleaseOfALateRecord(t *testing.T) {
 			bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 				cl, late := c.Client(), lateRecord()
 				time.Sleep(period)
-				m := newMachine(cl)
-				m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-					m.onAcquire(nil)
-					_, _ = cl.Acquire(ctx, late)
-					return cl.Acquire(ctx, req)
-				})
+				m := machineOvertakenBy(late, cl)
 				m.onRelease(func(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 					m.onRelease(nil)
 					if fault == "its answer is lost" {

@@ -113,7 +113,8 @@ type Config struct {
 	//   - Clients can use each compressor that your program registers. The member counts the
 	//     unpacked request, but not the compressor's own memory. Limit zstd's window.
 	//   - An interceptor must not both choose a compressor and send the headers.
-	//   - A buffer pool here replaces the member's. It needs a size of 64 KiB.
+	//   - A buffer pool here replaces the member's. Let it offer buffers of 64 KiB, or
+	//     small requests can keep much larger ones.
 	//
 	// Unary interceptors do not see the streams of health and reflection. If Authorize
 	// relies on them, it must refuse a call that they have not checked.

@@ -29,8 +29,9 @@ const (
 	itemCost = 64
 	// escapeCost is a byte that is not UTF-8 in the text of an error. gRPC writes it as %EF%BF%BD.
 	escapeCost = 9
-	// maxSearched is how much of a call's headers is searched for such bytes. The rest counts as
-	// the worst case. A search of all would be slow, because one byte can stand for 4 KiB.
+	// maxSearched is how many bytes of a call's headers escapes reads. It assumes that all
+	// further bytes are escaped. Reading them all would be slow: HTTP/2 compresses headers,
+	// so a client can repeat a header of 4 KiB by sending one byte.
 	maxSearched = 64 << 10
 	// gRPC keeps a frame of more than unpooled bytes in a buffer of up to pooled bytes.
 	unpooled, pooled = 1 << 10, 16 << 10

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -202,4 +203,21 @@ func TestRemoteGrantsDoNotDisplaceAMembersOwn(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A holder asks again, and the call times out after an attempt at each member. Its release passes
+// the attempts that still wait at the leader. They must not take the lock again: nothing withdraws them.
+func TestCallThatTimesOutBeforeAReleaseLeavesNoGrant(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl, req := streaming(t, remote(t, c, nil, 0, 1, 2)), twinRequest("l")
+		held := take(t, cl, &req)
+		for i := range 3 {
+			c.DelayDisk(i, 50*time.Millisecond, 0)
+		}
+		if _, err := cl.Acquire(limit(t, 40*time.Millisecond), &req); !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Fatalf("got %v, want ErrOutcomeUnknown", err)
+		}
+		give(t, cl, held)
+		wantFreeAfter(t, cl, 3*time.Second)
+	}, testcluster.WithGRPC())
 }

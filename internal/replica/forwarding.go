@@ -42,7 +42,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 			c.Patience = r.unheardPatience()
 		}
 		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
-		if r.admitForwarded(c, arrived) && (c.waits() || isForced(&m)) {
+		if r.admitForwarded(c, arrived) && (c.waits() || isRepeatedAcquire(&c.Cmd) || isForced(&m)) {
 			r.waiters.remember(c)
 			r.hearFrom(from) // or dropSilent would send it back at every tick
 		}
@@ -79,6 +79,12 @@ func undoesIfLate(m *frame.Forward) bool {
 	kind := m.Cmd.Kind
 	undoes := kind == command.Enqueue || kind == command.Cancel || kind == command.Acquire && m.Cmd.Request == ""
 	return m.Kind == frame.Change || m.Kind == frame.Call && (undoes || isForced(m))
+}
+
+// isRepeatedAcquire reports whether a command is a later attempt of an Acquire. It must not be
+// proposed after its caller has left: the table keeps a grant for its TTL once two attempts have got it.
+func isRepeatedAcquire(cmd *command.Command) bool {
+	return cmd.Kind == command.Acquire && cmd.Attempt > 1
 }
 
 // isForced reports whether a call is a forced release. No other release is sent with its term.

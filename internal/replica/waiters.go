@@ -14,7 +14,7 @@ import (
 // waiters holds a leader's calls while their commands wait in a lock's queue.
 type waiters struct {
 	attached map[uint64]*attachment // by the waiter's number
-	// forwarded are other members' calls that may wait. Their members can cancel them.
+	// forwarded are the calls that other members can cancel, such as waits and repeated acquires.
 	forwarded map[forwardedID]*Call
 	ofMember  map[uint64]int // how many of them each member has
 
@@ -165,7 +165,7 @@ func (w *waiters) interruptAll() (exits []exit) {
 	return exits
 }
 
-// remember notes a forwarded call that may come to wait.
+// remember notes a forwarded call that its member can cancel.
 func (w *waiters) remember(c *Call) {
 	key := forwardedID{c.from, c.id}
 	if w.forwarded[key] == nil {

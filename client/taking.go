@@ -215,10 +215,9 @@ func waitIsOver(err error) bool {
 	return errors.Is(err, ErrTimeout) && detailsOf(err)[detailOutcome] == outcomeNotAcquired
 }
 
-// isPaused reports whether a recovered cluster has refused a call, and nothing came of it.
-func isPaused(err error) bool {
-	return detailsOf(err)["recovery"] != "" && !errors.Is(err, ErrOutcomeUnknown)
-}
+// isPaused reports whether a recovered cluster has refused a call. An earlier attempt may have
+// had an unknown outcome, but no wait survives a recovery.
+func isPaused(err error) bool { return detailsOf(err)["recovery"] != "" }
 
 // prepare is persist for a call without which there is no lock. Its error says that.
 func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {

@@ -82,3 +82,22 @@ func TestWithWaitEndsWithErrTimeoutBetweenTwoRetries(t *testing.T) {
 		}
 	})
 }
+
+// The first attempt is lost with the old cluster. The client's retries reach the recovered one.
+func TestHoldThatWaitedBeforeARecoveryWaitsForThePause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, pauseEnd := newFleet(t), time.Now().Add(5*time.Second)
+		var m *fakeMember
+		m = f.member(n1, dropping(&m, 1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if _, acquires := req.(*pb.AcquireRequest); acquires && time.Now().Before(pauseEnd) {
+				return nil, refusal(codes.Unavailable, detailOf(pb.ErrorCode_UNAVAILABLE, "outcome", "not_proposed", "recovery", "5s"))
+			}
+			return yes(ctx, method, req)
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if err := Do(ctx, f.client(nil, n1), "l", func(context.Context, int64) error { return nil }); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/snapshot"
 )
@@ -228,22 +229,31 @@ func (o *simOracle) first(m *simMember, e *raftpb.Entry) {
 			o.sweep = e.GetIndex()
 		}
 		o.stamp(e, &decoded)
-		o.noteAttempts(e.GetTerm(), decoded.Commands)
+		o.noteAttempts(m, e.GetTerm(), decoded.Commands)
 	}
 }
 
 // noteAttempts notes which callers have two attempts in the table at once. The table cannot
 // tell them from two callers, of whom one may have been told. So it must not shorten their grant.
-func (o *simOracle) noteAttempts(term uint64, commands []command.Command) {
+func (o *simOracle) noteAttempts(m *simMember, term uint64, commands []command.Command) {
 	for _, c := range commands {
 		switch ask := (simAsk{c.Lock, c.Client, c.Request}); c.Kind {
 		case command.Acquire:
-			o.twice[ask] = c.Attempt > 1 && (o.twice[ask] || o.asks[ask] == term)
+			o.twice[ask] = c.Attempt > 1 && (o.twice[ask] || o.asks[ask] == term) || joinsAPlainWait(m, ask)
 			o.asks[ask] = term
 		case command.Detach:
 			delete(o.asks, ask)
 		}
 	}
+}
+
+// joinsAPlainWait reports whether a plain call finds its client's last call still in the queue.
+// That call's end is on its way then. The table sees two calls that share a wait.
+func joinsAPlainWait(m *simMember, ask simAsk) bool {
+	v, _ := m.r.Table().Info(ask.lock)
+	return ask.request == "" && v.Waiters > 0 && slices.ContainsFunc(m.r.Table().View().Waiters(v.ID), func(w fsm.Waiter) bool {
+		return w.Client == ask.client && w.Request == "" && !w.Detached
+	})
 }
 
 // stamp holds an entry's stamp against those before it: between two of them no

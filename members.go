@@ -23,8 +23,8 @@ type Member struct {
 	// Do not publish it: members also recognize each other by it.
 	NodeID uint64
 	// PeerAddress is where the member that was asked reaches this one: where its
-	// configuration says, otherwise where AddMember said. An AddMember after its start
-	// counts more than its configuration.
+	// configuration says, otherwise where AddMember said. An AddMember after it became
+	// ready counts more than its configuration. If it has missed one before, restart it.
 	PeerAddress string
 	// ClientAddress is where it serves programs that do not embed, as far as the
 	// member that was asked has been told; empty when it serves nobody.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -402,6 +403,7 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 		queue, closing := o.mu.queue, o.mu.closing
 		o.mu.queue, o.mu.bytes, o.mu.room = frame.Frame{}, 0, o.mu.backlogBytes
 		o.mu.Unlock()
+		queue.Messages = withoutRepeats(queue.Messages)
 		if !backlog.Empty() {
 			queue.Forwards = append(queue.Forwards, backlog.Cut(maxFrameFill).Forwards...)
 			if backlog.Empty() {
@@ -425,4 +427,19 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 			return errRemovedPeer
 		}
 	}
+}
+
+// withoutRepeats drops each append that has the same entries as the one before it. Until a peer
+// that is behind has stored an append, raft repeats it for each heartbeat that the peer answers.
+// On a slow link, dozens of these would delay the entries that follow.
+func withoutRepeats(messages []*raftpb.Message) []*raftpb.Message {
+	var last *raftpb.Message
+	return slices.DeleteFunc(messages, func(m *raftpb.Message) bool {
+		if m.GetType() != raftpb.MsgApp || len(m.GetEntries()) == 0 {
+			return false
+		}
+		repeats := m.GetTerm() == last.GetTerm() && m.GetIndex() == last.GetIndex() && len(m.GetEntries()) == len(last.GetEntries())
+		last = m
+		return repeats
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/frame"
@@ -125,6 +126,29 @@ func TestAnswersOvertakeThoseThatYield(t *testing.T) {
 		}
 		if before := slices.Index(ids, renewal); before < 0 || before > grants/2 {
 			t.Errorf("the renewal is answered after %d of %d grants", before, grants)
+		}
+	})
+}
+
+// raft repeats an append for each answered heartbeat, until a peer that is behind has stored it.
+// Each repeat can have a megabyte. Appends that differ, and all other messages, must still go.
+func TestAppendThatIsQueuedAgainIsSentOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		appendOf := func(term, index uint64, entries int) *raftpb.Message {
+			return &raftpb.Message{Type: raftpb.MsgApp.Enum(), Term: &term, Index: &index, Entries: slices.Repeat([]*raftpb.Entry{{}}, entries)}
+		}
+		first, beat := appendOf(2, 7, 1), &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(2))}
+		others := []*raftpb.Message{appendOf(2, 7, 2), appendOf(2, 9, 2), appendOf(3, 9, 2), appendOf(3, 11, 0), appendOf(3, 11, 0)}
+		o := newOutbox(startMember(t, storage.NewMemoryStorage(), nil).peers, "n2", 2)
+		o.mu.up = true
+		o.send(slices.Concat([]*raftpb.Message{first, beat, first, first, beat}, others))
+		link, gone := &slowStream{frames: make(chan []byte)}, make(chan struct{})
+		defer close(gone)
+		go func() { _ = o.pump(link, gone) }() // it ends as it is made to
+		f, err := frame.Decode(<-link.frames, command.NewestFormat)
+		want := slices.Concat([]*raftpb.Message{first, beat, beat}, others)
+		if err != nil || !slices.EqualFunc(f.Messages, want, func(a, b *raftpb.Message) bool { return proto.Equal(a, b) }) {
+			t.Errorf("sent %v, %v, want %v", f.Messages, err, want)
 		}
 	})
 }

@@ -272,9 +272,10 @@ func nowhere() *failure {
 }
 
 // worse picks the failure that tells more of two of a pass: what a member said,
-// rather than that another cannot be reached; among equals the later.
+// rather than that another cannot be reached; among equals the later. The pause after
+// a recovery tells most: it is the leader's answer, and Hold waits for its end.
 func worse(a, b *failure) *failure {
-	if a.sent && !b.sent {
+	if a.sent && !b.sent || a.details["recovery"] != "" {
 		return a
 	}
 	return b

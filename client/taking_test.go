@@ -86,18 +86,38 @@ func TestWithWaitEndsWithErrTimeoutBetweenTwoRetries(t *testing.T) {
 // The first attempt is lost with the old cluster. The client's retries reach the recovered one.
 func TestHoldThatWaitedBeforeARecoveryWaitsForThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, pauseEnd := newFleet(t), time.Now().Add(5*time.Second)
+		f := newFleet(t)
 		var m *fakeMember
-		m = f.member(n1, dropping(&m, 1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			if _, acquires := req.(*pb.AcquireRequest); acquires && time.Now().Before(pauseEnd) {
-				return nil, refusal(codes.Unavailable, detailOf(pb.ErrorCode_UNAVAILABLE, "outcome", "not_proposed", "recovery", "5s"))
-			}
-			return yes(ctx, method, req)
-		}))
+		m = f.member(n1, dropping(&m, 1, pausedFor(5*time.Second)))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if err := Do(ctx, f.client(nil, n1), "l", func(context.Context, int64) error { return nil }); err != nil {
 			t.Error(err)
 		}
 	})
+}
+
+// A member that has not joined the recovered cluster yet must not hide the leader's answer.
+func TestHoldWaitsForThePauseBesideAMemberThatCannotServe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, pausedFor(5*time.Second))
+		f.member(n2, func(context.Context, string, proto.Message) (proto.Message, error) { return nil, noLeader() })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if err := Do(ctx, f.client(nil, n1, n2), "l", func(context.Context, int64) error { return nil }); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// pausedFor answers as a cluster that was just recovered.
+func pausedFor(d time.Duration) script {
+	end := time.Now().Add(d)
+	return func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		if _, acquires := req.(*pb.AcquireRequest); acquires && time.Now().Before(end) {
+			return nil, refusal(codes.Unavailable, detailOf(pb.ErrorCode_UNAVAILABLE, "outcome", "not_proposed", "recovery", d.String()))
+		}
+		return yes(ctx, method, req)
+	}
 }

@@ -24,21 +24,25 @@ const (
 // take takes one lock. With WithWait it tries until that time has passed since begun,
 // whatever keeps the cluster from answering.
 func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*lease, error) {
-	own := clock.Of(c)
-	if o.req.WaitTimeout == 0 {
-		l, err := o.takeBefore(ctx, c)
-		// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
-		// A wrapper may give each call a timeout.
-		for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err) || metDeadline(err))) && ctx.Err() == nil {
-			if pause(ctx, own, holdPause); ctx.Err() != nil {
-				err = endedAfter(ctx, err)
-				break
-			}
-			l, err = o.takeBefore(ctx, c)
-		}
-		return l, o.explain(err, own.Now().Sub(begun))
+	if o.req.WaitTimeout != 0 {
+		return o.takeWithin(ctx, c, begun)
 	}
-	return o.takeWithin(ctx, c, begun)
+	own, unknown := clock.Of(c), false
+	l, err := o.takeBefore(ctx, c)
+	// The cluster limits a wait, 24 h by default. After a recovery it takes none for a while.
+	// A wrapper may give each call a timeout.
+	for (waitIsOver(err) || o.req.Wait && (isPaused(err) || missedGrant(err) || metDeadline(err))) && ctx.Err() == nil {
+		unknown = unknown || isPaused(err) && errors.Is(err, ErrOutcomeUnknown) // no withdrawal ends a recovered grant
+		if pause(ctx, own, holdPause); ctx.Err() != nil {
+			err = endedAfter(ctx, err)
+			break
+		}
+		l, err = o.takeBefore(ctx, c)
+	}
+	if unknown {
+		err = stillUnknown(ctx, err)
+	}
+	return l, o.explain(err, own.Now().Sub(begun))
 }
 
 // takeWithin is take with WithWait. It keeps its claim while that may have a wait or a grant.

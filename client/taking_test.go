@@ -121,3 +121,17 @@ func pausedFor(d time.Duration) script {
 		return yes(ctx, method, req)
 	}
 }
+
+// The lost attempt may have a grant. That survives a recovery, and no withdrawal can end it.
+func TestHoldThatEndsInThePauseTellsOfItsLostAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		var m *fakeMember
+		m = f.member(n1, dropping(&m, 1, pausedFor(time.Hour)))
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		if _, err := Hold(ctx, f.client(nil, n1), "l"); !is(err, ErrOutcomeUnknown, ErrTimeout, context.DeadlineExceeded) {
+			t.Errorf("got %v, want a timeout with ErrOutcomeUnknown", err)
+		}
+	})
+}

@@ -116,13 +116,13 @@ func (t *Tracker) Done(key Key) {
 	next()
 }
 
-// follow lets Done start the next withdrawal of a key. It returns false if none is under way.
-// Unless always is set, it also returns false if that one has no asker, and so ends any grant.
-func (t *Tracker) follow(key Key, next func(), always bool) bool {
+// follow lets Done start the next withdrawal of a key. It returns false if none is under way,
+// or if neither has an asker: then the next would only repeat the first.
+func (t *Tracker) follow(key Key, next func(), nextHasAsker bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	w, ok := t.withdrawals[key]
-	if !ok || w.asker == 0 && !always {
+	if !ok || w.asker == 0 && !nextHasAsker {
 		return false
 	}
 	w.next = next

@@ -24,7 +24,8 @@ type Member struct {
 	NodeID uint64
 	// PeerAddress is where the member that was asked reaches this one: where its
 	// configuration says, otherwise where AddMember said. An AddMember after it became
-	// ready counts more than its configuration. If it has missed one before, restart it.
+	// ready counts more than its configuration. It can miss one while it starts or is
+	// cut off. Then restart it with the right address.
 	PeerAddress string
 	// ClientAddress is where it serves programs that do not embed, as far as the
 	// member that was asked has been told; empty when it serves nobody.

@@ -168,6 +168,13 @@ func (c *child) reap() (*os.ProcessState, error) {
 	return c.cmd.ProcessState, nil
 }
 
+// groupRuns reports whether a child of this process runs in the command's group. It asks the
+// kernel, which also knows those that /proc hides. Without WEXITED, children that have ended do not count.
+func (c *child) groupRuns() bool {
+	var info unix.Siginfo
+	return unix.Waitid(unix.P_PGID, c.pid, &info, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil) == nil
+}
+
 // reapTraced takes note of the end of threads that have called PTRACE_TRACEME. Only the
 // parent can do that, and until then their process does not end. It asks the kernel: /proc
 // leaves out threads while others end. The command's first thread is left for reap.

@@ -103,6 +103,9 @@ func TestWatchdogEndsWhomTheTableLacks(t *testing.T) {
 	}
 	dog.begin("the test says so")
 	<-dog.told
+	if hidesProcesses() { // on such a machine, it waits until SIGKILL is due
+		dog.killAt = Now()
+	}
 	dog.look()
 	if !dog.over {
 		t.Error("the watchdog goes on, although it sees nobody")

@@ -50,6 +50,12 @@ func processes() (map[int]process, error) {
 	return table, nil
 }
 
+// hidesProcesses reports whether the table lacks processes because of hidepid. It then lacks the first one.
+func hidesProcesses() bool {
+	_, shown, _ := readProcess(os.ReadFile, 1) // after an error, it may hide some
+	return !shown
+}
+
 // addProcesses adds those that a table lacks.
 func addProcesses(table map[int]process) error {
 	entries, err := insist(os.ReadDir, "/proc")

@@ -382,12 +382,12 @@ func (s *supervisor) look() {
 func (s *supervisor) gone(daemons bool) bool {
 	// Two looks at most: a family that keeps forking must not put off its signals.
 	for range 2 {
-		if len(s.family.left(daemons)) > 0 {
+		if len(s.family.left(daemons)) > 0 || hidesProcesses() && s.child.groupRuns() {
 			return false
 		}
 		// A daemon that is left alone may have new orphans at every look.
 		if members, ofDaemons := s.reapOrphans(); members == 0 && (ofDaemons == 0 || !daemons) {
-			// Of a group that /proc hides (hidepid), nobody can say who is left.
+			// /proc may still hide a process of the group (hidepid).
 			_ = unix.Kill(-s.family.group, unix.SIGKILL)
 			return true
 		}

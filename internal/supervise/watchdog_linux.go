@@ -339,6 +339,9 @@ func (w *watcher) gone() bool {
 			return false
 		}
 	}
+	if !w.killed && hidesProcesses() && !errors.Is(unix.Kill(-w.Group, 0), unix.ESRCH) {
+		return false // a hidden process of the group may be cleaning up
+	}
 	before := maps.Clone(w.known)
 	w.family().kill(true)
 	// A new member that has ended already may have left a child in a new group.

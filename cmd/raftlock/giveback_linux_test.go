@@ -527,3 +527,32 @@ func (h *hungSet) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
+
+// Jobs of one identity end together, and reach its limit of calls. A moment later, the release succeeds.
+func TestRateLimitAtTheEndFreesTheLock(t *testing.T) {
+	flushSignals() // starts the goroutines of os/signal outside the bubble
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		l, locks := &locking{name: "a", ttl: time.Hour, log: &log}, &limitedReleases{}
+		locks.back = time.Now().Add(time.Second)
+		w := newWitness(locks, l.ttl, l.name)
+		held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.release(w, held, true); err != nil || !locks.released.Load() || log.Len() > 0 {
+			t.Errorf("released: %v, error: %v, log: %q", locks.released.Load(), err, &log)
+		}
+		time.Sleep(time.Minute) // for the hold's own release
+	})
+}
+
+// limitedReleases is like restarting, but its releases fail at a rate limit.
+type limitedReleases struct{ restarting }
+
+func (c *limitedReleases) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if time.Now().Before(c.back) {
+		return nil, client.ErrRateLimit
+	}
+	return c.restarting.Release(ctx, req)
+}

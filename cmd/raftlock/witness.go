@@ -130,12 +130,13 @@ func (w *witness) whyNotReleased() error {
 	return errors.Join(slices.Collect(maps.Values(w.kept))...)
 }
 
-// awaitReleases waits while an outage makes a release fail. The hold repeats that in the
-// background, and the exit would cut it off. A release that has timed out has had its time.
+// awaitReleases waits while an outage or a rate limit makes a release fail. The hold repeats that
+// in the background, and the exit would cut it off. A release that has timed out has had its time.
 func (w *witness) awaitReleases(ctx context.Context) {
 	_ = await(ctx, func() bool { // otherwise the lock ends with its TTL
 		err := w.whyNotReleased()
-		return !isOutage(err) || errors.Is(err, client.ErrTimeout)
+		repeated := isOutage(err) || errors.Is(err, client.ErrRateLimit)
+		return !repeated || errors.Is(err, client.ErrTimeout)
 	})
 }
 

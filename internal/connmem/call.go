@@ -95,7 +95,7 @@ func (c *call) escapes(value string) (n int64) {
 		return int64(len(value))
 	}
 	for i := range len(value) {
-		if value[i] > '~' || value[i] == '%' {
+		if b := value[i]; b < ' ' || b > '~' || b == '%' || b == '"' || b == '\\' { // some errors quote the value
 			n++
 		}
 	}

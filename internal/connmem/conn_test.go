@@ -592,3 +592,14 @@ func TestResetsAreConfirmedInSmallReads(t *testing.T) {
 		t.Errorf("the call still costs %d, want %d", cost, slotCost)
 	}
 }
+
+// The error for an unknown compressor quotes its name. gRPC then keeps the name and twice as much.
+func TestQuotesInErrorsAreCounted(t *testing.T) {
+	const size = 60_000
+	for _, escaped := range []string{`"`, `\`} {
+		var c call
+		if c.header("grpc-encoding", string(bytes.Repeat([]byte(escaped), size))); c.cost() < 3*size {
+			t.Errorf("%d times %s cost %d", size, escaped, c.cost())
+		}
+	}
+}

@@ -95,3 +95,8 @@ func TestTinyFramesAfterARequestAreCounted(t *testing.T) {
 func TestEscapesInErrorsAreCounted(t *testing.T) {
 	attackWithoutReading(t, func(a *attacker) { a.call("/" + strings.Repeat("\xff", 15_000) + "/Method") })
 }
+
+// A header may have tabs. In an error, each becomes three bytes.
+func TestTabsInErrorsAreCounted(t *testing.T) {
+	attackWithoutReading(t, func(a *attacker) { a.call("/" + strings.Repeat("\t", 16_000) + "/Method") })
+}

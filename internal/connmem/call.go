@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc/encoding"
 )
 
@@ -47,6 +48,9 @@ const (
 	// measured is up to what size a compressed message is unpacked, to learn its real size.
 	// Valid requests are smaller.
 	measured = 16 << 10
+	// unpackBuffer is where gRPC unpacks even a tiny request. With Authorize or another stats
+	// handler, a unary call keeps it until its client stops sending.
+	unpackBuffer = 32 << 10
 )
 
 // call is one gRPC call, and what the server may keep of it.
@@ -57,6 +61,9 @@ type call struct {
 	backlog int64 // bytes that have arrived, less those that the server has taken
 	further int64 // the bytes of whole messages after the first
 	padding int64 // gRPC gives its window back at once, but keeps it with the frame
+
+	unpacked bool // a compressed message has arrived
+	sentAll  bool // the client has closed its side
 
 	compressor encoding.Compressor // nil unless the host has registered it, and it is not gzip
 
@@ -73,6 +80,9 @@ func (c *call) cost() int64 {
 	if !c.stream { // otherwise an idle client would pay for requests that were answered long ago
 		// largest has the buffers of the first request. An honest unary call has no other.
 		unread += min(waiting, untold) + (poolGrowth-1)*min(waiting, untold, c.further)
+		if c.unpacked && !c.sentAll {
+			unread += unpackBuffer
+		}
 	}
 	return callCost + c.headers + c.largest + c.padding + c.buffers + unread
 }
@@ -105,6 +115,7 @@ func (c *call) escapes(value string) (n int64) {
 // data counts the start of a DATA frame.
 func (c *call) data(f frame) {
 	c.backlog += int64(f.Length)
+	c.sentAll = c.sentAll || f.Flags.Has(http2.FlagDataEndStream)
 	if !c.stream && c.largest > 0 { // nobody may take this frame, and a tiny one is mostly overhead
 		c.padding += itemCost
 	}
@@ -142,6 +153,7 @@ func (c *call) follow(p []byte, unpackers *sync.Pool) (unmeasured [][]byte) {
 		case compressed:
 			size = unpackedSize(unpackers, c.packed, size*inflated)
 		}
+		c.unpacked = c.unpacked || compressed
 		if c.largest > 0 {
 			c.further += c.arrived
 		}

@@ -134,6 +134,8 @@ func stillUnknown(ctx context.Context, err error) error {
 	f := &failure{code: e.Code, cause: e.Err}
 	if wasEndedBy(ctx, err) {
 		f = endedBy(ctx.Err()) // ErrLeaderUnavailable must go: it says that nothing was proposed
+	} else if errors.Is(e, ErrLeaderUnavailable) {
+		f = &failure{code: e.Code, message: reasonOf(e)}
 	}
 	f.details = e.Details
 	return f.as(outcomeUnknown).err(e.Op)

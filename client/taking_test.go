@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -132,6 +133,26 @@ func TestHoldThatEndsInThePauseTellsOfItsLostAttempt(t *testing.T) {
 		defer cancel()
 		if _, err := Hold(ctx, f.client(nil, n1), "l"); !is(err, ErrOutcomeUnknown, ErrTimeout, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a timeout with ErrOutcomeUnknown", err)
+		}
+	})
+}
+
+// ErrLeaderUnavailable says that nothing was proposed. That is not true of the lost attempt.
+func TestHoldThatFindsNoLeaderInThePauseTellsOfItsLostAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, paused, leaderGone := newFleet(t), pausedFor(time.Hour), time.Now().Add(5*time.Second)
+		var m *fakeMember
+		m = f.member(n1, dropping(&m, 1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if time.Now().After(leaderGone) {
+				return nil, noLeader()
+			}
+			return paused(ctx, method, req)
+		}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := Hold(ctx, f.client(nil, n1), "l")
+		if !is(err, ErrOutcomeUnknown, ErrUnavailable) || errors.Is(err, ErrLeaderUnavailable) {
+			t.Errorf("got %v, want ErrOutcomeUnknown without ErrLeaderUnavailable", err)
 		}
 	})
 }

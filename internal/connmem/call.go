@@ -28,7 +28,8 @@ const (
 	streamCost = 240 << 10
 	// itemCost is what gRPC adds to a frame or a header field.
 	itemCost = 64
-	// escapeCost is a byte that is not UTF-8 in the text of an error. gRPC writes it as %EF%BF%BD.
+	// escapeCost is the most that one byte can take in the text of an error. gRPC writes a
+	// byte that is not UTF-8 as %EF%BF%BD. Tabs and quotes take less, but count the same.
 	escapeCost = 9
 	// maxSearched is how many bytes of a call's headers escapes reads. It assumes that all
 	// further bytes are escaped. Reading them all would be slow: HTTP/2 compresses headers,

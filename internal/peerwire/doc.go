@@ -44,7 +44,8 @@
 //	                          than 10 s between them)
 //
 // A peer that is alive but receives nothing is not gone: Send waits for it, as
-// soon as the window of 8 MiB is full.
+// soon as the window of 8 MiB is full. A busy stream needs 30 kB/s. On a slower
+// link, the dialler can take its peer for gone.
 //
 // # What it refuses
 //

@@ -50,10 +50,19 @@ func processes() (map[int]process, error) {
 	return table, nil
 }
 
-// hidesProcesses reports whether the table lacks processes because of hidepid. It then lacks the first one.
+// hidesProcesses reports whether the table lacks processes because of hidepid. It then lacks the first one,
+// unless that is the caller's own, as in a container. There, only the options of the mount tell.
 func hidesProcesses() bool {
-	_, shown, _ := readProcess(os.ReadFile, 1) // after an error, it may hide some
-	return !shown
+	if _, shown, _ := readProcess(os.ReadFile, 1); !shown { // after an error, it may hide some
+		return true
+	}
+	mounts, err := insist(os.ReadFile, "/proc/self/mounts")
+	for line := range bytes.Lines(mounts) {
+		if bytes.Contains(line, []byte(" /proc proc ")) && bytes.Contains(line, []byte(",hidepid=")) { // the kernel omits hidepid=0
+			return true
+		}
+	}
+	return isShortage(err)
 }
 
 // addProcesses adds those that a table lacks.

@@ -149,6 +149,23 @@ func TestInterruptUnderAForcedLockEndsTheScript(t *testing.T) {
 	}
 }
 
+// The read of a certificate hangs, as on a dead mount.
+func TestFirstSignalEndsAReadThatHangs(t *testing.T) {
+	t.Parallel()
+	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGINT} {
+		fifo := filepath.Join(t.TempDir(), "ca.pem")
+		noError(t, unix.Mkfifo(fifo, 0o600))
+		p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--ca", fifo, "--", "true"}).start()
+		ca, err := os.OpenFile(fifo, os.O_WRONLY, 0) // returns when raftlock reads
+		noError(t, err)
+		send(t, p.Process.Pid, sig)
+		if sig == unix.SIGINT && !diesOfInterrupt(p) || sig == unix.SIGTERM && p.end() != 143 {
+			t.Errorf("%v: it ended with %v: %s", sig, p.ProcessState, &p.err)
+		}
+		noError(t, ca.Close())
+	}
+}
+
 // A SIGQUIT comes while a certificate is read. Go must not answer it with a dump.
 func TestEarlySIGQUITGivesNoDump(t *testing.T) {
 	t.Parallel()

@@ -198,7 +198,7 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 	if err != nil {
 		return err
 	}
-	locks, err := l.dial()
+	locks, err := l.dialInTime(cmd.Context(), l.dial)
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,37 @@ const (
 	silentAfter = 3 * time.Second
 )
 
+// dialInTime calls dial, which reads the files of TLS. That can hang, so a signal and --wait end it.
+// A very short --wait is meant for the lock: the files get at least silentAfter.
+func (l *locking) dialInTime(ctx context.Context, dial func() (client.Client, error)) (client.Client, error) {
+	var late <-chan time.Time
+	if l.wait > 0 {
+		late = time.After(max(l.wait, silentAfter))
+	}
+	var locks client.Client
+	dialed, left := make(chan error), make(chan struct{})
+	defer close(left)
+	go func() {
+		var err error
+		locks, err = dial()
+		select {
+		case dialed <- err:
+		case <-left:
+			if err == nil {
+				_ = locks.Close() // it has made no call
+			}
+		}
+	}()
+	select {
+	case err := <-dialed:
+		return locks, err
+	case <-ctx.Done():
+		return nil, l.interrupted(signalOf(ctx), nil)
+	case <-late:
+		return nil, &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: reading --ca, --cert or --key hangs; check these files", l.what())}
+	}
+}
+
 // acquire waits for the lock with take. After an error, the hold may still be releasing a part
 // of its set in the background. The exit would cut that off, so acquire releases it, too.
 func (l *locking) acquire(s *invocation, take func(context.Context) error) error {

@@ -79,6 +79,23 @@ func (s *Store) checkLock() error {
 	return err
 }
 
+// refuseOpenLog returns an error if another store has the log open, whose LOCK was deleted.
+// etcd's code notices that only after the repairs, which would cut off that store's running write.
+// It tries all segments, because a new one is unlocked for a moment.
+func (s *Store) refuseOpenLog() error {
+	segments, _ := listSegments(s.walDir()) // the scan reports what is wrong with them
+	for _, seg := range segments {
+		file, err := lockSoon(func() (*fileutil.LockedFile, error) { return fileutil.TryLockFile(seg.path, os.O_RDWR, 0) })
+		if errors.Is(err, fileutil.ErrLocked) {
+			return fmt.Errorf("%w: %s", raftlock.ErrLocked, s.dir)
+		}
+		if err == nil {
+			_ = file.Close() // nothing was written
+		}
+	}
+	return nil
+}
+
 // makeDir makes dir and its missing parents, and each name durable in its
 // parent: a log that is fsynced in a directory that is not can vanish whole.
 func makeDir(dir string) error {

@@ -18,6 +18,9 @@ import (
 // accept; then it repairs a torn end, removes what unfinished calls have left,
 // opens the log, and reads it.
 func (s *Store) openWAL() (raftlock.Recovered, error) {
+	if err := s.refuseOpenLog(); err != nil {
+		return raftlock.Recovered{}, err
+	}
 	found, err := s.scanWAL()
 	if err != nil {
 		return raftlock.Recovered{}, err

@@ -89,6 +89,26 @@ func TestOpenRefusesASecondHold(t *testing.T) {
 	open(t, dir)
 }
 
+// Somebody takes LOCK for stale, deletes it and starts the member again. The second store must
+// not clean up: the first one would fail at its next segment, or lose the write that it is making.
+func TestSecondStoreChangesNothingWithoutTheLock(t *testing.T) {
+	dir := testsize.MemoryDir(t)
+	synctest.Test(t, func(t *testing.T) {
+		first, id := open(t, dir), storagetest.ID()
+		id.Started = true
+		_, err := first.Load()
+		must(t, errors.Join(err, first.SaveIdentity(storagetest.Bare()), first.Bootstrap(id)))
+		synctest.Wait() // the next segment is allocated
+		must(t, os.Remove(filepath.Join(dir, lockName)))
+		if _, err := tryLoad(t, dir); !errors.Is(err, raftlock.ErrLocked) || !strings.Contains(err.Error(), dir) {
+			t.Errorf("second Load: %v, want ErrLocked with the directory's name", err)
+		}
+		for i := range uint64(3) {
+			must(t, first.Append(storagetest.Hard(2, 7, 1), storagetest.Entries(2, 2+i, strings.Repeat("x", testSegmentSize))))
+		}
+	})
+}
+
 // The lock of a closed store can linger in a child process that has not run its program yet.
 func TestOpenWaitsForALockThatLingers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -290,11 +290,12 @@ func TestOtherClientsGetTheDefaultWait(t *testing.T) {
 
 // A deadline is in package time, however far the clock of a test's member has moved from that.
 func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
-	for _, ppm := range []float64{-500, 500} {
+	for _, ppm := range []float64{-30_000, 30_000} {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 1)
 			c.SkewRate(0, ppm)
-			time.Sleep(20 * time.Minute)
+			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes of a real machine
+			c.SkewRate(0, ppm/60)
 			cfg := at(c, 0)
 			cfg.Client = c.Node(0).Client()
 			d := openDesk(t, cfg)

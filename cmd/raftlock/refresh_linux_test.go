@@ -270,15 +270,18 @@ func (b *backAtTheRelease) Release(context.Context, *client.ReleaseRequest) (*cl
 func TestRefusedReleaseOfASetIsHeard(t *testing.T) {
 	flushSignals() // starts the goroutines of os/signal outside the bubble
 	for _, taken := range []string{"a", "b"} {
-		l := &locking{name: "a", and: []string{"b"}, ttl: time.Hour, log: io.Discard}
-		w := newWitness(halfHeard{taken: taken}, l.ttl, l.names()...)
-		held, err := client.Hold(t.Context(), w, l.name, l.options()...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if code := report(t.Context(), l.release(w, held, true), "raftlock lock", true, io.Discard); code != exitLost {
-			t.Errorf("the lock %s was taken away, and the exit code is %d", taken, code)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			l := &locking{name: "a", and: []string{"b"}, ttl: 5 * time.Minute, log: io.Discard}
+			w := newWitness(halfHeard{taken: taken}, l.ttl, l.names()...)
+			held, err := client.Hold(t.Context(), w, l.name, l.options()...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if code := report(t.Context(), l.release(w, held, true), "raftlock lock", true, io.Discard); code != exitLost {
+				t.Errorf("the lock %s was taken away, and the exit code is %d", taken, code)
+			}
+			time.Sleep(2 * l.ttl) // for the hold's own release
+		})
 	}
 }
 

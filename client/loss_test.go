@@ -348,7 +348,7 @@ func isClosed(c <-chan struct{}) bool {
 // before the next holder is granted the lock. The long run has a thousand of them.
 func TestThousandLosses(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		seeds := testsize.Pick[uint64](100, 1000)
+		seeds := testsize.Pick(testsize.Raced[uint64](30, 100), 1000)
 		var all sync.WaitGroup
 		for seed := range seeds {
 			all.Go(func() { loseOnce(t, c, seed) })

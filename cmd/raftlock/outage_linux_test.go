@@ -13,19 +13,21 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // A set has its first lock and waits for the second. The first expires in an outage. No command
 // has run under it, so --wait goes on.
 func TestWaitForASetOutlastsAnOutage(t *testing.T) {
 	flushSignals() // starts the goroutines of os/signal outside the bubble
+	long := testsize.Raced(10*time.Minute, time.Hour)
 	for name, c := range map[string]struct {
 		wait, outage, takes time.Duration
 		failure             error
 		code                int
 	}{
 		"the cluster comes back": {time.Hour, 2 * time.Minute, 5 * time.Minute, client.ErrUnavailable, exitDone},
-		"it stays away":          {time.Hour, 2 * time.Hour, time.Hour, client.ErrUnavailable, exitNoCluster},
+		"it stays away":          {long, 2 * long, long, client.ErrUnavailable, exitNoCluster},
 		"the lock stays held":    {4 * time.Minute, 2 * time.Minute, 4 * time.Minute, client.ErrUnavailable, exitNotAcquired},
 		"without --wait":         {0, 2 * time.Minute, time.Minute, client.ErrUnavailable, exitLost},
 		"the lock is forced":     {time.Hour, 2 * time.Minute, time.Minute, client.ErrNotLockOwner, exitLost},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // The answer to an acquire is late. Meanwhile somebody has forced the lock, and the first renewal
@@ -236,7 +237,7 @@ func TestReleaseOfAnExpiredHoldIsHeard(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log strings.Builder
-				l := &locking{name: "a", ttl: time.Hour, log: &log}
+				l := &locking{name: "a", ttl: testsize.Raced(5*time.Minute, time.Hour), log: &log}
 				locks := &backAtTheRelease{answer: c.answer}
 				locks.end, locks.back, locks.outage = time.Now().Add(l.ttl), time.Now().Add(2*l.ttl), client.ErrUnavailable
 				w := newWitness(locks, l.ttl, l.name)

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/guard"
+	"github.com/raftlock/raftlock/internal/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -99,8 +100,12 @@ func TestOnlyRepeatedRefusalsOfAGrantAreSlowedDown(t *testing.T) {
 				if tc.unary {
 					spinner = p.dial(client.StreamOff)
 				}
+				calls := 1100
+				if tc.want == 0 { // nothing is delayed, so more calls show no other race
+					calls = testsize.Raced(100, calls)
+				}
 				begun := time.Now()
-				for i := range 1100 {
+				for i := range calls {
 					if i == 10 { // the second has begun
 						p.cycle(ctx, other)
 					}
@@ -206,7 +211,7 @@ func TestLoneClientIsNotSlowedDown(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {
 				c := p.dial(mode)
 				begun := time.Now()
-				for range 1100 {
+				for range testsize.Raced(50, 1100) {
 					if _, err := c.Release(t.Context(), &client.ReleaseRequest{LockID: "cycle", ClientID: "me", Version: 1}); err == nil {
 						t.Fatal("the release has succeeded")
 					}

@@ -44,7 +44,7 @@ func TestIdleClusterOnlyBeats(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := openIdle(t, disk)
 					prepare(c)
-					time.Sleep(time.Minute) // what came before is told everywhere
+					time.Sleep(testsize.Raced(10*time.Second, time.Minute)) // what came before is told everywhere
 					c.watch(span)
 				})
 			})

@@ -122,7 +122,7 @@ func testSnapshotPile(t *testing.T, early bool) {
 func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
 	for _, early := range []bool{false, true} {
 		inBubble(t, func(t *testing.T) {
-			c := newStuckFollower(t, 25, early)
+			c := newStuckFollower(t, testsize.Raced(5, 25), early)
 			close(c.disk.mended)
 			time.Sleep(2 * time.Second)
 			c.network.Isolate(c.third)
@@ -138,7 +138,7 @@ func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
 // the leader's pause.
 func TestRestartedFollowerSoonGetsItsSnapshot(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := newStuckFollower(t, 25, false)
+		c := newStuckFollower(t, testsize.Raced(5, 25), false)
 		c.network.Isolate(c.name)
 		close(c.disk.mended)
 		if err := c.behind.Close(); err != nil {

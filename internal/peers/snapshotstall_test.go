@@ -276,7 +276,7 @@ func TestLeaderWithABadDiskDoesNotKeepAMemberBehind(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				c := newFiveMembers(t)
+				c := newPatientMembers(t)
 				leader, behind := c.names[0], c.names[1]
 				c.leaveBehind(t, behind)
 				fault(c.disks[leader])

@@ -26,6 +26,10 @@ const (
 	childCountEnv = "RAFTLOCK_EMBED_COUNT" // a file of scriptLength+1 numbers
 )
 
+// onlyTraced makes strace stop a process only at the system calls that it traces.
+// Otherwise it stops at every call of the Go runtime too.
+const onlyTraced = "--seccomp-bpf"
+
 func init() {
 	if dir := os.Getenv(childDirEnv); dir != "" {
 		os.Exit(live(dir, os.Getenv(childCountEnv)))
@@ -149,6 +153,9 @@ func TestLongMemberBrokenAtEverySystemCall(t *testing.T) {
 					if call == "write" { // but not of what the runtime writes
 						args = append(args, paths...)
 					}
+					if strings.HasPrefix(how, "error=") { // strace sends no signal with this option
+						args = append(args, onlyTraced)
+					}
 					l := runLife(t, dir, args...)
 					if len(l.tokens) < scriptLength {
 						broken++
@@ -169,7 +176,7 @@ func TestLongMemberBrokenAtEverySystemCall(t *testing.T) {
 func recordLife(t *testing.T, strace, dir string) (calls map[string]int, paths []string) {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "strace")
-	l := runLife(t, dir, strace, "-f", "-qq", "-y", "-o", out, "-e", "trace=write,fsync,fdatasync,renameat,unlinkat")
+	l := runLife(t, dir, strace, onlyTraced, "-f", "-qq", "-y", "-o", out, "-e", "trace=write,fsync,fdatasync,renameat,unlinkat")
 	if len(l.tokens) != scriptLength {
 		t.Fatalf("%d of %d steps: %s", len(l.tokens), scriptLength, l.said)
 	}

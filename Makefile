@@ -11,6 +11,7 @@ RACE      ?= .
 DURATION  ?= 10m
 BENCH     ?= .
 BENCHPKGS ?= ./...
+LONGPKGS  ?= %
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 VULNDB    ?= golang.org/x/vulndb@latest
 
@@ -45,11 +46,12 @@ test: ## run the tests of all modules with few rounds (a minute)
 
 # Package internal/testsize tells the tests how many rounds to do. The package that
 # takes longest comes first, or a processor would idle at the end. Packages that never
-# ask for the size are left out: make test runs them in full.
+# ask for the size are left out: make test runs them in full. So are those that
+# LONGPKGS does not match, as in LONGPKGS='./client/ ./embed/'.
 LONG = $(sort $(dir $(shell grep -rlE --include='*_test.go' 'testsize\.(Pick|Long)|RAFTLOCK_LONG' .)))
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp)
-	RAFTLOCK_LONG=1 $(GO) test -vet=off -run '$(RUN)' ./testcluster $(filter-out ./testcluster/,$(LONG))
+	RAFTLOCK_LONG=1 $(GO) test -vet=off -run '$(RUN)' $(filter $(LONGPKGS),./testcluster/ $(filter-out ./testcluster/,$(LONG)))
 
 # One processor: with two, the detector itself can crash on timers in a synctest bubble
 # ("ThreadSanitizer: CHECK failed"). It finds races by their order, not by their timing.

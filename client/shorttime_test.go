@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -168,6 +169,20 @@ func TestHoldWithoutRetriesLeavesAHungLeaderAmongSuspects(t *testing.T) {
 		}, WithTTL(ttl), NoWait())
 		if err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// A call that has waited on the stream must not be given up, and repeated at another member.
+func TestAttemptHasTimeUnderTheLongestRequestTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &remote{cfg: Config{RequestTimeout: math.MaxInt64}}
+		x, s := &exchange{streamed: &streamed{sent: time.Now()}}, &course{policy: new(DefaultRetryPolicy())}
+		time.Sleep(time.Millisecond) // outside a bubble, time passes between two readings of the clock
+		ctx, cancel := context.WithTimeout(t.Context(), c.cfg.RequestTimeout)
+		defer cancel()
+		if share := c.share(ctx, x, s, 2); share < time.Hour {
+			t.Errorf("the attempt gets %v", share)
 		}
 	})
 }

@@ -166,6 +166,23 @@ func TestFirstSignalEndsAReadThatHangs(t *testing.T) {
 	}
 }
 
+// The command lies on a dead mount: FUSE without a server. A signal ends that wait like --wait.
+func TestWaitEndsASearchThatHangs(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	const mount = `exec 9<>/dev/fuse && mount -i -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0 dead "$0" && exec "$@"`
+	probe := exec.Command("sh", "-c", mount, dir, "true")
+	probe.SysProcAttr = &unix.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
+	if out, err := probe.CombinedOutput(); err != nil {
+		t.Skipf("mount FUSE: %v: %s", err, out)
+	}
+	p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--wait", "1ms", "--", filepath.Join(dir, "job")})
+	p.Path, p.Args, p.SysProcAttr = probe.Path, append([]string{"sh", "-c", mount, dir}, p.Args...), probe.SysProcAttr
+	if code := p.run(); code != exitNoCluster || !strings.Contains(p.err.String(), "hangs") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}
+
 // A SIGQUIT comes while a certificate is read. Go must not answer it with a dump.
 func TestEarlySIGQUITGivesNoDump(t *testing.T) {
 	t.Parallel()

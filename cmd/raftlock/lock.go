@@ -194,11 +194,13 @@ func (l *locking) run(cmd *cobra.Command, body func(*invocation) error) (err err
 		return err
 	}
 	l.clientID = cmp.Or(l.clientID, client.NewClientID("")) // see heldByAnother
-	path, err := find(l.command[0])
-	if err != nil {
-		return err
-	}
-	locks, err := l.dialInTime(cmd.Context(), l.dial)
+	var path string
+	locks, err := l.dialInTime(cmd.Context(), func() (_ client.Client, err error) {
+		if path, err = find(l.command[0]); err != nil {
+			return nil, err
+		}
+		return l.dial()
+	})
 	if err != nil {
 		return err
 	}

@@ -11,29 +11,36 @@ import (
 	"github.com/raftlock/raftlock"
 )
 
-// slowConn reads 30 kB a second.
-type slowConn struct{ net.Conn }
-
-func (c slowConn) Read(to []byte) (int, error) {
-	n, err := c.Conn.Read(to[:min(len(to), 8<<10)])
-	time.Sleep(time.Duration(n) * time.Second / 30_000)
-	return n, err
+// slowListener accepts connections that call delay with the size of each read.
+type slowListener struct {
+	net.Listener
+	delay func(bytes int)
 }
-
-type slowListener struct{ net.Listener }
 
 func (l slowListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	return slowConn{conn}, err
+	return slowConn{conn, l.delay}, err
+}
+
+type slowConn struct {
+	net.Conn
+	delay func(bytes int)
+}
+
+func (c slowConn) Read(to []byte) (int, error) {
+	n, err := c.Conn.Read(to[:min(len(to), 8<<10)])
+	c.delay(n)
+	return n, err
 }
 
 // Frames go one way, and the dialler's ping waits behind them in the network's buffers.
 // The dialler must not take that for a peer that hangs.
 func TestStreamOutlastsASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const frames = 4
+		const frames, bytesPerSecond = 4, 30_000
+		delay := func(bytes int) { time.Sleep(time.Duration(bytes) * time.Second / bytesPerSecond) }
 		network := bufconn.Listen(4 << 20) // as much as Linux buffers
-		transport := build(Config{Listener: slowListener{network}}, defaultLimits)
+		transport := build(Config{Listener: slowListener{network, delay}}, defaultLimits)
 		defer transport.Close() //nolint:errcheck // bufconn never fails
 		serve(t, transport, func(s raftlock.PeerStream) {
 			for range frames {

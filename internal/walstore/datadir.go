@@ -81,17 +81,24 @@ func (s *Store) checkLock() error {
 
 // refuseOpenLog returns an error if another store has the log open, whose LOCK was deleted.
 // etcd's code notices that only after the repairs, which would cut off that store's running write.
-// It tries all segments, because a new one is unlocked for a moment.
+// It tries all segments, because a new one is unlocked for a moment. Each try lists them again:
+// that store may have moved on to newer ones.
 func (s *Store) refuseOpenLog() error {
-	segments, _ := listSegments(s.walDir()) // the scan reports what is wrong with them
-	for _, seg := range segments {
-		file, err := lockSoon(func() (*fileutil.LockedFile, error) { return fileutil.TryLockFile(seg.path, os.O_RDWR, 0) })
-		if errors.Is(err, fileutil.ErrLocked) {
-			return fmt.Errorf("%w: %s", raftlock.ErrLocked, s.dir)
+	_, err := lockSoon(func() (none struct{}, _ error) {
+		segments, _ := listSegments(s.walDir()) // the scan reports what is wrong with them
+		for _, seg := range segments {
+			file, err := fileutil.TryLockFile(seg.path, os.O_RDWR, 0)
+			if errors.Is(err, fileutil.ErrLocked) {
+				return none, err
+			}
+			if err == nil {
+				_ = file.Close() // nothing was written
+			}
 		}
-		if err == nil {
-			_ = file.Close() // nothing was written
-		}
+		return none, nil
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %s", raftlock.ErrLocked, s.dir)
 	}
 	return nil
 }

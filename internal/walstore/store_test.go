@@ -109,6 +109,36 @@ func TestSecondStoreChangesNothingWithoutTheLock(t *testing.T) {
 	})
 }
 
+// While the second store waits for a segment, the first one moves on and removes that segment.
+func TestSecondStoreFindsTheLockOfANewerSegment(t *testing.T) {
+	dir := testsize.MemoryDir(t)
+	synctest.Test(t, func(t *testing.T) {
+		first, id := open(t, dir), storagetest.ID()
+		id.Started = true
+		_, err := first.Load()
+		must(t, errors.Join(err, first.SaveIdentity(storagetest.Bare()), first.Bootstrap(id)))
+		must(t, os.Remove(filepath.Join(dir, lockName)))
+		grow := func(from uint64) {
+			for i := from; i < from+6; i++ {
+				must(t, first.Append(storagetest.Hard(2, 7, i), storagetest.Entries(2, i, strings.Repeat("x", testSegmentSize))))
+				storagetest.Commit(t, first, storagetest.Meta(i, 2), "table")
+				must(t, first.SaveSnapshot(storagetest.Meta(i, 2)))
+			}
+		}
+		second, loaded := open(t, dir), make(chan error, 1)
+		go func() {
+			_, err := second.Load()
+			loaded <- err
+		}()
+		synctest.Wait()
+		grow(2)
+		if err := <-loaded; !errors.Is(err, raftlock.ErrLocked) {
+			t.Errorf("second Load: %v, want ErrLocked", err)
+		}
+		grow(8)
+	})
+}
+
 // The lock of a closed store can linger in a child process that has not run its program yet.
 func TestOpenWaitsForALockThatLingers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

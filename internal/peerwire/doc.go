@@ -44,8 +44,12 @@
 //	                          than 10 s between them)
 //
 // A peer that is alive but receives nothing is not gone: Send waits for it, as
-// soon as the window of 8 MiB is full. A busy stream needs 30 kB/s. On a slower
-// link, the dialler can take its peer for gone.
+// soon as the window of 8 MiB is full.
+//
+// A stream that is always busy needs 200 kB/s. The dialler's ping waits behind its
+// frames, so it hears only gRPC's window updates: one for each 2 MiB. On a slower
+// link it takes its peer for gone after 14 s. That also drops stale frames, which
+// would delay an election. A smaller window would slow down distant members.
 //
 // # What it refuses
 //

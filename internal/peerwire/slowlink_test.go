@@ -34,10 +34,10 @@ func (c slowConn) Read(to []byte) (int, error) {
 }
 
 // Frames go one way, and the dialler's ping waits behind them in the network's buffers.
-// The dialler must not take that for a peer that hangs.
+// At the rate that doc.go asks for, the dialler must not take that for a peer that hangs.
 func TestStreamOutlastsASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const frames, bytesPerSecond = 4, 30_000
+		const frames, bytesPerSecond = 8, 200_000
 		delay := func(bytes int) { time.Sleep(time.Duration(bytes) * time.Second / bytesPerSecond) }
 		network := bufconn.Listen(4 << 20) // as much as Linux buffers
 		transport := build(Config{Listener: slowListener{network, delay}}, defaultLimits)

@@ -13,15 +13,11 @@ import (
 )
 
 const (
-	// window is how many bytes of one stream may be sent but not received. It is
-	// what a peer can make a member hold that does not receive. Fixed, since
+	// window is how many bytes may be on their way in one stream: at 1 ms
+	// round trip it carries 8 GB/s, at 80 ms still 100 MB/s. It is also what
+	// a peer can make a member hold that does not receive. Fixed, since
 	// gRPC's estimate starts at 64 KB and spends pings to grow.
 	window = 8 << 20
-	// linkWindow is how many of a dialler's bytes may be in the network: at 1 ms
-	// round trip it carries 800 MB/s, at 80 ms still 10 MB/s. gRPC confirms each
-	// quarter of it. On a slow link the dialler hears nothing else, because its ping
-	// waits behind the data. So a quarter must arrive within diallerPingAfter.
-	linkWindow = 1 << 20
 	// ioBuffer is what one system call reads or writes at most.
 	ioBuffer      = 64 << 10
 	maxHeaderList = 8 << 10
@@ -53,7 +49,7 @@ func serverOptions(creds credentials.TransportCredentials, limits limits) []grpc
 		grpc.MaxHeaderListSize(maxHeaderList),
 		grpc.ConnectionTimeout(limits.opening),
 		grpc.StaticStreamWindowSize(window),
-		grpc.StaticConnWindowSize(linkWindow),
+		grpc.StaticConnWindowSize(window),
 		grpc.ReadBufferSize(ioBuffer),
 		grpc.WriteBufferSize(ioBuffer),
 		grpc.KeepaliveParams(keepalive.ServerParameters{

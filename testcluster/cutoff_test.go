@@ -1,6 +1,7 @@
 package testcluster_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -45,8 +46,38 @@ func TestPlainAcquireThatIsRefusedAfterALostAttemptIsUnsure(t *testing.T) {
 		err := <-refused
 		give(t, other, first)
 		time.Sleep(time.Second)
-		if !errors.Is(err, client.ErrLockHeld) || !errors.Is(err, client.ErrOutcomeUnknown) {
+		if !errors.Is(err, client.ErrLockHeld) || !errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("the error is %v; afterwards, %q holds the lock", err, look(t, other, "l").OwnerID)
 		}
 	})
+}
+
+// ErrLeaderUnavailable promises that nothing was proposed. But the first attempt has got the lock.
+func TestCallThatMeetsNoLeaderAfterALostAnswerIsUnavailable(t *testing.T) {
+	for _, limit := range []time.Duration{9 * time.Second, time.Hour} { // the first ends between two attempts
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			own := follower(c)
+			cl, policy := c.ClientOn(own), client.DefaultRetryPolicy()
+			policy.InitialBackoff = 3 * time.Second // the member has lost its leader by then
+			cl.SetRetryPolicy(policy)
+			cl.DropAnswers()
+			time.AfterFunc(time.Second, func() {
+				cl.Mend()
+				c.Isolate(own)
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			_, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+			if owner := look(t, c.Client(), "l").OwnerID; owner != "me" {
+				t.Fatalf("%q holds the lock", owner)
+			}
+			unanswered := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrTimeout)
+			if !errors.Is(err, client.ErrOutcomeUnknown) || !unanswered || errors.Is(err, client.ErrLeaderUnavailable) {
+				t.Errorf("within %v: %v", limit, err)
+			}
+			if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+				t.Errorf("the error lacks the deadline: %v", err)
+			}
+		})
+	}
 }

@@ -260,7 +260,26 @@ func (p *passage) unlessUnsure(err error) error {
 	details := map[string]string{}
 	maps.Copy(details, ce.Details)
 	details["outcome"] = "unknown"
-	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", ce.Err, client.ErrOutcomeUnknown), ce.Code, details)
+	why, code := unsureReason(ce)
+	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", why, client.ErrOutcomeUnknown), code, details)
+}
+
+// unsureReason is the reason and the code of an unknown outcome. As with the other clients, that is
+// ErrTimeout or ErrUnavailable. It is never ErrLeaderUnavailable, which says that nothing was proposed.
+func unsureReason(ce *client.ClientError) (error, pb.ErrorCode) {
+	switch {
+	case errors.Is(ce, client.ErrLeaderUnavailable):
+		why := fmt.Errorf("%w: %v", client.ErrUnavailable, client.ErrLeaderUnavailable)
+		for _, cause := range []error{context.Canceled, context.DeadlineExceeded} {
+			if errors.Is(ce, cause) {
+				why = fmt.Errorf("%w: %w", why, cause)
+			}
+		}
+		return why, pb.ErrorCode_UNAVAILABLE
+	case errors.Is(ce, client.ErrTimeout), errors.Is(ce, client.ErrUnavailable):
+		return ce.Err, ce.Code
+	}
+	return fmt.Errorf("%w: %w", client.ErrUnavailable, ce.Err), ce.Code
 }
 
 // lostError is what the caller is told whose last attempt was lost.

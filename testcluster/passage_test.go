@@ -16,7 +16,7 @@ func TestUnsureCallsStayUnsure(t *testing.T) {
 	}
 	err := (&passage{unsure: true}).unlessUnsure(refused)
 	ce, ok := errors.AsType[*client.ClientError](err)
-	if !errors.Is(err, client.ErrOutcomeUnknown) || !ok || ce.Details["outcome"] != "unknown" || ce.Code != pb.ErrorCode_NO_LEADER {
+	if !errors.Is(err, client.ErrOutcomeUnknown) || !ok || ce.Details["outcome"] != "unknown" || ce.Code != pb.ErrorCode_UNAVAILABLE {
 		t.Errorf("after one that may have been applied: %v", err)
 	}
 	if refused.Details["outcome"] != "not_proposed" {

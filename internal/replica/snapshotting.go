@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -155,7 +156,7 @@ func (r *Replica) ReportSnapshot(to uint64, err error) {
 func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 	r.snapshots.offer = state
 	step := r.Step
-	if m.GetTerm() < r.term && r.lead != 0 && !r.leads() {
+	if m.GetTerm() < r.term && !r.leads() {
 		step = r.stepLate
 	}
 	if err := step(m); err != nil {
@@ -167,11 +168,20 @@ func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 // is safe: a snapshot is committed, so every later leader has its entries. raft would drop it,
 // and a snapshot that takes longer than a stalled leader waits would never be installed.
 // It is no sign that the present leader lives, so cluster time does not count it.
+//
+// There may be no leader: a transfer that fills a slow link delays heartbeats and votes. Then the
+// sender stands in for the leader, and raft forgets it at once.
 func (r *Replica) stepLate(m *raftpb.Message) error {
 	if r.disk.drops(m) {
 		return nil
 	}
-	return r.raw.Step(&raftpb.Message{Type: m.Type, From: new(r.lead), To: m.To, Term: new(r.term), Snapshot: m.Snapshot})
+	from := cmp.Or(r.lead, m.GetFrom())
+	err := r.raw.Step(&raftpb.Message{Type: m.Type, From: &from, To: m.To, Term: new(r.term), Snapshot: m.Snapshot})
+	if err == nil && r.lead == 0 {
+		err = r.raw.ForgetLeader()
+		r.refresh()
+	}
+	return err
 }
 
 // install replaces the table by the leader's snapshot. The log on disk begins there now.

@@ -311,6 +311,47 @@ func TestRule7MemberThatGotASnapshotCatchesUpWithTime(t *testing.T) {
 	requireBetween(t, "lived", lived, 30*time.Second-slack, 30*time.Second+slack+testElection)
 }
 
+// A transfer can fill a slow link, so that no leader lasts until its end. A member that dropped
+// the snapshot then would get it again and again.
+func TestSnapshotOfAnEarlierTermIsInstalledWithoutALeader(t *testing.T) {
+	l := newHarness(t, 3)
+	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
+	l.elect(sender)
+	far.cut = true
+	l.acquire(sender, "a", "me", time.Hour)
+	taken, err := sender.r.freeze()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file bytes.Buffer
+	if err := taken.view.WriteSnapshot(&file, taken.Header); err != nil {
+		t.Fatal(err)
+	}
+	state := &fsm.Loaded{Table: NewTable()}
+	if state.Header, err = state.Table.Restore(&file); err != nil {
+		t.Fatal(err)
+	}
+	offer := &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: &sender.id, To: &far.id, Term: new(sender.r.term),
+		Snapshot: &raftpb.Snapshot{Metadata: state.Header.Meta()},
+	}
+
+	term := sender.r.term + 1
+	if err := far.r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &next.id, To: &far.id, Term: &term}); err != nil {
+		t.Fatal(err)
+	}
+	l.pass(3 * testElection) // it gives up that leader
+	far.r.OfferSnapshot(offer, state)
+	l.turn(far, 0)
+	l.settle()
+	if far.owner("a") != "me" {
+		t.Error("the snapshot is not installed")
+	}
+	if far.r.lead != 0 || far.r.term != term {
+		t.Errorf("the member follows %d in term %d, want nobody in term %d", far.r.lead, far.r.term, term)
+	}
+}
+
 // entriesOf makes entries of one term from index first to last.
 func entriesOf(term, first, last uint64) (entries []*raftpb.Entry) {
 	for i := first; i <= last; i++ {

@@ -59,7 +59,8 @@ type LockInfo struct {
 	AcquiredAt time.Time
 
 	// ExpiresAt is when the grant ends unless it is renewed, by this process's
-	// own clock; see Lock. Zero when the lock is free.
+	// own clock; see Lock. Zero when the lock is free. A grant can end sooner if
+	// no Acquire has returned it yet.
 	ExpiresAt time.Time
 
 	// WaiterCount is how many identities wait.

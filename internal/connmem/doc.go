@@ -10,7 +10,8 @@
 //
 // The estimate knows how gRPC pools buffers, how it escapes errors, and that it writes
 // less than a full buffer only if it has nothing more to write. TestHostileClients
-// compares the estimate with the real heap. Known attacks take less than twice the estimate.
-// But what every connection needs is not counted: package connlimit bounds that. This includes
+// compares the estimate with the real heap. Known attacks take less than twice the estimate,
+// with one exception: a stream full of unread, declined calls takes three times its estimate.
+// What every connection needs is not counted: package connlimit bounds that. This includes
 // one stream of lock calls, in which a hostile client can hide over 400 KiB.
 package connmem

@@ -50,6 +50,6 @@ var (
 	ErrCorrupt = storage.ErrCorrupt
 
 	// ErrLocked is in the error of Open when another member has the data directory open.
-	// End that process. Never delete its file LOCK: two members could then destroy each other's writes.
+	// Stop that member. Never delete the file LOCK: two members could then destroy each other's writes.
 	ErrLocked = storage.ErrLocked
 )

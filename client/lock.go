@@ -59,8 +59,8 @@ type LockInfo struct {
 	AcquiredAt time.Time
 
 	// ExpiresAt is when the grant ends unless it is renewed, by this process's
-	// own clock; see Lock. Zero when the lock is free. A grant can end sooner if
-	// no Acquire has returned it yet.
+	// own clock; see Lock. Zero when the lock is free. The grant can end sooner if
+	// its holder's Acquire has not returned yet.
 	ExpiresAt time.Time
 
 	// WaiterCount is how many identities wait.

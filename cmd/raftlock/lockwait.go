@@ -24,8 +24,8 @@ const (
 	silentAfter = 3 * time.Second
 )
 
-// dialInTime calls dial, which looks for the command and reads the files of TLS. That can hang,
-// so a signal and --wait end it. A very short --wait is meant for the lock: the files get at least silentAfter.
+// dialInTime calls dial, but gives up at a signal or after --wait. dial looks for the command and
+// reads the TLS files, which can hang. It gets at least silentAfter, because a busy machine is slow.
 func (l *locking) dialInTime(ctx context.Context, dial func() (client.Client, error)) (client.Client, error) {
 	var late <-chan time.Time
 	if l.wait > 0 {
@@ -51,7 +51,7 @@ func (l *locking) dialInTime(ctx context.Context, dial func() (client.Client, er
 	case <-ctx.Done():
 		return nil, l.interrupted(signalOf(ctx), nil)
 	case <-late:
-		return nil, &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the search for the command, or the read of --ca, --cert or --key hangs; check PATH and these files", l.what())}
+		return nil, &exit{exitNoCluster, fmt.Errorf("did not get the lock %s: the file system hangs; check the command, PATH, --ca, --cert and --key", l.what())}
 	}
 }
 

@@ -46,8 +46,8 @@ test: ## run the tests of all modules with few rounds (a minute)
 
 # Package internal/testsize tells the tests how many rounds to do. The package that
 # takes longest comes first, or a processor would idle at the end. Packages that never
-# ask for the size are left out: make test runs them in full. So are those that
-# LONGPKGS does not match, as in LONGPKGS='./client/ ./embed/'.
+# ask for the size are left out: make test runs them in full.
+# To run only some packages, set LONGPKGS='./client/ ./embed/'.
 LONG = $(sort $(dir $(shell grep -rlE --include='*_test.go' 'testsize\.(Pick|Long)|RAFTLOCK_LONG' .)))
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp)

@@ -345,7 +345,7 @@ func (c *remote) share(ctx context.Context, x *exchange, s *course, others int) 
 	}
 	share := c.cfg.RequestTimeout / 2
 	if deadline, ok := ctx.Deadline(); ok {
-		share = min(share, deadline.Sub(c.clock.Now())/2+c.age(x)/2) // their sum can overflow
+		share = min(share, deadline.Sub(c.clock.Now())/2+c.age(x)/2) // halve each: the sum can overflow
 	}
 	return max(share, minShare)
 }

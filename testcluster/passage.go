@@ -264,8 +264,8 @@ func (p *passage) unlessUnsure(err error) error {
 	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", why, client.ErrOutcomeUnknown), code, details)
 }
 
-// unsureReason is the reason and the code of an unknown outcome. As with the other clients, that is
-// ErrTimeout or ErrUnavailable. It is never ErrLeaderUnavailable, which says that nothing was proposed.
+// unsureReason returns the error and the code for an unknown outcome. As in the other clients, the error
+// matches ErrTimeout or ErrUnavailable. It never matches ErrLeaderUnavailable: that means nothing was proposed.
 func unsureReason(ce *client.ClientError) (error, pb.ErrorCode) {
 	switch {
 	case errors.Is(ce, client.ErrLeaderUnavailable):

@@ -46,10 +46,11 @@
 // A peer that is alive but receives nothing is not gone: Send waits for it, as
 // soon as the window of 8 MiB is full.
 //
-// A stream that is always busy needs 200 kB/s. The dialler's ping waits behind its
-// frames, so it hears only gRPC's window updates: one for each 2 MiB. On a slower
-// link it takes its peer for gone after 14 s. That also drops stale frames, which
-// would delay an election. A smaller window would slow down distant members.
+// A stream that is always busy needs 200 kB/s. Pings wait behind the frames, so the
+// dialler hears only gRPC's window updates: one for each 2 MiB. On a slower link it
+// can hear nothing for 14 s, and then breaks the stream. A smaller window would avoid
+// that, but it would slow down distant members. Also, stale frames would stay queued
+// and delay elections.
 //
 // # What it refuses
 //

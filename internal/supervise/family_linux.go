@@ -50,8 +50,8 @@ func processes() (map[int]process, error) {
 	return table, nil
 }
 
-// hidesProcesses reports whether the table lacks processes because of hidepid. It then lacks the first one,
-// unless that is the caller's own, as in a container. There, only the options of the mount tell.
+// hidesProcesses reports whether /proc hides processes because of hidepid. Usually it then hides process 1.
+// In a container, process 1 can be our own and stay visible, so the mount options are checked too.
 func hidesProcesses() bool {
 	if _, shown, _ := readProcess(os.ReadFile, 1); !shown { // after an error, it may hide some
 		return true

@@ -79,10 +79,11 @@ func (s *Store) checkLock() error {
 	return err
 }
 
-// refuseOpenLog returns an error if another store has the log open, whose LOCK was deleted.
-// etcd's code notices that only after the repairs, which would cut off that store's running write.
-// It tries all segments, because a new one is unlocked for a moment. Each try lists them again:
-// that store may have moved on to newer ones.
+// refuseOpenLog returns ErrLocked if another store has the log open. That can happen if LOCK was deleted.
+// etcd's own check comes too late: our repairs would already have cut off the other store's write.
+//
+// A new segment is unlocked for a moment, so refuseOpenLog tries all segments. It lists them
+// for each try, because the other store may have moved on to newer ones.
 func (s *Store) refuseOpenLog() error {
 	_, err := lockSoon(func() (none struct{}, _ error) {
 		segments, _ := listSegments(s.walDir()) // the scan reports what is wrong with them

@@ -173,7 +173,7 @@ func TestHoldWithoutRetriesLeavesAHungLeaderAmongSuspects(t *testing.T) {
 	})
 }
 
-// A call that has waited on the stream must not be given up, and repeated at another member.
+// The attempt's time must not overflow. The client would repeat the call at another member too soon.
 func TestAttemptHasTimeUnderTheLongestRequestTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &remote{cfg: Config{RequestTimeout: math.MaxInt64}}

@@ -153,7 +153,7 @@ func TestLongMemberBrokenAtEverySystemCall(t *testing.T) {
 					if call == "write" { // but not of what the runtime writes
 						args = append(args, paths...)
 					}
-					if strings.HasPrefix(how, "error=") { // strace sends no signal with this option
+					if strings.HasPrefix(how, "error=") { // with onlyTraced, strace cannot inject signals
 						args = append(args, onlyTraced)
 					}
 					l := runLife(t, dir, args...)

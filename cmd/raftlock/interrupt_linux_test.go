@@ -166,7 +166,7 @@ func TestFirstSignalEndsAReadThatHangs(t *testing.T) {
 	}
 }
 
-// The command lies on a dead mount: FUSE without a server. A signal ends that wait like --wait.
+// The command lies on a dead mount: FUSE without a server.
 func TestWaitEndsASearchThatHangs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -294,8 +294,8 @@ func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 1)
 			c.SkewRate(0, ppm)
-			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes of a real machine
-			c.SkewRate(0, ppm/60)
+			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes at 500 ppm
+			c.SkewRate(0, ppm/60)        // 500 ppm, as on a real machine
 			cfg := at(c, 0)
 			cfg.Client = c.Node(0).Client()
 			d := openDesk(t, cfg)

@@ -34,7 +34,7 @@ func (c slowConn) Read(to []byte) (int, error) {
 }
 
 // Frames go one way, and the dialler's ping waits behind them in the network's buffers.
-// At the rate that doc.go asks for, the dialler must not take that for a peer that hangs.
+// At the rate that doc.go asks for, the dialler must not break the stream.
 func TestStreamOutlastsASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const frames, bytesPerSecond = 8, 200_000

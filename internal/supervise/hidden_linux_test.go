@@ -10,7 +10,7 @@ import (
 
 // startHidden runs a job whose script starts "$hidden": a shell that /proc hides. At SIGTERM, that
 // shell takes a moment to clean up, without a child. Then it says "clean".
-// The words of within stand before the command that mounts /proc and becomes the supervisor.
+// within is an optional wrapper command, such as unshare. The mount and the supervisor run inside it.
 func startHidden(t *testing.T, j job, within ...string) *rig {
 	t.Helper()
 	const hide = "mount -t proc -o hidepid=2,gid=65534 proc /proc && exec setpriv --bounding-set=-all --inh-caps=-all "

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
 	"github.com/raftlock/raftlock/internal/membership"
@@ -408,7 +409,17 @@ func (o *simOracle) noteLeft(k *simCall) {
 	if k.run == nil || !k.run.over || k.run.shared || k.c.Cmd.Kind != command.Acquire || k.run.c.enqueued(k.ask()) {
 		return
 	}
+	if k.askedAgain() { // a paused member hears late that the caller has left
+		return
+	}
 	o.left[k.ask()] = simLeft{k.run.begun, o.s.leader().r.Table().LastToken(), k}
+}
+
+// askedAgain reports whether the client has begun another Acquire that the table takes for the same.
+func (k *simCall) askedAgain() bool {
+	return slices.ContainsFunc(k.run.c.ops[k.run.place+1:], func(op history.Op) bool {
+		return op.Call == history.Acquire && simAsk{op.Lock, op.ClientID, op.RequestID} == k.ask()
+	})
 }
 
 // memberDied reports whether the caller's member has died since the call. Then a grant may

@@ -81,3 +81,33 @@ func TestCallThatMeetsNoLeaderAfterALostAnswerIsUnavailable(t *testing.T) {
 		})
 	}
 }
+
+// The member crashes under the repeat, and the context ends before the paused caller hears of that.
+func TestCallThatEndsAtACrashAfterALostAnswerIsUnsure(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		own := follower(c)
+		cl, policy := c.ClientOn(own), client.DefaultRetryPolicy()
+		policy.InitialBackoff = 3 * time.Second // the member has lost its leader by then
+		cl.SetRetryPolicy(policy)
+		cl.DropAnswers()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		failed := make(chan error, 1)
+		go func() {
+			_, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+			failed <- err
+		}()
+		time.Sleep(time.Second)
+		cl.Mend()
+		c.Isolate(own)
+		time.Sleep(3 * time.Second)
+		cl.Pause()
+		c.Crash(own)
+		time.Sleep(time.Second)
+		cancel()
+		cl.Resume()
+		if err := <-failed; !errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
+			t.Errorf("the error is %v, and %q holds the lock", err, look(t, c.Client(), "l").OwnerID)
+		}
+	})
+}

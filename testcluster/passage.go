@@ -97,7 +97,7 @@ func goes[T any](ctx context.Context, p *passage, call func(ctx context.Context,
 		}
 		p.client.leave(local)
 		if ce := (*client.ClientError)(nil); ctx.Err() != nil && errors.As(a.err, &ce) {
-			return a.result, crashedUnder(ce, ctx.Err())
+			return a.result, p.unlessUnsure(crashedUnder(ce, ctx.Err()))
 		}
 		p.unsure = p.unsure || errors.Is(a.err, client.ErrOutcomeUnknown)
 	}

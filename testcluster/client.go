@@ -160,7 +160,8 @@ func (c *Client) retryPolicy() client.RetryPolicy {
 	return client.DefaultRetryPolicy()
 }
 
-// detailOf is what a result says beside the error of a call without an answer.
+// detailOf is what a result says beside the error of a call without an answer. It also replaces
+// the answer's own detail after a lost attempt: that tells only of the last one.
 func detailOf(err error) *client.ErrorDetail {
 	e, ok := errors.AsType[*client.ClientError](err)
 	if !ok {
@@ -212,6 +213,8 @@ func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	})
 	if result == nil {
 		result = &client.AcquireResult{Error: detailOf(err)}
+	} else if p.unsure {
+		result.Error = detailOf(err)
 	}
 	c.here(result.Lock)
 	return result, err
@@ -269,6 +272,8 @@ func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	})
 	if result == nil {
 		result = &client.ReleaseResult{Error: detailOf(err)}
+	} else if p.unsure {
+		result.Error = detailOf(err)
 	}
 	return result, err
 }
@@ -291,6 +296,8 @@ func (c inside) Renew(ctx context.Context, req *client.RenewRequest) (*client.Re
 	})
 	if result == nil {
 		result = &client.RenewResult{Error: detailOf(err)}
+	} else if p.unsure {
+		result.Error = detailOf(err)
 	}
 	c.here(result.Lock)
 	return result, err
@@ -338,6 +345,8 @@ func (c inside) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequ
 	})
 	if result == nil {
 		result = &client.EnqueueResult{Error: detailOf(err)}
+	} else if p.unsure {
+		result.Error = detailOf(err)
 	}
 	return result, err
 }
@@ -353,6 +362,8 @@ func (c inside) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (
 	})
 	if result == nil {
 		result = &client.CancelWaitResult{Error: detailOf(err)}
+	} else if p.unsure {
+		result.Error = detailOf(err)
 	}
 	return result, err
 }

@@ -3,6 +3,7 @@ package testcluster_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -109,5 +110,42 @@ func TestCallThatEndsAtACrashAfterALostAnswerIsUnsure(t *testing.T) {
 		if err := <-failed; !errors.Is(err, client.ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
 			t.Errorf("the error is %v, and %q holds the lock", err, look(t, c.Client(), "l").OwnerID)
 		}
+	})
+}
+
+// The last attempt is not proposed, but the result must not say so of the call.
+func TestResultAfterALostAnswerSaysWhatItsErrorSays(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		ctx, own := t.Context(), follower(c)
+		cl, policy := c.ClientOn(own), client.DefaultRetryPolicy()
+		policy.InitialBackoff = 3 * time.Second // the member has lost its leader by then
+		cl.SetRetryPolicy(policy)
+		held := hold(t, cl, "held", "me")
+		cl.DropAnswers()
+		var calls sync.WaitGroup
+		calls.Go(func() {
+			res, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me"})
+			wantDetail(t, res.Error, err)
+		})
+		calls.Go(func() {
+			res, err := cl.Renew(ctx, &client.RenewRequest{LockID: "held", ClientID: "me", Version: held.Version, NewTTL: time.Hour})
+			wantDetail(t, res.Error, err)
+		})
+		calls.Go(func() {
+			res, err := cl.Release(ctx, releaseOf(held))
+			wantDetail(t, res.Error, err)
+		})
+		calls.Go(func() {
+			res, err := cl.EnqueueWaiter(ctx, &client.EnqueueWaiterRequest{LockID: "l", ClientID: "next"})
+			wantDetail(t, res.Error, err)
+		})
+		calls.Go(func() {
+			res, err := cl.CancelWait(ctx, &client.CancelWaitRequest{LockID: "l", ClientID: "next"})
+			wantDetail(t, res.Error, err)
+		})
+		time.Sleep(time.Second)
+		cl.Mend()
+		c.Isolate(own)
+		calls.Wait()
 	})
 }

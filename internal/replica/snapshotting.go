@@ -156,7 +156,8 @@ func (r *Replica) ReportSnapshot(to uint64, err error) {
 func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 	r.snapshots.offer = state
 	step := r.Step
-	if m.GetTerm() < r.term && !r.leads() {
+	// A candidate has all committed entries. A late snapshot would only end its election.
+	if m.GetTerm() < r.term && !r.leads() && r.role != raft.StateCandidate {
 		step = r.stepLate
 	}
 	if err := step(m); err != nil {

@@ -319,22 +319,7 @@ func TestSnapshotOfAnEarlierTermIsInstalledWithoutALeader(t *testing.T) {
 	l.elect(sender)
 	far.cut = true
 	l.acquire(sender, "a", "me", time.Hour)
-	taken, err := sender.r.freeze()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var file bytes.Buffer
-	if err := taken.view.WriteSnapshot(&file, taken.Header); err != nil {
-		t.Fatal(err)
-	}
-	state := &fsm.Loaded{Table: NewTable()}
-	if state.Header, err = state.Table.Restore(&file); err != nil {
-		t.Fatal(err)
-	}
-	offer := &raftpb.Message{
-		Type: raftpb.MsgSnap.Enum(), From: &sender.id, To: &far.id, Term: new(sender.r.term),
-		Snapshot: &raftpb.Snapshot{Metadata: state.Header.Meta()},
-	}
+	offer, state := offerOf(t, sender, far)
 
 	term := sender.r.term + 1
 	if err := far.r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &next.id, To: &far.id, Term: &term}); err != nil {
@@ -350,6 +335,53 @@ func TestSnapshotOfAnEarlierTermIsInstalledWithoutALeader(t *testing.T) {
 	if far.r.lead != 0 || far.r.term != term {
 		t.Errorf("the member follows %d in term %d, want nobody in term %d", far.r.lead, far.r.term, term)
 	}
+}
+
+// The transfer of a deposed leader goes on. Its receiver may have caught up, and campaign.
+func TestSnapshotOfAnEarlierTermDoesNotEndAnElection(t *testing.T) {
+	l := newHarness(t, 3)
+	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
+	l.elect(sender)
+	far.cut = true
+	l.acquire(sender, "a", "me", time.Hour)
+	offer, state := offerOf(t, sender, far)
+	far.cut = false
+	l.elect(next) // its log still has what far lacks
+	l.pass(testElection)
+
+	far.diskHung = true
+	next.r.raw.TransferLeader(far.id)
+	l.settle()
+	if far.r.role != raft.StateCandidate {
+		t.Fatalf("the successor is in %v", far.r.role)
+	}
+	far.r.OfferSnapshot(offer, state)
+	far.diskHung = false
+	l.settle()
+	if !far.r.leads() {
+		t.Error("the successor has given up its election")
+	}
+}
+
+// offerOf is the present state of a leader, as it arrives at another member.
+func offerOf(t *testing.T, sender, far *testNode) (*raftpb.Message, *fsm.Loaded) {
+	t.Helper()
+	taken, err := sender.r.freeze()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file bytes.Buffer
+	if err := taken.view.WriteSnapshot(&file, taken.Header); err != nil {
+		t.Fatal(err)
+	}
+	state := &fsm.Loaded{Table: NewTable()}
+	if state.Header, err = state.Table.Restore(&file); err != nil {
+		t.Fatal(err)
+	}
+	return &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: &sender.id, To: &far.id, Term: new(sender.r.term),
+		Snapshot: &raftpb.Snapshot{Metadata: state.Header.Meta()},
+	}, state
 }
 
 // entriesOf makes entries of one term from index first to last.

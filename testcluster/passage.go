@@ -260,13 +260,13 @@ func (p *passage) unlessUnsure(err error) error {
 	details := map[string]string{}
 	maps.Copy(details, ce.Details)
 	details["outcome"] = "unknown"
-	why, code := unsureReason(ce)
+	code, why := unsureReason(ce)
 	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", why, client.ErrOutcomeUnknown), code, details)
 }
 
 // unsureReason returns the error and the code for an unknown outcome. As in the other clients, the error
 // matches ErrTimeout or ErrUnavailable. It never matches ErrLeaderUnavailable: that means nothing was proposed.
-func unsureReason(ce *client.ClientError) (error, pb.ErrorCode) {
+func unsureReason(ce *client.ClientError) (pb.ErrorCode, error) {
 	switch {
 	case errors.Is(ce, client.ErrLeaderUnavailable):
 		why := fmt.Errorf("%w: %v", client.ErrUnavailable, client.ErrLeaderUnavailable)
@@ -275,11 +275,11 @@ func unsureReason(ce *client.ClientError) (error, pb.ErrorCode) {
 				why = fmt.Errorf("%w: %w", why, cause)
 			}
 		}
-		return why, pb.ErrorCode_UNAVAILABLE
+		return pb.ErrorCode_UNAVAILABLE, why
 	case errors.Is(ce, client.ErrTimeout), errors.Is(ce, client.ErrUnavailable):
-		return ce.Err, ce.Code
+		return ce.Code, ce.Err
 	}
-	return fmt.Errorf("%w: %w", client.ErrUnavailable, ce.Err), ce.Code
+	return ce.Code, fmt.Errorf("%w: %w", client.ErrUnavailable, ce.Err)
 }
 
 // lostError is what the caller is told whose last attempt was lost.

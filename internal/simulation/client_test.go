@@ -27,6 +27,9 @@ type simClient struct {
 	at      int  // the member that it asks at present
 	ops     []history.Op
 	last    *simRun // its last Acquire
+	// strays are the waits that a late CancelWait may end. The client gave that attempt up at
+	// one member, and turned to another. The comment on client's CancelWait warns of this.
+	strays []simAsk
 
 	lives int // how often it vanished and came back as another
 	// served are the members that have granted it something since the last fault.
@@ -387,6 +390,9 @@ func (r *simRun) try() {
 		r.c.at = s.dice.IntN(len(s.members))
 	}
 	m := s.members[r.c.at]
+	if r.cmd.Kind == command.Cancel && r.unsure && m != r.call.m {
+		r.c.strays = append(r.c.strays, r.call.ask())
+	}
 	c := &replica.Call{Cmd: r.cmd, Read: r.read, WithWaiters: r.read == replica.ReadLock, Done: make(chan struct{}, 1), Patience: replica.HoldLimit}
 	limit := time.Second
 	if r.cmd.Wait {
@@ -504,7 +510,8 @@ func (r *simRun) stands() bool {
 	if r.op().Wait {
 		lasts = min(lasts, r.op().Timeout)
 	}
-	return !r.shared && r.c.s.now-r.begun < lasts && r.begun > r.c.s.oracle.oldRules
+	calledOff := r.shared || slices.Contains(r.c.strays, r.call.ask())
+	return !calledOff && r.c.s.now-r.begun < lasts && r.begun > r.c.s.oracle.oldRules
 }
 
 func (r *simRun) succeeded(rep *replica.Reply, at time.Duration) {

@@ -316,10 +316,7 @@ func TestRule7MemberThatGotASnapshotCatchesUpWithTime(t *testing.T) {
 func TestSnapshotOfAnEarlierTermIsInstalledWithoutALeader(t *testing.T) {
 	l := newHarness(t, 3)
 	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
-	l.elect(sender)
-	far.cut = true
-	l.acquire(sender, "a", "me", time.Hour)
-	offer, state := offerOf(t, sender, far)
+	offer, state := missedGrant(t, l, sender, far)
 
 	term := sender.r.term + 1
 	if err := far.r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &next.id, To: &far.id, Term: &term}); err != nil {
@@ -341,10 +338,7 @@ func TestSnapshotOfAnEarlierTermIsInstalledWithoutALeader(t *testing.T) {
 func TestSnapshotOfAnEarlierTermDoesNotEndAnElection(t *testing.T) {
 	l := newHarness(t, 3)
 	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
-	l.elect(sender)
-	far.cut = true
-	l.acquire(sender, "a", "me", time.Hour)
-	offer, state := offerOf(t, sender, far)
+	offer, state := missedGrant(t, l, sender, far)
 	far.cut = false
 	l.elect(next) // its log still has what far lacks
 	l.pass(testElection)
@@ -363,9 +357,13 @@ func TestSnapshotOfAnEarlierTermDoesNotEndAnElection(t *testing.T) {
 	}
 }
 
-// offerOf is the present state of a leader, as it arrives at another member.
-func offerOf(t *testing.T, sender, far *testNode) (*raftpb.Message, *fsm.Loaded) {
+// missedGrant elects sender, cuts far off, and grants the lock "a". It returns sender's
+// snapshot, as it would arrive at far.
+func missedGrant(t *testing.T, l *harness, sender, far *testNode) (*raftpb.Message, *fsm.Loaded) {
 	t.Helper()
+	l.elect(sender)
+	far.cut = true
+	l.acquire(sender, "a", "me", time.Hour)
 	taken, err := sender.r.freeze()
 	if err != nil {
 		t.Fatal(err)

@@ -264,7 +264,7 @@ func (p *passage) unlessUnsure(err error) error {
 	return client.NewClientError(ce.Op, fmt.Errorf("%w: %w", why, client.ErrOutcomeUnknown), code, details)
 }
 
-// unsureReason returns the error and the code for an unknown outcome. As in the other clients, the error
+// unsureReason returns the code and the error for an unknown outcome. As in the other clients, the error
 // matches ErrTimeout or ErrUnavailable. It never matches ErrLeaderUnavailable: that means nothing was proposed.
 func unsureReason(ce *client.ClientError) (pb.ErrorCode, error) {
 	switch {

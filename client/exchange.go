@@ -18,7 +18,7 @@ const (
 	// it names.
 	maxRedirects = 5
 	// defaultWait is how long a cluster lets a call wait that does not say for
-	// how long, and maxWait the longest that it lets one wait.
+	// how long. It may have another default, so such a call gets maxWait.
 	defaultWait = 60 * time.Second
 	maxWait     = 24 * time.Hour
 	// minWait is what a wait that is taken up again asks for at least: 0 would
@@ -145,7 +145,7 @@ func (c *remote) limit(ctx, life context.Context, x *exchange) (context.Context,
 	limit := c.cfg.RequestTimeout
 	if x.wait {
 		wait := x.timeout
-		if wait <= 0 || wait > maxWait {
+		if wait <= 0 {
 			wait = maxWait
 		}
 		limit = wait + min(limit, math.MaxInt64-wait)

@@ -186,3 +186,17 @@ func TestAttemptHasTimeUnderTheLongestRequestTimeout(t *testing.T) {
 		}
 	})
 }
+
+// Limits.MaxWait may be longer than a day.
+func TestCallOutlastsAWaitOfOverADay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &remote{cfg: DefaultClientConfig()}
+		for _, wait := range []time.Duration{48 * time.Hour, math.MaxInt64} {
+			ctx, cancel := c.limit(t.Context(), t.Context(), &exchange{wait: true, timeout: wait})
+			if left, _ := c.clock.Left(ctx); left < wait {
+				t.Errorf("a wait of %v is given up after %v", wait, left)
+			}
+			cancel()
+		}
+	})
+}

@@ -370,8 +370,12 @@ func backoff(p *client.RetryPolicy, tries int) time.Duration {
 	for range tries {
 		d *= p.BackoffMultiplier
 	}
-	d = min(d, float64(p.MaxBackoff))
-	return time.Duration(d * (1 + p.JitterFactor*(2*rand.Float64()-1)))
+	longest := float64(p.MaxBackoff)
+	d = min(d, longest) * (1 + p.JitterFactor*(2*rand.Float64()-1))
+	if d >= longest {
+		return p.MaxBackoff
+	}
+	return time.Duration(d)
 }
 
 func lostConnection(ctx context.Context) bool {

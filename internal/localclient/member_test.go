@@ -238,3 +238,18 @@ func TestAdviceGrows(t *testing.T) {
 		t.Error("that the lock is usually held for a moment does not help")
 	}
 }
+
+func TestJitterKeepsPausesWithinMaxBackoff(t *testing.T) {
+	policy := client.DefaultRetryPolicy()
+	seen := map[time.Duration]bool{}
+	for range 200 {
+		pause := backoff(&policy, 20)
+		if pause > policy.MaxBackoff {
+			t.Fatalf("a pause takes %v, the longest is %v", pause, policy.MaxBackoff)
+		}
+		seen[pause] = true
+	}
+	if len(seen) == 1 {
+		t.Error("all pauses are equal, so callers come back together")
+	}
+}

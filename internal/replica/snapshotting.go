@@ -156,8 +156,9 @@ func (r *Replica) ReportSnapshot(to uint64, err error) {
 func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 	r.snapshots.offer = state
 	step := r.Step
-	// A candidate has all committed entries. A late snapshot would only end its election.
-	if m.GetTerm() < r.term && !r.leads() && r.role != raft.StateCandidate {
+	// A late snapshot that brings nothing would only delay an election. A candidate has all committed entries.
+	bringsNews := m.GetSnapshot().GetMetadata().GetIndex() > r.commit
+	if m.GetTerm() < r.term && bringsNews && !r.leads() && r.role != raft.StateCandidate {
 		step = r.stepLate
 	}
 	if err := step(m); err != nil {

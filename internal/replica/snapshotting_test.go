@@ -357,6 +357,56 @@ func TestSnapshotOfAnEarlierTermDoesNotEndAnElection(t *testing.T) {
 	}
 }
 
+// A candidate has all committed entries, but may not know that they are committed.
+func TestSnapshotBeyondTheCommitIndexDoesNotEndAnElection(t *testing.T) {
+	l := newHarness(t, 3)
+	sender, far := l.nodes[0], l.nodes[2]
+	l.elect(sender)
+	l.acquire(sender, "b", "me", time.Hour)
+	offer, state := offerOf(t, sender, far)
+
+	if err := far.r.Step(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &sender.id, To: &far.id, Term: offer.Term}); err != nil {
+		t.Fatal(err)
+	}
+	l.turn(far, 0)
+	if far.r.role != raft.StateCandidate || far.r.commit >= state.Header.Index {
+		t.Fatalf("the successor is in %v, and knows that %d of %d are committed", far.r.role, far.r.commit, state.Header.Index)
+	}
+	far.r.OfferSnapshot(offer, state)
+	l.settle()
+	if !far.r.leads() {
+		t.Error("the successor has given up its election")
+	}
+}
+
+// An election begins with pre-votes. The receiver may be the only member that can win it.
+func TestSnapshotOfAnEarlierTermDoesNotEndAPreVote(t *testing.T) {
+	l := newHarness(t, 3)
+	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
+	offer, state := missedGrant(t, l, sender, far)
+	far.cut = false
+	l.elect(next) // its log still has what far lacks
+	l.pass(testElection)
+	sender.cut = true
+	l.acquire(next, "b", "me", time.Hour)
+	next.cut = true
+	l.pass(3 * testElection)
+
+	sender.cut = false
+	if err := far.r.raw.Campaign(); err != nil {
+		t.Fatal(err)
+	}
+	l.turn(far, 0)
+	if far.r.role != raft.StatePreCandidate {
+		t.Fatalf("the member is in %v", far.r.role)
+	}
+	far.r.OfferSnapshot(offer, state)
+	l.settle()
+	if !far.r.leads() {
+		t.Error("the member has given up its election")
+	}
+}
+
 // missedGrant elects sender, cuts far off, and grants the lock "a". It returns sender's
 // snapshot, as it would arrive at far.
 func missedGrant(t *testing.T, l *harness, sender, far *testNode) (*raftpb.Message, *fsm.Loaded) {
@@ -364,6 +414,12 @@ func missedGrant(t *testing.T, l *harness, sender, far *testNode) (*raftpb.Messa
 	l.elect(sender)
 	far.cut = true
 	l.acquire(sender, "a", "me", time.Hour)
+	return offerOf(t, sender, far)
+}
+
+// offerOf is the present state of a leader, as it arrives at another member.
+func offerOf(t *testing.T, sender, far *testNode) (*raftpb.Message, *fsm.Loaded) {
+	t.Helper()
 	taken, err := sender.r.freeze()
 	if err != nil {
 		t.Fatal(err)

@@ -24,13 +24,15 @@ type AcquireRequest struct {
 	Wait bool
 
 	// WaitTimeout bounds the stay in the queue. Zero means the cluster's
-	// default (60 s); at most 24 h. It means nothing when Wait is false.
+	// default (60 s). The limit is 24 h, unless the cluster has another one.
+	// It means nothing when Wait is false.
 	// After a lost attempt, a default wait without a RequestID may end with a
 	// shorter one of the same ClientID.
 	// Like a TTL, it can be paused while the cluster commits nothing.
 	// Calls of one ClientID without a RequestID share one wait. It can last for
 	// the longest of their timeouts, even that of a call that was cancelled
-	// shortly before. For a bound of its own, give a call a RequestID.
+	// shortly before. If the network holds up a first attempt, the timeout counts
+	// from its arrival. For a bound of its own, give a call a RequestID.
 	WaitTimeout time.Duration
 
 	// Priority orders the queue: higher first, equal ones in order of arrival.

@@ -128,6 +128,10 @@
 // segment lasts. Naming a snapshot and letting go are the log's business again, and
 // final.
 //
+// etcd's code tries only once to allocate the next segment. If the disk is full then, it
+// logs "failed to preallocate space". The store fails when the present segment is full,
+// even if the disk has room again by then. So make room, and restart the member.
+//
 // # Two exceptions to a library's manners
 //
 // Both are the WAL package's, and why nothing but package embed wires this one

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testsize"
 )
 
 // smallDisk mounts a file system in memory of size bytes for the test.
@@ -96,6 +97,18 @@ func TestFullDisk(t *testing.T) {
 			t.Errorf("%s says %+v", name, info)
 		}
 	}
+}
+
+// etcd's log never tries again to allocate its next segment. So making room is not enough.
+func TestLogWarnsOfADiskWithoutRoomForTheNextSegment(t *testing.T) {
+	t.Parallel()
+	disk := smallDisk(t, int(testsize.Segment()*3/2))
+	s := newSite(t, "n1")
+	s.adjust = func(cfg *embed.Config) { cfg.DataDir = filepath.Join(disk, "n1") }
+	s.open("n1") // it may end soon
+	eventually(t, "the log warns", func() bool {
+		return s.log.says("level=ERROR", "no space left on device", "make room, and restart this member")
+	})
 }
 
 // writeUntil fills the members' logs until stop is closed.

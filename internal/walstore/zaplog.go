@@ -9,6 +9,9 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
+// noNextSegment is what etcd logs if it cannot allocate the next segment. It never tries again.
+const noNextSegment = "failed to preallocate space when creating a new WAL"
+
 // newZap returns the logger that etcd's code gets. What it calls fatal must not
 // end the process: Fatal panics like Panic does, and guard turns both into
 // errors. (zap's own silent logger exits.)
@@ -35,7 +38,11 @@ func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zap
 }
 
 func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
-	c.log.Log(context.Background(), slogLevel(entry.Level), "wal: "+entry.Message, slogArgs(fields)...)
+	message := "wal: " + entry.Message
+	if entry.Message == noNextSegment {
+		message += "; make room, and restart this member, or it ends when its present segment is full"
+	}
+	c.log.Log(context.Background(), slogLevel(entry.Level), message, slogArgs(fields)...)
 	return nil
 }
 

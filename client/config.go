@@ -28,7 +28,7 @@ type Config struct {
 	// Endpoints are addresses of members, host:port, in any order; at least
 	// one. A name with several addresses counts as several endpoints. List all
 	// members: the client finds the leader from any of them, but from none that
-	// it was not told of.
+	// it was not told of. Connections follow HTTPS_PROXY and NO_PROXY.
 	Endpoints []string
 
 	// DialTimeout bounds one attempt to connect to one endpoint. Default 5 s.

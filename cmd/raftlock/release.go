@@ -84,7 +84,8 @@ func (r *releasing) release(cmd *cobra.Command, locks client.RaftLockClient, nam
 }
 
 // takeAway ends the grants that the lock has now. Waiters that get the lock meanwhile
-// keep it.
+// keep it. If one answer does not have all holders, AcquiredAt tells the old ones from the new.
+// That is a wall clock, which may go back. So it never ends more grants than there were.
 func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, name string) error {
 	first, err := r.lookUp(cmd.Context(), locks, name)
 	if err != nil {
@@ -97,7 +98,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	case len(holders) == 0 && r.listsAll(first):
 		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, harmless(first.OwnerID), first.Version)
 	}
-	info := first
+	info, left := first, int(first.HolderCount)
 	for len(holders) > 0 {
 		for _, h := range holders {
 			err := r.release(cmd, locks, name, h)
@@ -105,13 +106,14 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 				return refusedRelease(name, h.ClientID, err)
 			}
 		}
-		if r.listsAll(info) {
+		if left -= len(holders); left <= 0 || r.listsAll(info) {
 			return nil
 		}
 		if info, err = r.lookUp(cmd.Context(), locks, name); err != nil {
 			return refusedRelease(name, "", err)
 		}
 		holders = slices.DeleteFunc(r.meant(info), func(h *client.HolderInfo) bool { return h.AcquiredAt.After(first.LastModifiedAt) })
+		holders = holders[:min(len(holders), left)]
 	}
 	// The list is in the order of tokens. If it ends with a new holder, it has all old ones.
 	if r.listsAll(info) || info.Holders[len(info.Holders)-1].AcquiredAt.After(first.LastModifiedAt) {

@@ -6,13 +6,17 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/pb"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // blockListings leaves listings unread until the only member of f refuses all further ones.
@@ -143,4 +147,31 @@ func TestLastOfSeveralHoldersMayLeaveDuringAForcedRelease(t *testing.T) {
 	if err := force(t, locks, "shared"); err != nil || f.owner("shared") != "" {
 		t.Errorf("%v, held by %q", err, f.owner("shared"))
 	}
+}
+
+// By the new leader's clock, the waiter's grant seems older than those that are forced.
+func TestForcedReleaseSparesAWaiterAlthoughTheClockIsBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		old, locks := c.Leader(), c.Client()
+		c.SkewRate(old, 500_000)
+		time.Sleep(4 * time.Second)
+		c.SkewRate(old, 0)
+		for _, holder := range []string{"a", "b"} {
+			takeShare(t, locks, client.AcquireRequest{LockID: "shared", ClientID: holder, Limit: 2})
+		}
+		c.TransferLeadership((old + 1) % 3)
+		var waiter sync.WaitGroup
+		defer waiter.Wait()
+		waiter.Go(func() {
+			takeShare(t, locks, client.AcquireRequest{LockID: "shared", ClientID: "waiter", Limit: 2, Wait: true})
+		})
+		time.Sleep(100 * time.Millisecond)
+
+		noError(t, force(t, &failingListings{RaftLockClient: locks, err: client.ErrRateLimit}, "shared"))
+		info, err := locks.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "shared"})
+		if err != nil || info.OwnerID != "waiter" {
+			t.Errorf("the waiter does not hold the lock: %+v, %v", info, err)
+		}
+	})
 }

@@ -17,7 +17,7 @@ type Lock struct {
 	Version int64
 
 	// AcquiredAt is when the lock was granted, by the wall clock of the leader
-	// of that time. It is for people to read; nothing compares it.
+	// of that time. It is for people to read; the cluster never compares it.
 	AcquiredAt time.Time
 
 	// ExpiresAt is when the grant ends unless it is renewed, by this process's

@@ -23,7 +23,9 @@ at its next renewal, up to a third of its TTL later. Until then it may work at t
 time as the next holder, and only fencing tokens protect your data. So use --force
 when you know that the holder is dead.
 
-For a shared lock or a semaphore, --force ends all holders. Add --token to end one.`,
+For a shared lock or a semaphore, --force ends all holders. Add --token to end one.
+If the member cannot list them all, the leader's clock tells old holders from new ones.
+A wrong clock can then spare an old holder, or end a new one. Check with raftlock get.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
   raftlock release nightly-report --force --reason "its machine is gone"`,
 		Args: exactly("NAME"),

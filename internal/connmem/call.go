@@ -40,7 +40,8 @@ const (
 	// poolGrowth is how many times as large as its frame such a buffer can be.
 	poolGrowth = 4
 	// maxPadding is how much padding counts for a call, with the itemCost of further frames.
-	// gRPC merges about 1 000 tiny frames into one.
+	// gRPC merges about 1 000 tiny frames into one. A client can prevent that with a larger
+	// frame now and then. An ended stream then keeps about 2 MB.
 	maxPadding = 256 << 10
 	// inflated is how much a compressed message can grow. That is the limit of gzip.
 	inflated = 1 << 10

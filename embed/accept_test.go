@@ -69,3 +69,43 @@ func TestPeersAreHeardAfterAFailedAccept(t *testing.T) {
 		t.Errorf("the member does not answer at its peer port: %v", err)
 	}
 }
+
+// countedListener counts the calls of Close. A host's own listener may panic at the second one.
+type countedListener struct {
+	net.Listener
+	closes atomic.Int32
+}
+
+func newCountedListener(t *testing.T) *countedListener {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &countedListener{Listener: l}
+}
+
+func (l *countedListener) Close() error {
+	l.closes.Add(1)
+	return l.Listener.Close()
+}
+
+func TestListenersAreClosedOnce(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, name := range []string{"n1", "n2"} { // Open refuses n2: the directory is that of n1
+		peers, clients := newCountedListener(t), newCountedListener(t)
+		m, err := embed.Start(t.Context(), embed.Config{
+			Name: name, DataDir: dir, Standalone: true, TickInterval: tick, PeerListener: peers, ClientListener: clients,
+		})
+		if err == nil {
+			err = m.Close()
+		}
+		if (err != nil) != (name == "n2") {
+			t.Fatalf("%s: error %v", name, err)
+		}
+		if p, c := peers.closes.Load(), clients.closes.Load(); p != 1 || c != 1 {
+			t.Errorf("%s has closed PeerListener %d times, and ClientListener %d times", name, p, c)
+		}
+	}
+}

@@ -94,6 +94,7 @@ func Open(cfg Config) (*Member, error) {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
 	logStart(&cfg, addr)
+	cfg.PeerListener = nil // the transport closes it from now on
 	nodeConfig := cfg.node(storage, transport)
 	nodeConfig.Warnings = certs.warnings
 	if cfg.peersNeedTLS() {

@@ -17,20 +17,24 @@ const (
 
 // Retry returns a listener whose Accept tries again when the system cannot accept a
 // connection, for example because it lacks memory. A server would end at such an
-// error. Retry takes the listener over. logger may be nil.
+// error. Retry takes the listener over, and closes it only once: a host's own listener may
+// panic the second time. logger may be nil.
 func Retry(listener net.Listener, logger *slog.Logger) net.Listener {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
 	closed := make(chan struct{})
-	return &retrying{Listener: listener, log: logger, closed: closed, markClosed: sync.OnceFunc(func() { close(closed) })}
+	return &retrying{Listener: listener, log: logger, closed: closed, closeOnce: sync.OnceValue(func() error {
+		close(closed)
+		return listener.Close()
+	})}
 }
 
 type retrying struct {
 	net.Listener
-	log        *slog.Logger
-	closed     chan struct{}
-	markClosed func()
+	log       *slog.Logger
+	closed    chan struct{}
+	closeOnce func() error
 
 	mu     sync.Mutex
 	logged time.Time
@@ -51,10 +55,7 @@ func (l *retrying) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *retrying) Close() error {
-	l.markClosed()
-	return l.Listener.Close()
-}
+func (l *retrying) Close() error { return l.closeOnce() }
 
 // mayPass reports whether the next accept may work. All errors of the system may pass,
 // except those that say the socket does not listen. Linux also reports the network

@@ -28,6 +28,8 @@ type link struct {
 	// findHost, unless it is nil, sets host. The handshake calls it, because the address of a
 	// wrapped connection may wait for the peer, as it does with the PROXY protocol.
 	findHost func()
+	// finding is closed when findHost begins. It is nil if findHost is.
+	finding chan struct{}
 	// refused, unless it is nil, logs that the peer has sent too much. The acceptor sets it after
 	// the handshake, which logs its own failure.
 	refused func(net.Addr, error)
@@ -107,6 +109,25 @@ func (l *link) why() error {
 		return *cause
 	}
 	return nil
+}
+
+// awaitFindHost waits until findHost begins, and reports whether that was needed. It never
+// waits for the peer, only for the goroutine of the handshake.
+func (l *link) awaitFindHost() bool {
+	if l.finding == nil {
+		return false
+	}
+	select {
+	case <-l.finding:
+		return false
+	default:
+	}
+	select {
+	case <-l.finding:
+		return true
+	case <-l.gone:
+		return false
+	}
 }
 
 // isClosed reports whether the link was closed, by whomever.

@@ -275,7 +275,7 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 		if _, plain := conn.(*net.TCPConn); plain {
 			link.host = hostOf(conn)
 		} else {
-			link.findHost = func() { t.findHost(link) }
+			link.findHost, link.finding = func() { t.findHost(link) }, make(chan struct{})
 		}
 		link.allowance.Store(t.limits.untrusted)
 		t.mu.accepted++
@@ -288,6 +288,7 @@ func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
 
 // findHost may wait for the peer, so it asks without the mutex.
 func (t *Transport) findHost(link *link) {
+	close(link.finding)
 	host := hostOf(link)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -307,6 +308,9 @@ func (t *Transport) makeRoom() {
 		room = t.limits.strangers()
 	}
 	for oldest := t.surplus(room); oldest != nil; oldest = t.surplus(room) {
+		if oldest.awaitFindHost() {
+			continue // without its host, a member looks like the flood that came with it
+		}
 		oldest.hangUp() // takes mu; until then, RemoteAddr may wait for the peer
 		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))
 	}

@@ -105,3 +105,34 @@ func TestFloodFromManyHostsDoesNotDisplaceAMember(t *testing.T) {
 		t.Errorf("%d connections are left, and the oldest is from %s", len(left), left[0].host)
 	}
 }
+
+// Accept can run far ahead of the handshakes. Until these begin, wrapped connections have no host.
+func TestBurstAtAWrappedListenerDoesNotDisplaceAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const places = 8
+		server := build(Config{MaxUntrusted: func() int { return places }}, defaultLimits)
+		defer server.Close()
+		conns, accepted := make(chan net.Conn, places+1), make(chan *link, places+1)
+		for i := range byte(places + 1) {
+			_, far := net.Pipe()
+			conns <- connFrom{far, min(i, 1)} // the member, then the flood of another host
+		}
+		close(conns)
+		go func() {
+			defer close(accepted)
+			listener := linkListener{pipes{conns: conns}, server}
+			for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+				accepted <- conn.(*link)
+			}
+		}()
+		var links []*link
+		for l := range accepted {
+			synctest.Wait()
+			l.findHost()
+			links = append(links, l)
+		}
+		if member, flood := links[0], links[1]; member.isClosed() || !flood.isClosed() {
+			t.Errorf("the member is displaced: %v; the oldest of the flood: %v", member.isClosed(), flood.isClosed())
+		}
+	})
+}

@@ -7,6 +7,9 @@ import (
 )
 
 // PeerCheck says how a member knows that a peer is the member it claims to be.
+//
+// Only members should have certificates of the peers' CA that are valid for servers. Whoever
+// has one can claim to be a new member. That is enough to end a cluster of one.
 type PeerCheck string
 
 const (

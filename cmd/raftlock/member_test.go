@@ -106,6 +106,8 @@ func TestMember(t *testing.T) {
 	s.run("member", "remove")
 	s.endpoints = serve(t, func(*grpc.Server) {}) // a member that is not told to
 	s.run("member", "list")
+	s.endpoints += ",127.0.0.1:1" // and the member whose disk is lost
+	s.run("member", "replace", "n3")
 	s.endpoints = "127.0.0.1:1"
 	s.run("member", "list")
 	golden(t, "member.txt", calm(s.said.String()))

@@ -273,8 +273,9 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 
 // noEndpoint is the error if no endpoint is left.
 func (f *failedAttempts) noEndpoint() error {
+	const advice = "check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers)"
 	if f.closed == len(f.reasons) {
-		return errors.New("no endpoint lets clients see or change the members: check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers)")
+		return errors.New("no endpoint lets clients see or change the members: " + advice)
 	}
 	text := strings.Join(f.reasons, "; ")
 	if f.noLeader {
@@ -282,6 +283,9 @@ func (f *failedAttempts) noEndpoint() error {
 	}
 	if f.silent {
 		return noAnswer(reason(errors.New(text)))
+	}
+	if f.closed > 0 {
+		return &exit{exitNoCluster, fmt.Errorf("no endpoint takes the call: %s; %s", reason(errors.New(text)), advice)}
 	}
 	return explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
 }

@@ -184,13 +184,13 @@ func (c *Conn) Close() error {
 	c.listener.mu.Lock()
 	c.forget()
 	c.listener.mu.Unlock()
-	return closeSocket(c.Conn)
+	return CloseSocket(c.Conn)
 }
 
-// closeSocket skips the TLS of a host's listener. Closing that would wait for a client that does
+// CloseSocket skips the TLS of a host's listener. Closing that would wait for a client that does
 // not read: for 5 s, or without end if it has asked for new keys. Callers may hold a mutex meanwhile.
 // If the host has wrapped its TLS, a deadline ends the wait.
-func closeSocket(c net.Conn) error {
+func CloseSocket(c net.Conn) error {
 	if secured, ok := c.(*tls.Conn); ok {
 		c = secured.NetConn()
 	}

@@ -110,7 +110,7 @@ func (l *Listener) CloseConns() {
 	l.mu.Unlock()
 	for _, c := range open {
 		c.markGone()
-		_ = closeSocket(c.Conn) // its user may have closed it
+		_ = CloseSocket(c.Conn) // its user may have closed it
 	}
 }
 
@@ -161,7 +161,7 @@ func (l *Listener) place(accepted net.Conn) (_ *Conn, refusals []refusal) {
 // refuse closes a connection, and logs that at most once a minute. The caller must not have mu:
 // the Close of a host's connection may be slow.
 func (l *Listener) refuse(r refusal) {
-	_ = closeSocket(r.conn) // first: until then, RemoteAddr may wait for the client
+	_ = CloseSocket(r.conn) // first: until then, RemoteAddr may wait for the client
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.refused++

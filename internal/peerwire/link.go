@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/connlimit"
 )
 
 // link is one connection to a peer, below gRPC. It adds to a net.Conn a Close
@@ -157,7 +159,7 @@ func (l *link) expireIn(d time.Duration) {
 	}
 }
 
-// Close breaks the connection. It does not block, whatever is unsent.
+// Close breaks the connection. It does not wait for the peer, even if the host's listener has TLS.
 func (l *link) Close() error {
 	var err error
 	l.closeOnce.Do(func() {
@@ -166,7 +168,7 @@ func (l *link) Close() error {
 		l.mu.Unlock()
 		close(l.gone)
 		l.expireIn(0)
-		err = l.tcp.Close()
+		err = connlimit.CloseSocket(l.tcp)
 		l.forget(l)
 	})
 	return err

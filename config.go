@@ -75,7 +75,7 @@ type Limits struct {
 	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms (client.Hold needs over 5 ms)
 	MaxTTL      time.Duration // longest TTL; default 31 days, at most 10 years
 	DefaultTTL  time.Duration // for a TTL of 0; default 30 s, within the two
-	DefaultWait time.Duration // for a wait time-out of 0; default 60 s, at most MaxWait (a remote client waits 24 h at most)
+	DefaultWait time.Duration // for a wait time-out of 0; default 60 s, at most MaxWait (a remote client gives up a default wait after 24 h)
 	MaxWait     time.Duration // longest wait time-out; default 24 h, at most 10 years
 
 	// These refuse new calls. A waiter that is in a queue gets its share even beyond Locks.

@@ -17,8 +17,8 @@ const (
 	// maxRedirects bounds how often one call follows a member to the leader that
 	// it names.
 	maxRedirects = 5
-	// defaultWait is how long a cluster lets a call wait that does not say for
-	// how long. It may have another default, so such a call gets maxWait.
+	// defaultWait is the usual wait of a call without a timeout. A cluster may
+	// have another default, so the client gives such a call maxWait.
 	defaultWait = 60 * time.Second
 	maxWait     = 24 * time.Hour
 	// minWait is what a wait that is taken up again asks for at least: 0 would

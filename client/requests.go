@@ -31,8 +31,8 @@ type AcquireRequest struct {
 	// Like a TTL, it can be paused while the cluster commits nothing.
 	// Calls of one ClientID without a RequestID share one wait. It can last for
 	// the longest of their timeouts, even that of a call that was cancelled
-	// shortly before. If the network holds up a first attempt, the timeout counts
-	// from its arrival. For a bound of its own, give a call a RequestID.
+	// shortly before. A first attempt that arrives late starts that wait's timeout
+	// again. For a bound of its own, give a call a RequestID.
 	WaitTimeout time.Duration
 
 	// Priority orders the queue: higher first, equal ones in order of arrival.

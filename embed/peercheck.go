@@ -8,8 +8,8 @@ import (
 
 // PeerCheck says how a member knows that a peer is the member it claims to be.
 //
-// Only members should have certificates of the peers' CA that are valid for servers. Whoever
-// has one can claim to be a new member. That is enough to end a cluster of one.
+// Give server certificates of the peers' CA only to members. Whoever has one can pose as
+// a new member. That is enough to stop a cluster that has only one member.
 type PeerCheck string
 
 const (

@@ -50,8 +50,8 @@ COMMAND gets the lock's name in RAFTLOCK_LOCK, and its fencing token in RAFTLOCK
 Send the token with every read and write, and let the receiver refuse smaller ones
 than it has seen.
 
-If HTTPS_PROXY is set, raftlock connects through that proxy, too. To avoid that, list
-the members in NO_PROXY.
+raftlock lock connects through HTTPS_PROXY, if that is set. To avoid that, list the
+members in NO_PROXY.
 
 With --shared or --permits, several commands hold the lock at the same time. Each
 has its own token. RAFTLOCK_FLOOR is the smallest one that was valid at the start.

@@ -24,7 +24,7 @@ time as the next holder, and only fencing tokens protect your data. So use --for
 when you know that the holder is dead.
 
 For a shared lock or a semaphore, --force ends all holders. Add --token to end one.
-If the member cannot list them all, the leader's clock tells old holders from new ones.
+If the member cannot list them all, --force relies on the leader's clock.
 A wrong clock can then spare an old holder, or end a new one. Check with raftlock get.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
   raftlock release nightly-report --force --reason "its machine is gone"`,

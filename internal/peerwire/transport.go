@@ -309,7 +309,7 @@ func (t *Transport) makeRoom() {
 	}
 	for oldest := t.surplus(room); oldest != nil; oldest = t.surplus(room) {
 		if oldest.awaitFindHost() {
-			continue // without its host, a member looks like the flood that came with it
+			continue // choose again: its host may show that it is a member
 		}
 		oldest.hangUp() // takes mu; until then, RemoteAddr may wait for the peer
 		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))

@@ -61,8 +61,8 @@
 //
 // If /proc cannot be read until half a second after SIGKILL, only the command's own group is ended.
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
-// process may outlive the lock. So may its children, even if /proc shows them. Inside the group,
-// it may do so if it runs as another user and its parent has left the session.
+// process may outlive the lock. So may its children, even if /proc shows them. So may another
+// user's process in the group, if its parent has left the session.
 //
 // If the watchdog stays paused for thousands of renewals, the supervisor ends the command.
 //

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
@@ -74,7 +75,17 @@ func (s *Store) removeUnfinished() error {
 	if err := s.checkLock(); err != nil { // the files may be another store's
 		return err
 	}
-	for _, name := range []string{newWALName + tmpSuffix, newWALName, walName} {
+	files, err := os.ReadDir(s.dir)
+	if err != nil {
+		return err
+	}
+	names := []string{newWALName + tmpSuffix, newWALName, walName}
+	for _, file := range files {
+		if strings.HasPrefix(file.Name(), newWALName+".broken.") { // etcd's name for a log that it could not finish
+			names = append(names, file.Name())
+		}
+	}
+	for _, name := range names {
 		if err := os.RemoveAll(filepath.Join(s.dir, name)); err != nil {
 			return err
 		}

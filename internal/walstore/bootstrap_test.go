@@ -63,6 +63,16 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 	}
 }
 
+// If etcd's code cannot sync the name of a new log, it keeps that log under a name with the time.
+// A supervisor repeats the start, and each failure would take the room of one more segment.
+func TestBootstrapRemovesALogThatEtcdHasSetAside(t *testing.T) {
+	t.Parallel()
+	dir := unfinished(t)
+	made := filepath.Join(dir, newWALName)
+	must(t, os.Rename(made, made+".broken.20260102.150405.999999"))
+	goesOn(t, dir, false)
+}
+
 // goesOn bootstraps if need be, appends, and loads.
 func goesOn(t *testing.T, dir string, started bool) {
 	t.Helper()

@@ -12,7 +12,7 @@
 //	│   ├── 0000000000000003-00000000000000a7.wal      <sequence>-<first index>
 //	│   ├── 0000000000000004-0000000000000113.wal
 //	│   └── 0.tmp, 1.tmp       the next segment, allocated ahead
-//	├── wal.new/, wal.new.tmp/ a log that Bootstrap or Join has not finished
+//	├── wal.new/, wal.new.*/   a log that Bootstrap or Join has not finished
 //	└── snapshots/             made with the first one
 //	    ├── 00000000000000f0-0000000000000002.snap         <index>-<term>
 //	    └── 0000000000000120-0000000000000002.snap.7.tmp   one that is being written

@@ -131,6 +131,11 @@
 // etcd's code tries only once to allocate the next segment. If the disk is full then, it
 // logs "failed to preallocate space". The store fails when the present segment is full,
 // even if the disk has room again by then. So make room, and restart the member.
+// The store also fails that late if no descriptor was free at that try. Nothing logs that.
+//
+// If the process runs out of descriptors while etcd's code opens or makes the log, that
+// code can leave its files and its goroutine behind. The log may then give
+// raftlock.ErrLocked until the garbage collector has run.
 //
 // # Two exceptions to a library's manners
 //

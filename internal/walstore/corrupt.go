@@ -3,6 +3,7 @@ package walstore
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/raftlock/raftlock"
 )
@@ -28,4 +29,16 @@ func corruptAt(path string, offset int, cause error) error {
 
 func corruptFile(path, format string, args ...any) error {
 	return corrupt(path, fmt.Errorf(format, args...))
+}
+
+// maxFile is far above any good file. A segment exceeds its size by one write at most, and
+// raft keeps 128 MiB of uncommitted entries at most.
+const maxFile = 1 << 30
+
+// readWhole reads the identity or a segment. A damaged size must not take all memory: that ends the host.
+func readWhole(path string) ([]byte, error) {
+	if info, err := os.Stat(path); err == nil && info.Size() > maxFile {
+		return nil, corruptFile(path, "%d bytes are too many for such a file", info.Size())
+	}
+	return os.ReadFile(path)
 }

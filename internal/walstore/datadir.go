@@ -30,7 +30,7 @@ const (
 // It changes nothing, and may be called while the member runs. If it cannot tell, it
 // says yes: Open finds out what is wrong.
 func HasCluster(dir string) bool {
-	file, err := os.ReadFile(filepath.Join(dir, identityName))
+	file, err := readWhole(filepath.Join(dir, identityName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
@@ -41,7 +41,7 @@ func HasCluster(dir string) bool {
 // Owner returns the name of the member that a directory belongs to. It is "" if there is
 // none, or if that cannot be read. It changes nothing.
 func Owner(dir string) string {
-	file, _ := os.ReadFile(filepath.Join(dir, identityName)) // without it there is no identity
+	file, _ := readWhole(filepath.Join(dir, identityName)) // without it there is no identity
 	id, _ := decodeIdentity(file)
 	return id.Name
 }

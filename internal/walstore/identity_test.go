@@ -116,6 +116,19 @@ func TestLoadRefusesHalfADirectory(t *testing.T) {
 	refusesUnchanged(t, dir, filepath.Join(dir, walName))
 }
 
+// One wrong bit in a file's size can ask for a terabyte. A lack of memory would end the host.
+func TestLoadRefusesAHugeFile(t *testing.T) {
+	w := &logWriter{}
+	w.begin()
+	for _, name := range []string{identityName, filepath.Join(walName, firstSegment)} {
+		dir := writeDir(t, map[string][]byte{firstSegment: w.buf})
+		must(t, os.Truncate(filepath.Join(dir, name), 1<<30+1))
+		if _, err := tryLoad(t, dir); !errors.Is(err, raftlock.ErrCorrupt) || !strings.Contains(err.Error(), name+": 1073741825 bytes") {
+			t.Errorf("%s: error %.200v", name, err)
+		}
+	}
+}
+
 func FuzzDecodeIdentity(f *testing.F) {
 	for _, id := range []raftlock.Identity{{}, storagetest.Bare(), storagetest.ID()} {
 		file, err := encodeIdentity(id)

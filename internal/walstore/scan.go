@@ -71,7 +71,7 @@ func scanLog(dir string) (*scan, error) {
 	}
 	s := &scan{}
 	for i, seg := range segments {
-		buf, err := os.ReadFile(seg.path)
+		buf, err := readWhole(seg.path)
 		if err != nil {
 			return nil, fmt.Errorf("read wal: %w", err)
 		}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 
@@ -181,7 +180,7 @@ func (s *Store) load() (raftlock.Recovered, error) {
 // readIdentity sets s.identity, and makes durable what was read: an earlier
 // process may have died between renaming the file and syncing its directory.
 func (s *Store) readIdentity() error {
-	file, err := os.ReadFile(s.identityPath())
+	file, err := readWhole(s.identityPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -264,7 +263,7 @@ func (s *Store) checkOwner() error {
 
 // isStartedOnDisk reports whether the directory still has this store's identity, and that is Started.
 func (s *Store) isStartedOnDisk() bool {
-	file, _ := os.ReadFile(s.identityPath()) // without it there is no identity
+	file, _ := readWhole(s.identityPath()) // without it there is no identity
 	found, _ := decodeIdentity(file)
 	return found.Started && s.identity != nil && sameIdentity(found, *s.identity)
 }

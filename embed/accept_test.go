@@ -109,3 +109,32 @@ func TestListenersAreClosedOnce(t *testing.T) {
 		}
 	}
 }
+
+// anonymousListener makes connections that know no address. net.Conn allows that.
+type anonymousListener struct{ net.Listener }
+
+type anonymousConn struct{ net.Conn }
+
+func (l anonymousListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return anonymousConn{conn}, nil
+}
+
+func (anonymousConn) LocalAddr() net.Addr  { return nil }
+func (anonymousConn) RemoteAddr() net.Addr { return nil }
+
+func TestPeersWithoutAnAddressAreServed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	s.adjust = func(cfg *embed.Config) { cfg.PeerListener = anonymousListener{cfg.PeerListener} }
+	s.start("n1", "n2")
+}
+
+func TestClientsWithoutAnAddressAreServed(t *testing.T) {
+	t.Parallel()
+	m := startListening(t, embed.Config{ClientListener: anonymousListener{newCountedListener(t)}})
+	take(t, remote(t, m.ClientAddr(), insecure.NewCredentials()), "a", "c")
+}

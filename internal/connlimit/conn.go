@@ -53,7 +53,11 @@ func (c *Conn) RemoteAddr() net.Addr { return ClientAddr(c.Conn.RemoteAddr()) }
 
 // ClientAddr is the address to use for a client, in limits and in logs. The client of a Unix socket
 // chooses its own name. If that looks like host:port, it counts as unnamed. Otherwise it could pose as any host.
+// It never returns nil, which RemoteAddr of a host's connection may do.
 func ClientAddr(addr net.Addr) net.Addr {
+	if addr == nil {
+		return &net.UnixAddr{} // it has no host, and its pointer tells connections apart
+	}
 	if socket, ok := addr.(*net.UnixAddr); ok && strings.Contains(socket.String(), ":") {
 		return &net.UnixAddr{Net: socket.Net, Name: "@"}
 	}

@@ -64,6 +64,9 @@ func newLink(tcp net.Conn, forget func(*link)) *link {
 	return &link{Conn: tcp, tcp: tcp, forget: forget, gone: make(chan struct{})}
 }
 
+// RemoteAddr is never nil, even if the host's listener does not know the address.
+func (l *link) RemoteAddr() net.Addr { return connlimit.ClientAddr(l.tcp.RemoteAddr()) }
+
 func (l *link) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	if n > 0 {

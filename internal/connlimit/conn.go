@@ -198,6 +198,9 @@ func CloseSocket(c net.Conn) error {
 	if secured, ok := c.(*tls.Conn); ok {
 		c = secured.NetConn()
 	}
+	if _, plain := c.(*net.TCPConn); plain { // it never waits, and a deadline would show its readers a timeout
+		return c.Close()
+	}
 	closed := make(chan struct{})
 	defer close(closed)
 	defer time.AfterFunc(maxClosing, func() { interrupt(c, closed) }).Stop()

@@ -59,3 +59,12 @@ func acceptWithTLS(t *testing.T, wrapped bool) (*Listener, net.Conn) {
 	}
 	return l, c
 }
+
+// On a busy machine the timer could fire first. Readers would then see a timeout, and not net.ErrClosed.
+func TestPlainSocketIsClosedWithoutATimer(t *testing.T) {
+	socket := &net.TCPConn{}
+	plain := testing.AllocsPerRun(100, func() { _ = socket.Close() })
+	if got := testing.AllocsPerRun(100, func() { _ = CloseSocket(socket) }); got > plain {
+		t.Errorf("CloseSocket allocates %v times, and Close %v times", got, plain)
+	}
+}

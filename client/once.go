@@ -268,9 +268,9 @@ func (j *job) recordWithin(h *Held, start clock.Mark, extra time.Duration) error
 	return j.recordOnce(ctx, h, start)
 }
 
-// rest is the TTL for a record that is sent now.
+// rest is how long a record that is sent now shall count. The cluster may need a longer TTL.
 func (j *job) rest(start clock.Mark) time.Duration {
-	return max(j.period-j.clock.Since(start), j.shortest)
+	return max(j.period-j.clock.Since(start), shortestPeriod)
 }
 
 // recordOnce makes one attempt. It may meet the late record of an earlier run, whose date would
@@ -297,11 +297,11 @@ func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark) error {
 // acquireDone sends no RequestID: a call with one would be withdrawn when it times out.
 // Without one, a repeated call gets the same grant.
 func (j *job) acquireDone(ctx context.Context, start clock.Mark) (*LockInfo, error) {
-	ttl := j.rest(start)
+	rest := j.rest(start)
 	metadata := map[string]string{}
 	maps.Copy(metadata, j.options.req.Metadata)
-	metadata[untilKey] = j.clock.Date().Add(ttl).UTC().Format(untilLayout)
-	res, err := j.client.Acquire(ctx, &AcquireRequest{LockID: j.done, ClientID: j.options.req.ClientID, TTL: ttl, Metadata: metadata})
+	metadata[untilKey] = j.clock.Date().Add(rest).UTC().Format(untilLayout)
+	res, err := j.client.Acquire(ctx, &AcquireRequest{LockID: j.done, ClientID: j.options.req.ClientID, TTL: max(rest, j.shortest), Metadata: metadata})
 	if err == nil && res != nil && res.Acquired {
 		lock := cmp.Or(res.Lock, &Lock{})
 		return &LockInfo{OwnerID: j.options.req.ClientID, Version: lock.Version, Metadata: lock.Metadata}, nil
@@ -319,7 +319,7 @@ func (j *job) renewDone(ctx context.Context, start clock.Mark) (*LockInfo, error
 	record := seen
 	if err == nil && seen.OwnerID != "" {
 		err = asOwner(seen, func(owner string) error {
-			_, err := j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: owner, Version: seen.Version, NewTTL: j.rest(start)})
+			_, err := j.client.Renew(ctx, &RenewRequest{LockID: j.done, ClientID: owner, Version: seen.Version, NewTTL: max(j.rest(start), j.shortest)})
 			return err
 		})
 		if isRefusal(err) { // it has ended meanwhile, or it belongs to another identity

@@ -255,6 +255,25 @@ func TestOnceWithTheLimitsOfItsCluster(t *testing.T) {
 	})
 }
 
+// The record outlasts the period here, but its date does not.
+func TestOncePeriodEndsBeforeTheShortestTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rest = shortTTL / 2
+		cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{MinTTL: shortTTL})).Client()
+		in := startOnce(t, cl)
+		term := in.works()
+		waiter := startOnce(t, cl)
+		time.Sleep(period - rest)
+		term.result <- nil
+		in.reports(true)
+		waiter.reports(false)
+		time.Sleep(rest - 10*time.Millisecond)
+		startOnce(t, cl).reports(false)
+		time.Sleep(10 * time.Millisecond)
+		startOnce(t, cl).succeeds()
+	})
+}
+
 func TestOnceThatCannotRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{Locks: 1})).Client()

@@ -36,6 +36,10 @@
 // sees of that is what it would see of a real network: client.ErrUnavailable,
 // client.ErrOutcomeUnknown, and holds that are lost.
 //
+// A wrapper must embed the *Client, not an interface, if the test calls its Pause or
+// SkewRate. Otherwise holds miss the machine's clock: they can fail, or outlast their grants.
+// SkewRate of a member does the same to a wrapper around its Node's client.
+//
 // A cluster made WithGRPC also serves remote clients, over connections in memory;
 // ClientConfig is what client.Dial needs, and Dial makes such a client on a machine
 // of its own.

@@ -274,6 +274,21 @@ func TestOncePeriodEndsBeforeTheShortestTTL(t *testing.T) {
 	})
 }
 
+// The renewal of another's record needs the shortest TTL, too, if less is left of the period.
+func TestOnceRenewsALateRecordForTheShortestTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{MinTTL: shortTTL})).Client()
+		in := startOnce(t, cl)
+		term := in.works()
+		time.Sleep(period - shortTTL/2)
+		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "job:done", ClientID: "earlier", TTL: period}); err != nil {
+			t.Fatal(err)
+		}
+		term.result <- nil
+		in.reports(true)
+	})
+}
+
 func TestOnceThatCannotRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl := testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{Locks: 1})).Client()

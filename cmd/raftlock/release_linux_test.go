@@ -149,29 +149,47 @@ func TestLastOfSeveralHoldersMayLeaveDuringAForcedRelease(t *testing.T) {
 	}
 }
 
+// shortListings lists two holders at most, as if no more fitted into an answer.
+type shortListings struct{ client.RaftLockClient }
+
+func (s shortListings) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	info, err := s.RaftLockClient.GetLockInfo(ctx, req)
+	if err == nil {
+		info.Holders = info.Holders[:min(len(info.Holders), 2)]
+	}
+	return info, err
+}
+
 // By the new leader's clock, the waiter's grant seems older than those that are forced.
 func TestForcedReleaseSparesAWaiterAlthoughTheClockIsBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 3)
-		old, locks := c.Leader(), c.Client()
-		c.SkewRate(old, 500_000)
-		time.Sleep(4 * time.Second)
-		c.SkewRate(old, 0)
-		for _, holder := range []string{"a", "b"} {
-			takeShare(t, locks, client.AcquireRequest{LockID: "shared", ClientID: holder, Limit: 2})
-		}
-		c.TransferLeadership((old + 1) % 3)
-		var waiter sync.WaitGroup
-		defer waiter.Wait()
-		waiter.Go(func() {
-			takeShare(t, locks, client.AcquireRequest{LockID: "shared", ClientID: "waiter", Limit: 2, Wait: true})
-		})
-		time.Sleep(100 * time.Millisecond)
+	for name, wrap := range map[string]func(client.RaftLockClient) client.RaftLockClient{
+		"no listings": func(c client.RaftLockClient) client.RaftLockClient {
+			return &failingListings{RaftLockClient: c, err: client.ErrRateLimit}
+		},
+		"short listings": func(c client.RaftLockClient) client.RaftLockClient { return shortListings{c} },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			old, locks := c.Leader(), c.Client()
+			c.SkewRate(old, 500_000)
+			time.Sleep(4 * time.Second)
+			c.SkewRate(old, 0)
+			for _, holder := range []string{"a", "b", "c"} {
+				takeShare(t, locks, client.AcquireRequest{LockID: "shared", ClientID: holder, Limit: 3})
+			}
+			c.TransferLeadership((old + 1) % 3)
+			var waiter sync.WaitGroup
+			defer waiter.Wait()
+			waiter.Go(func() {
+				takeShare(t, locks, client.AcquireRequest{LockID: "shared", ClientID: "waiter", Limit: 3, Wait: true})
+			})
+			time.Sleep(100 * time.Millisecond)
 
-		noError(t, force(t, &failingListings{RaftLockClient: locks, err: client.ErrRateLimit}, "shared"))
-		info, err := locks.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "shared"})
-		if err != nil || info.OwnerID != "waiter" {
-			t.Errorf("the waiter does not hold the lock: %+v, %v", info, err)
-		}
-	})
+			noError(t, force(t, wrap(locks), "shared"))
+			info, err := locks.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "shared"})
+			if err != nil || info.OwnerID != "waiter" {
+				t.Errorf("%s: the waiter does not hold the lock: %+v, %v", name, info, err)
+			}
+		})
+	}
 }

@@ -338,10 +338,7 @@ func TestSnapshotOfAnEarlierTermIsInstalledWithoutALeader(t *testing.T) {
 func TestSnapshotOfAnEarlierTermDoesNotEndAnElection(t *testing.T) {
 	l := newHarness(t, 3)
 	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
-	offer, state := missedGrant(t, l, sender, far)
-	far.cut = false
-	l.elect(next) // its log still has what far lacks
-	l.pass(testElection)
+	offer, state := needlessOffer(t, l, sender, next, far)
 
 	far.diskHung = true
 	next.r.raw.TransferLeader(far.id)
@@ -383,10 +380,7 @@ func TestSnapshotBeyondTheCommitIndexDoesNotEndAnElection(t *testing.T) {
 func TestSnapshotOfAnEarlierTermDoesNotEndAPreVote(t *testing.T) {
 	l := newHarness(t, 3)
 	sender, next, far := l.nodes[0], l.nodes[1], l.nodes[2]
-	offer, state := missedGrant(t, l, sender, far)
-	far.cut = false
-	l.elect(next) // its log still has what far lacks
-	l.pass(testElection)
+	offer, state := needlessOffer(t, l, sender, next, far)
 	sender.cut = true
 	l.acquire(next, "b", "me", time.Hour)
 	next.cut = true
@@ -405,6 +399,16 @@ func TestSnapshotOfAnEarlierTermDoesNotEndAPreVote(t *testing.T) {
 	if !far.r.leads() {
 		t.Error("the member has given up its election")
 	}
+}
+
+// needlessOffer is missedGrant, after which far catches up from the next leader's log.
+func needlessOffer(t *testing.T, l *harness, sender, next, far *testNode) (*raftpb.Message, *fsm.Loaded) {
+	t.Helper()
+	offer, state := missedGrant(t, l, sender, far)
+	far.cut = false
+	l.elect(next)
+	l.pass(testElection)
+	return offer, state
 }
 
 // missedGrant elects sender, cuts far off, and grants the lock "a". It returns sender's

@@ -162,11 +162,12 @@ func TestEarlyReadDoesNotPutOffSIGKILL(t *testing.T) {
 
 // The supervisor's read hangs after the command has ended, and the watchdog's after a new end.
 // Both must go on taking orders, or a worker is ended although the lock was renewed.
+// The worker ignores SIGHUP: see TestHaltedGroupIsHaltedAgain.
 func TestNewEndsDoNotWaitForARead(t *testing.T) {
 	t.Parallel()
 	script, undo := slowTable(t)
 	defer undo()
-	script = "echo $$ >command; trap '' TERM; sleep 600 & echo $! >worker\n(" + script + ") &\nuntil [ -e go ]; do sleep 0.01; done"
+	script = "echo $$ >command; trap '' TERM HUP; sleep 600 & echo $! >worker\n(" + script + ") &\nuntil [ -e go ]; do sleep 0.01; done"
 	r := start(t, job{Script: script, TTL: long, Grace: pace, Renew: true, RenewOften: true, NoTerminal: true, OwnMounts: true})
 	r.hears("ready")
 	r.tell("go")
@@ -174,6 +175,27 @@ func TestNewEndsDoNotWaitForARead(t *testing.T) {
 	r.skipEnds()
 	r.kill(unix.SIGKILL) // the watchdog hears of that after the ends
 	eventually(t, "the worker is halted", func() bool { return r.child(r.pidIn("worker")).state == 'T' })
+	undo()
+	r.died()
+}
+
+// A killed supervisor closes its pipe first, and makes the group an orphan later. If the watchdog
+// stops the group in between, the kernel sends SIGHUP and SIGCONT. Here the test sends them.
+func TestHaltedGroupIsHaltedAgain(t *testing.T) {
+	t.Parallel()
+	script, undo := slowTable(t)
+	defer undo()
+	script = "echo $$ >command; trap '' TERM HUP; sleep 600 & echo $! >worker\n" + script
+	r := start(t, job{Script: script, TTL: long, Grace: pace, NoTerminal: true, OwnMounts: true})
+	r.hears("ready")
+	r.kill(unix.SIGKILL)
+	halted := func() bool { return r.child(r.pidIn("worker")).state == 'T' }
+	eventually(t, "the worker is halted", halted)
+	group := r.pidIn("command")
+	if err := errors.Join(unix.Kill(-group, unix.SIGHUP), unix.Kill(-group, unix.SIGCONT)); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the worker is halted again", halted)
 	undo()
 	r.died()
 }

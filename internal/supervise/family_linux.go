@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -283,10 +284,31 @@ func (f family) signalAt(at Instant, sig unix.Signal) *time.Timer {
 	return time.AfterFunc(max(at.Sub(Now()), pace), func() { _ = unix.Kill(-f.group, sig) }) // ESRCH: it is empty
 }
 
+// haltFrom is signalAt with SIGSTOP, but repeats the signal until cancel is called. The exit of a
+// killed supervisor may end after the first one. The kernel then continues the orphaned group.
+func (f family) haltFrom(at Instant) (cancel func()) {
+	done := make(chan struct{})
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(max(at.Sub(Now()), pace)):
+			}
+			if unix.Kill(-f.group, unix.SIGSTOP) != nil {
+				return // it is empty, and a stranger may get its number
+			}
+		}
+	})
+	return func() { close(done); sender.Wait() }
+}
+
 // freeze stops the group and notes the members. Without an adopter, call it before
 // kill: members outside the group are found through their parents in it.
 func (f family) freeze() {
 	_ = unix.Kill(-f.group, unix.SIGSTOP) // ESRCH: it is empty
+	defer f.haltFrom(Now())()
 	f.left(true)
 }
 

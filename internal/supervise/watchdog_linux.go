@@ -265,7 +265,7 @@ func (w *watcher) begin(why string) {
 		w.ending, w.killAt = true, min(Now().Add(w.Grace), w.End.Add(-w.Guard))
 	}
 	w.say(saidDue) // this process may be stopped right after the signal
-	defer w.haltOnTime().Stop()
+	defer w.haltOnTime()()
 	w.finishRead()
 	w.family().terminate(w.term, true, w.killAt)
 	w.say(saidEnding)
@@ -279,11 +279,12 @@ func (w *watcher) begin(why string) {
 
 // haltOnTime keeps the group from running beyond killAt while the table is read. Without a
 // supervisor it only stops the group: see freeze.
-func (w *watcher) haltOnTime() *time.Timer {
+func (w *watcher) haltOnTime() (cancel func()) {
 	if w.orders == nil {
-		return w.family().signalAt(w.killAt, unix.SIGSTOP)
+		return w.family().haltFrom(w.killAt)
 	}
-	return w.family().signalAt(w.killAt, unix.SIGKILL)
+	killer := w.family().signalAt(w.killAt, unix.SIGKILL)
+	return func() { killer.Stop() }
 }
 
 // look does what is due.
@@ -303,9 +304,9 @@ func (w *watcher) look() {
 		return
 	}
 	if w.reading != nil { // it began before a loss
-		halt := w.haltOnTime()
+		cancel := w.haltOnTime()
 		w.finishRead()
-		halt.Stop()
+		cancel()
 	}
 	due := Now() >= w.killAt
 	if due {
@@ -315,7 +316,7 @@ func (w *watcher) look() {
 		w.family().kill(true)
 		w.killed = true
 	} else {
-		defer w.haltOnTime().Stop()
+		defer w.haltOnTime()()
 	}
 	w.over = w.gone() || due && staysBlind(w.killAt) // it never gives up before its SIGKILL
 }

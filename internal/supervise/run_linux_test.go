@@ -355,7 +355,7 @@ func TestNotRun(t *testing.T) {
 		"/does/not/exist": "execute /does/not/exist: no such file or directory",
 		text:              "execute " + text + ": permission denied",
 	} {
-		if o := start(t, job{Path: path}).result(); o.Error != want {
+		if o := start(t, job{Path: path, TTL: long}).result(); o.Error != want {
 			t.Errorf("%s: %+v", path, o)
 		}
 	}

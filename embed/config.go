@@ -55,7 +55,8 @@ type Config struct {
 	// InitialCluster; in a cluster of one a port of the loopback interface.
 	ListenPeer string
 	// PeerListener is listened on instead of ListenPeer. The member owns it
-	// from the call on, whatever comes of it.
+	// from the call on, whatever comes of it. If it fails for good, the member
+	// keeps its connections, and HealthHandler and the status page warn.
 	PeerListener net.Listener
 	// PeerTLS encrypts what goes between members; it is used to listen and to
 	// dial. Set ClientAuth to RequireAndVerifyClientCert: whoever is accepted

@@ -89,14 +89,15 @@ func Open(cfg Config) (*Member, error) {
 	if err := listenClient(&cfg); err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
-	transport, addr, err := listen(&cfg, certs)
+	transport, peers, err := listen(&cfg, certs)
 	if err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
+	addr, wrong := peers.Addr().String(), problems{certs, peers}
 	logStart(&cfg, addr)
 	cfg.PeerListener = nil // the transport closes it from now on
 	nodeConfig := cfg.node(storage, transport)
-	nodeConfig.Warnings = certs.warnings
+	nodeConfig.Warnings = wrong.warnings
 	if cfg.peersNeedTLS() {
 		nodeConfig.Transport = loopbackOnly{transport}
 	}
@@ -105,7 +106,7 @@ func Open(cfg Config) (*Member, error) {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
 	served := lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
-	served.Problem, served.Gate = certs.health, guard.NewGate(cfg.Authorize, cfg.Audit)
+	served.Problem, served.Gate = wrong.health, guard.NewGate(cfg.Authorize, cfg.Audit)
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}
@@ -120,24 +121,24 @@ func Open(cfg Config) (*Member, error) {
 	return m, nil
 }
 
-func listen(cfg *Config, certs *certificates) (*peerwire.Transport, string, error) {
+func listen(cfg *Config, certs *certificates) (*peerwire.Transport, *peerListener, error) {
 	listener := cfg.PeerListener
 	if listener == nil {
 		var err error
 		if listener, err = net.Listen("tcp", cfg.ListenPeer); err != nil {
-			return nil, "", fmt.Errorf("listen for peers: %w", err)
+			return nil, nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
-	addr := listener.Addr().String()
+	peers := &peerListener{Listener: connlimit.Retry(listener, cfg.Logger)}
 	transport, err := peerwire.New(peerwire.Config{
-		Listener: connlimit.Retry(listener, cfg.Logger), Logger: cfg.Logger,
+		Listener: peers, Logger: cfg.Logger,
 		TLS: certs.peer, Check: peerChecks[cfg.PeerCheck], UntrustedBytes: helloBytes,
 		MaxUntrusted: connlimit.MaxStrangers,
 	})
 	if err != nil {
-		return nil, "", errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
+		return nil, nil, errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}
-	return transport, addr, nil
+	return transport, peers, nil
 }
 
 // loopbackOnly is the transport of a member that has neither TLS nor Insecure.

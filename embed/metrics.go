@@ -30,14 +30,6 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 	return all
 }
 
-// warnings is raftlock.Config.Warnings.
-func (c *certificates) warnings() []string {
-	if problem, _ := c.health(); problem != "" {
-		return []string{problem}
-	}
-	return nil
-}
-
 // logStart writes the line that tells an operator what runs here.
 func logStart(cfg *Config, peerAddr string) {
 	if cfg.Logger == nil {

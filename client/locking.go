@@ -249,7 +249,8 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 		}),
 		answer: answer, accepted: answer.GetEnqueued,
 		converged: func(f *failure) bool { // an earlier attempt had got the lock
-			return f.code == pb.ErrorCode_LOCK_HELD && f.details["owner_id"] == req.ClientID
+			owner := f.details["owner_id"]
+			return f.code == pb.ErrorCode_LOCK_HELD && (owner == req.ClientID || withoutIdentity(owner) == req.ClientID)
 		},
 	})
 	if f != nil {

@@ -625,3 +625,26 @@ func TestHoldThatRetriesUntilItsDeadlineNamesTheLimit(t *testing.T) {
 		t.Errorf("the error does not name the limit: %v", err)
 	}
 }
+
+// The first attempt gets the lock, and its answer is lost. The repeat finds that grant.
+func TestRepeatedEnqueueWhoseClientIDHasTheSeparator(t *testing.T) {
+	t.Parallel()
+	var lose atomic.Bool
+	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}}`, func(cfg *embed.Config) {
+		cfg.ServerOptions = []grpc.ServerOption{grpc.ChainUnaryInterceptor(
+			func(ctx context.Context, req any, info *grpc.UnaryServerInfo, call grpc.UnaryHandler) (any, error) {
+				answer, err := call(ctx, req)
+				if info.FullMethod == pb.RaftLock_EnqueueWaiter_FullMethodName && lose.Swap(false) {
+					return nil, status.Error(codes.Unavailable, "the answer is lost")
+				}
+				return answer, err
+			})}
+	})
+	ada := g.dial("ada", "n1")
+	for _, id := range []string{"web", "fd00::1", "::1"} {
+		req := &client.EnqueueWaiterRequest{LockID: "of " + id, ClientID: id}
+		lose.Store(true)
+		wantError(t, "repeat of "+id, errorOf(ada.EnqueueWaiter(t.Context(), req)), nil)
+		wantError(t, "second call of "+id, errorOf(ada.EnqueueWaiter(t.Context(), req)), client.ErrLockHeld)
+	}
+}

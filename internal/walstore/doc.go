@@ -136,6 +136,8 @@
 // If the process runs out of descriptors while etcd's code opens or makes the log, that
 // code can leave its files and its goroutine behind. The log may then give
 // raftlock.ErrLocked until the garbage collector has run.
+// If the disk has no room for the first segment, that code leaves a deleted file open,
+// also until the garbage collector has run.
 //
 // # Two exceptions to a library's manners
 //

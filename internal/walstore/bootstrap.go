@@ -102,6 +102,9 @@ func (s *Store) createWAL(dir string, h header, ids []uint64) (err error) {
 	if err != nil {
 		return err
 	}
+	if w == nil { // etcd's code loses the error of this one step
+		return fmt.Errorf("sync %s: failed: check this disk, and start the member again", s.dir)
+	}
 	s.wal = w // so that closeWAL closes it
 	defer func() { err = errors.Join(err, s.closeWAL()) }()
 	s.trace("created wal")

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/storagetest"
 	"github.com/raftlock/raftlock/internal/testsize"
 )
@@ -25,6 +26,8 @@ const (
 
 	childStarts = "start" // a fault that is none: see start
 	childLives  = "live"  // see live
+	childFounds = "found" // see failedStart
+	childJoins  = "join"  // see failedStart
 
 	childNeverFailed = 30  // as many appends returned nil
 	childRefused     = 101 // Open or Load did; the text is on stderr
@@ -53,11 +56,15 @@ func child() int {
 		fmt.Fprintln(os.Stderr, err)
 		return childRefused
 	}
-	if os.Getenv(childEnv) == childStarts {
+	switch os.Getenv(childEnv) {
+	case childStarts:
 		return start(s)
-	}
-	if os.Getenv(childEnv) == childLives {
+	case childLives:
 		return live(s)
+	case childFounds:
+		return failedStart(s, s.Bootstrap, storagetest.ID())
+	case childJoins:
+		return failedStart(s, s.Join, storagetest.Joined())
 	}
 	if limit, err := strconv.ParseUint(os.Getenv(childEnv), 10, 64); err == nil {
 		signal.Ignore(syscall.SIGXFSZ)
@@ -102,6 +109,17 @@ func start(s *Store) int {
 		if err := step(); err != nil {
 			return wrong("start: %v", err)
 		}
+	}
+	return 0
+}
+
+// failedStart expects that making the log fails, and that the error names the sync of the directory.
+func failedStart(s *Store, makeLog func(raftlock.Identity) error, id raftlock.Identity) int {
+	if err := s.SaveIdentity(storagetest.Bare()); err != nil {
+		return wrong("save identity: %v", err)
+	}
+	if err := makeLog(id); err == nil || !strings.Contains(err.Error(), "sync "+s.dir) {
+		return wrong("the error does not name the sync: %v", err)
 	}
 	return 0
 }

@@ -136,8 +136,9 @@
 // If the process runs out of descriptors while etcd's code opens or makes the log, that
 // code can leave its files and its goroutine behind. The log may then give
 // raftlock.ErrLocked until the garbage collector has run.
-// If the disk has no room for the first segment, that code leaves a deleted file open,
-// also until the garbage collector has run.
+// If that code cannot allocate or sync the first segment, it leaves a deleted file open,
+// also until the garbage collector has run. If it cannot sync the name of a new log,
+// its goroutine and one allocated segment stay until the process ends.
 //
 // # Two exceptions to a library's manners
 //

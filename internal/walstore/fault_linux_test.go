@@ -153,6 +153,23 @@ func TestParentIsSyncedAfterAFailedStart(t *testing.T) {
 	}
 }
 
+// If etcd's code cannot sync the name of a new log, it returns neither a log nor an error.
+func TestFailedSyncOfANewLogIsReported(t *testing.T) {
+	strace := findStrace(t)
+	for _, how := range []string{childFounds, childJoins} {
+		t.Run(how, func(t *testing.T) {
+			dir, err := filepath.EvalSymlinks(t.TempDir())
+			must(t, err)
+			got := runChild(t, dir, how, strace, "-f", "-qq", "-o", "/dev/null",
+				"-P", dir, "-e", "trace=fsync", "-e", "inject=fsync:error=EIO:when=2") // the first is the identity's
+			if got != 0 {
+				t.Fatalf("the start has ended with %d", got)
+			}
+			goesOn(t, dir, false)
+		})
+	}
+}
+
 // failSyncOf runs a start in data that cannot sync the directory above, nor a new identity.
 func failSyncOf(t *testing.T, strace, above, data string) {
 	t.Helper()

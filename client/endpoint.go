@@ -36,6 +36,7 @@ type endpoint struct {
 
 	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
 	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
+	earlier      []*callstream.Stream              // they may still have calls; belongs to the pool's mutex until close
 
 	pingMu  sync.Mutex
 	pingers [connsPerEndpoint]*pinger // for the attempts that wait; nil without any
@@ -61,6 +62,9 @@ func (e *endpoint) close() {
 	}
 	closing.Wait()
 	if s := e.stream.Load(); s != nil {
+		<-s.Done()
+	}
+	for _, s := range e.earlier {
 		<-s.Done()
 	}
 }

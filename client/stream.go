@@ -62,6 +62,9 @@ func (p *endpoints) offerStream(ctx context.Context, e *endpoint) {
 	e.streamOpened = now
 	ctx = metadata.AppendToOutgoingContext(ctx, clusterHeader, p.mu.cluster)
 	conn := e.conns[laneUrgent] // never the other one: the stream would stay there
+	if last := e.stream.Load(); last != nil {
+		e.earlier = slices.DeleteFunc(append(e.earlier, last), isDone)
+	}
 	e.stream.Store(callstream.Open(ctx, conn, func(cluster, leader string) error {
 		if why := p.heard(e, cluster, leader); why != "" {
 			return errors.New(why)
@@ -76,13 +79,20 @@ func (e *endpoint) wantsStream(now int64) bool {
 	if last == nil {
 		return true
 	}
+	age := time.Duration(now - e.streamOpened)
+	if last.WasOpen() {
+		return age >= reopenAfter && !last.IsOpen()
+	}
+	return age >= refusedFor && isDone(last)
+}
+
+func isDone(s *callstream.Stream) bool {
 	select {
-	case <-last.Done():
+	case <-s.Done():
+		return true
 	default:
 		return false
 	}
-	age := time.Duration(now - e.streamOpened)
-	return age >= refusedFor || age >= reopenAfter && last.WasOpen()
 }
 
 // streamEndpoint returns the endpoint that a call would try first, if that has a stream,

@@ -33,6 +33,7 @@ type Stream struct {
 	mu struct {
 		sync.Mutex
 		greeted bool
+		stop    func() // ends the stream; nil until it is greeted
 		out     outbox
 		batch   *batch // the calls in out
 		slots   [2][]slot
@@ -244,6 +245,7 @@ func (c *Call) leave() bool {
 	}
 	slot.call = nil
 	s.queue(&Request{Kind: cancel, tag: c.tag})
+	s.stopIfSpent()
 	return true
 }
 

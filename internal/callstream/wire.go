@@ -8,19 +8,24 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/pb"
 )
 
-// The two goroutines of a Stream: one writes, one reads.
+// The goroutines of a Stream: one writes, one reads, and one watches the connection.
 
 // run opens the stream, and reads from it until it ends.
 func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	ctx, stop := context.WithCancel(ctx)
-	var writer sync.WaitGroup
-	defer writer.Wait()
+	var others sync.WaitGroup
+	defer others.Wait()
 	defer stop()
+	greeted := make(chan struct{})
+	if cc, ok := conn.(*grpc.ClientConn); ok { // a GOAWAY can come with the greeting
+		others.Go(func() { s.watch(ctx, cc, greeted) })
+	}
 	wire, err := pb.NewCallsClient(conn).Open(ctx)
 	if err != nil {
 		return // the calls go the other way, and tell what is wrong
@@ -31,21 +36,51 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	}
 	s.mu.Lock()
 	s.open.Store(true)
-	s.mu.greeted, s.mu.sweeping = true, true
+	s.mu.greeted, s.mu.sweeping, s.mu.stop = true, true, stop
 	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
 	s.mu.Unlock()
-	writer.Go(func() {
+	others.Go(func() {
 		if s.write(ctx, wire) != nil {
 			s.shut() // the reader learns why, after the replies that have come
 		}
 	})
+	close(greeted)
 	s.end(s.read(wire))
 }
 
+// watch shuts the stream when gRPC gives up its connection. After a GOAWAY, the stream would
+// stay on the old one. Pings take a new one, so they would not find out if the old one dies.
+func (s *Stream) watch(ctx context.Context, conn *grpc.ClientConn, greeted <-chan struct{}) {
+	state := conn.GetState() // it can lag behind a connection that works
+	for state != connectivity.Ready && conn.WaitForStateChange(ctx, state) {
+		state = conn.GetState()
+	}
+	conn.WaitForStateChange(ctx, connectivity.Ready)
+	select {
+	case <-greeted:
+		s.shut()
+	case <-ctx.Done():
+	}
+}
+
+// shut has the stream take no more calls. Open calls go on.
 func (s *Stream) shut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open.Store(false)
+	s.stopIfSpent()
+}
+
+// stopIfSpent ends a stream that is shut, if nobody waits for a reply. s.mu is held.
+func (s *Stream) stopIfSpent() {
+	if s.open.Load() {
+		return
+	}
+	spent := true
+	s.eachCall(func(*Call) { spent = false })
+	if spent {
+		s.mu.stop()
+	}
 }
 
 // write sends what the callers queue. They never send themselves: that can block.
@@ -133,6 +168,7 @@ func (s *Stream) match(replies []Reply, calls []*Call) ([]*Call, error) {
 		*found = slot{}
 		s.mu.free[tag%2] = append(s.mu.free[tag%2], tag)
 	}
+	s.stopIfSpent()
 	return calls, nil
 }
 

@@ -19,3 +19,12 @@ func TestBadAddressRefusesHostsThatCannotExist(t *testing.T) {
 		}
 	}
 }
+
+// net.FileConn returns such a connection if the peer has reset it before the host handed it over.
+func TestPlainSocketWithoutAnAddressIsAdmitted(t *testing.T) {
+	server := build(Config{}, defaultLimits)
+	defer server.Close()
+	if _, err := server.admit(&net.TCPConn{}, true); err != nil {
+		t.Error(err)
+	}
+}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/connlimit"
 )
 
 // Config says where a Transport listens and how it encrypts.
@@ -296,7 +297,7 @@ func (t *Transport) findHost(link *link) {
 }
 
 func hostOf(conn net.Conn) string {
-	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
+	host, _, _ := net.SplitHostPort(connlimit.ClientAddr(conn.RemoteAddr()).String()) // empty if it has none
 	return host
 }
 

@@ -44,7 +44,7 @@ type problems struct {
 func (p problems) health() (problem string, fatal bool) {
 	problem, fatal = p.certs.health()
 	if err := p.peers.failure.Load(); err != nil {
-		problem += fmt.Sprintf("; the peer listener has failed, so no peer can connect: restart this member (%v)", *err)
+		problem += fmt.Sprintf("; the peer listener has failed, so no peer can connect: restart this member (%q)", *err) // gRPC sends only UTF-8
 	}
 	return strings.TrimPrefix(problem, "; "), fatal
 }

@@ -1,14 +1,18 @@
 package embed_test
 
 import (
+	"errors"
 	"net"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const listenerWarning = "the peer listener has failed"
@@ -32,6 +36,25 @@ func TestBrokenPeerListenerIsAWarning(t *testing.T) {
 		t.Errorf("the status warns of %q", warnings)
 	}
 	acquire(t, m, "a", "c")
+}
+
+// quotingListener fails with an error that repeats a stranger's bytes.
+type quotingListener struct{ net.Listener }
+
+func (quotingListener) Accept() (net.Conn, error) { return nil, errors.New("bad header \xff") }
+
+// gRPC cannot send a text that is not UTF-8.
+func TestAnyErrorOfThePeerListenerReachesClients(t *testing.T) {
+	t.Parallel()
+	m := startListening(t, embed.Config{PeerListener: quotingListener{newCountedListener(t)}, ClientListener: newCountedListener(t)})
+	locks := pb.NewRaftLockClient(remote(t, m.ClientAddr(), insecure.NewCredentials()))
+	eventually(t, "health warns a remote client", func() bool {
+		answer, err := locks.Health(t.Context(), &pb.HealthRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Contains(answer.GetMessage(), "bad header")
+	})
 }
 
 // lateListener fails its first accept with a temporary error. The second one closes the channel.

@@ -20,7 +20,8 @@ const Unlimited = math.MaxInt32
 // the token, and check both with fence.Guard.Admit.
 //
 // All members must run a build that knows shares. Until they do, the error is
-// ErrUnavailable with the detail "upgrade".
+// ErrUnavailable with the detail "upgrade". A cluster's first share can also get that
+// error while a member is down or joining.
 func Shared() HoldOption { return Permits(1, Unlimited) }
 
 // Permits uses the lock as a semaphore: it takes weight of limit permits.

@@ -22,6 +22,9 @@ const (
 	waitingAfter = time.Second
 	// silentAfter is how long a cluster may take to show that it is there, when --wait is over.
 	silentAfter = 3 * time.Second
+	// continuePatience is how long a loss waits for SIGCONT. After a stop, the thread that handles
+	// the signal may run last. flushSignals cannot wait for that thread.
+	continuePatience = time.Second
 )
 
 // dialInTime calls dial, but gives up at a signal or after --wait. dial looks for the command and
@@ -82,11 +85,12 @@ func (l *locking) missedItsTurn(s *invocation, err error) bool {
 	if e, ok := errors.AsType[*exit](err); !ok || e.code != exitLost || l.try || l.wait > 0 {
 		return false
 	}
-	flushSignals()
 	select {
 	case <-s.resumed:
 		return true
-	default:
+	case <-s.cmd.Context().Done():
+		return true // the next wait ends at once, and reports the signal
+	case <-time.After(continuePatience):
 		return false
 	}
 }

@@ -19,7 +19,6 @@ import (
 // A set has its first lock and waits for the second. The first expires in an outage. No command
 // has run under it, so --wait goes on.
 func TestWaitForASetOutlastsAnOutage(t *testing.T) {
-	flushSignals() // starts the goroutines of os/signal outside the bubble
 	long := testsize.Raced(10*time.Minute, time.Hour)
 	for name, c := range map[string]struct {
 		wait, outage, takes time.Duration
@@ -52,6 +51,24 @@ func TestWaitForASetOutlastsAnOutage(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After ^Z and fg, a set can notice its loss before the thread that handles SIGCONT has run.
+func TestSIGCONTThatIsHeardAfterTheLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &locking{name: "a", ttl: time.Minute}
+		s := &invocation{cmd: lockCommand(), witness: newWitness(nil, l.ttl, l.name), resumed: make(chan os.Signal, 1)}
+		s.cmd.SetContext(t.Context())
+		time.AfterFunc(100*time.Millisecond, func() { s.resumed <- unix.SIGCONT })
+		waits := 0
+		err := l.acquire(s, func(context.Context) error {
+			waits++
+			return client.ErrLockLost
+		})
+		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); waits != 2 || code != exitLost {
+			t.Errorf("exit code %d after %d waits, want %d after 2: %v", code, waits, exitLost, err)
+		}
+	})
 }
 
 // awaySet is a client that fails between begun and back. Another holds the lock b until free.

@@ -94,16 +94,23 @@ func (p *Peers) transfer(ctx context.Context, name string, m *raftpb.Message) er
 	}
 	err = p.transferFile(ctx, name, &frame.Offer{Size: uint64(file.Size()), Message: m}, file)
 	if errors.Is(err, bootstrap.ErrRefused) { // is it the receiver, or the snapshot?
-		if damage := checkFile(file, index); damage != nil {
+		if damage := checkFile(ctx, file, index); damage != nil && ctx.Err() == nil {
 			return fmt.Errorf("%w: snapshot %d: %w", replica.ErrCorruptSnapshot, index, damage)
 		}
 	}
 	return err
 }
 
-// checkFile says why a file is not the snapshot of an index, or nil.
-func checkFile(file storage.SnapshotFile, index uint64) error {
-	meta, err := storage.CheckSnapshot(io.NewSectionReader(file, 0, file.Size()))
+// checkFile says why a file is not the snapshot of an index, or nil. It reads until ctx ends,
+// so that a large snapshot does not hold up the end of the member.
+func checkFile(ctx context.Context, file storage.SnapshotFile, index uint64) error {
+	from := io.NewSectionReader(file, 0, file.Size())
+	meta, err := storage.CheckSnapshot(readerFunc(func(b []byte) (int, error) {
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		return from.Read(b)
+	}))
 	if err == nil && meta.GetIndex() != index {
 		err = fmt.Errorf("its file has the bytes of snapshot %d", meta.GetIndex())
 	}

@@ -31,6 +31,7 @@ type slowFile struct {
 }
 
 func (f slowFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.disk.reads.Add(1)
 	f.disk.take(f.disk.readTakes.Load())
 	if f.disk.chunksFail.Load() {
 		return 0, errors.New("input/output error")
@@ -178,29 +179,59 @@ func (s slowStream) Send(frame []byte) error {
 	return s.PeerStream.Send(frame)
 }
 
-// The sender looks at no answer until its window is full. If the link is slow, that takes longer
-// than a leader lets a transfer stand still, and each successor would begin anew.
-func TestSnapshotThatIsSentSlowlyArrives(t *testing.T) {
+// fillTwoChunks makes the leader's next snapshot larger than two chunks.
+func (c *fiveMembers) fillTwoChunks(t *testing.T) {
 	metadata := map[string]string{}
 	for i := range 13 {
 		metadata[fmt.Sprint(i)] = strings.Repeat("x", 250)
 	}
+	for i := range 170 {
+		req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i), ClientID: "me", TTL: time.Hour, Metadata: metadata}
+		if _, err := c.nodes[c.names[0]].Client().Acquire(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c.outdateSnapshots(t) // the next one has all locks
+}
+
+// The sender looks at no answer until its window is full. If the link is slow, that takes longer
+// than a leader lets a transfer stand still, and each successor would begin anew.
+func TestSnapshotThatIsSentSlowlyArrives(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newPatientMembers(t)
-		leader, behind := c.nodes[c.names[0]], c.names[1]
+		behind := c.names[1]
 		c.network.Isolate(behind)
-		for i := range 170 { // for two full chunks
-			req := &client.AcquireRequest{LockID: fmt.Sprint("lock", i), ClientID: "me", TTL: time.Hour, Metadata: metadata}
-			if _, err := leader.Client().Acquire(t.Context(), req); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c.outdateSnapshots(t) // the next one has all locks
+		c.fillTwoChunks(t)
 		c.sendTakes.Store(int64(38 * time.Second))
 		for _, name := range c.names[3:] { // the majority needs the snapshot
 			c.network.Isolate(name)
 		}
 		c.network.Rejoin(behind)
 		c.requireReads(t, behind, 10*time.Minute)
+	})
+}
+
+// After a refusal, the sender reads its whole snapshot to look for damage.
+func TestCloseDoesNotWaitForTheCheckOfARefusedSnapshot(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newFiveMembers(t)
+		leader, behind := c.names[0], c.names[1]
+		c.network.Isolate(behind)
+		c.fillTwoChunks(t)
+		c.disks[behind].full.Store(true)
+		c.disks[leader].readTakes.Store(int64(2 * time.Second))
+		c.disks[leader].reads.Store(0)
+		c.network.Rejoin(behind)
+		for range 100 {
+			if time.Sleep(100 * time.Millisecond); c.disks[leader].reads.Load() > 0 {
+				break
+			}
+		}
+		if c.disks[leader].reads.Load() == 0 {
+			t.Fatal("the leader does not check its snapshot")
+		}
+		if err := c.nodes[leader].Close(); err != nil {
+			t.Error(err)
+		}
 	})
 }

@@ -55,7 +55,7 @@ func (p *Peers) noteSuspect(theirs *bootstrap.ClientHello, mine *bootstrap.Hello
 		return
 	}
 	for _, name := range mine.Initial {
-		if name == mine.Name || !slices.Contains(theirs.Missing, name) {
+		if name == mine.Name || !slices.Contains(theirs.Missing, name) || p.reaches(name) {
 			continue
 		}
 		p.suspects.mu.Lock()
@@ -69,6 +69,17 @@ func (p *Peers) noteSuspect(theirs *bootstrap.ClientHello, mine *bootstrap.Hello
 				"instance", theirs.Name, "peer", name)
 		}
 	}
+}
+
+// reaches reports whether a stream to a member is up. Then that member runs under its right name.
+func (p *Peers) reaches(name string) bool {
+	o := p.directory.Load().byName[name]
+	if o == nil {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.up
 }
 
 // Suspects names the clients that may be members with a mistyped name, for an operator. It

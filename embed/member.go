@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -125,7 +126,7 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, *peerListene
 	listener := cfg.PeerListener
 	if listener == nil {
 		var err error
-		if listener, err = net.Listen("tcp", cfg.ListenPeer); err != nil {
+		if listener, err = listenSoon(cfg.ListenPeer); err != nil {
 			return nil, nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
@@ -139,6 +140,20 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, *peerListene
 		return nil, nil, errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}
 	return transport, peers, nil
+}
+
+// listenSoon listens, and tries for half a second if the port is in use. A child process that
+// the host is starting keeps a copy of each socket until it runs its program. So a port can
+// outlive Close for a moment.
+func listenSoon(addr string) (net.Listener, error) {
+	const tries, pause = 25, 20 * time.Millisecond
+	for try := 1; ; try++ {
+		listener, err := net.Listen("tcp", addr)
+		if !errors.Is(err, syscall.EADDRINUSE) || try == tries {
+			return listener, err
+		}
+		<-time.After(pause)
+	}
 }
 
 // loopbackOnly is the transport of a member that has neither TLS nor Insecure.

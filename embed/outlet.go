@@ -44,7 +44,7 @@ func listenClient(cfg *Config) error {
 		return nil
 	}
 	if cfg.ClientListener == nil {
-		listener, err := net.Listen("tcp", cfg.ListenClient)
+		listener, err := listenSoon(cfg.ListenClient)
 		if err != nil {
 			return fmt.Errorf("listen for clients: %w", err)
 		}

@@ -62,14 +62,21 @@ const (
 	electionTimeout = 10 * tick
 )
 
-// newMember makes the loop of a voter. run runs it until the test ends.
-func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine, lines io.Writer) (l *loop.Loop, run func(loop.Network)) {
+// newMember makes the loop of a voter, whose log has the committed entries. run runs it until the test ends.
+func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine, lines io.Writer, committed ...[]byte) (l *loop.Loop, run func(loop.Network)) {
 	log, index, term := raft.NewMemoryStorage(), uint64(snapshot.FirstIndex), uint64(1)
 	first := &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{Voters: voters}, Index: &index, Term: &term}
 	if err := log.ApplySnapshot(&raftpb.Snapshot{Metadata: first}); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.SetHardState(&raftpb.HardState{Term: &term, Commit: &index}); err != nil {
+	last := index
+	for _, data := range committed {
+		last++
+		if err := log.Append([]*raftpb.Entry{{Index: new(last), Term: &term, Data: data}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := log.SetHardState(&raftpb.HardState{Term: &term, Commit: &last}); err != nil {
 		t.Fatal(err)
 	}
 	roster := &membership.Roster{Index: index}

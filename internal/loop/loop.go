@@ -101,6 +101,7 @@ func New(cfg Config) *Loop {
 // Run makes a replica and drives it until the member is to end. It returns nil, or the
 // error that ends the member. Call it once.
 func (l *Loop) Run(cfg replica.Config, peers Network) error {
+	cfg.Ended = l.life.Ctx.Done()
 	r, err := replica.New(cfg)
 	if err != nil {
 		return err
@@ -206,7 +207,9 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		for range ticks.Due(now) {
 			r.Tick(l.appender.Progress())
 		}
-		if err := l.turn(r, &in); err != nil {
+		if err := l.turn(r, &in); errors.Is(err, replica.ErrEnded) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		alarm.Reset(l.sleep(r, ticks, &in))

@@ -2,6 +2,9 @@ package loop_test
 
 import (
 	"context"
+	"io"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -91,6 +94,31 @@ func TestLeaderWhoseTableStaysSlowIsReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a restart, one turn applies the whole log. That can take longer than Close waits.
+func TestEndInterruptsALongReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		large := acquire().Cmd
+		large.Metadata = command.Metadata{{Key: "filler", Value: strings.Repeat("x", 4<<10)}}
+		entry := command.Entry{Format: command.NewestFormat, Commands: slices.Repeat([]command.Command{large}, 700)}
+		data := entry.Format.AppendEntry(nil, &entry) // raft hands out one of these at a time
+		table, applied := &slowTable{Machine: raftlock.NewStateMachine()}, 0
+		table.takeLong = func() {
+			applied++
+			time.Sleep(longWork)
+			table.slow.Store(new("ApplyEach"))
+		}
+		table.slow.Store(new("ApplyEach"))
+		t.Cleanup(func() { // after the member's end
+			if applied != 1 {
+				t.Errorf("%d entries were applied, want only the first", applied)
+			}
+		})
+		_, run := newMember(t, 1, []uint64{1, 2, 3}, table, io.Discard, data, data, data)
+		run(answerNetwork(nil))
+		synctest.Wait()
+	})
 }
 
 func acquire() *replica.Call {

@@ -48,7 +48,11 @@ type Config struct {
 	Logger         *slog.Logger
 	Watchers       Watchers          // may be nil
 	Recorder       *observe.Recorder // may be nil
+	Ended          <-chan struct{}   // closed when the member is to end; may be nil
 }
+
+// ErrEnded says that Advance has left committed entries unapplied, because Config.Ended is closed.
+var ErrEnded = errors.New("the member has ended")
 
 // Watchers is told how the table changes, before any read sees it. Its methods must not
 // block, or keep a slice.
@@ -346,6 +350,18 @@ func (r *Replica) Advance(emit func(*Output)) error {
 		if err := r.retryTakeOver(); err != nil {
 			return err
 		}
+		if r.applied < r.commit && r.hasEnded() { // the replay after a restart can take seconds
+			return ErrEnded
+		}
+	}
+}
+
+func (r *Replica) hasEnded() bool {
+	select {
+	case <-r.cfg.Ended:
+		return true
+	default:
+		return false
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/raftlock/raftlock/internal/callstream"
@@ -107,6 +108,7 @@ func (p *endpoints) streamEndpoint(l lane, now time.Time) (_ *endpoint, others i
 		if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.streams(since) }) {
 			return nil, 0
 		}
+		p.connectLeader(l)
 		list, i = slices.Clone(list), 0
 		p.rank(list, l, p.mu.leader)
 	}
@@ -115,6 +117,16 @@ func (p *endpoints) streamEndpoint(l lane, now time.Time) (_ *endpoint, others i
 	}
 	list[i].users++
 	return list[i], len(list) - 1
+}
+
+// connectLeader replaces a lost connection to the leader. Otherwise only unary calls do that,
+// and a client with a follower's stream may never make one. p.mu is held.
+func (p *endpoints) connectLeader(l lane) {
+	for _, e := range p.mu.list {
+		if e.name == p.mu.leader && e.conn(l).GetState() == connectivity.Idle {
+			e.connect()
+		}
+	}
 }
 
 // streams reports whether the endpoint has an open stream, and nothing speaks against it.

@@ -146,3 +146,38 @@ func TestDrainedStreamEndsWithItsLastCall(t *testing.T) {
 		})
 	}
 }
+
+// gRPC does not replace a lost connection until it is asked to. Calls on a stream must ask, too.
+func TestCallsOnAFollowersStreamReturnToTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(t, 3, WithGRPC())
+		restarted := c.Leader()
+		var latest atomic.Value // the target of the latest stream
+		cfg := c.ClientConfig()
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithStreamInterceptor(
+			func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+				latest.Store(conn.Target())
+				return open(ctx, desc, conn, method, opts...)
+			}))
+		cl := c.Dial(cfg)
+		follow := func(leader int) {
+			t.Helper()
+			c.TransferLeadership(leader)
+			for range 3 {
+				time.Sleep(time.Second)
+				if err := client.Do(t.Context(), cl, "job", func(context.Context, int64) error { return nil }); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if got, want := latest.Load(), "passthrough:///"+clientAddress(leader); got != want {
+				t.Fatalf("the latest stream goes to %v, want %s", got, want)
+			}
+		}
+		follow(restarted)
+		follow((restarted + 1) % 3)
+		c.Crash(restarted)
+		c.Restart(restarted)
+		time.Sleep(5 * time.Second) // until the leader reaches it again
+		follow(restarted)
+	})
+}

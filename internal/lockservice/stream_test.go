@@ -457,7 +457,11 @@ func TestGateDecidesEachCallOnAStream(t *testing.T) {
 		if !errors.Is(err, client.ErrPermissionDenied) || errors.Is(err, client.ErrOutcomeUnknown) {
 			t.Errorf("the error is %v", err)
 		}
-		synctest.Wait()
-		p.server.GracefulStop() // it would wait for the stream
+		revoked.Store(false)
+		time.Sleep(2 * time.Second)
+		if p.cycle(t.Context(), c); p.streams.Load() != 2 {
+			t.Errorf("%d streams were opened, want 2: the member must end that of an unknown caller", p.streams.Load())
+		}
+		p.server.GracefulStop() // the client must end an idle stream
 	})
 }

@@ -85,14 +85,17 @@ func (l *locking) missedItsTurn(s *invocation, err error) bool {
 	if e, ok := errors.AsType[*exit](err); !ok || e.code != exitLost || l.try || l.wait > 0 {
 		return false
 	}
-	select {
-	case <-s.resumed:
-		return true
-	case <-s.cmd.Context().Done():
-		return true // the next wait ends at once, and reports the signal
-	case <-time.After(continuePatience):
-		return false
+	const steps = 10 // a second stop of this process uses up one at most
+	for range steps {
+		select {
+		case <-s.resumed:
+			return true
+		case <-s.cmd.Context().Done():
+			return true // the next wait ends at once, and reports the signal
+		case <-time.After(continuePatience / steps):
+		}
 	}
+	return false
 }
 
 // orInterrupted returns err, unless a signal has come since the wait failed. The cleanup

@@ -32,6 +32,8 @@ type endpoints struct {
 		cluster string // the id that is pinned; "" before the first answer
 		teacher string // the endpoint that told it
 		closed  bool
+
+		reconnected int64 // when a call on a stream last did that; see since
 	}
 	// closing is for endpoints that are given up. gRPC may take seconds to close a
 	// connection whose other side reads nothing, and no call shall wait for that.

@@ -489,3 +489,44 @@ func TestInterruptedWaitPassesAMemberThatHasDiedSince(t *testing.T) {
 		})
 	}
 }
+
+// mute accepts a stream, and answers none of its calls.
+type mute struct{ pb.UnimplementedCallsServer }
+
+func (mute) Open(wire pb.Calls_OpenServer) error {
+	if err := wire.Send(&pb.Replies{}); err != nil {
+		return err
+	}
+	<-wire.Context().Done()
+	return nil
+}
+
+// gRPC does not replace a lost connection by itself. If calls on a stream do not ask it to,
+// a member without power looks as good as one that has only restarted.
+func TestWaitOfABrokenStreamPassesAMemberThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		leader := &fakeMember{script: yes, cluster: "c1", leader: n1}
+		server := grpc.NewServer(grpc.UnaryInterceptor(leader.answer))
+		pb.RegisterRaftLockServer(server, pb.UnimplementedRaftLockServer{})
+		pb.RegisterCallsServer(server, mute{})
+		f.serve(n1, server)
+		other := f.member(n2, nil)
+		c := f.client(func(cfg *Config) { cfg.Stream = StreamOn }, n1, blackhole, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait()                                                 // the first comes first
+		if _, err := c.Acquire(t.Context(), acquireReq()); err != nil { // its answer opens the stream
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		other.cut()
+		synctest.Wait()
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(claimWithin / 2)
+		server.Stop()
+		time.Sleep(claimWithin)
+		if n := len(other.acquires()); n != 1 {
+			t.Errorf("%d attempts have reached the member that runs, want 1", n)
+		}
+	})
+}

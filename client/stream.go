@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/raftlock/raftlock/internal/callstream"
@@ -108,24 +107,26 @@ func (p *endpoints) streamEndpoint(l lane, now time.Time) (_ *endpoint, others i
 		if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.streams(since) }) {
 			return nil, 0
 		}
-		p.connectLeader(l)
 		list, i = slices.Clone(list), 0
 		p.rank(list, l, p.mu.leader)
 	}
 	if !list[i].streams(since) {
 		return nil, 0
 	}
+	p.reconnect(since)
 	list[i].users++
 	return list[i], len(list) - 1
 }
 
-// connectLeader replaces a lost connection to the leader. Otherwise only unary calls do that,
-// and a client with a follower's stream may never make one. p.mu is held.
-func (p *endpoints) connectLeader(l lane) {
+// reconnect replaces lost connections, as each unary call does. A client with a stream may never
+// make one. It would then stay with a follower, and not know which members are down. p.mu is held.
+func (p *endpoints) reconnect(now int64) {
+	if time.Duration(now-p.mu.reconnected) < reopenAfter {
+		return
+	}
+	p.mu.reconnected = now
 	for _, e := range p.mu.list {
-		if e.name == p.mu.leader && e.conn(l).GetState() == connectivity.Idle {
-			e.connect()
-		}
+		e.connect()
 	}
 }
 

@@ -36,7 +36,7 @@ type endpoint struct {
 
 	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
 	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
-	earlier      []*callstream.Stream              // they may still have calls; belongs to the pool's mutex until close
+	earlier      []*callstream.Stream              // replaced streams that may still have calls; belongs to the pool's mutex until close
 
 	pingMu  sync.Mutex
 	pingers [connsPerEndpoint]*pinger // for the attempts that wait; nil without any

@@ -33,7 +33,7 @@ type endpoints struct {
 		teacher string // the endpoint that told it
 		closed  bool
 
-		reconnected int64 // when a call on a stream last did that; see since
+		reconnected int64 // when reconnect last ran, by the pool's clock
 	}
 	// closing is for endpoints that are given up. gRPC may take seconds to close a
 	// connection whose other side reads nothing, and no call shall wait for that.

@@ -501,8 +501,8 @@ func (mute) Open(wire pb.Calls_OpenServer) error {
 	return nil
 }
 
-// gRPC does not replace a lost connection by itself. If calls on a stream do not ask it to,
-// a member without power looks as good as one that has only restarted.
+// gRPC does not replace a lost connection by itself. Unless calls on a stream reconnect,
+// the client cannot tell a member that is down from one that has restarted.
 func TestWaitOfABrokenStreamPassesAMemberThatIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)

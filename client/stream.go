@@ -118,8 +118,8 @@ func (p *endpoints) streamEndpoint(l lane, now time.Time) (_ *endpoint, others i
 	return list[i], len(list) - 1
 }
 
-// reconnect replaces lost connections, as each unary call does. A client with a stream may never
-// make one. It would then stay with a follower, and not know which members are down. p.mu is held.
+// reconnect replaces lost connections for calls on a stream; unary calls do that in choose.
+// Without it, a client could stay with a follower, and not know which members are down. p.mu is held.
 func (p *endpoints) reconnect(now int64) {
 	if time.Duration(now-p.mu.reconnected) < reopenAfter {
 		return

@@ -57,7 +57,7 @@ type Config struct {
 	// PeerListener is listened on instead of ListenPeer. The member owns it
 	// from the call on, whatever comes of it. If it fails for good, the member
 	// keeps its connections, and HealthHandler and the status page warn.
-	// Most errors of the system only reach the log: the member keeps trying.
+	// After most system errors, the member only logs and keeps accepting.
 	PeerListener net.Listener
 	// PeerTLS encrypts what goes between members; it is used to listen and to
 	// dial. Set ClientAuth to RequireAndVerifyClientCert: whoever is accepted

@@ -94,11 +94,11 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
-	addr, wrong := peers.Addr().String(), problems{certs, peers}
+	addr, faults := peers.Addr().String(), problems{certs, peers}
 	logStart(&cfg, addr)
 	cfg.PeerListener = nil // the transport closes it from now on
 	nodeConfig := cfg.node(storage, transport)
-	nodeConfig.Warnings = wrong.warnings
+	nodeConfig.Warnings = faults.warnings
 	if cfg.peersNeedTLS() {
 		nodeConfig.Transport = loopbackOnly{transport}
 	}
@@ -107,7 +107,7 @@ func Open(cfg Config) (*Member, error) {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
 	served := lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
-	served.Problem, served.Gate = wrong.health, guard.NewGate(cfg.Authorize, cfg.Audit)
+	served.Problem, served.Gate = faults.health, guard.NewGate(cfg.Authorize, cfg.Audit)
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}
@@ -142,7 +142,7 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, *peerListene
 	return transport, peers, nil
 }
 
-// listenSoon listens, and tries for half a second if the port is in use. A child process that
+// listenSoon listens, and retries for half a second if the port is in use. A child process that
 // the host is starting keeps a copy of each socket until it runs its program. So a port can
 // outlive Close for a moment.
 func listenSoon(addr string) (net.Listener, error) {

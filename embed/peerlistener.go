@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// peerListener remembers the error that ends its server. The member works on with the
-// connections that it has, so only a warning shows that no peer can connect.
+// peerListener remembers the error that ends its server. The member keeps its open
+// connections, so only a warning shows that no peer can connect.
 type peerListener struct {
 	net.Listener
 	closed  atomic.Bool
@@ -34,7 +34,7 @@ func isTemporary(err error) bool {
 	return ok && e.Temporary()
 }
 
-// problems is what only embed knows to be wrong with a member.
+// problems reports the faults that the node cannot see by itself.
 type problems struct {
 	certs *certificates
 	peers *peerListener

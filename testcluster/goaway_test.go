@@ -62,7 +62,7 @@ func (p *drainingProxy) count(ctx context.Context, desc *grpc.StreamDesc, conn *
 	return open(ctx, desc, conn, method, opts...)
 }
 
-// drain tells the client to start no more calls on its connections, and returns those.
+// drain tells the client to start no more calls on its connections, and returns these connections.
 func (p *drainingProxy) drain() (old []*proxiedConn) {
 	const goAway = "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x7f\xff\xff\xff\x00\x00\x00\x00" // open calls go on
 	synctest.Wait()

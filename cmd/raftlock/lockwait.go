@@ -22,8 +22,8 @@ const (
 	waitingAfter = time.Second
 	// silentAfter is how long a cluster may take to show that it is there, when --wait is over.
 	silentAfter = 3 * time.Second
-	// continuePatience is how long a loss waits for SIGCONT. After a stop, the thread that handles
-	// the signal may run last. flushSignals cannot wait for that thread.
+	// continuePatience is how long to wait for SIGCONT after a lost grant. The thread that handles
+	// the signal may run late, and flushSignals cannot wait for it.
 	continuePatience = time.Second
 )
 
@@ -85,7 +85,7 @@ func (l *locking) missedItsTurn(s *invocation, err error) bool {
 	if e, ok := errors.AsType[*exit](err); !ok || e.code != exitLost || l.try || l.wait > 0 {
 		return false
 	}
-	const steps = 10 // a second stop of this process uses up one at most
+	const steps = 10 // if this process is stopped again, only one step expires
 	for range steps {
 		select {
 		case <-s.resumed:

@@ -48,8 +48,8 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	s.end(s.read(wire))
 }
 
-// watch shuts the stream when gRPC gives up its connection. After a GOAWAY, the stream would
-// stay on the old one. Pings take a new one, so they would not find out if the old one dies.
+// watch shuts the stream when gRPC gives up its connection. After a GOAWAY, the stream stays on
+// the old connection, but pings use a new one. Nothing would notice if the old connection died.
 func (s *Stream) watch(ctx context.Context, conn *grpc.ClientConn, greeted <-chan struct{}) {
 	state := conn.GetState() // it can lag behind a connection that works
 	for state != connectivity.Ready && conn.WaitForStateChange(ctx, state) {
@@ -63,7 +63,7 @@ func (s *Stream) watch(ctx context.Context, conn *grpc.ClientConn, greeted <-cha
 	}
 }
 
-// shut has the stream take no more calls. Open calls go on.
+// shut closes the stream to new calls. Open calls go on.
 func (s *Stream) shut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

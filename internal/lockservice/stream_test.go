@@ -460,7 +460,7 @@ func TestGateDecidesEachCallOnAStream(t *testing.T) {
 		revoked.Store(false)
 		time.Sleep(2 * time.Second)
 		if p.cycle(t.Context(), c); p.streams.Load() != 2 {
-			t.Errorf("%d streams were opened, want 2: the member must end that of an unknown caller", p.streams.Load())
+			t.Errorf("%d streams were opened, want 2: the member must end the stream of an unknown caller", p.streams.Load())
 		}
 		p.server.GracefulStop() // the client must end an idle stream
 	})

@@ -62,7 +62,7 @@ const (
 	electionTimeout = 10 * tick
 )
 
-// newMember makes the loop of a voter, whose log has the committed entries. run runs it until the test ends.
+// newMember makes the loop of a voter whose log holds the given entries. run runs it until the test ends.
 func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine, lines io.Writer, committed ...[]byte) (l *loop.Loop, run func(loop.Network)) {
 	log, index, term := raft.NewMemoryStorage(), uint64(snapshot.FirstIndex), uint64(1)
 	first := &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{Voters: voters}, Index: &index, Term: &term}

@@ -101,8 +101,8 @@ func (p *Peers) transfer(ctx context.Context, name string, m *raftpb.Message) er
 	return err
 }
 
-// checkFile says why a file is not the snapshot of an index, or nil. It reads until ctx ends,
-// so that a large snapshot does not hold up the end of the member.
+// checkFile says why a file is not the snapshot of an index, or nil. It stops when ctx ends,
+// so that a large snapshot does not delay Close.
 func checkFile(ctx context.Context, file storage.SnapshotFile, index uint64) error {
 	from := io.NewSectionReader(file, 0, file.Size())
 	meta, err := storage.CheckSnapshot(readerFunc(func(b []byte) (int, error) {

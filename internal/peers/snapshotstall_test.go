@@ -26,7 +26,7 @@ type badFiles struct {
 	createTakes, commitTakes, openTakes    atomic.Int64 // nanoseconds
 	readTakes                              atomic.Int64 // likewise, for each chunk
 	chunksFail                             atomic.Bool  // it opens a snapshot, and cannot read it
-	reads                                  atomic.Int64 // of snapshots, that have begun
+	reads                                  atomic.Int64 // how many reads of snapshots have begun
 }
 
 func (d *badFiles) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.SnapshotSink, error) {

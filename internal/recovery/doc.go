@@ -14,9 +14,9 @@
 //
 // The cluster keeps its id, so clients go on. The survivor is its only voter. The other
 // members' places wait for empty disks. An old member that meets the new roster finds that it
-// was removed, and ends. So does the member of an earlier recovery. But it believes only a member
-// that it has dialed. If its roster names none that runs, it only logs a warning. It may then
-// still grant locks, if it has a majority of that roster.
+// was removed, and ends. So does the member of an earlier recovery. But an old member believes
+// only peers that it has dialed. If its roster names no running member of the new cluster, it
+// only logs a warning. With a majority of its old roster, it may then still grant locks.
 //
 // docs/disasters.md is the page for operators.
 package recovery

@@ -284,8 +284,8 @@ func (f family) signalAt(at Instant, sig unix.Signal) *time.Timer {
 	return time.AfterFunc(max(at.Sub(Now()), pace), func() { _ = unix.Kill(-f.group, sig) }) // ESRCH: it is empty
 }
 
-// haltFrom is signalAt with SIGSTOP, but repeats the signal until cancel is called. The exit of a
-// killed supervisor may end after the first one. The kernel then continues the orphaned group.
+// haltFrom is signalAt with SIGSTOP, but repeats the signal until cancel is called. A killed
+// supervisor may finish its exit after the first SIGSTOP. The kernel then continues the orphaned group.
 func (f family) haltFrom(at Instant) (cancel func()) {
 	done := make(chan struct{})
 	var sender sync.WaitGroup
@@ -297,7 +297,7 @@ func (f family) haltFrom(at Instant) (cancel func()) {
 			case <-time.After(max(at.Sub(Now()), pace)):
 			}
 			if unix.Kill(-f.group, unix.SIGSTOP) != nil {
-				return // it is empty, and a stranger may get its number
+				return // the group is empty, and another process may get its id
 			}
 		}
 	})

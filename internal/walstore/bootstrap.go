@@ -102,7 +102,7 @@ func (s *Store) createWAL(dir string, h header, ids []uint64) (err error) {
 	if err != nil {
 		return err
 	}
-	if w == nil { // etcd's code loses the error of this one step
+	if w == nil { // wal.Create drops the error if it cannot sync the parent directory
 		return fmt.Errorf("sync %s: failed: check this disk, and start the member again", s.dir)
 	}
 	s.wal = w // so that closeWAL closes it

@@ -74,6 +74,15 @@ func TestServesClients(t *testing.T) {
 	}
 }
 
+// An address that was read from a file may end with a newline. No header may contain one.
+func TestNewlineInTheLeadersAddressSpoilsNoAnswer(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	s.adjust = func(cfg *embed.Config) { cfg.ListenClient, cfg.AdvertiseClient = "127.0.0.1:0", "127.0.0.1:7001\n" }
+	m := s.start("n1")["n1"]
+	take(t, remote(t, m.ClientAddr(), insecure.NewCredentials()), "a", "c")
+}
+
 func TestClientAddress(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -7,9 +7,11 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -220,7 +222,8 @@ func (s *Service) sign(ctx context.Context) {
 	if id := s.cfg.Cluster(); id != "" {
 		header.Set(ClusterHeader, id)
 	}
-	if _, address := s.cfg.Leader(); address != "" {
+	// The leader chooses its address. A control character in a header makes clients drop the answer.
+	if _, address := s.cfg.Leader(); address != "" && !strings.ContainsFunc(address, unicode.IsControl) {
 		header.Set(LeaderHeader, address)
 	}
 	if s.defaultTTL != "" {

@@ -64,6 +64,11 @@ func (s *Source) Expiry() Expiry {
 	s.refresh()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.mu.expiry
+}
+
+// findExpiry checks signatures, so it is too costly for each health probe. The caller has mu.
+func (s *Source) findExpiry() Expiry {
 	var chain []*x509.Certificate
 	for _, pair := range s.mu.config.Certificates {
 		for _, der := range pair.Certificate {
@@ -86,7 +91,9 @@ func (s *Source) Expiry() Expiry {
 // is the one that lasts longest of all. An old CA that is left in the file does not count.
 func lastCA(cas, chain []*x509.Certificate) *x509.Certificate {
 	issuers := slices.DeleteFunc(slices.Clone(cas), func(ca *x509.Certificate) bool {
-		return !slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, ca.RawSubject) })
+		return !slices.ContainsFunc(chain, func(c *x509.Certificate) bool {
+			return bytes.Equal(c.RawIssuer, ca.RawSubject) && c.CheckSignatureFrom(ca) == nil // two CAs can share a name
+		})
 	})
 	switch {
 	case len(issuers) > 0:

@@ -33,6 +33,7 @@ type Source struct {
 		pair   loaded[*tls.Certificate]
 		cas    loaded[[]*x509.Certificate]
 		config *tls.Config
+		expiry Expiry    // of config
 		warned time.Time // when CheckExpiry last logged
 		state  State     // what it logged
 	}
@@ -70,6 +71,7 @@ func Open(base *tls.Config, files Files, logger *slog.Logger) (*Source, error) {
 		return nil, err
 	}
 	s.mu.config = s.build()
+	s.mu.expiry = s.findExpiry()
 	return s, nil
 }
 
@@ -139,6 +141,7 @@ func (s *Source) read() {
 	s.mu.pair, s.mu.cas = pair, cas
 	if newPair || newCAs {
 		s.mu.config = s.build()
+		s.mu.expiry = s.findExpiry()
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/certs"
@@ -181,4 +182,19 @@ func TestExpiry(t *testing.T) {
 	if got := source.Expiry().Describe(end); !strings.Contains(got, `"CN=ca" expires`) {
 		t.Errorf("the CA expires first, but: %s", got)
 	}
+}
+
+// During a change of the CA, the file has both. The new one may have the name of the old one.
+func TestNewCAWithTheOldNameHidesNoExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old := certtest.NewCA(t, "ca")
+		files := old.Files(t, certtest.Leaf{Name: "n1", Expires: time.Now().AddDate(20, 0, 0)})
+		source, _ := open(t, files)
+		want := source.Expiry().At
+		time.Sleep(time.Hour)
+		certtest.Trust(t, files, old, certtest.NewCA(t, "ca"))
+		if got := source.Expiry().At; !got.Equal(want) {
+			t.Errorf("expires at %v, but its CA does at %v", got, want)
+		}
+	})
 }

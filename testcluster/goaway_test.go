@@ -147,17 +147,28 @@ func TestDrainedStreamEndsWithItsLastCall(t *testing.T) {
 	}
 }
 
+// tellingStream calls sends before each message.
+type tellingStream struct {
+	grpc.ClientStream
+	sends func()
+}
+
+func (s tellingStream) SendMsg(m any) error {
+	s.sends()
+	return s.ClientStream.SendMsg(m)
+}
+
 // gRPC does not replace a lost connection until it is asked to. Calls on a stream must ask, too.
 func TestCallsOnAFollowersStreamReturnToTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(t, 3, WithGRPC())
 		restarted := c.Leader()
-		var latest atomic.Value // the target of the latest stream
+		var latest atomic.Value // the target of the latest call on a stream
 		cfg := c.ClientConfig()
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithStreamInterceptor(
 			func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-				latest.Store(conn.Target())
-				return open(ctx, desc, conn, method, opts...)
+				stream, err := open(ctx, desc, conn, method, opts...)
+				return tellingStream{stream, func() { latest.Store(conn.Target()) }}, err
 			}))
 		cl := c.Dial(cfg)
 		follow := func(leader int) {
@@ -170,7 +181,7 @@ func TestCallsOnAFollowersStreamReturnToTheLeader(t *testing.T) {
 				}
 			}
 			if got, want := latest.Load(), "passthrough:///"+clientAddress(leader); got != want {
-				t.Fatalf("the latest stream goes to %v, want %s", got, want)
+				t.Fatalf("the latest call on a stream went to %v, want %s", got, want)
 			}
 		}
 		follow(restarted)

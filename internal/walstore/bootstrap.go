@@ -103,7 +103,7 @@ func (s *Store) createWAL(dir string, h header, ids []uint64) (err error) {
 		return err
 	}
 	if w == nil { // wal.Create drops the error if it cannot sync the parent directory
-		return fmt.Errorf("sync %s: failed: check this disk, and start the member again", s.dir)
+		return fmt.Errorf("cannot sync %s: check this disk, and start the member again", s.dir)
 	}
 	s.wal = w // so that closeWAL closes it
 	defer func() { err = errors.Join(err, s.closeWAL()) }()

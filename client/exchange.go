@@ -198,13 +198,17 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 
 // remaining is where a pass goes on after an attempt at e has failed. The order from before a
 // long wait is out of date. A member that has died since would cost the wait its place.
+// So could any that is not connected. Those are left to the next pass, if there is one.
 func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpoint, f *failure, targets []*endpoint) []*endpoint {
 	interrupted := x.wait && f.unknown() && f.serves == nil && x.took >= claimWithin
-	if !interrupted || len(targets) == 0 {
-		return targets
+	if interrupted && len(targets) > 0 {
+		s.reasons = []reason{{e.label(), f.reason()}} // such a pass can last for hours
+		return c.endpoints.after(ctx, e, targets, x.lane)
 	}
-	s.reasons = []reason{{e.label(), f.reason()}} // such a pass can last for hours
-	return c.endpoints.after(ctx, e, targets, x.lane)
+	if x.wait && s.unsure && s.again(f) {
+		return slices.DeleteFunc(targets, func(t *endpoint) bool { return !t.ready(x.lane) })
+	}
+	return targets
 }
 
 // repeats reports whether a failed pass is repeated. It hurries the endpoints for that, or for

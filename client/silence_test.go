@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -487,6 +488,44 @@ func TestInterruptedWaitPassesAMemberThatHasDiedSince(t *testing.T) {
 				t.Errorf("%d endpoints: %d attempts have arrived, want 2", len(addresses), n)
 			}
 		})
+	}
+}
+
+// The same holds for a short wait. The client may not know yet that the member is down.
+func TestShortWaitPassesAMemberThatIsNotConnected(t *testing.T) {
+	for name, wasUp := range map[string]bool{"being dialled": false, "just lost": true} {
+		for _, age := range []time.Duration{settled / 2, claimWithin / 2} {
+			t.Run(name+"/"+age.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					f := newFleet(t)
+					first, dead := f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}), f.member(n2, nil)
+					var up atomic.Bool
+					up.Store(wasUp)
+					dial := func(ctx context.Context, to string) (net.Conn, error) {
+						if to == n2 && !up.Load() {
+							to = blackhole
+						}
+						return f.dial(ctx, to)
+					}
+					c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1, n2)
+					c.endpoints.choose(t.Context(), laneCalls, false, false)
+					synctest.Wait() // the first comes first
+					go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+					synctest.Wait()
+					up.Store(false)
+					dead.stop()
+					time.Sleep(age)
+					first.cut()
+					time.Sleep(claimWithin)
+					if n := len(first.acquires()); n != 2 {
+						t.Errorf("%d attempts have arrived, want 2", n)
+					}
+				})
+			})
+		}
 	}
 }
 

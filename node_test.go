@@ -107,6 +107,34 @@ func (nowhere) Dial(context.Context, string) (PeerStream, error) {
 
 func (nowhere) Close() error { return nil }
 
+// unanswered is a transport whose dials hang, as if the other machines were off.
+type unanswered struct{ nowhere }
+
+func (unanswered) Dial(ctx context.Context, _ string) (PeerStream, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// embed.Start puts this text into its error. Its deadline may come before the dial's.
+func TestFirstStartNamesMembersThatAreSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, err := Open(Config{
+			Name: "n1", Storage: storage.NewMemoryStorage(), Transport: unanswered{},
+			InitialCluster: map[string]string{"n1": "a", "n2": "b", "n3": "c"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		for _, want := range []string{"n2 (b: no answer yet), n3 (c: no answer yet)", "n2 (b: no answer), n3 (c: no answer)"} {
+			time.Sleep(bootstrap.GreetLimit * 3 / 4)
+			if health, _ := n.Client().Health(t.Context(), &client.HealthRequest{}); !strings.HasSuffix(health.Message, want) {
+				t.Errorf("health says %q, want %q", health.Message, want)
+			}
+		}
+	})
+}
+
 // Who starts one member of three asks the others at every tick, and is told once a
 // minute why it is alone.
 func TestAbsentMembersAreLoggedOnceAMinute(t *testing.T) {

@@ -96,11 +96,14 @@ func (p *Peers) Ask(ctx context.Context, name string) (answer bootstrap.Hello, e
 }
 
 func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
+	addr, _ := p.Address(name) // greet says so if there is none
+	if !p.missing.wasAsked(name) {
+		p.loop.Explain(p.missing.note(name, addr, errNoAnswerYet))
+	}
 	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
 	if err != nil && ctx.Err() != nil {
 		return answer, err // nobody waits for that member any more
 	}
-	addr, _ := p.Address(name) // greet has said so if there is none
 	obstacle := p.bootstrap.Obstacle()
 	p.loop.Explain(cmp.Or(obstacle, p.missing.note(name, addr, err)))
 	if obstacle != "" && p.askLogLimit.isNew(obstacle) {

@@ -16,7 +16,18 @@ import (
 // at the same time, so its operator must know who is not there.
 type missing struct {
 	mu  sync.Mutex
-	why map[string]string // by member: its address and what went wrong
+	why map[string]string // by member that was asked: its address and what went wrong, or ""
+}
+
+// errNoAnswerYet stands for the result of the first question. A silent member fails only after GreetLimit.
+var errNoAnswerYet = errors.New("no answer yet")
+
+// wasAsked reports whether note has heard of a member.
+func (m *missing) wasAsked(name string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	_, asked := m.why[name]
+	return asked
 }
 
 // note keeps what came of asking a member; a nil error means that it is there. It returns
@@ -27,15 +38,17 @@ func (m *missing) note(name, addr string, err error) string {
 	if m.why == nil {
 		m.why = map[string]string{}
 	}
-	if delete(m.why, name); err != nil {
+	if m.why[name] = ""; err != nil {
 		m.why[name] = fmt.Sprintf("%s (%s: %s)", name, addr, plainly(err))
-	}
-	if len(m.why) == 0 {
-		return "this member is starting"
 	}
 	var list []string
 	for _, name := range membership.Names(m.why) {
-		list = append(list, m.why[name])
+		if why := m.why[name]; why != "" {
+			list = append(list, why)
+		}
+	}
+	if len(list) == 0 {
+		return "this member is starting"
 	}
 	return "the first start waits for " + strings.Join(list, ", ")
 }

@@ -178,7 +178,7 @@ func closeListeners(cfg *Config, why error) error {
 	return why
 }
 
-// Start is Open, and waits until the member can serve. ctx bounds this call
+// Start is Open, and waits until the member can serve. ctx bounds that wait
 // only: give it a deadline, since the first start waits until all members are up. The
 // error then names those that are missing, with address and reason. Beyond Open's errors
 // Start returns what ended the member, such as raftlock.ErrDiskLost. On an error nothing

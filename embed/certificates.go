@@ -22,8 +22,8 @@ type TLSFiles = client.TLSFiles
 type TLSStatus struct {
 	// Side is "peer" or "client".
 	Side string
-	// Expires is when the certificate, or its CA, expires. It is zero if the certificate
-	// comes from a callback of a tls.Config.
+	// Expires is when the certificate, or its CA, expires. It leaves out a certificate from a
+	// callback of a tls.Config, and a CA that is in no file. If that leaves none, it is zero.
 	Expires time.Time
 	// HandshakeFailures counts the incoming connections whose handshake has failed. A
 	// connection that only closes is not counted.

@@ -18,7 +18,7 @@ import (
 
 // connection is how a command finds its cluster.
 type connection struct {
-	endpoints             []string
+	endpoints             []string // each is a list; the slice flag of pflag would read only its first line
 	secure, insecure      bool
 	ca, cert, key, server string
 	timeout               time.Duration // of each call; 0 is the client's own
@@ -27,7 +27,7 @@ type connection struct {
 // register adds the flags; each can come from the environment too.
 func (c *connection) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "client `addresses` of all members: host:port,host:port,...")
+	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "client `addresses` of all members: host:port,host:port,...")
 	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")
 	f.StringVar(&c.cert, "cert", "", "PEM `file` with your client certificate")
@@ -51,7 +51,8 @@ func (c *connection) config() (client.Config, error) {
 	} else if c.timeout > 0 {
 		cfg.RequestTimeout = c.timeout
 	}
-	for _, endpoint := range c.endpoints {
+	separates := func(r rune) bool { return r == ',' || r == '\n' || r == '"' } // Docker's --env-file keeps quotes
+	for endpoint := range strings.FieldsFuncSeq(strings.Join(c.endpoints, ","), separates) {
 		if endpoint = strings.TrimSpace(endpoint); endpoint != "" {
 			cfg.Endpoints = append(cfg.Endpoints, endpoint)
 		}

@@ -239,6 +239,8 @@ func (p *endpoints) hurry() {
 // suspect has an endpoint come last for a while.
 func (p *endpoints) suspect(e *endpoint) { e.suspectUntil.Store(p.since() + int64(suspicion)) }
 
+func (p *endpoints) isSuspect(e *endpoint) bool { return p.since() < e.suspectUntil.Load() }
+
 // foundSilent has an endpoint come after the other suspects for a while. One call that is
 // too short for any member makes all of them suspect.
 func (p *endpoints) foundSilent(e *endpoint) {

@@ -206,7 +206,10 @@ func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpo
 		return c.endpoints.after(ctx, e, targets, x.lane)
 	}
 	if x.wait && s.unsure && s.again(f) {
-		return slices.DeleteFunc(targets, func(t *endpoint) bool { return !t.ready(x.lane) })
+		ready := slices.DeleteFunc(slices.Clone(targets), func(t *endpoint) bool { return !t.ready(x.lane) })
+		if len(ready) == 0 || !c.endpoints.isSuspect(ready[0]) { // a suspect may only look connected
+			return ready
+		}
 	}
 	return targets
 }

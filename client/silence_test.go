@@ -529,6 +529,32 @@ func TestShortWaitPassesAMemberThatIsNotConnected(t *testing.T) {
 	}
 }
 
+// A member without power looks connected until the keepalive ends that. Once it is a suspect,
+// a member that is being dialled is the better choice.
+func TestShortWaitPrefersANewConnectionToASilentMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, stop := newFleet(t), make(chan struct{})
+		f.member(n1, waits)
+		second, third := f.member(n2, waits), f.member(n3, waits)
+		c := f.client(silencing(f, stop, n1), n1, n2, n3)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // all are connected, and the first comes first
+		close(stop)
+		if _, err := c.GetLockInfo(t.Context(), &GetLockInfoRequest{LockID: "l"}); err != nil { // it finds the silence
+			t.Fatal(err)
+		}
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(claimWithin / 2)
+		third.cut()
+		synctest.Wait()
+		second.cut()
+		time.Sleep(claimWithin)
+		if n := len(second.acquires()) + len(third.acquires()); n != 2 {
+			t.Errorf("%d attempts have arrived, want 2", n)
+		}
+	})
+}
+
 // mute accepts a stream, and answers none of its calls.
 type mute struct{ pb.UnimplementedCallsServer }
 

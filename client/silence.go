@@ -184,6 +184,9 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)
+		for _, other := range c.endpoints.snapshot() { // a long wait makes no call that would reconnect
+			other.connect()
+		}
 		ctx, done := e.pingContext(p)
 		l := e.pingLane(p)
 		better := c.betterThan(ctx, e, l, &alone)

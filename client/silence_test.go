@@ -555,6 +555,38 @@ func TestShortWaitPrefersANewConnectionToASilentMember(t *testing.T) {
 	})
 }
 
+// A long wait makes no other call, and gRPC does not replace a lost connection by itself.
+// Unless the pings do, the wait's own member looks best even after it has fallen.
+func TestLongWaitReconnectsToTheOtherMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first, other := f.member(n1, waits), f.member(n2, waits)
+		var down atomic.Bool
+		dial := func(ctx context.Context, to string) (net.Conn, error) {
+			if to == n1 && down.Load() {
+				to = blackhole
+			}
+			return f.dial(ctx, to)
+		}
+		c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // the first comes first
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(5 * pingInterval)
+		other.cut()
+		time.Sleep(5*pingInterval + pingInterval/2)
+		if !c.endpoints.snapshot()[1].ready(laneCalls) {
+			t.Error("the other member is not connected")
+		}
+		down.Store(true)
+		first.cut()
+		time.Sleep(claimWithin)
+		if n := len(other.acquires()); n != 1 {
+			t.Errorf("%d attempts have arrived at the other member, want 1", n)
+		}
+	})
+}
+
 // mute accepts a stream, and answers none of its calls.
 type mute struct{ pb.UnimplementedCallsServer }
 

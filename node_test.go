@@ -364,3 +364,31 @@ func offerEmptyTable(t *testing.T, n *Node, r *replica.Replica) {
 		Snapshot: &raftpb.Snapshot{Metadata: h.Meta()},
 	}, &fsm.Loaded{Header: h, Table: NewStateMachine(), Size: size})
 }
+
+// New members are told of different members, and have index 0 until their first snapshot.
+func TestNewMembersHaveOneStateHash(t *testing.T) {
+	var hashes []uint64
+	for i, name := range []string{"n2", "n3"} {
+		disk, node := storage.NewMemoryStorage(), uint64(i+2)
+		id := Identity{Name: name, ClusterName: defaultClusterName, Incarnation: node}
+		_, err := disk.Load()
+		err = errors.Join(err, disk.SaveIdentity(id))
+		id.ClusterID, id.Started, id.Joined, id.JoinedAt = 1, true, true, 10*node
+		id.Members = map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, name: {NodeID: node, Incarnation: node}}
+		if err := errors.Join(err, disk.Join(id)); err != nil {
+			t.Fatal(err)
+		}
+		n, err := Open(Config{Name: name, Storage: disk.Reopen(), Transport: nowhere{}, InitialCluster: map[string]string{"n1": "a", name: "b"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		index, hash, err := n.StateHash(t.Context())
+		if err := errors.Join(err, n.Close()); err != nil || index != 0 {
+			t.Fatalf("%s has index %d: %v", name, index, err)
+		}
+		hashes = append(hashes, hash)
+	}
+	if hashes[0] != hashes[1] {
+		t.Errorf("the hashes at index 0 are %x", hashes)
+	}
+}

@@ -58,7 +58,12 @@ func (r *Replica) Status() Status {
 func (r *Replica) Table() fsm.Machine { return r.table }
 
 // StateHash is equal on all members that have applied the same entries.
-func (r *Replica) StateHash() uint64 { return r.table.Hash() + r.roster.Hash() }
+func (r *Replica) StateHash() uint64 {
+	if r.applied == 0 {
+		return 0 // a new member's roster is from a peer, not from the log
+	}
+	return r.table.Hash() + r.roster.Hash()
+}
 
 // EstimatedTime guesses the cluster time. It is good for advice, never for a decision.
 func (r *Replica) EstimatedTime() command.Time { return r.clock.estimate() }

@@ -100,8 +100,8 @@ lint-size:
 	$(TOOL) gocognit -exact-recursion -over $(COGNITION) -ignore '_test\.go$$|\.pb\.go$$' . $(TOOLS)
 
 .PHONY: systems
-systems: ## type-check all code and tests for macOS and Windows (seconds)
-	cd $(TOOLS) && $(GO) run ./typecheck -root ../.. darwin windows
+systems: ## type-check all code and tests for macOS, Windows and 32-bit Linux (seconds)
+	cd $(TOOLS) && $(GO) run ./typecheck -root ../.. darwin windows linux/386
 
 # With -trimpath, it shares the compiled dependencies with make release.
 .PHONY: cross

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -227,7 +228,7 @@ type Snapshots struct {
 const (
 	defaultSnapshotLog = 64 << 20
 	smallestSnapshot   = 1 << 10
-	largestSnapshot    = 1 << 40
+	largestSnapshot    = min(1<<40, math.MaxInt) // an int may have 32 bits
 )
 
 func (s *Snapshots) setDefaults() {

@@ -53,7 +53,7 @@ func TestDirectoryOfTheFirstVersion(t *testing.T) {
 	}
 	token := acquire(t, m, "new", "c")
 	if token <= last {
-		t.Errorf("token %d after %d", token, last)
+		t.Errorf("token %d after %d", token, int64(last))
 	}
 	release(t, m, "handed-on", "second", versions["handed-on"])
 	got := <-third

@@ -42,7 +42,7 @@ func fill(t *testing.T, dir string, spare int64) (remove func()) {
 		if err := syscall.Statfs(dir, &fs); err != nil {
 			t.Fatal(err)
 		}
-		err := syscall.Fallocate(int(f.Fd()), 0, 0, int64(fs.Bavail)*fs.Bsize-spare)
+		err := syscall.Fallocate(int(f.Fd()), 0, 0, int64(fs.Bavail)*int64(fs.Bsize)-spare)
 		if err != nil && !errors.Is(err, syscall.ENOSPC) { // a snapshot may take room after it was measured
 			t.Fatal(err)
 		}

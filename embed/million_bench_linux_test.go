@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -31,7 +32,7 @@ const million = 1_000_000
 func BenchmarkSnapshotMillion(b *testing.B) {
 	dir := b.TempDir()
 	before := heapInUse()
-	m := openMillion(b, dir, 1<<40, nil)
+	m := openMillion(b, dir, min(1<<40, math.MaxInt), nil)
 	begun := time.Now()
 	holdMillion(b, m.Client())
 	b.Logf("%d locks taken in %v", million, time.Since(begun))
@@ -39,7 +40,7 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 	if err := m.Close(); err != nil {
 		b.Fatal(err)
 	}
-	m = openMillion(b, dir, 1<<40, nil)
+	m = openMillion(b, dir, min(1<<40, math.MaxInt), nil)
 	b.Logf("restart from the log alone: %v", time.Since(begun))
 	quiet := longestCall(b, m, func() bool { return time.Since(begun) > 8*time.Second })
 	if err := m.Close(); err != nil {
@@ -55,7 +56,7 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 		b.Fatal(err)
 	}
 	begun = time.Now()
-	m = openMillion(b, dir, 1<<40, nil)
+	m = openMillion(b, dir, min(1<<40, math.MaxInt), nil)
 	restart := time.Since(begun)
 	if held := heldCount(b, m); held < million {
 		b.Fatalf("%d locks are held after the restart", held)

@@ -1,6 +1,6 @@
 // Command typecheck checks that a module and its tests would compile for other systems.
 //
-//	go run ./typecheck -root ../.. darwin windows
+//	go run ./typecheck -root ../.. darwin windows linux/386
 //
 // It takes seconds, because it compiles nothing and skips the function bodies of dependencies.
 // make cross does the real thing.
@@ -36,10 +36,11 @@ func main() {
 	}
 }
 
-func check(root, system string) error {
+func check(root, target string) error {
+	system, arch, _ := strings.Cut(target, "/") // an empty GOARCH is this machine's
 	own, err := packages.Load(&packages.Config{
 		Mode: packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedTypes | packages.NeedSyntax,
-		Dir:  root, Tests: true, Env: append(os.Environ(), "GOOS="+system, "CGO_ENABLED=0"),
+		Dir:  root, Tests: true, Env: append(os.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0"),
 		ParseFile: func(files *token.FileSet, name string, text []byte) (*ast.File, error) {
 			file, err := parser.ParseFile(files, name, text, parser.SkipObjectResolution)
 			if err == nil && !strings.HasPrefix(name, root+string(filepath.Separator)) {

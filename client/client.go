@@ -125,7 +125,8 @@ type AdvancedClient interface {
 
 	// CancelWait leaves the queue of a lock. Every call that waits with the
 	// same identity ends with ErrNotWaiting. With req.RequestID it withdraws
-	// that one Acquire instead, and succeeds whatever it finds.
+	// that one Acquire instead, and succeeds whatever it finds. A call without
+	// a RequestID that is disconnected just then can queue again.
 	//
 	// Over the network, an attempt that the client gave up can arrive after the
 	// call has succeeded, and end a later wait. To prevent that, give each wait a

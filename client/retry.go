@@ -14,8 +14,8 @@ import (
 // held, the token is old, …) is final and never repeated, whatever the policy.
 type RetryPolicy struct {
 	// MaxRetries is how many times a call is repeated after its first attempt.
-	// Default 3; 0 is none. The retries of an interrupted wait do not count
-	// in the 2 s for which the cluster keeps its place.
+	// Default 3; 0 is none. If a wait is interrupted after 100 ms or more, its
+	// retries do not count in the 2 s for which the cluster keeps its place.
 	MaxRetries int
 
 	// InitialBackoff is the pause before the first repeat. Default 100 ms.

@@ -3,6 +3,7 @@ package testcluster_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,23 @@ func TestEmptiedMemberIsToldByAMajority(t *testing.T) {
 		if err := over(t, c.Node(lost)); !errors.Is(err, raftlock.ErrDiskLost) {
 			t.Errorf("it has ended with %v", err)
 		}
+	})
+}
+
+// The only member that is left cannot ask a majority. An operator who took its disk for the
+// lost one would empty the wrong directory.
+func TestEmptiedMemberSaysWhoseDiskIsLost(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.Crash(1)
+		c.LoseDisk(0)
+		c.Restart(0)
+		time.Sleep(20 * time.Second)
+		health, _ := c.Node(0).Client().Health(t.Context(), &client.HealthRequest{})
+		if want := fmt.Sprintf("member %q has another data directory", name(0)); !strings.Contains(health.Message, want) {
+			t.Errorf("health says %q, want %q", health.Message, want)
+		}
+		c.Restart(1)
+		_ = over(t, c.Node(0))
 	})
 }
 

@@ -301,7 +301,7 @@ var (
 	ErrPeerDiskLost = errors.New("disk lost")
 	errPeerRemoved  = errors.New("removed")
 	ErrVacant       = errors.New("not admitted yet")
-	errUnsure       = errors.New("disk lost, it seems")
+	errUnsure       = fmt.Errorf("%w", ErrRefused) // so health repeats the refusal, which says whose disk it is
 )
 
 // ErrSplit is in the error of verify when this member has founded its cluster again

@@ -266,6 +266,9 @@ func (n *Node) run(found *bootstrap.Recovered) {
 // serve waits for the cluster's first start, and then runs the replica until the member
 // is to end.
 func (n *Node) serve(found *bootstrap.Recovered) error {
+	if why := n.bootstrap.Obstacle(); why != "" {
+		n.loop.Explain(why)
+	}
 	if !n.bootstrap.Identity().Started {
 		if err := n.bootstrap.Run(n.life.Ctx, n.cfg.TickInterval, n.peers.Ask); err != nil {
 			return err

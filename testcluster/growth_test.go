@@ -116,6 +116,10 @@ func TestFounderThatIsNotDoubtedAnyMore(t *testing.T) {
 		c.Crash(1)
 		c.Crash(2)
 		c.Restart(0)
+		time.Sleep(time.Second) // embed.Start with a short deadline fails each time, with this text
+		if health, _ := c.Node(0).Client().Health(t.Context(), &client.HealthRequest{}); !strings.Contains(health.Message, "10s") {
+			t.Errorf("health does not say how long the start takes: %s", health.Message)
+		}
 		<-c.Node(0).Ready()
 		give(t, c.ClientOn(0), hold(t, c.ClientOn(0), "lock", "owner"))
 	})

@@ -32,6 +32,7 @@ func (o obstacle) Error() string {
 }
 
 // Obstacle says why the first start cannot go on although the others answer; "" if it can.
+// In a doubted member, it says why Run waits.
 func (a *Bootstrap) Obstacle() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()

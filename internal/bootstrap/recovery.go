@@ -53,6 +53,7 @@ func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 	a := New(cfg, id)
 	if known.wasSplit() {
 		a.doubted = known.now
+		a.mu.obstacle = fmt.Sprintf("this member has ended as a second cluster: it serves after %v, unless the other cluster ends it again", splitPause)
 		a.SetMembers(known.now) // its hello must show that it is alone
 	}
 	return a, &known, nil

@@ -270,7 +270,7 @@ func (n *Node) serve(found *bootstrap.Recovered) error {
 		n.loop.Explain(why)
 	}
 	if !n.bootstrap.Identity().Started {
-		if err := n.bootstrap.Run(n.life.Ctx, n.cfg.TickInterval, n.peers.Ask); err != nil {
+		if err := n.bootstrap.Run(n.life.Ctx, n.cfg.TickInterval, n.peers.Ask, n.peers.Stuck); err != nil {
 			return err
 		}
 	}

@@ -135,6 +135,28 @@ func TestFirstStartNamesMembersThatAreSilent(t *testing.T) {
 	})
 }
 
+// A member that is alone asks nobody. It must still say why it does not start.
+func TestMemberThatIsAloneNamesItsObstacle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := storage.NewMemoryStorage()
+		three := map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, "n2": {NodeID: 2, Incarnation: 2}, "n3": {NodeID: 3, Incarnation: 3}}
+		id := Identity{Name: "n1", ClusterName: defaultClusterName, Incarnation: 1, Forgotten: []Identity{{ClusterID: 7, Members: three}}}
+		_, err := disk.Load()
+		if err := errors.Join(err, disk.SaveIdentity(id)); err != nil {
+			t.Fatal(err)
+		}
+		n, err := Open(Config{Name: "n1", Storage: disk.Reopen()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer n.Close()
+		time.Sleep(time.Second)
+		if health, _ := n.Client().Health(t.Context(), &client.HealthRequest{}); !strings.Contains(health.Message, "put those back") {
+			t.Errorf("health says %q", health.Message)
+		}
+	})
+}
+
 // Who starts one member of three asks the others at every tick, and is told once a
 // minute why it is alone.
 func TestAbsentMembersAreLoggedOnceAMinute(t *testing.T) {

@@ -32,7 +32,7 @@ func TestSilentMemberDoesNotHoldUpAJoin(t *testing.T) {
 					return Hello{}, err
 				}
 				return Hello{Identity: storage.Identity{Name: "b", ClusterID: 9, Started: true, Members: members}, MembersAt: 42}, nil
-			})
+			}, func(why string) { t.Error(why) })
 			if took := time.Since(begun); err != nil || took > 2*time.Second {
 				t.Errorf("it joins after %v: %v", took, err)
 			}

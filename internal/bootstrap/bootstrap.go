@@ -237,7 +237,8 @@ func RandomID() uint64 {
 
 // Run asks every member until all agree and this one is Started. It
 // returns early when ctx ends, or this member finds that it lost its disk.
-func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask askFunc) error {
+// It calls stuck after each round that ends at an Obstacle.
+func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask askFunc, stuck func(why string)) error {
 	if a.doubted != nil {
 		return a.listen(ctx)
 	}
@@ -257,6 +258,9 @@ func (a *Bootstrap) Run(ctx context.Context, pause time.Duration, ask askFunc) e
 			return err
 		}
 		a.noteObstacle(err)
+		if why := a.Obstacle(); why != "" {
+			stuck(why)
+		}
 		wait.Reset(pause)
 	}
 }

@@ -2,7 +2,7 @@
 //
 //	b, found, err := bootstrap.Open(&cfg)    // recovery.go: read the disk
 //	err = found.CheckNames(&cfg)             // does InitialCluster fit it?
-//	err = b.Run(ctx, pause, ask)             // bootstrap.go: agree on a cluster, if there is none
+//	err = b.Run(ctx, pause, ask, stuck)      // bootstrap.go: agree on a cluster, if there is none
 //	log, err := found.Log(b.Identity())
 //
 // Every stream between members begins with a Hello; handshake.go has the rules for it.

@@ -104,11 +104,7 @@ func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	if err != nil && ctx.Err() != nil {
 		return answer, err // nobody waits for that member any more
 	}
-	obstacle := p.bootstrap.Obstacle()
-	p.loop.Explain(cmp.Or(obstacle, p.missing.note(name, addr, err)))
-	if obstacle != "" && p.askLogLimit.isNew(obstacle) {
-		p.life.Logger.Warn("the first start needs an operator", "reason", obstacle)
-	}
+	p.loop.Explain(cmp.Or(p.bootstrap.Obstacle(), p.missing.note(name, addr, err)))
 	if err != nil {
 		if why := plainly(err); p.askLogLimit.isNew(name + " " + why) {
 			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)
@@ -120,6 +116,14 @@ func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 		p.met(&answer)
 	}
 	return answer, stream.Close()
+}
+
+// Stuck tells health and the log why the first start cannot go on, although nobody is missing.
+func (p *Peers) Stuck(why string) {
+	p.loop.Explain(why)
+	if p.askLogLimit.isNew(why) {
+		p.life.Logger.Warn("the first start needs an operator", "reason", why)
+	}
 }
 
 // AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.

@@ -41,7 +41,7 @@ func startMember(tb testing.TB, disk storage.Storage, dial func(context.Context,
 	}
 	start, found, err := bootstrap.Open(boot)
 	if err == nil {
-		err = start.Run(tb.Context(), tick, nil)
+		err = start.Run(tb.Context(), tick, nil, nil)
 	}
 	if err != nil {
 		tb.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -61,7 +62,9 @@ func (t *Transport) Dial(ctx context.Context, addr string) (raftlock.PeerStream,
 func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 	dialer := net.Dialer{KeepAliveConfig: tcpKeepAlive}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
-	if err != nil {
+	if errors.Is(err, os.ErrDeadlineExceeded) { // the socket has noticed the deadline before ctx
+		return nil, context.DeadlineExceeded
+	} else if err != nil {
 		return nil, err
 	}
 	link, err := t.admit(conn, false)

@@ -69,6 +69,19 @@ func mute(t *testing.T) string {
 	return listener.Addr().String()
 }
 
+// The socket has the context's deadline too, and may notice it first.
+func TestDialThatRunsOutAtOnce(t *testing.T) {
+	addr := mute(t)
+	client, _ := open(t, "", Config{}, defaultLimits)
+	for i := range 100 {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*2*time.Microsecond)
+		_, err := client.Dial(ctx, addr)
+		if cancel(); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("%v, want the context's end", err)
+		}
+	}
+}
+
 func TestDialMuteAcceptor(t *testing.T) {
 	for name, config := range map[string]*tls.Config{"plain": nil, "tls": certtest.NewCA(t, "test CA").OneSided(t, "member")} {
 		t.Run(name, func(t *testing.T) {

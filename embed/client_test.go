@@ -276,6 +276,7 @@ func TestServesMembers(t *testing.T) {
 	s := newSite(t, names(3)...)
 	s.adjust = func(cfg *embed.Config) {
 		cfg.ListenClient, cfg.ServeMembers = "127.0.0.1:0", cfg.Name != "n3"
+		cfg.TickInterval = 10 * tick // the leader must stay, also on a busy machine
 	}
 	members := s.start(names(3)...)
 	leader := leaderOf(t, members)

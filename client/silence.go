@@ -258,7 +258,11 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 func (c *remote) search(ctx context.Context, pings *sync.WaitGroup, e *endpoint, l lane, silent bool) <-chan *endpoint {
 	others := slices.DeleteFunc(c.endpoints.snapshot(), func(other *endpoint) bool { return other == e })
 	found := make(chan *endpoint, len(others)+1)
-	if silent && !slices.ContainsFunc(others, func(other *endpoint) bool { return other.ready(l) }) {
+	stranded := !slices.ContainsFunc(others, func(other *endpoint) bool { return other.ready(l) })
+	if stranded {
+		c.endpoints.lookUpBehind() // for the next search: the others may have new addresses
+	}
+	if silent && stranded {
 		pings.Go(func() {
 			if fresh := c.redial(ctx, e, l); fresh != nil {
 				found <- fresh

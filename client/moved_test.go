@@ -1,0 +1,45 @@
+package client
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// afterAMove returns a client that knows two addresses of a name: n1, and one where nobody is.
+// The name has meanwhile got n3 in place of the second. No call has failed since.
+func afterAMove(t *testing.T, f *fleet, edit func(*Config)) *remote {
+	t.Helper()
+	var moved atomic.Bool
+	lookUp := func(context.Context, string) ([]string, error) {
+		if moved.Load() {
+			return []string{"10.0.0.1", "10.0.0.3"}, nil
+		}
+		return []string{"10.0.0.1", "10.0.0.2"}, nil
+	}
+	c := f.resolving(lookUp, edit, "locks.example:7001")
+	if _, err := c.Health(t.Context(), &HealthRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	moved.Store(true)
+	time.Sleep(lookupInterval)
+	return c
+}
+
+func TestWaitLeavesASilentMemberForOneThatHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, waits)
+		moved, stop := f.member(n3, waits), make(chan struct{})
+		c := afterAMove(t, f, silencing(f, stop, n1))
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(steady + time.Millisecond)
+		close(stop)
+		time.Sleep(5 * time.Second)
+		if len(moved.acquires()) != 1 {
+			t.Error("the wait stays at the silent member")
+		}
+	})
+}

@@ -219,6 +219,9 @@ func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpo
 // the next call's turn to hurry.
 func (c *remote) repeats(s *course, f *failure) bool {
 	s.hasPlace = c.clock.Now().Before(s.kept)
+	if s.hasPlace { // only a pass that counts leads to a look-up, and then the place is gone
+		c.endpoints.lookUpBehind()
+	}
 	again := s.again(f)
 	if again || s.tries == 0 {
 		c.endpoints.hurry()

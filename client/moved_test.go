@@ -43,3 +43,18 @@ func TestWaitLeavesASilentMemberForOneThatHasMoved(t *testing.T) {
 		}
 	})
 }
+
+func TestInterruptedWaitClaimsItsPlaceAtAMemberThatHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first, moved := f.member(n1, waits), f.member(n3, waits)
+		c := afterAMove(t, f, nil)
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(steady)
+		first.stop()
+		time.Sleep(placeKept - time.Millisecond)
+		if len(moved.acquires()) != 1 {
+			t.Error("the wait has lost its place")
+		}
+	})
+}

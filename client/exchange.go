@@ -114,7 +114,8 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 	for {
 		s.reasons = nil
 		f := nowhere()
-		if limited.Err() == nil || x.streamed != nil { // one that has ended already does nothing, not even connect
+		runs := limited.Err() == nil || x.streamed != nil // one that has ended already does nothing, not even connect
+		if runs {
 			f = c.pass(limited, x, s)
 		}
 		if f == nil {
@@ -129,7 +130,7 @@ func (c *remote) conduct(ctx, life context.Context, x *exchange) *failure {
 				continue
 			}
 		}
-		if s.started {
+		if runs || s.started {
 			c.endpoints.lookUpBehind()
 		}
 		if f = c.verdict(ctx, life, s, f, cut); s.unsure && !x.reads && !x.isSettledBy(f) {

@@ -2,10 +2,13 @@ package client
 
 import (
 	"context"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
 )
 
 // afterAMove returns a client that knows two addresses of a name: n1, and one where nobody is.
@@ -55,6 +58,37 @@ func TestInterruptedWaitClaimsItsPlaceAtAMemberThatHasMoved(t *testing.T) {
 		time.Sleep(placeKept - time.Millisecond)
 		if len(moved.acquires()) != 1 {
 			t.Error("the wait has lost its place")
+		}
+	})
+}
+
+// The old address answers no dial. So a short call ends before it can make an attempt.
+func TestCallThatFindsNoConnectionLooksNamesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first := f.member(n1, nil)
+		f.member(n3, nil)
+		var gone atomic.Bool
+		dial := func(ctx context.Context, address string) (net.Conn, error) {
+			if gone.Load() && address == n1 {
+				address = blackhole
+			}
+			return f.dial(ctx, address)
+		}
+		c := afterAMove(t, f, func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} })
+		renew := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			defer synctest.Wait()
+			_, err := c.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7, NewTTL: time.Second})
+			return err
+		}
+		gone.Store(true)
+		first.stop()
+		synctest.Wait()
+		_ = renew() // it fails, and starts a look-up
+		if err := renew(); err != nil {
+			t.Errorf("the new address was not found: %v", err)
 		}
 	})
 }

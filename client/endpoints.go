@@ -239,7 +239,7 @@ func (p *endpoints) hurry() {
 // suspect has an endpoint come last for a while.
 func (p *endpoints) suspect(e *endpoint) { e.suspectUntil.Store(p.since() + int64(suspicion)) }
 
-func (p *endpoints) isSuspect(e *endpoint) bool { return p.since() < e.suspectUntil.Load() }
+func (p *endpoints) isSilent(e *endpoint) bool { return p.since() < e.silentUntil.Load() }
 
 // foundSilent has an endpoint come after the other suspects for a while. One call that is
 // too short for any member makes all of them suspect.

@@ -208,7 +208,7 @@ func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpo
 	}
 	if x.wait && s.unsure && s.again(f) {
 		ready := slices.DeleteFunc(slices.Clone(targets), func(t *endpoint) bool { return !t.ready(x.lane) })
-		if len(ready) == 0 || !c.endpoints.isSuspect(ready[0]) { // a suspect may only look connected
+		if len(ready) == 0 || !c.endpoints.isSilent(ready[0]) { // that one only looks connected
 			return ready
 		}
 	}

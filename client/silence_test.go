@@ -529,7 +529,7 @@ func TestShortWaitPassesAMemberThatIsNotConnected(t *testing.T) {
 	}
 }
 
-// A member without power looks connected until the keepalive ends that. Once it is a suspect,
+// A member without power looks connected until the keepalive ends that. Once it was found silent,
 // a member that is being dialled is the better choice.
 func TestShortWaitPrefersANewConnectionToASilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -550,6 +550,25 @@ func TestShortWaitPrefersANewConnectionToASilentMember(t *testing.T) {
 		second.cut()
 		time.Sleep(claimWithin)
 		if n := len(second.acquires()) + len(third.acquires()); n != 2 {
+			t.Errorf("%d attempts have arrived, want 2", n)
+		}
+	})
+}
+
+// A member is also a suspect if it had no leader a moment ago. It is better than one that is down.
+func TestShortWaitPrefersASuspectToAMemberThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first, other := f.member(n1, waits), f.member(n3, waits)
+		c := f.client(nil, n1, blackhole, n3)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // the first comes first
+		c.endpoints.suspect(c.endpoints.snapshot()[2])
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(claimWithin / 2)
+		first.cut()
+		time.Sleep(claimWithin)
+		if n := len(first.acquires()) + len(other.acquires()); n != 2 {
 			t.Errorf("%d attempts have arrived, want 2", n)
 		}
 	})

@@ -218,8 +218,12 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 	}
 	switch id := *found; {
 	case id.Name != cfg.Name || id.ClusterName != cfg.ClusterName:
-		return storage.Identity{}, fmt.Errorf("%w: the data directory is of member %q of cluster %q, the configuration is of %q of %q",
-			membership.ErrWrongCluster, id.Name, id.ClusterName, cfg.Name, cfg.ClusterName)
+		advice := ""
+		if id.Members == nil && id.Forgotten == nil { // it may have kept a typo from its first start
+			advice = "; this directory has never served: if the configuration is right, empty the directory"
+		}
+		return storage.Identity{}, fmt.Errorf("%w: the data directory is of member %q of cluster %q, the configuration is of %q of %q%s",
+			membership.ErrWrongCluster, id.Name, id.ClusterName, cfg.Name, cfg.ClusterName, advice)
 	case now != nil && now.Index >= id.JoinedAt && now.ByNode(id.Members[id.Name].NodeID) == nil:
 		return storage.Identity{}, fmt.Errorf("%w, as its own log says: %s", membership.ErrRemoved, membership.RemovedRemedy)
 	default:

@@ -60,6 +60,23 @@ func TestRemovedMemberIsNotAdvisedToAddItself(t *testing.T) {
 	}
 }
 
+// A new member is started with a typo in its ClusterName, and its peers refuse it. The operator
+// corrects the typo, but the directory has kept it. No other directory may get this advice.
+func TestOnlyAnUnusedDirectoryOfAnotherNameIsToBeEmptied(t *testing.T) {
+	members := map[string]storage.MemberID{"a": {NodeID: 1, Incarnation: 1}}
+	for what, id := range map[string]storage.Identity{
+		"unused":    {},
+		"formed":    {ClusterID: 7, Members: members},
+		"forgotten": {Forgotten: []storage.Identity{{ClusterID: 7, Members: members}}},
+	} {
+		id.Name, id.ClusterName, id.Incarnation = "a", "typo", 1
+		_, err := identityFor(&Config{Name: "a", ClusterName: "right"}, &id, nil)
+		if !errors.Is(err, membership.ErrWrongCluster) || strings.Contains(err.Error(), "empty") != (what == "unused") {
+			t.Errorf("%s directory: error is %v", what, err)
+		}
+	}
+}
+
 // A member restarts in the first start and forgets its cluster. Others have started in it
 // after all, and have changed the members, so it joins. Its log in memory must begin where
 // that on its disk does: the disk refuses the entries that follow the first snapshot.

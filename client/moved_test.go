@@ -2,17 +2,14 @@ package client
 
 import (
 	"context"
-	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"google.golang.org/grpc"
 )
 
-// afterAMove returns a client that knows two addresses of a name: n1, and one where nobody is.
-// The name has meanwhile got n3 in place of the second. No call has failed since.
+// afterAMove returns a client that knows n1 and a dead address for a name.
+// The name now has n1 and n3, but the client has not looked it up again.
 func afterAMove(t *testing.T, f *fleet, edit func(*Config)) *remote {
 	t.Helper()
 	var moved atomic.Bool
@@ -69,13 +66,7 @@ func TestCallThatFindsNoConnectionLooksNamesUp(t *testing.T) {
 		first := f.member(n1, nil)
 		f.member(n3, nil)
 		var gone atomic.Bool
-		dial := func(ctx context.Context, address string) (net.Conn, error) {
-			if gone.Load() && address == n1 {
-				address = blackhole
-			}
-			return f.dial(ctx, address)
-		}
-		c := afterAMove(t, f, func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} })
+		c := afterAMove(t, f, f.unreachable(n1, &gone))
 		renew := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()

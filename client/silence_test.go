@@ -43,6 +43,18 @@ func (f *fleet) wrapping(wrap func(conn net.Conn, to string) net.Conn) func(*Con
 	}
 }
 
+// unreachable has the dials of an address get no answer while down is set.
+func (f *fleet) unreachable(address string, down *atomic.Bool) func(*Config) {
+	return func(cfg *Config) {
+		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+			if to == address && down.Load() {
+				to = blackhole
+			}
+			return f.dial(ctx, to)
+		})}
+	}
+}
+
 // waits is a script that grants nothing before its caller goes.
 func waits(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
 	if method != "Acquire" {
@@ -461,25 +473,17 @@ func (c *slowConn) Read(p []byte) (int, error) {
 func TestInterruptedWaitPassesAMemberThatHasDiedSince(t *testing.T) {
 	for _, addresses := range [][]string{{n1, n2, n3}, {n1, n2}} {
 		synctest.Test(t, func(t *testing.T) {
-			f, off := newFleet(t), make(chan struct{})
+			f := newFleet(t)
 			first, dead, other := f.member(n1, waits), f.member(n2, waits), f.member(n3, waits)
-			c := f.client(func(cfg *Config) {
-				cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
-					select {
-					case <-off:
-						to = strings.Replace(to, n2, blackhole, 1)
-					default:
-					}
-					return f.dial(ctx, to)
-				})}
-			}, addresses...)
+			var down atomic.Bool
+			c := f.client(f.unreachable(n2, &down), addresses...)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			c.endpoints.choose(ctx, laneCalls, false, false)
 			synctest.Wait() // all are connected, and the first comes first
 			go func() { _, _ = c.Acquire(ctx, waitReq(time.Hour)) }()
 			synctest.Wait()
-			close(off)
+			down.Store(true)
 			dead.stop()
 			time.Sleep(time.Minute)
 			first.cut()
@@ -502,20 +506,14 @@ func TestShortWaitPassesAMemberThatIsNotConnected(t *testing.T) {
 						<-ctx.Done()
 						return nil, ctx.Err()
 					}), f.member(n2, nil)
-					var up atomic.Bool
-					up.Store(wasUp)
-					dial := func(ctx context.Context, to string) (net.Conn, error) {
-						if to == n2 && !up.Load() {
-							to = blackhole
-						}
-						return f.dial(ctx, to)
-					}
-					c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1, n2)
+					var down atomic.Bool
+					down.Store(!wasUp)
+					c := f.client(f.unreachable(n2, &down), n1, n2)
 					c.endpoints.choose(t.Context(), laneCalls, false, false)
 					synctest.Wait() // the first comes first
 					go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
 					synctest.Wait()
-					up.Store(false)
+					down.Store(true)
 					dead.stop()
 					time.Sleep(age)
 					first.cut()
@@ -575,19 +573,13 @@ func TestShortWaitPrefersASuspectToAMemberThatIsDown(t *testing.T) {
 }
 
 // A long wait makes no other call, and gRPC does not replace a lost connection by itself.
-// Unless the pings do, the wait's own member looks best even after it has fallen.
+// So the pings must, or the wait's own member looks best even when it is down.
 func TestLongWaitReconnectsToTheOtherMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
 		first, other := f.member(n1, waits), f.member(n2, waits)
 		var down atomic.Bool
-		dial := func(ctx context.Context, to string) (net.Conn, error) {
-			if to == n1 && down.Load() {
-				to = blackhole
-			}
-			return f.dial(ctx, to)
-		}
-		c := f.client(func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, n1, n2)
+		c := f.client(f.unreachable(n1, &down), n1, n2)
 		c.endpoints.choose(t.Context(), laneCalls, false, false)
 		synctest.Wait() // the first comes first
 		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()

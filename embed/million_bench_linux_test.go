@@ -30,9 +30,10 @@ const million = 1_000_000
 // a snapshot, and how long the member takes to be ready again from it. It runs
 // once, whatever b.N.
 func BenchmarkSnapshotMillion(b *testing.B) {
+	const noSnapshot = min(1<<40, math.MaxInt)
 	dir := b.TempDir()
 	before := heapInUse()
-	m := openMillion(b, dir, min(1<<40, math.MaxInt), nil)
+	m := openMillion(b, dir, noSnapshot, nil)
 	begun := time.Now()
 	holdMillion(b, m.Client())
 	b.Logf("%d locks taken in %v", million, time.Since(begun))
@@ -40,7 +41,7 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 	if err := m.Close(); err != nil {
 		b.Fatal(err)
 	}
-	m = openMillion(b, dir, min(1<<40, math.MaxInt), nil)
+	m = openMillion(b, dir, noSnapshot, nil)
 	b.Logf("restart from the log alone: %v", time.Since(begun))
 	quiet := longestCall(b, m, func() bool { return time.Since(begun) > 8*time.Second })
 	if err := m.Close(); err != nil {
@@ -56,7 +57,7 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 		b.Fatal(err)
 	}
 	begun = time.Now()
-	m = openMillion(b, dir, min(1<<40, math.MaxInt), nil)
+	m = openMillion(b, dir, noSnapshot, nil)
 	restart := time.Since(begun)
 	if held := heldCount(b, m); held < million {
 		b.Fatalf("%d locks are held after the restart", held)

@@ -198,8 +198,8 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 }
 
 // remaining is where a pass goes on after an attempt at e has failed. The order from before a
-// long wait is out of date. A member that has died since would cost the wait its place.
-// So could any that is not connected. Those are left to the next pass, if there is one.
+// long wait is out of date. A member that is down would cost the wait its place. So a short wait
+// leaves members that are not connected to the next pass, if there is one.
 func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpoint, f *failure, targets []*endpoint) []*endpoint {
 	interrupted := x.wait && f.unknown() && f.serves == nil && x.took >= claimWithin
 	if interrupted && len(targets) > 0 {
@@ -208,7 +208,7 @@ func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpo
 	}
 	if x.wait && s.unsure && s.again(f) {
 		ready := slices.DeleteFunc(slices.Clone(targets), func(t *endpoint) bool { return !t.ready(x.lane) })
-		if len(ready) == 0 || !c.endpoints.isSilent(ready[0]) { // that one only looks connected
+		if len(ready) == 0 || !c.endpoints.isSilent(ready[0]) { // a silent member only looks connected
 			return ready
 		}
 	}
@@ -220,7 +220,7 @@ func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpo
 // the next call's turn to hurry.
 func (c *remote) repeats(s *course, f *failure) bool {
 	s.hasPlace = c.clock.Now().Before(s.kept)
-	if s.hasPlace { // only a pass that counts leads to a look-up, and then the place is gone
+	if s.hasPlace { // the usual look-up would come too late to keep the place
 		c.endpoints.lookUpBehind()
 	}
 	again := s.again(f)

@@ -26,7 +26,7 @@ type holdOptions struct {
 // retries, and disks that write in less than a thirtieth of the TTL. If the cluster loses
 // its leader, the outage lasts until another one serves. Slow disks make that election longer.
 //
-// A firewall or a proxy may drop all open connections in silence. That outage lasts until
+// A firewall or a proxy may silently drop all open connections. That outage lasts until
 // Config.KeepAlive finds them dead: up to 35 s by default.
 //
 // With a shorter TTL, or without retries, a member that hangs can cost the lock. The holder is

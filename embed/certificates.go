@@ -22,8 +22,8 @@ type TLSFiles = client.TLSFiles
 type TLSStatus struct {
 	// Side is "peer" or "client".
 	Side string
-	// Expires is when the certificate, or its CA, expires. It leaves out a certificate from a
-	// callback of a tls.Config, and a CA that is in no file. If that leaves none, it is zero.
+	// Expires is when the certificate, or its CA, expires. It ignores a certificate from a
+	// callback of a tls.Config, and a CA that is not in a file. It is zero if both are ignored.
 	Expires time.Time
 	// HandshakeFailures counts the incoming connections whose handshake has failed. A
 	// connection that only closes is not counted.

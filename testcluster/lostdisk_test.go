@@ -85,8 +85,8 @@ func TestEmptiedMemberIsToldByAMajority(t *testing.T) {
 	})
 }
 
-// The only member that is left cannot ask a majority. An operator who took its disk for the
-// lost one would empty the wrong directory.
+// No majority can confirm the loss. Health must still name the right member, or an operator
+// empties the wrong directory.
 func TestEmptiedMemberSaysWhoseDiskIsLost(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		c.Crash(1)

@@ -18,7 +18,7 @@ import (
 
 // connection is how a command finds its cluster.
 type connection struct {
-	endpoints             []string // each is a list; the slice flag of pflag would read only its first line
+	endpoints             []string // each is a list; pflag's StringSlice would read only its first line
 	secure, insecure      bool
 	ca, cert, key, server string
 	timeout               time.Duration // of each call; 0 is the client's own

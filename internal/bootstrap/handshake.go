@@ -301,7 +301,7 @@ var (
 	ErrPeerDiskLost = errors.New("disk lost")
 	errPeerRemoved  = errors.New("removed")
 	ErrVacant       = errors.New("not admitted yet")
-	errUnsure       = fmt.Errorf("%w", ErrRefused) // so health repeats the refusal, which says whose disk it is
+	errUnsure       = fmt.Errorf("%w", ErrRefused) // health then shows the refusal, which names the member
 )
 
 // ErrSplit is in the error of verify when this member has founded its cluster again

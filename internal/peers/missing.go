@@ -19,10 +19,9 @@ type missing struct {
 	why map[string]string // by member that was asked: its address and what went wrong, or ""
 }
 
-// errNoAnswerYet stands for the result of the first question. A silent member fails only after GreetLimit.
+// errNoAnswerYet lets health name a silent member at once, not only after GreetLimit.
 var errNoAnswerYet = errors.New("no answer yet")
 
-// wasAsked reports whether note has heard of a member.
 func (m *missing) wasAsked(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

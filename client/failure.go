@@ -196,7 +196,7 @@ func failureOfStatus(err error, sent *atomic.Bool) *failure {
 	switch st.Code() {
 	case codes.Unimplemented:
 		f.unfit = true
-		f.message = "it does not serve raftlock.RaftLock, or not this call: is it a member of a raftlock cluster? (" + f.message + ")"
+		f.message = "it does not serve raftlock.RaftLock, or not this call: is this the client port of a raftlock member? (" + f.message + ")"
 		return f.as(outcomeNotProposed)
 	case codes.Unauthenticated, codes.PermissionDenied, codes.InvalidArgument:
 		return f.as(outcomeNotProposed)

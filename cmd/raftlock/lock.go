@@ -129,7 +129,7 @@ func (l *locking) arguments(cmd *cobra.Command, args []string) error {
 	case len(args) == 0 || dash == 0:
 		return fmt.Errorf("the name of the lock is missing: %s NAME -- COMMAND", cmd.CommandPath())
 	case dash < 0:
-		return fmt.Errorf("the command is missing, which comes after two dashes: %s %s -- COMMAND", cmd.CommandPath(), args[0])
+		return fmt.Errorf("the command is missing, which comes after two dashes: %s %s [flags] -- COMMAND", cmd.CommandPath(), args[0])
 	case dash > 1:
 		return fmt.Errorf("%q is too much before the two dashes: name further locks with --and", args[1])
 	case len(args) == dash:

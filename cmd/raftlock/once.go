@@ -26,7 +26,8 @@ The others wait for it, and run COMMAND only if it fails or its machine dies.
 After a success, COMMAND does not run again for --every, counted from its start.
 Choose that clearly shorter than the schedule: 20h for a nightly job, 50m for an
 hourly one. --every must also be longer than the job, or a waiting machine may repeat
-it. To run the job again sooner: raftlock release NAME:done --force
+it. A new --every counts only from the next run. To run the job again sooner:
+raftlock release NAME:done --force
 
 COMMAND has succeeded if it exits with 0, and neither it nor a process that it left
 running was told to end by a signal to raftlock. It runs at least once, not exactly

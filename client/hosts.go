@@ -32,8 +32,8 @@ type hosts struct {
 	}
 }
 
-// lookupInterval is how soon names are looked up again, at the earliest, while
-// calls fail.
+// lookupInterval is how soon names are looked up again, at the earliest. That happens while
+// calls fail, or while a call waits and a member is not connected.
 const lookupInterval = 5 * time.Second
 
 func newHosts(configured []string, lookup lookupFunc) *hosts {

@@ -186,6 +186,9 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 		next := c.clock.Now().Add(pingInterval)
 		for _, other := range c.endpoints.snapshot() { // a long wait makes no call that would reconnect
 			other.connect()
+			if !other.ready(laneCalls) {
+				c.endpoints.lookUpBehind() // it may have moved
+			}
 		}
 		ctx, done := e.pingContext(p)
 		l := e.pingLane(p)

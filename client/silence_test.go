@@ -598,6 +598,45 @@ func TestLongWaitReconnectsToTheOtherMembers(t *testing.T) {
 	})
 }
 
+// In a rolling restart, each member may come back at a new address. A long wait makes no call
+// that fails, so only its pings can find those addresses before its own member stops.
+func TestLongWaitFindsAMemberThatHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first, other := f.member(n1, waits), f.member(n2, waits)
+		var lookUps atomic.Int32
+		lookUp := func(context.Context, string) ([]string, error) {
+			if lookUps.Add(1) == 1 {
+				return []string{"10.0.0.1", "10.0.0.2"}, nil
+			}
+			return []string{"10.0.0.1", "10.0.0.3"}, nil
+		}
+		dial := func(ctx context.Context, to string) (net.Conn, error) {
+			conn, err := f.dial(ctx, to)
+			if err != nil { // an old address does not even refuse
+				return f.dial(ctx, blackhole)
+			}
+			return conn, nil
+		}
+		c := f.resolving(lookUp, func(cfg *Config) { cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(dial)} }, "locks.example:7001")
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // the first comes first
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(2 * lookupInterval)
+		if n := lookUps.Load(); n != 1 {
+			t.Errorf("%d look-ups while all members were connected, want 1", n)
+		}
+		other.stop()
+		moved := f.member(n3, waits)
+		time.Sleep(2*lookupInterval + pingInterval/2)
+		first.stop()
+		time.Sleep(claimWithin)
+		if n := len(moved.acquires()); n != 1 {
+			t.Errorf("%d attempts have arrived at the new address, want 1", n)
+		}
+	})
+}
+
 // mute accepts a stream, and answers none of its calls.
 type mute struct{ pb.UnimplementedCallsServer }
 

@@ -44,6 +44,26 @@ func TestWaitLeavesASilentMemberForOneThatHasMoved(t *testing.T) {
 	})
 }
 
+// The client knows the leader twice: by an address of the name, and by the name that it advertises.
+// Both look connected when it falls silent.
+func TestWaitLeavesASilentLeaderForAMemberThatHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const advertised = "n1.locks.example:7001"
+		f := newFleet(t)
+		leader := f.member(n1, waits)
+		leader.leader, f.at[advertised] = advertised, leader
+		moved, stop := f.member(n3, waits), make(chan struct{})
+		c := afterAMove(t, f, silencing(f, stop, n1, advertised))
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(steady + time.Millisecond)
+		close(stop)
+		time.Sleep(5 * time.Second)
+		if len(moved.acquires()) != 1 {
+			t.Error("the wait stays at the silent leader")
+		}
+	})
+}
+
 func TestInterruptedWaitClaimsItsPlaceAtAMemberThatHasMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)

@@ -261,11 +261,10 @@ func (c *remote) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 func (c *remote) search(ctx context.Context, pings *sync.WaitGroup, e *endpoint, l lane, silent bool) <-chan *endpoint {
 	others := slices.DeleteFunc(c.endpoints.snapshot(), func(other *endpoint) bool { return other == e })
 	found := make(chan *endpoint, len(others)+1)
-	stranded := !slices.ContainsFunc(others, func(other *endpoint) bool { return other.ready(l) })
-	if stranded {
-		c.endpoints.lookUpBehind() // for the next search: the others may have new addresses
-	}
-	if silent && stranded {
+	// For the next search: the others may have new addresses. One that looks connected may be
+	// the same member under the name that it advertises.
+	c.endpoints.lookUpBehind()
+	if silent && !slices.ContainsFunc(others, func(other *endpoint) bool { return other.ready(l) }) {
 		pings.Go(func() {
 			if fresh := c.redial(ctx, e, l); fresh != nil {
 				found <- fresh

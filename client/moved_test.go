@@ -70,7 +70,7 @@ func TestInterruptedWaitClaimsItsPlaceAtAMemberThatHasMoved(t *testing.T) {
 		first, moved := f.member(n1, waits), f.member(n3, waits)
 		c := afterAMove(t, f, nil)
 		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
-		time.Sleep(steady)
+		time.Sleep(pingInterval / 2) // before the first ping, which would look the name up, too
 		first.stop()
 		time.Sleep(placeKept - time.Millisecond)
 		if len(moved.acquires()) != 1 {
@@ -100,6 +100,24 @@ func TestCallThatFindsNoConnectionLooksNamesUp(t *testing.T) {
 		_ = renew() // it fails, and starts a look-up
 		if err := renew(); err != nil {
 			t.Errorf("the new address was not found: %v", err)
+		}
+	})
+}
+
+// The old addresses all look connected, so only the silence can start a look-up.
+func TestWaitLeavesTwoSilentMembersForOneThatHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, waits)
+		f.member(n2, waits)
+		moved, stop := f.member(n3, waits), make(chan struct{})
+		c := afterAMove(t, f, silencing(f, stop, n1, n2))
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(steady + time.Millisecond)
+		close(stop)
+		time.Sleep(5 * time.Second)
+		if len(moved.acquires()) != 1 {
+			t.Error("the wait stays at a silent member")
 		}
 	})
 }

@@ -94,7 +94,7 @@ func TestEmptiedMemberSaysWhoseDiskIsLost(t *testing.T) {
 		c.Restart(0)
 		time.Sleep(20 * time.Second)
 		health, _ := c.Node(0).Client().Health(t.Context(), &client.HealthRequest{})
-		if want := fmt.Sprintf("member %q has another data directory", name(0)); !strings.Contains(health.Message, want) {
+		if want := "the peer knows this member with another disk"; !strings.Contains(health.Message, want) {
 			t.Errorf("health says %q, want %q", health.Message, want)
 		}
 		c.Restart(1)

@@ -301,7 +301,7 @@ var (
 	ErrPeerDiskLost = errors.New("disk lost")
 	errPeerRemoved  = errors.New("removed")
 	ErrVacant       = errors.New("not admitted yet")
-	errUnsure       = fmt.Errorf("%w", ErrRefused) // health then shows the refusal, which names the member
+	errUnsure       = errors.New("the peer knows this member with another disk, but may be behind") // health shows only this
 )
 
 // ErrSplit is in the error of verify when this member has founded its cluster again

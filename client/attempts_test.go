@@ -327,7 +327,7 @@ func TestAForeignServer(t *testing.T) {
 				if !is(err, ErrUnavailable) || outcome(t, err) != outcomeNotProposed || !strings.Contains(err.Error(), n2) {
 					t.Errorf("%v", err)
 				}
-				if name != "no gRPC" && !strings.Contains(err.Error(), "member of a raftlock cluster") {
+				if name != "no gRPC" && !strings.Contains(err.Error(), "client port of a raftlock member") {
 					t.Errorf("the error does not say what is wrong: %v", err)
 				}
 				f.member(n3, nil)

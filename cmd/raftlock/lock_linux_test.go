@@ -98,7 +98,7 @@ func TestLockExitCodes(t *testing.T) {
 		{"lock a -- sh -c kill$IFS-KILL$IFS$$", 128 + 9, ""},
 		{"lock a -- sh -c kill$IFS-INT$IFS$$", 128 + 2, ""},
 		{"lock", exitUsage, "the name of the lock is missing"},
-		{"lock a", exitUsage, "raftlock lock a -- COMMAND"},
+		{"lock a", exitUsage, "raftlock lock a [flags] -- COMMAND"},
 		{"lock a b -- true", exitUsage, `"b" is too much`},
 		{"lock a --", exitUsage, "no command after"},
 		{"lock -- true", exitUsage, "the name of the lock is missing"},

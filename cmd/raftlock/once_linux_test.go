@@ -75,7 +75,7 @@ func TestOnceCommand(t *testing.T) {
 	f.ends("once job --every 9000h -- true", exitUsage, "'period': must be within")
 	f.ends("once job --every 1h --try --wait 1s -- true", exitUsage, "give one of them")
 	f.ends("once job --every 1h --and job:done -- true", exitUsage, "records the job's success")
-	f.ends("once job --every 1h", exitUsage, "raftlock once job -- COMMAND")
+	f.ends("once job --every 1h", exitUsage, "raftlock once job [flags] -- COMMAND")
 	f.ends("once job --every 1h --endpoints 127.0.0.1:1 -- true", exitNoCluster, "no member can be reached")
 	f.ends("once taken --every 1h --try -- true", exitNotAcquired, "held by other")
 	f.ends("once taken --every 1h --wait 200ms -- true", exitNotAcquired, "within 200ms")

@@ -13,7 +13,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("MEMBERS") != "" { // an instance that a test has started
+	if os.Getenv("NIGHTLY_INSTANCE") != "" { // not MEMBERS: a reader of README.md has exported that
 		main()
 		return
 	}
@@ -47,7 +47,7 @@ func TestFourInstances(t *testing.T) {
 	var instances []*exec.Cmd
 	for _, name := range append(names, "n4") {
 		instance := exec.CommandContext(t.Context(), os.Args[0], name)
-		instance.Dir, instance.Env, instance.Stderr = dir, append(os.Environ(), "MEMBERS="+members), t.Output()
+		instance.Dir, instance.Env, instance.Stderr = dir, append(os.Environ(), "NIGHTLY_INSTANCE=1", "MEMBERS="+members), t.Output()
 		out, err := instance.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)

@@ -168,6 +168,7 @@ func TestConnection(t *testing.T) {
 		"--ca=/no/such":                            "read --ca: open /no/such",
 		"--ca=connection.go":                       "no certificate in PEM format",
 		"--timeout=-1s":                            "must not be negative",
+		"--timeout=1d":                             "write days as hours, such as 24h",
 		"--timeout=soon":                           "invalid argument",
 	} {
 		var out, errOut bytes.Buffer

@@ -197,9 +197,11 @@ func (c *remote) pass(ctx context.Context, x *exchange, s *course) (failed *fail
 	return failed
 }
 
-// remaining is where a pass goes on after an attempt at e has failed. The order from before a
-// long wait is out of date. A member that is down would cost the wait its place. So a short wait
-// leaves members that are not connected to the next pass, if there is one.
+// remaining returns the endpoints that a pass tries next, after an attempt at e has failed.
+// A wait must claim its place again soon, so it must not dial a member that is down:
+//
+//   - After a long attempt, the old order is out of date. The endpoints are ranked again.
+//   - After a short one, the pass skips those that are not connected, if another pass follows.
 func (c *remote) remaining(ctx context.Context, x *exchange, s *course, e *endpoint, f *failure, targets []*endpoint) []*endpoint {
 	interrupted := x.wait && f.unknown() && f.serves == nil && x.took >= claimWithin
 	if interrupted && len(targets) > 0 {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"net/http"
 	"net/url"
 	"slices"
 	"sync"
@@ -79,6 +80,9 @@ const maxReconnect = 3 * time.Second
 func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error) {
 	e := &endpoint{name: name, addr: addr}
 	target, options := "passthrough:///"+url.PathEscape(addr), dialOptions(cfg, tap)
+	if addr != name && isDirect(name) { // gRPC would look for the address in NO_PROXY
+		options = slices.Clip(append(options, grpc.WithNoProxy()))
+	}
 	for l := range e.conns {
 		var conn *grpc.ClientConn
 		var err error
@@ -97,6 +101,12 @@ func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error
 		e.conns[l] = conn
 	}
 	return e, nil
+}
+
+// isDirect reports whether the environment has no proxy for host:port.
+func isDirect(name string) bool {
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: name}})
+	return proxy == nil && err == nil
 }
 
 // window is how many bytes of one gRPC stream may be on their way to the client. It is

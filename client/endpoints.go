@@ -395,7 +395,8 @@ func (p *endpoints) replace(old *endpoint, works func(*endpoint) bool) *endpoint
 	return fresh
 }
 
-// spread replaces the endpoints of a name by one for each address behind it.
+// spread replaces the endpoints of a name by one for each address behind it. A name with one
+// address is dialled as a name. That needs the name server, so an endpoint of that address stays, too.
 func (p *endpoints) spread(name string, addrs []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -410,6 +411,9 @@ func (p *endpoints) spread(name string, addrs []string) {
 		}
 		return e.name == name
 	})
+	if len(addrs) == 1 {
+		addrs = append(slices.DeleteFunc(addrs, func(addr string) bool { return old[addr] == nil }), name)
+	}
 	var now []*endpoint
 	for _, addr := range addrs {
 		e, err := old[addr], error(nil)

@@ -49,9 +49,9 @@ func newHosts(configured []string, lookup lookupFunc) *hosts {
 
 func (h *hosts) configured(name string) bool { return slices.Contains(h.all, name) }
 
-// lookUp looks up the names that need it, all at once, and hands on what to dial
-// for those that were found: the name itself, or several addresses. All callers wait
-// for the first look-up. Later ones are made only if asked for, and not too often.
+// lookUp looks up the names that need it, all at once, and hands on the addresses
+// of those that were found. All callers wait for the first look-up. Later ones are made
+// only if asked for, and not too often.
 //
 // A look-up runs in the background, for limit at most. A caller waits half of its time at
 // most: members may answer although a name server does not.
@@ -124,15 +124,12 @@ func (h *hosts) close() {
 	}
 }
 
-// addresses returns what to dial for a name, nil if that cannot be told now.
+// addresses returns the addresses of a name, nil if they cannot be told now.
 func (h *hosts) addresses(ctx context.Context, name string) []string {
 	host, port, _ := net.SplitHostPort(name)
 	found, err := h.lookup(ctx, host)
 	if err != nil || len(found) == 0 {
 		return nil
-	}
-	if len(found) == 1 {
-		return []string{name}
 	}
 	addrs := make([]string, len(found))
 	for i, ip := range found {

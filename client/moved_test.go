@@ -104,6 +104,30 @@ func TestCallThatFindsNoConnectionLooksNamesUp(t *testing.T) {
 	})
 }
 
+// A wait looks the name up, because one of its addresses is down. The answer has only the other.
+// A new connection by name would need the name server, which may be slow or down by then.
+func TestNameThatLosesAnAddressKeepsItsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, waits)
+		var shrunk atomic.Bool
+		lookUp := func(context.Context, string) ([]string, error) {
+			if shrunk.Load() {
+				return []string{"10.0.0.1"}, nil
+			}
+			return []string{"10.0.0.1", "10.0.0.2"}, nil
+		}
+		c := f.resolving(lookUp, nil, "locks.example:7001") // the fleet dials no names
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		synctest.Wait()
+		shrunk.Store(true)
+		time.Sleep(2 * lookupInterval)
+		if _, err := c.Renew(t.Context(), &RenewRequest{LockID: "l", ClientID: "me", Version: 7, NewTTL: time.Second}); err != nil {
+			t.Errorf("the connection that worked is gone: %v", err)
+		}
+	})
+}
+
 // The old addresses all look connected, so only the silence can start a look-up.
 func TestWaitLeavesTwoSilentMembersForOneThatHasMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

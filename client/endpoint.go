@@ -87,7 +87,7 @@ func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error
 		var conn *grpc.ClientConn
 		var err error
 		if addr != name {
-			conn, err = grpc.NewClient(target, append(options, grpc.WithAuthority(name))...)
+			conn, err = grpc.NewClient(target, slices.Insert(options, 0, grpc.WithAuthority(name))...) // DialOptions come last
 		}
 		if addr == name || err != nil { // credentials that know the server's name do not bear another
 			conn, err = grpc.NewClient(target, options...)

@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/pb"
@@ -285,6 +287,29 @@ func TestANameWithSeveralAddresses(t *testing.T) {
 			t.Error("the new address was not gone to")
 		}
 	})
+}
+
+// The name stands in for its addresses, unless DialOptions name another authority.
+func TestAuthorityOfANameWithSeveralAddresses(t *testing.T) {
+	for want, options := range map[string][]grpc.DialOption{
+		"locks.example:7001": nil,
+		"own.example":        {grpc.WithAuthority("own.example")},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t)
+			f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				if got := metadata.ValueFromIncomingContext(ctx, ":authority")[0]; got != want {
+					t.Errorf("the authority is %s, want %s", got, want)
+				}
+				return yes(ctx, method, req)
+			})
+			lookUp := func(context.Context, string) ([]string, error) { return []string{"10.0.0.1", "10.0.0.2"}, nil }
+			c := f.resolving(lookUp, func(cfg *Config) { cfg.DialOptions = append(cfg.DialOptions, options...) }, "locks.example:7001")
+			if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }
 
 // A caller that goes away during the first look-up does not spoil it for others.

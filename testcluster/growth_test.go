@@ -664,7 +664,7 @@ func TestHealthyJoinCausesNoMismatchAndNoWarning(t *testing.T) {
 }
 
 // A follower has missed a replacement, and dials the new member as if it were the old one.
-// The new member must not ask for another replacement.
+// Neither of them may ask for another replacement.
 func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const outdated, replaced = 1, 2
@@ -680,7 +680,7 @@ func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
 		c.Heal()
 		votes(t, c, 5)
 		for line := range strings.Lines(c.LogText()) {
-			if strings.Contains(line, "member="+name(replaced)) && strings.Contains(line, "ReplaceMember") {
+			if strings.Contains(line, "ReplaceMember") {
 				t.Error(line)
 			}
 		}

@@ -96,8 +96,9 @@ type waitingAttempt struct {
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
-// the member falls silent. It has waited for age already. The caller must call leave.
-func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, age time.Duration) (_ context.Context, leave func()) {
+// the member falls silent. Pings begin after untilPing, unless others wait there already.
+// The caller must call leave.
+func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, untilPing time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pingers[conn]
@@ -105,7 +106,7 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int
 		p = &pinger{conn: conn}
 		p.ctx, p.end = context.WithCancelCause(context.Background())
 		e.pingers[conn] = p
-		p.first = c.clock.AfterFunc(pingInterval-age, func() { c.keepPinging(e, p) })
+		p.first = c.clock.AfterFunc(untilPing, func() { c.keepPinging(e, p) })
 	}
 	attempt := &waitingAttempt{ctx: ctx, size: size}
 	wait := p.waits.PushBack(attempt)

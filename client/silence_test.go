@@ -553,6 +553,29 @@ func TestShortWaitPrefersANewConnectionToASilentMember(t *testing.T) {
 	})
 }
 
+// No call has gone to a member since it lost its power, so it looks as good as any other.
+// An interrupted wait that goes there must leave it in time to claim its place.
+func TestInterruptedWaitLeavesASilentMemberInTime(t *testing.T) {
+	for _, age := range []time.Duration{claimWithin / 2, steady + time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			f, stop := newFleet(t), make(chan struct{})
+			first, other := f.member(n1, waits), f.member(n3, waits)
+			f.member(n2, waits)
+			c := f.client(silencing(f, stop, n2), n1, n2, n3)
+			c.endpoints.choose(t.Context(), laneCalls, false, false)
+			synctest.Wait() // all are connected, and the first comes first
+			close(stop)
+			go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+			time.Sleep(age)
+			first.cut()
+			time.Sleep(placeKept - time.Millisecond)
+			if n := len(first.acquires()) + len(other.acquires()); n != 2 {
+				t.Errorf("a wait of %v has lost its place: %d attempts have arrived, want 2", age, n)
+			}
+		})
+	}
+}
+
 // A member is also a suspect if it had no leader a moment ago. It is better than one that is down.
 func TestShortWaitPrefersASuspectToAMemberThatIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -23,6 +23,9 @@ var (
 	// replace NAME), and start it again with an empty one. The only member of a cluster
 	// ends with it too when a larger one of the same name knows its name with another
 	// data directory: it has founded again, alone, what has grown since.
+	//
+	// While the cluster has no leader, the member may wait instead, also if all members
+	// are up. Its health then says that a peer knows it with another disk.
 	ErrDiskLost = membership.ErrDiskLost
 
 	// ErrRemoved is what a member ends with (Done, Err; Open returns it too) when

@@ -94,6 +94,7 @@
 //     A SIGTSTP that stops only a child of the command is undone.
 //   - If the command has the terminal and dies of SIGINT, that counts as a ^C, whoever has sent it.
 //     The script then gets SIGINT, too. Once the supervisor has got SIGINT or SIGTERM, no ^C counts.
+//   - A ^C just as the command or the supervisor exits may not end the script. Press it again.
 //   - A script of another user needs a second ^Z.
 //   - If the supervisor is killed, a script does not get the terminal back.
 //

@@ -64,6 +64,7 @@ type exchange struct {
 	sent    time.Time
 	took    time.Duration
 	refusal *failure
+	paused  bool // the cluster may be in the pause after a recovery; only unary answers tell
 	unsure  bool
 }
 
@@ -113,6 +114,9 @@ const (
 	leaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
 )
+
+// Answers carry pauseTrailer while the cluster may be in the pause after a recovery.
+const pauseTrailer = "raftlock-pause"
 
 // answerer is a message that can refuse.
 type answerer interface{ GetError() *pb.ErrorDetail }
@@ -234,6 +238,7 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 		return conn.Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
 	})
 	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))
+	x.paused = told(pauseTrailer, trailer) != ""
 	if err == nil && alien == "" && x.lock != "" {
 		c.hearDefaultTTL(told(ttlHeader, header, trailer))
 		if c.mayStream(ctx) {

@@ -175,16 +175,22 @@ func (l *lease) usable(ctx context.Context, o *offer) time.Duration {
 	return usable
 }
 
+// confirmKey marks the context of a renewal whose grant may be over. A recovered cluster may have
+// missed that end, and the next holder. So during its pause, its answers give such a grant no time.
+// After the pause, the holders that it has missed are gone.
+type confirmKey struct{}
+
 // confirm renews an offer once. A renewal never shortens a grant. So its answer tells the true end,
 // also if it asks for less than the default TTL.
 func (l *lease) confirm(ctx context.Context, o *offer) error {
+	ctx = context.WithValue(ctx, confirmKey{}, true)
 	from, ttl := l.clock.Mark(), cmp.Or(o.ttl, max(l.remaining(o), time.Millisecond))
 	renewed, err := l.askToRenew(ctx, ttl)
 	if least, _ := time.ParseDuration(detailsOf(err)["min"]); errors.Is(err, ErrInvalidTTL) && least > ttl {
 		from, ttl = l.clock.Mark(), least
 		renewed, err = l.askToRenew(ctx, ttl)
 	}
-	if err != nil || l.hasEnded(renewed) { // a deposed leader cannot tell the new end; the known one stays
+	if err != nil || l.hasEnded(renewed) { // a deposed leader, or a pause, tells no new end; the known one stays
 		return err
 	}
 	if renewed == nil {

@@ -139,7 +139,8 @@ func (c *remote) readEnd(ctx context.Context, lock *Lock, waited bool, sent time
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
 		left := durationOf(info.GetRemaining())
 		remaining = max(remaining, left)
-		if end := read.sent.Add(left); end.After(lock.ExpiresAt) { // a slow read can lose more than the wait did
+		// A slow read can lose more than the wait did. For a pause, see confirmKey.
+		if end := read.sent.Add(left); end.After(lock.ExpiresAt) && !read.paused {
 			lock.ExpiresAt = end
 		}
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
@@ -206,8 +207,9 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	if only != nil && !slices.Contains(c.endpoints.snapshot(), only) {
 		only = nil // a wrapper may have turned to this client from another
 	}
+	confirms := ctx.Value(confirmKey{}) != nil
 	var t streamed
-	if fault == nil && only == nil {
+	if fault == nil && only == nil && !confirms { // the stream does not tell of a pause
 		t = c.tryStream(ctx, laneUrgent, &callstream.Request{
 			Kind: callstream.Renew, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, TTL: req.NewTTL,
 		})
@@ -230,7 +232,11 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 		detail, err := f.refuse(op)
 		return &RenewResult{Error: detail}, err
 	}
-	return &RenewResult{Renewed: true, Lock: lockOf(answer.GetLock(), x.sent)}, nil
+	lock := lockOf(answer.GetLock(), x.sent)
+	if confirms && x.paused {
+		lock.ExpiresAt = x.sent
+	}
+	return &RenewResult{Renewed: true, Lock: lock}, nil
 }
 
 func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {

@@ -66,6 +66,9 @@ func (c *localClient) DefaultWait() time.Duration { return c.member.cfg.Limits.D
 // DefaultTTL is the member's, for a server that tells it to its callers.
 func (c *localClient) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
 
+// MayPause is the loop's, for a server that tells it to its callers.
+func (c *localClient) MayPause() bool { return c.member.loop.MayPause() }
+
 // BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
 func (c *localClient) BeginBurst() { c.member.loop.BeginBurst() }
 func (c *localClient) EndBurst()   { c.member.loop.EndBurst() }

@@ -28,12 +28,16 @@ import (
 // where its leader serves clients, and the default TTL, such as "30s". One that is not
 // known is left out.
 //
+// Answers have pauseTrailer while the cluster may be in the pause after a recovery. It is
+// no header, because an interceptor of the host may have sent those already.
+//
 // Calls of this project's client carry ClusterHeader, too: the cluster that they are
 // for, "" if any will do.
 const (
 	ClusterHeader = "raftlock-cluster"
 	LeaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
+	pauseTrailer  = "raftlock-pause"
 )
 
 // Config is what a service serves.
@@ -230,6 +234,9 @@ func (s *Service) sign(ctx context.Context) {
 		header.Set(ttlHeader, s.defaultTTL)
 	}
 	_ = grpc.SetHeader(ctx, header) // it fails when the caller is gone
+	if member, ok := s.cfg.Client.(interface{ MayPause() bool }); ok && member.MayPause() {
+		_ = grpc.SetTrailer(ctx, metadata.Pairs(pauseTrailer, "1")) // likewise
+	}
 }
 
 // Drain prepares the end of the member: calls that come from now on are refused

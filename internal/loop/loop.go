@@ -61,6 +61,7 @@ type Loop struct {
 	view     atomic.Pointer[View]
 	waitsFor atomic.Pointer[string] // why run has not begun
 	slept    atomic.Int64           // see Slept
+	unpaused atomic.Bool            // see MayPause
 	term     atomic.Uint64          // the latest; unlike the view, it stays after Close
 
 	// What belongs to the goroutine of run.
@@ -154,6 +155,10 @@ func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }
 
 // Term is the member's term as of the last turn; 0 before the first one.
 func (l *Loop) Term() uint64 { return l.term.Load() }
+
+// MayPause reports whether the cluster may be in the pause after a recovery, as of the
+// last turn. A new member cannot tell until it has a table.
+func (l *Loop) MayPause() bool { return !l.unpaused.Load() }
 
 // Explain sets the text of WhyNotRunning.
 func (l *Loop) Explain(why string) { l.waitsFor.Store(&why) }
@@ -263,6 +268,10 @@ func (l *Loop) turn(r *replica.Replica, in *arrivals) error {
 	}
 	st := r.Status()
 	l.publish(&st)
+	if l.MayPause() && st.Applied > 0 { // a pause never begins while a member runs
+		_, paused := r.Pause()
+		l.unpaused.Store(!paused)
+	}
 	l.checkReady(&st)
 	return nil
 }

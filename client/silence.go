@@ -96,8 +96,8 @@ type waitingAttempt struct {
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
-// the member falls silent. Pings begin after untilPing, unless others wait there already.
-// The caller must call leave.
+// the member falls silent. Pings begin after untilPing. If others wait there already, only
+// an untilPing of 0 makes them begin sooner. The caller must call leave.
 func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, untilPing time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
@@ -107,6 +107,8 @@ func (c *remote) waitingAt(ctx context.Context, e *endpoint, conn lane, size int
 		p.ctx, p.end = context.WithCancelCause(context.Background())
 		e.pingers[conn] = p
 		p.first = c.clock.AfterFunc(untilPing, func() { c.keepPinging(e, p) })
+	} else if untilPing == 0 && p.first.Stop() {
+		p.first.Reset(0)
 	}
 	attempt := &waitingAttempt{ctx: ctx, size: size}
 	wait := p.waits.PushBack(attempt)

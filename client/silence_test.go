@@ -576,6 +576,29 @@ func TestInterruptedWaitLeavesASilentMemberInTime(t *testing.T) {
 	}
 }
 
+// Another call of the client may get to the silent member first. Its pings are not due for a second.
+func TestInterruptedWaitLeavesASilentMemberWhereACallWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, stop := newFleet(t), make(chan struct{})
+		first, other := f.member(n1, waits), f.member(n3, waits)
+		f.member(n2, waits)
+		c := f.client(silencing(f, stop, n2), n1, n2, n3)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // all are connected, and the first comes first
+		close(stop)
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(steady + time.Millisecond)
+		c.endpoints.suspect(c.endpoints.snapshot()[0]) // so the read goes to the silent member
+		go func() { _, _ = c.GetLockInfo(t.Context(), &GetLockInfoRequest{LockID: "l"}) }()
+		synctest.Wait()
+		first.cut()
+		time.Sleep(placeKept - time.Millisecond)
+		if n := len(first.acquires()) + len(other.acquires()); n != 2 {
+			t.Errorf("the wait has lost its place: %d attempts have arrived, want 2", n)
+		}
+	})
+}
+
 // A member is also a suspect if it had no leader a moment ago. It is better than one that is down.
 func TestShortWaitPrefersASuspectToAMemberThatIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

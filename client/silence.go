@@ -207,7 +207,9 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 			e.pingMu.Unlock()
 			return
 		}
-		if alone != 1 { // the first answer without a leader decides nothing
+		if alone == 1 { // the first answer without a leader decides nothing, but the time for a claim is running
+			next = next.Add(-pingInterval / 2)
+		} else {
 			e.endIdlePings(p)
 		}
 		pause(p.ctx, c.clock, max(0, next.Sub(c.clock.Now())))

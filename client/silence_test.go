@@ -164,6 +164,25 @@ func leaderFrom(m *fakeMember, at time.Time) {
 	m.onPing = func(context.Context) (any, error) { return &pb.PingResponse{HasLeader: !time.Now().Before(at)}, nil }
 }
 
+// A member notices only after a while that it is cut off. By then, the others may have a new
+// leader, which keeps a waiter's turn for 2 s. The pings must leave time for the claim.
+func TestWaitLeavesACutOffMemberInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		first, other := f.member(n1, waits), f.member(n2, waits)
+		c := f.client(nil, n1, n2)
+		c.endpoints.choose(t.Context(), laneCalls, false, false)
+		synctest.Wait() // both are connected, and the first comes first
+		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
+		time.Sleep(pingInterval + time.Millisecond) // just after a ping
+		leaderFrom(first, time.Now().Add(time.Hour))
+		time.Sleep(placeKept * 3 / 4)
+		if len(other.acquires()) != 1 {
+			t.Error("the wait is still at the member without a leader")
+		}
+	})
+}
+
 // A new leader keeps a waiter's turn for 2 s. The wait must come by then, however long the
 // election has taken.
 func TestWaitsFindTheLeaderOfALongElection(t *testing.T) {

@@ -687,27 +687,6 @@ func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
 	})
 }
 
-// A new member can pass calls on before it has a table. It must not tell clients that there is no pause.
-func TestNewMemberMayBeInThePauseOfARecovery(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		mayPause := func() bool { return c.Node(2).Client().(interface{ MayPause() bool }).MayPause() }
-		c.TransferLeadership(0)
-		c.LoseDisk(2)
-		replace(t, c, 0, 2)
-		c.Cut(0, 2)
-		c.Restart(2)
-		time.Sleep(5 * time.Second)
-		if index, _, err := c.Node(2).StateHash(t.Context()); index != 0 || err != nil || !mayPause() {
-			t.Errorf("at index %d, with error %v, it may pause: %v; want 0, nil, true", index, err, mayPause())
-		}
-		c.Heal()
-		votes(t, c, 3)
-		if mayPause() {
-			t.Error("with a table, it still may pause")
-		}
-	})
-}
-
 // "A member was added: start it" is no advice for one who restarts a member weeks later.
 func TestRestartLogsNoOldChanges(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

@@ -14,6 +14,10 @@ const PauseLock = "raftlock:recovery"
 // PauseFormat is the first format whose leaders obey PauseLock.
 const PauseFormat command.Format = 3
 
+// RecoveredIndex is below every index of a recovered log: that begins a day of microseconds
+// ahead of the clock. Few other logs get so far.
+const RecoveredIndex = 1 << 36
+
 // Machine is the lock table as the code that replicates it sees it. One goroutine
 // owns it. No method blocks, except restore.
 type Machine interface {

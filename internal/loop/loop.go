@@ -156,8 +156,7 @@ func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }
 // Term is the member's term as of the last turn; 0 before the first one.
 func (l *Loop) Term() uint64 { return l.term.Load() }
 
-// MayPause reports whether the cluster may be in the pause after a recovery, as of the
-// last turn. A new member cannot tell until it has a table.
+// MayPause is the replica's, as of the last turn; true before the first one.
 func (l *Loop) MayPause() bool { return !l.unpaused.Load() }
 
 // Explain sets the text of WhyNotRunning.
@@ -268,10 +267,7 @@ func (l *Loop) turn(r *replica.Replica, in *arrivals) error {
 	}
 	st := r.Status()
 	l.publish(&st)
-	if l.MayPause() && st.Applied > 0 { // a pause never begins while a member runs
-		_, paused := r.Pause()
-		l.unpaused.Store(!paused)
-	}
+	l.unpaused.Store(!r.MayPause())
 	l.checkReady(&st)
 	return nil
 }

@@ -387,49 +387,23 @@ func offerEmptyTable(t *testing.T, n *Node, r *replica.Replica) {
 	}, &fsm.Loaded{Header: h, Table: NewStateMachine(), Size: size})
 }
 
-// openNewMember opens a member that has joined at an index, and never gets a snapshot.
-func openNewMember(t *testing.T, name string, node, joinedAt uint64) *Node {
-	t.Helper()
-	disk := storage.NewMemoryStorage()
-	id := Identity{Name: name, ClusterName: defaultClusterName, Incarnation: node}
-	_, err := disk.Load()
-	err = errors.Join(err, disk.SaveIdentity(id))
-	id.ClusterID, id.Started, id.Joined, id.JoinedAt = 1, true, true, joinedAt
-	id.Members = map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, name: {NodeID: node, Incarnation: node}}
-	if err := errors.Join(err, disk.Join(id)); err != nil {
-		t.Fatal(err)
-	}
-	n, err := Open(Config{Name: name, Storage: disk.Reopen(), Transport: nowhere{}, InitialCluster: map[string]string{"n1": "a", name: "b"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return n
-}
-
-// A new member passes calls on before it has a table. In a recovered cluster, it must not deny
-// the pause. In any other, it must not cost a late grant its time.
-func TestNewMemberMayPauseOnlyInARecoveredCluster(t *testing.T) {
-	const leastRecovered = uint64(24 * time.Hour / time.Microsecond) // with a clock that says 1970
-	for joinedAt, want := range map[uint64]bool{1e9: false, leastRecovered: true} {
-		synctest.Test(t, func(t *testing.T) {
-			n := openNewMember(t, "n2", 2, joinedAt)
-			time.Sleep(time.Second)
-			if got := n.loop.MayPause(); got != want {
-				t.Errorf("a member that has joined at %d may pause: %v", joinedAt, got)
-			}
-			if err := n.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-}
-
 // New members are told of different members, and have index 0 until their first snapshot.
 func TestNewMembersHaveOneStateHash(t *testing.T) {
 	var hashes []uint64
 	for i, name := range []string{"n2", "n3"} {
-		node := uint64(i + 2)
-		n := openNewMember(t, name, node, 10*node)
+		disk, node := storage.NewMemoryStorage(), uint64(i+2)
+		id := Identity{Name: name, ClusterName: defaultClusterName, Incarnation: node}
+		_, err := disk.Load()
+		err = errors.Join(err, disk.SaveIdentity(id))
+		id.ClusterID, id.Started, id.Joined, id.JoinedAt = 1, true, true, 10*node
+		id.Members = map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, name: {NodeID: node, Incarnation: node}}
+		if err := errors.Join(err, disk.Join(id)); err != nil {
+			t.Fatal(err)
+		}
+		n, err := Open(Config{Name: name, Storage: disk.Reopen(), Transport: nowhere{}, InitialCluster: map[string]string{"n1": "a", name: "b"}})
+		if err != nil {
+			t.Fatal(err)
+		}
 		index, hash, err := n.StateHash(t.Context())
 		if err := errors.Join(err, n.Close()); err != nil || index != 0 {
 			t.Fatalf("%s has index %d: %v", name, index, err)

@@ -353,7 +353,7 @@ func (t *table) Recovered(floor int64) fsm.Machine {
 // that is smaller than one that was given since.
 func recoveredGrant(g lockRecord) lockRecord {
 	if g.held() {
-		g.request, g.flags = fmt.Sprintf("recovered-%d", g.version), 0
+		g.request, g.flags = fsm.RecoveredRequest(g.version), 0
 	}
 	return g
 }

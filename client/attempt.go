@@ -64,8 +64,9 @@ type exchange struct {
 	sent    time.Time
 	took    time.Duration
 	refusal *failure
-	paused  bool // the cluster may be in the pause after a recovery; only unary answers tell
 	unsure  bool
+
+	recovered bool // the answer is about a grant from before a recovery; only unary answers tell
 }
 
 // outcome is nil if the answer is what was asked for.
@@ -115,8 +116,8 @@ const (
 	ttlHeader     = "raftlock-default-ttl"
 )
 
-// Answers carry pauseTrailer while the cluster may be in the pause after a recovery.
-const pauseTrailer = "raftlock-pause"
+// Answers about a grant from before a recovery carry recoveredTrailer.
+const recoveredTrailer = "raftlock-recovered"
 
 // answerer is a message that can refuse.
 type answerer interface{ GetError() *pb.ErrorDetail }
@@ -238,7 +239,7 @@ func (c *remote) invoke(ctx context.Context, x *exchange, s *course, e *endpoint
 		return conn.Invoke(c.endpoints.addressed(ctx), x.method, message, x.answer, grpc.Header(&header), grpc.Trailer(&trailer))
 	})
 	alien = c.endpoints.heard(e, told(clusterHeader, header, trailer), told(leaderHeader, header, trailer))
-	x.paused = told(pauseTrailer, trailer) != ""
+	x.recovered = told(recoveredTrailer, trailer) != ""
 	if err == nil && alien == "" && x.lock != "" {
 		c.hearDefaultTTL(told(ttlHeader, header, trailer))
 		if c.mayStream(ctx) {

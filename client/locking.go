@@ -139,8 +139,8 @@ func (c *remote) readEnd(ctx context.Context, lock *Lock, waited bool, sent time
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
 		left := durationOf(info.GetRemaining())
 		remaining = max(remaining, left)
-		// A slow read can lose more than the wait did. For a pause, see confirmKey.
-		if end := read.sent.Add(left); end.After(lock.ExpiresAt) && !read.paused {
+		// A slow read can lose more than the wait did. For a recovery, see confirmKey.
+		if end := read.sent.Add(left); end.After(lock.ExpiresAt) && !read.recovered {
 			lock.ExpiresAt = end
 		}
 	case f == nil || f.code == pb.ErrorCode_LOCK_NOT_FOUND:
@@ -209,7 +209,7 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	}
 	confirms := ctx.Value(confirmKey{}) != nil
 	var t streamed
-	if fault == nil && only == nil && !confirms { // the stream does not tell of a pause
+	if fault == nil && only == nil && !confirms { // the stream does not tell of a recovery
 		t = c.tryStream(ctx, laneUrgent, &callstream.Request{
 			Kind: callstream.Renew, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, TTL: req.NewTTL,
 		})
@@ -233,7 +233,7 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 		return &RenewResult{Error: detail}, err
 	}
 	lock := lockOf(answer.GetLock(), x.sent)
-	if confirms && x.paused {
+	if confirms && x.recovered {
 		lock.ExpiresAt = x.sent
 	}
 	return &RenewResult{Renewed: true, Lock: lock}, nil

@@ -1,11 +1,16 @@
 package testcluster_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
@@ -685,6 +690,45 @@ func TestOutdatedPeerCausesNoAdviceToReplaceAgain(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A new member passes calls on before it has a table. A client that reaches no other member
+// cannot read the end of its grant after a long wait. It must learn it from a renewal.
+func TestLongWaitAtAMemberWithoutATable(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		c.TransferLeadership(0)
+		near := c.ClientOn(0)
+		first := hold(t, near, "a", "first")
+		c.LoseDisk(2)
+		replace(t, c, 0, 2)
+		c.Cut(0, 2)
+		c.Restart(2)
+		time.Sleep(3 * time.Second)
+		c.HangDisk(2)
+		defer c.MendDisk(2)
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		cfg := c.ClientConfig()
+		cfg.Endpoints, cfg.Stream = cfg.Endpoints[2:], client.StreamOff
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(
+			func(ctx context.Context, method string, req, answer any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+				if !strings.HasSuffix(conn.Target(), cfg.Endpoints[0]) {
+					return status.Error(codes.Unavailable, "no route")
+				}
+				return invoke(ctx, method, req, answer, conn, opts...)
+			}))
+		time.AfterFunc(10*time.Second, func() { give(t, near, first) })
+		held, err := client.Hold(t.Context(), c.Dial(cfg), "a", client.WithTTL(10*time.Second))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if index, _, err := c.Node(2).StateHash(t.Context()); index != 0 || err != nil {
+			t.Errorf("the member is at index %d, with error %v; want 0, nil", index, err)
+		}
+		if err := held.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}, testcluster.WithGRPC())
 }
 
 // "A member was added: start it" is no advice for one who restarts a member weeks later.

@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"io"
+	"strconv"
+	"strings"
 
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/snapshot"
@@ -14,9 +16,15 @@ const PauseLock = "raftlock:recovery"
 // PauseFormat is the first format whose leaders obey PauseLock.
 const PauseFormat command.Format = 3
 
-// RecoveredIndex is below every index of a recovered log: that begins a day of microseconds
-// ahead of the clock. Few other logs get so far.
-const RecoveredIndex = 1 << 36
+const recoveredPrefix = "recovered-"
+
+// RecoveredRequest is the request id that a recovery gives to the grant with that token.
+func RecoveredRequest(token int64) string { return recoveredPrefix + strconv.FormatInt(token, 10) }
+
+// IsRecovered reports whether a grant is from before a recovery.
+func IsRecovered(grant *command.Lock) bool {
+	return strings.HasPrefix(grant.Request, recoveredPrefix) && grant.Request == RecoveredRequest(grant.Version)
+}
 
 // Machine is the lock table as the code that replicates it sees it. One goroutine
 // owns it. No method blocks, except restore.

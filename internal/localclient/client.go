@@ -66,9 +66,6 @@ func (c *localClient) DefaultWait() time.Duration { return c.member.cfg.Limits.D
 // DefaultTTL is the member's, for a server that tells it to its callers.
 func (c *localClient) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
 
-// MayPause is the loop's, for a server that tells it to its callers.
-func (c *localClient) MayPause() bool { return c.member.loop.MayPause() }
-
 // BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
 func (c *localClient) BeginBurst() { c.member.loop.BeginBurst() }
 func (c *localClient) EndBurst()   { c.member.loop.EndBurst() }
@@ -217,6 +214,9 @@ func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 		detail, err := refusalOf(op, rep)
 		return &client.RenewResult{Error: detail}, err
 	}
+	if fsm.IsRecovered(&rep.Result.Lock) {
+		callctx.TellRecovered(ctx)
+	}
 	if !c.confirm(ctx, rep) {
 		// The renewal counts from its stamp, so rep.At must be before that. After a suspend it may not be.
 		c.member.countSuspends(rep, a.FirstArrival(), before)
@@ -291,6 +291,9 @@ func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRe
 	}
 	if !rep.Found {
 		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
+	}
+	if fsm.IsRecovered(&rep.Result.Lock) {
+		callctx.TellRecovered(ctx)
 	}
 	lock := fsm.Listed{Lock: rep.Result.Lock}
 	if req.IncludeWaiters {

@@ -117,7 +117,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 		return nil, err
 	}
 	answer, begun := new(pb.RenewResponse), s.clock.Now()
-	err = s.carry(ctx, false, func(ctx context.Context) error {
+	err = s.carryAboutGrant(ctx, func(ctx context.Context) error {
 		result, err := s.locks.Renew(ctx, &client.RenewRequest{
 			LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), NewTTL: ttl,
 		})
@@ -135,7 +135,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 // GetLockInfo describes a lock.
 func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (*pb.GetLockInfoResponse, error) {
 	answer := new(pb.GetLockInfoResponse)
-	err := s.carry(ctx, false, func(ctx context.Context) error {
+	err := s.carryAboutGrant(ctx, func(ctx context.Context) error {
 		info, err := s.locks.GetLockInfo(ctx, &client.GetLockInfoRequest{
 			LockID: req.GetLockId(), IncludeWaiters: req.GetIncludeWaiters(), Version: req.GetVersion(),
 		})

@@ -28,7 +28,7 @@ import (
 // where its leader serves clients, and the default TTL, such as "30s". One that is not
 // known is left out.
 //
-// Answers have pauseTrailer while the cluster may be in the pause after a recovery. It is
+// Renew and GetLockInfo add recoveredTrailer for a grant from before a recovery. It is
 // no header, because an interceptor of the host may have sent those already.
 //
 // Calls of this project's client carry ClusterHeader, too: the cluster that they are
@@ -37,7 +37,8 @@ const (
 	ClusterHeader = "raftlock-cluster"
 	LeaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
-	pauseTrailer  = "raftlock-pause"
+
+	recoveredTrailer = "raftlock-recovered"
 )
 
 // Config is what a service serves.
@@ -234,9 +235,16 @@ func (s *Service) sign(ctx context.Context) {
 		header.Set(ttlHeader, s.defaultTTL)
 	}
 	_ = grpc.SetHeader(ctx, header) // it fails when the caller is gone
-	if member, ok := s.cfg.Client.(interface{ MayPause() bool }); ok && member.MayPause() {
-		_ = grpc.SetTrailer(ctx, metadata.Pairs(pauseTrailer, "1")) // likewise
+}
+
+// carryAboutGrant is carry for a call whose answer tells the end of a grant.
+func (s *Service) carryAboutGrant(ctx context.Context, run func(context.Context) error) error {
+	ctx, recovered := callctx.AskRecovered(ctx)
+	err := s.carry(ctx, false, run)
+	if recovered() {
+		_ = grpc.SetTrailer(ctx, metadata.Pairs(recoveredTrailer, "1")) // it fails when the caller is gone
 	}
+	return err
 }
 
 // Drain prepares the end of the member: calls that come from now on are refused

@@ -61,7 +61,6 @@ type Loop struct {
 	view     atomic.Pointer[View]
 	waitsFor atomic.Pointer[string] // why run has not begun
 	slept    atomic.Int64           // see Slept
-	unpaused atomic.Bool            // see MayPause
 	term     atomic.Uint64          // the latest; unlike the view, it stays after Close
 
 	// What belongs to the goroutine of run.
@@ -155,9 +154,6 @@ func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }
 
 // Term is the member's term as of the last turn; 0 before the first one.
 func (l *Loop) Term() uint64 { return l.term.Load() }
-
-// MayPause is the replica's, as of the last turn; true before the first one.
-func (l *Loop) MayPause() bool { return !l.unpaused.Load() }
 
 // Explain sets the text of WhyNotRunning.
 func (l *Loop) Explain(why string) { l.waitsFor.Store(&why) }
@@ -267,7 +263,6 @@ func (l *Loop) turn(r *replica.Replica, in *arrivals) error {
 	}
 	st := r.Status()
 	l.publish(&st)
-	l.unpaused.Store(!r.MayPause())
 	l.checkReady(&st)
 	return nil
 }

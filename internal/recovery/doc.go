@@ -8,7 +8,7 @@
 //	unknown                  answer
 //	grants and renewals      no new grant until they have run out: fsm.PauseLock
 //	releases and expiries    known grants can be renewed and released, but not acquired again
-//	answers still under way  during the pause, a client gives such a grant no more time
+//	answers still under way  a client gives such a grant no more time: fsm.IsRecovered
 //	waits that have ended    all waiters are dropped; their calls wait again
 //	tokens                   the next token is a day ahead of the clock: tokenFloor
 //	changes of the members   the new roster has a higher index than any old one

@@ -61,6 +61,28 @@ func TestLateGrantGetsNoTimeFromARecoveredCluster(t *testing.T) {
 	}
 }
 
+// The next holder is gone by then, but it had a greater token. The grant is a share that is not the first.
+func TestLateGrantGetsNoTimeAfterThePause(t *testing.T) {
+	for name, left := range map[string]time.Duration{"by a read": 0, "by a renewal": time.Nanosecond} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, "n1")
+			known := s.take(client.AcquireRequest{LockID: "a", RequestID: "known", Weight: 1, Limit: 2})
+			s.dialAgain(func(answer any) {
+				if got, ok := answer.(*pb.AcquireResponse); ok && got.GetAcquired() {
+					s.recoverAlone(known)
+					s.endPause("n1")
+					got.Lock.Remaining = durationpb.New(left) // stands for the hour that has passed
+				}
+			})
+			late := s.take(client.AcquireRequest{LockID: "a", RequestID: "late", Weight: 1, Limit: 2})
+			if left := time.Until(late.ExpiresAt); left > 0 {
+				t.Errorf("the grant has got %v", left)
+			}
+		})
+	}
+}
+
 // heldUp calls after between a grant and its return.
 type heldUp struct {
 	client.Client

@@ -104,7 +104,6 @@ func (s *state) successor(name string, self storage.MemberID, o Options) (*state
 
 	// Of two rosters, the one with the higher index counts. A log grows more slowly than the
 	// clock's microseconds, so this index is above all that the survivor has not heard of.
-	// It is also above fsm.RecoveredIndex, which new members rely on.
 	index := max(uint64(r.TokenFloor), s.header.Index+1)
 	if r.ClockIsBehind {
 		// The floor is not from this clock, so another survivor may have the same. If both are

@@ -24,13 +24,6 @@ func (r *Replica) Pause() (left time.Duration, paused bool) {
 	return time.Duration(max(0, lock.End-r.clock.estimate())), true
 }
 
-// MayPause reports whether the cluster may be in its pause. A new member passes calls on before
-// it has a table. It can only tell whether the cluster was ever recovered.
-func (r *Replica) MayPause() bool {
-	_, paused := r.Pause()
-	return paused || r.applied == 0 && r.KnownMembers().Index >= fsm.RecoveredIndex
-}
-
 // isPaused reports whether a call must be refused, because it could lead to a grant.
 func (r *Replica) isPaused(c *Call) bool {
 	if c.Read != readNone || c.Cmd.Kind != command.Acquire && c.Cmd.Kind != command.Enqueue {

@@ -1,0 +1,22 @@
+package callctx
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+type recoveredKey struct{}
+
+// AskRecovered returns the context for a Renew or GetLockInfo, and a function that reports
+// whether the answer describes a grant from before a recovery.
+func AskRecovered(ctx context.Context) (_ context.Context, told func() bool) {
+	recovered := new(atomic.Bool)
+	return context.WithValue(ctx, recoveredKey{}, recovered), recovered.Load
+}
+
+// TellRecovered is for a member that answers with such a grant. It does nothing if nobody has asked.
+func TellRecovered(ctx context.Context) {
+	if asked, ok := ctx.Value(recoveredKey{}).(*atomic.Bool); ok {
+		asked.Store(true)
+	}
+}

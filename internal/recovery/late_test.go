@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/callctx"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -79,6 +80,28 @@ func TestLateGrantGetsNoTimeAfterThePause(t *testing.T) {
 			if left := time.Until(late.ExpiresAt); left > 0 {
 				t.Errorf("the grant has got %v", left)
 			}
+		})
+	}
+}
+
+// A follower learns from the leader's answer that a grant is from before the recovery.
+func TestEachMemberTellsOfARecoveredGrant(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	known := s.take(client.AcquireRequest{LockID: "known"})
+	s.info("n1", "known")
+	s.destroy("n2")
+	s.stop("n1")
+	s.recover("n1", time.Hour)
+	s.start("n1", "n2")
+	for name, member := range s.members {
+		s.until("renew at "+name, func(ctx context.Context) error {
+			ctx, recovered := callctx.AskRecovered(ctx)
+			_, err := member.Client().Renew(ctx, &client.RenewRequest{LockID: "known", ClientID: "holder", Version: known.Version, NewTTL: time.Hour})
+			if err == nil && !recovered() {
+				t.Errorf("%s does not tell", name)
+			}
+			return err
 		})
 	}
 }

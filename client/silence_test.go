@@ -575,7 +575,10 @@ func TestShortWaitPrefersANewConnectionToASilentMember(t *testing.T) {
 // No call has gone to a member since it lost its power, so it looks as good as any other.
 // An interrupted wait that goes there must leave it in time to claim its place.
 func TestInterruptedWaitLeavesASilentMemberInTime(t *testing.T) {
-	for _, age := range []time.Duration{claimWithin / 2, steady + time.Millisecond} {
+	for _, tc := range []struct {
+		age        time.Duration
+		behindRead bool // a read gets to the silent member first; its pings are not due for a second
+	}{{claimWithin / 2, false}, {steady + time.Millisecond, false}, {steady + time.Millisecond, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			f, stop := newFleet(t), make(chan struct{})
 			first, other := f.member(n1, waits), f.member(n3, waits)
@@ -585,37 +588,19 @@ func TestInterruptedWaitLeavesASilentMemberInTime(t *testing.T) {
 			synctest.Wait() // all are connected, and the first comes first
 			close(stop)
 			go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
-			time.Sleep(age)
+			time.Sleep(tc.age)
+			if tc.behindRead {
+				c.endpoints.suspect(c.endpoints.snapshot()[0]) // so the read goes to the silent member
+				go func() { _, _ = c.GetLockInfo(t.Context(), &GetLockInfoRequest{LockID: "l"}) }()
+				synctest.Wait()
+			}
 			first.cut()
 			time.Sleep(placeKept - time.Millisecond)
 			if n := len(first.acquires()) + len(other.acquires()); n != 2 {
-				t.Errorf("a wait of %v has lost its place: %d attempts have arrived, want 2", age, n)
+				t.Errorf("a wait of %v (behind a read: %t) has lost its place: %d attempts have arrived, want 2", tc.age, tc.behindRead, n)
 			}
 		})
 	}
-}
-
-// Another call of the client may get to the silent member first. Its pings are not due for a second.
-func TestInterruptedWaitLeavesASilentMemberWhereACallWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, stop := newFleet(t), make(chan struct{})
-		first, other := f.member(n1, waits), f.member(n3, waits)
-		f.member(n2, waits)
-		c := f.client(silencing(f, stop, n2), n1, n2, n3)
-		c.endpoints.choose(t.Context(), laneCalls, false, false)
-		synctest.Wait() // all are connected, and the first comes first
-		close(stop)
-		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
-		time.Sleep(steady + time.Millisecond)
-		c.endpoints.suspect(c.endpoints.snapshot()[0]) // so the read goes to the silent member
-		go func() { _, _ = c.GetLockInfo(t.Context(), &GetLockInfoRequest{LockID: "l"}) }()
-		synctest.Wait()
-		first.cut()
-		time.Sleep(placeKept - time.Millisecond)
-		if n := len(first.acquires()) + len(other.acquires()); n != 2 {
-			t.Errorf("the wait has lost its place: %d attempts have arrived, want 2", n)
-		}
-	})
 }
 
 // A member is also a suspect if it had no leader a moment ago. It is better than one that is down.

@@ -17,9 +17,9 @@ import (
 
 // A grant's answer can be held up through a whole recovery, in a paused process. The survivor
 // may have missed that the grant expired, and that another client holds the lock now.
-// So the client must not take the survivor's word for more time.
+// So the client must not accept more time from the survivor.
 
-// dialAgain replaces the site's client by one that shows each unary answer to see.
+// dialAgain replaces the site's client by one that calls see with each unary answer.
 func (s *site) dialAgain(see func(answer any)) {
 	cfg := client.DefaultClientConfig()
 	cfg.Endpoints, cfg.Stream, cfg.RequestTimeout = []string{s.clients["n1"]}, client.StreamOn, patience
@@ -43,41 +43,33 @@ func (s *site) recoverAlone(known *client.Lock) {
 }
 
 func TestLateGrantGetsNoTimeFromARecoveredCluster(t *testing.T) {
+	checkLateGrant(t, client.AcquireRequest{LockID: "known"}, client.AcquireRequest{LockID: "late"}, func(*site) {})
+}
+
+// After the pause, the next holder is gone, but it had a greater token. The late grant is the lock's second share.
+func TestLateGrantGetsNoTimeAfterThePause(t *testing.T) {
+	checkLateGrant(t,
+		client.AcquireRequest{LockID: "a", RequestID: "known", Weight: 1, Limit: 2},
+		client.AcquireRequest{LockID: "a", RequestID: "late", Weight: 1, Limit: 2},
+		func(s *site) { s.endPause("n1") })
+}
+
+// checkLateGrant holds up the answer to late through a recovery. The grant must get no time.
+func checkLateGrant(t *testing.T, first, late client.AcquireRequest, afterRecovery func(*site)) {
 	// Without any time, the client reads the end. With too little, it renews.
 	for name, left := range map[string]time.Duration{"by a read": 0, "by a renewal": time.Nanosecond} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newSite(t, "n1")
-			known := s.take(client.AcquireRequest{LockID: "known"})
+			known := s.take(first)
 			s.dialAgain(func(answer any) {
 				if got, ok := answer.(*pb.AcquireResponse); ok && got.GetAcquired() {
 					s.recoverAlone(known)
+					afterRecovery(s)
 					got.Lock.Remaining = durationpb.New(left) // stands for the hour that has passed
 				}
 			})
-			if left := time.Until(s.take(client.AcquireRequest{LockID: "late"}).ExpiresAt); left > 0 {
-				t.Errorf("the grant has got %v", left)
-			}
-		})
-	}
-}
-
-// The next holder is gone by then, but it had a greater token. The grant is a share that is not the first.
-func TestLateGrantGetsNoTimeAfterThePause(t *testing.T) {
-	for name, left := range map[string]time.Duration{"by a read": 0, "by a renewal": time.Nanosecond} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := newSite(t, "n1")
-			known := s.take(client.AcquireRequest{LockID: "a", RequestID: "known", Weight: 1, Limit: 2})
-			s.dialAgain(func(answer any) {
-				if got, ok := answer.(*pb.AcquireResponse); ok && got.GetAcquired() {
-					s.recoverAlone(known)
-					s.endPause("n1")
-					got.Lock.Remaining = durationpb.New(left) // stands for the hour that has passed
-				}
-			})
-			late := s.take(client.AcquireRequest{LockID: "a", RequestID: "late", Weight: 1, Limit: 2})
-			if left := time.Until(late.ExpiresAt); left > 0 {
+			if left := time.Until(s.take(late).ExpiresAt); left > 0 {
 				t.Errorf("the grant has got %v", left)
 			}
 		})
@@ -106,7 +98,7 @@ func TestEachMemberTellsOfARecoveredGrant(t *testing.T) {
 	}
 }
 
-// heldUp calls after between a grant and its return.
+// heldUp runs a function before Acquire returns a grant.
 type heldUp struct {
 	client.Client
 	after func(*client.Lock)

@@ -66,7 +66,7 @@ type exchange struct {
 	refusal *failure
 	unsure  bool
 
-	recovered bool // the answer is about a grant from before a recovery; only unary answers tell
+	recovered bool // the answer had recoveredTrailer; the stream has no such mark
 }
 
 // outcome is nil if the answer is what was asked for.

@@ -80,14 +80,14 @@ const maxReconnect = 3 * time.Second
 func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error) {
 	e := &endpoint{name: name, addr: addr}
 	target, options := "passthrough:///"+url.PathEscape(addr), dialOptions(cfg, tap)
-	if addr != name && isDirect(name) { // gRPC would look for the address in NO_PROXY
+	if addr != name && isDirect(name) { // gRPC would match NO_PROXY against the address, not the name
 		options = slices.Clip(append(options, grpc.WithNoProxy()))
 	}
 	for l := range e.conns {
 		var conn *grpc.ClientConn
 		var err error
 		if addr != name {
-			conn, err = grpc.NewClient(target, slices.Insert(options, 0, grpc.WithAuthority(name))...) // DialOptions come last
+			conn, err = grpc.NewClient(target, slices.Insert(options, 0, grpc.WithAuthority(name))...) // first, so that DialOptions can override it
 		}
 		if addr == name || err != nil { // credentials that know the server's name do not bear another
 			conn, err = grpc.NewClient(target, options...)

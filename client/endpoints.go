@@ -396,7 +396,8 @@ func (p *endpoints) replace(old *endpoint, works func(*endpoint) bool) *endpoint
 }
 
 // spread replaces the endpoints of a name by one for each address behind it. A name with one
-// address is dialled as a name. That needs the name server, so an endpoint of that address stays, too.
+// address is dialled by name, which needs the name server. So if that address already has an
+// endpoint, spread keeps it, too.
 func (p *endpoints) spread(name string, addrs []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -33,7 +33,7 @@ type hosts struct {
 }
 
 // lookupInterval is how soon names are looked up again, at the earliest. That happens while
-// calls fail, and while a call waits and a member is down, silent or cut off.
+// calls fail. It also happens during a wait, if a member is down, silent or cut off.
 const lookupInterval = 5 * time.Second
 
 func newHosts(configured []string, lookup lookupFunc) *hosts {

@@ -176,8 +176,8 @@ func (l *lease) usable(ctx context.Context, o *offer) time.Duration {
 }
 
 // confirmKey marks the context of a renewal whose grant may be over. A recovered cluster may have
-// missed that end, and the next holder. So it gives no time to such a grant from before the recovery.
-// That stays so after the pause: the next holder is gone then, but it had a greater token.
+// missed that end, and the next holder. So Renew gives the grant no time if it is from before the recovery.
+// This also applies after the pause: the next holder is gone then, but it had a greater token.
 type confirmKey struct{}
 
 // confirm renews an offer once. A renewal never shortens a grant. So its answer tells the true end,
@@ -190,7 +190,7 @@ func (l *lease) confirm(ctx context.Context, o *offer) error {
 		from, ttl = l.clock.Mark(), least
 		renewed, err = l.askToRenew(ctx, ttl)
 	}
-	if err != nil || l.hasEnded(renewed) { // a deposed leader, or a recovery, tells no new end; the known one stays
+	if err != nil || l.hasEnded(renewed) { // no new end from a deposed leader or for a recovered grant; the known end stays
 		return err
 	}
 	if renewed == nil {

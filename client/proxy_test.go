@@ -40,7 +40,7 @@ func TestNoProxyCoversAllAddressesOfAName(t *testing.T) {
 	t.Cleanup(server.Stop)
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 
-	// These lead to this machine. Loopback addresses would never go through a proxy.
+	// These addresses lead to the local host. Loopback addresses would never go through a proxy.
 	lookUp := func(context.Context, string) ([]string, error) { return []string{"0.0.0.0", "::"}, nil }
 	health := func(host string, retries int) error {
 		edit := func(cfg *Config) { cfg.DialOptions, cfg.RetryPolicy.MaxRetries = nil, retries }

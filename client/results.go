@@ -36,7 +36,7 @@ type ReleaseResult struct {
 	Released bool
 
 	// WaiterPromoted says whether the first of the queue holds the lock now.
-	// It can be false although a waiter got the lock, if the answer to an attempt was lost.
+	// If the answer to an attempt was lost, it can be false although a waiter got the lock.
 	WaiterPromoted bool
 
 	// Error says why nothing was released, nil if it was.

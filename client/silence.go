@@ -207,7 +207,7 @@ func (c *remote) keepPinging(e *endpoint, p *pinger) {
 			e.pingMu.Unlock()
 			return
 		}
-		if alone == 1 { // the first answer without a leader decides nothing, but the time for a claim is running
+		if alone == 1 { // one answer without a leader decides nothing; ask again sooner, to leave time for a claim
 			next = next.Add(-pingInterval / 2)
 		} else {
 			e.endIdlePings(p)

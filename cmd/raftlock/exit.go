@@ -96,7 +96,7 @@ func report(ctx context.Context, err error, path string, parsed bool, errOut io.
 		fmt.Fprintln(errOut, "raftlock: interrupted")
 		return exitInterrupted
 	case own || !parsed:
-		if strings.Contains(err.Error(), `unknown unit "d"`) { // package time has no other way to tell
+		if strings.Contains(err.Error(), `unknown unit "d"`) { // package time exports no error for this
 			err = fmt.Errorf("%w; write days as hours, such as 24h", err)
 		}
 		printError(errOut, err)

@@ -14,7 +14,8 @@ func AskRecovered(ctx context.Context) (_ context.Context, told func() bool) {
 	return context.WithValue(ctx, recoveredKey{}, recovered), recovered.Load
 }
 
-// TellRecovered is for a member that answers with such a grant. It does nothing if nobody has asked.
+// TellRecovered notes that the answer describes a grant from before a recovery.
+// Without AskRecovered, it does nothing.
 func TellRecovered(ctx context.Context) {
 	if asked, ok := ctx.Value(recoveredKey{}).(*atomic.Bool); ok {
 		asked.Store(true)

@@ -29,7 +29,7 @@ import (
 // known is left out.
 //
 // Renew and GetLockInfo add recoveredTrailer for a grant from before a recovery. It is
-// no header, because an interceptor of the host may have sent those already.
+// a trailer because an interceptor of the host may have sent the headers already.
 //
 // Calls of this project's client carry ClusterHeader, too: the cluster that they are
 // for, "" if any will do.

@@ -427,7 +427,7 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 	}
 	if errors.Is(refused, membership.ErrDiskLost) && mine.Members == nil {
 		// The peer may have missed a replacement. This member finds out by asking all of them.
-		answer.Refusal.Text = "its data directory is new, and it has not joined the cluster" // the peer logs this: no remedy
+		answer.Refusal.Text = "its data directory is new, and it has not joined the cluster" // the peer logs this, so give no advice
 		return answer, errNotStarted
 	}
 	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil {

@@ -27,7 +27,7 @@ const (
 	MaxValue   = 256
 )
 
-// Names by which metrics and the log know the locks of client.Once and client.Lead.
+// Names by which metrics, the log and a recovery know the locks of client.Once and client.Lead.
 const (
 	// DoneSuffix ends the name of the lock that records a job's success. It is meant to expire.
 	DoneSuffix = ":done"

@@ -50,7 +50,7 @@ type Report struct {
 
 	Index, Term uint64        // of the last known entry
 	LastWrite   time.Time     // by its leader's clock; zero if that is not known
-	LongestTTL  time.Duration // in the log since the last snapshot
+	LongestTTL  time.Duration // in the log since the last snapshot, without the periods of client.Once
 	Held        int           // locks
 
 	Pause      time.Duration

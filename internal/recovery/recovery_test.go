@@ -129,6 +129,20 @@ func TestDoWaitsForTheEndOfThePause(t *testing.T) {
 	s.must(client.Do(ctx, s.members["n1"].Client(), "a", func(context.Context, int64) error { return nil }))
 }
 
+// The command warns if the pause is shorter than LongestTTL. The pause need not cover a period.
+func TestPeriodOfOnceDoesNotCountAsATTL(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	s.until("run the job", func(ctx context.Context) error {
+		_, err := client.Once(ctx, s.locks, "job", 20*time.Hour, func(context.Context, int64) error { return nil }, client.WithTTL(time.Hour))
+		return err
+	})
+	s.stop("n1")
+	if got := s.recover("n1", time.Hour).LongestTTL; got != time.Hour {
+		t.Errorf("the longest TTL is %v, want 1h", got)
+	}
+}
+
 // The old member has seen a change of the members that the survivor has not.
 func TestOldMemberThatComesBackEnds(t *testing.T) {
 	t.Parallel()

@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -10,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/command"
 	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/input"
 	"github.com/raftlock/raftlock/internal/membership"
 	"github.com/raftlock/raftlock/internal/snapshot"
 	"github.com/raftlock/raftlock/storage"
@@ -111,7 +113,9 @@ func (s *state) apply(e *raftpb.Entry) error {
 		s.wall = max(s.wall, entry.Wall)
 	}
 	for i := range entry.Commands {
-		s.longestTTL = max(s.longestTTL, time.Duration(entry.Commands[i].TTL))
+		if c := &entry.Commands[i]; !strings.HasSuffix(c.Lock, input.DoneSuffix) { // no work runs under a job's record
+			s.longestTTL = max(s.longestTTL, time.Duration(c.TTL))
+		}
 	}
 	return nil
 }

@@ -184,13 +184,14 @@ type confirmKey struct{}
 // also if it asks for less than the default TTL.
 func (l *lease) confirm(ctx context.Context, o *offer) error {
 	ctx = context.WithValue(ctx, confirmKey{}, true)
+	ctx, recovered := callctx.AskRecovered(ctx) // a client in process does not know confirmKey
 	from, ttl := l.clock.Mark(), cmp.Or(o.ttl, max(l.remaining(o), time.Millisecond))
 	renewed, err := l.askToRenew(ctx, ttl)
 	if least, _ := time.ParseDuration(detailsOf(err)["min"]); errors.Is(err, ErrInvalidTTL) && least > ttl {
 		from, ttl = l.clock.Mark(), least
 		renewed, err = l.askToRenew(ctx, ttl)
 	}
-	if err != nil || l.hasEnded(renewed) { // no new end from a deposed leader or for a recovered grant; the known end stays
+	if err != nil || l.hasEnded(renewed) || recovered() { // no new end from a deposed leader or for a recovered grant; the known end stays
 		return err
 	}
 	if renewed == nil {

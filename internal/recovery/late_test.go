@@ -135,3 +135,29 @@ func TestHoldRefusesALateGrantAfterARecovery(t *testing.T) {
 		t.Errorf("got %v, want ErrLockLost", err)
 	}
 }
+
+// embedded renews at the site's present member, like the wrapper of a host that opens its member again.
+type embedded struct {
+	client.Client
+	site *site
+}
+
+func (c embedded) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	return c.site.members["n1"].Client().Renew(ctx, req)
+}
+
+func TestHoldRefusesALateGrantAtAnEmbeddedMember(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	known := s.take(client.AcquireRequest{LockID: "known"})
+	held, err := client.Hold(t.Context(), heldUp{embedded{s.members["n1"].Client(), s}, func(got *client.Lock) {
+		s.recoverAlone(known)
+		got.ExpiresAt = time.Now() // stands for the hour that has passed
+	}}, "late", client.WithTTL(time.Hour))
+	if err == nil {
+		t.Errorf("Hold has returned the old token %d", held.Token())
+		_ = held.Release(t.Context())
+	} else if !errors.Is(err, client.ErrLockLost) {
+		t.Errorf("got %v, want ErrLockLost", err)
+	}
+}

@@ -175,23 +175,20 @@ func (l *lease) usable(ctx context.Context, o *offer) time.Duration {
 	return usable
 }
 
-// confirmKey marks the context of a renewal whose grant may be over. A recovered cluster may have
-// missed that end, and the next holder. So Renew gives the grant no time if it is from before the recovery.
-// This also applies after the pause: the next holder is gone then, but it had a greater token.
-type confirmKey struct{}
-
 // confirm renews an offer once. A renewal never shortens a grant. So its answer tells the true end,
 // also if it asks for less than the default TTL.
+//
+// A grant from before a recovery gets no time. The cluster may have missed its end, and the next
+// holder. This also applies after the pause: that holder is gone then, but it had a greater token.
 func (l *lease) confirm(ctx context.Context, o *offer) error {
-	ctx = context.WithValue(ctx, confirmKey{}, true)
-	ctx, recovered := callctx.AskRecovered(ctx) // a client in process does not know confirmKey
+	ctx, recovered := callctx.AskRecovered(ctx)
 	from, ttl := l.clock.Mark(), cmp.Or(o.ttl, max(l.remaining(o), time.Millisecond))
 	renewed, err := l.askToRenew(ctx, ttl)
 	if least, _ := time.ParseDuration(detailsOf(err)["min"]); errors.Is(err, ErrInvalidTTL) && least > ttl {
 		from, ttl = l.clock.Mark(), least
 		renewed, err = l.askToRenew(ctx, ttl)
 	}
-	if err != nil || l.hasEnded(renewed) || recovered() { // no new end from a deposed leader or for a recovered grant; the known end stays
+	if err != nil || l.hasEnded(renewed) || recovered() { // a deposed leader cannot tell the new end; the known one stays
 		return err
 	}
 	if renewed == nil {

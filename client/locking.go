@@ -139,7 +139,7 @@ func (c *remote) readEnd(ctx context.Context, lock *Lock, waited bool, sent time
 	case f == nil && info.GetVersion() == lock.Version && info.GetOwnerId() != "":
 		left := durationOf(info.GetRemaining())
 		remaining = max(remaining, left)
-		// A slow read can lose more than the wait did. For a recovery, see confirmKey.
+		// A slow read can lose more than the wait did. For a recovery, see lease.confirm.
 		if end := read.sent.Add(left); end.After(lock.ExpiresAt) && !read.recovered {
 			lock.ExpiresAt = end
 		}
@@ -207,9 +207,8 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	if only != nil && !slices.Contains(c.endpoints.snapshot(), only) {
 		only = nil // a wrapper may have turned to this client from another
 	}
-	confirms := ctx.Value(confirmKey{}) != nil
 	var t streamed
-	if fault == nil && only == nil && !confirms { // the stream does not tell of a recovery
+	if fault == nil && only == nil && !callctx.AsksRecovered(ctx) { // the stream does not tell of a recovery
 		t = c.tryStream(ctx, laneUrgent, &callstream.Request{
 			Kind: callstream.Renew, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, TTL: req.NewTTL,
 		})
@@ -232,11 +231,10 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 		detail, err := f.refuse(op)
 		return &RenewResult{Error: detail}, err
 	}
-	lock := lockOf(answer.GetLock(), x.sent)
-	if confirms && x.recovered {
-		lock.ExpiresAt = x.sent
+	if x.recovered {
+		callctx.TellRecovered(ctx)
 	}
-	return &RenewResult{Renewed: true, Lock: lock}, nil
+	return &RenewResult{Renewed: true, Lock: lockOf(answer.GetLock(), x.sent)}, nil
 }
 
 func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {

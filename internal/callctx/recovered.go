@@ -14,6 +14,9 @@ func AskRecovered(ctx context.Context) (_ context.Context, told func() bool) {
 	return context.WithValue(ctx, recoveredKey{}, recovered), recovered.Load
 }
 
+// AsksRecovered reports whether the context comes from AskRecovered.
+func AsksRecovered(ctx context.Context) bool { return ctx.Value(recoveredKey{}) != nil }
+
 // TellRecovered notes that the answer describes a grant from before a recovery.
 // Without AskRecovered, it does nothing.
 func TellRecovered(ctx context.Context) {

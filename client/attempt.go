@@ -154,12 +154,8 @@ func (c *remote) attempt(ctx context.Context, x *exchange, s *course, e *endpoin
 		defer cancel()
 	}
 	if x.leavesSilence(s) {
-		untilPing := pingInterval - age
-		if c.clock.Now().Before(s.kept) { // if e is silent, the usual ping would come too late to keep the place
-			untilPing = 0
-		}
 		var leave func()
-		ctx, leave = c.waitingAt(ctx, e, x.waitsOn(), size, untilPing)
+		ctx, leave = c.waitingAt(ctx, e, x.waitsOn(), size, c.untilPing(s, age))
 		defer leave()
 	}
 	ctx, sent := withMark(ctx)

@@ -68,6 +68,14 @@ func (x *exchange) leavesSilence(s *course) bool {
 	return repeatable && s.leaves < maxLeaves && s.policy.MaxRetries > 0 && s.policy.repeats(pb.ErrorCode_UNAVAILABLE)
 }
 
+// untilPing is how long an attempt of that age waits before its member is pinged.
+func (c *remote) untilPing(s *course, age time.Duration) time.Duration {
+	if c.clock.Now().Before(s.kept) {
+		return 0 // if the member is silent, the usual ping would come too late to keep the place
+	}
+	return pingInterval - age
+}
+
 // waitsOn returns the connection on which the next attempt waits for its answer.
 func (x *exchange) waitsOn() lane {
 	if x.streamed != nil || x.lane == laneUrgent {

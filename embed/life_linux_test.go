@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testsize"
@@ -49,11 +50,13 @@ func live(dir, path string) int {
 		return 3
 	}
 	walstore.UseSegmentSize(4 << 10) // one or more for each snapshot
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	hung := time.AfterFunc(patience, cancel) // for each step: a busy machine is slow, but does not hang
 	m, err := embed.Start(ctx, aloneConfig(dir, &logBook{}))
 	if err == nil {
 		err = runScript(ctx, m.Client(), func(step int, token int64) {
+			hung.Reset(patience)
 			binary.LittleEndian.PutUint64(count[8*step+8:], uint64(token))
 			binary.LittleEndian.PutUint64(count, uint64(step)+1)
 		})

@@ -46,29 +46,45 @@ func Owner(dir string) string {
 	return id.Name
 }
 
-// lockDir makes the directory durable if it is missing and takes its lock. The
-// lock belongs to the open file, so that a second Store of the same process is
+// dirLock keeps other stores out of a directory.
+type dirLock struct {
+	file         *fileutil.LockedFile // LOCK
+	unlockItself func() error
+}
+
+// lockDir makes the directory durable if it is missing and takes its locks. They
+// belong to open files, so that a second Store of the same process is
 // refused like one of another.
-func lockDir(dir string) (*fileutil.LockedFile, error) {
+func lockDir(dir string) (dirLock, error) {
 	if err := makeDir(dir); err != nil {
-		return nil, fmt.Errorf("make data directory: %w", err)
+		return dirLock{}, fmt.Errorf("make data directory: %w", err)
 	}
-	lock, err := lockSoon(func() (*fileutil.LockedFile, error) {
-		return fileutil.TryLockFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
-	})
+	lock, err := lockSoon(func() (dirLock, error) { return tryLockDir(dir) })
 	if errors.Is(err, fileutil.ErrLocked) {
-		return nil, fmt.Errorf("%w: %s", raftlock.ErrLocked, dir)
+		return dirLock{}, fmt.Errorf("%w: %s", raftlock.ErrLocked, dir)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("lock data directory: %w", err)
+		return dirLock{}, fmt.Errorf("lock data directory: %w", err)
 	}
 	return lock, nil
+}
+
+func tryLockDir(dir string) (dirLock, error) {
+	file, err := fileutil.TryLockFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
+	if err != nil {
+		return dirLock{}, err
+	}
+	unlock, err := lockItself(dir)
+	if err != nil {
+		return dirLock{}, errors.Join(err, file.Close())
+	}
+	return dirLock{file, unlock}, nil
 }
 
 // checkLock returns an error if the directory has lost the file that this store has locked.
 // etcd's code would make a deleted directory again, and nothing would keep a second process out.
 func (s *Store) checkLock() error {
-	held, err := s.lock.Stat()
+	held, err := s.lock.file.Stat()
 	if err != nil {
 		return err
 	}
@@ -79,7 +95,8 @@ func (s *Store) checkLock() error {
 	return err
 }
 
-// refuseOpenLog returns ErrLocked if another store has the log open. That can happen if LOCK was deleted.
+// refuseOpenLog returns ErrLocked if another store has the log open. That can happen if LOCK was deleted,
+// and the other store has not locked the directory itself.
 // etcd's own check comes too late: our repairs would already have cut off the other store's write.
 //
 // A new segment is unlocked for a moment, so refuseOpenLog tries all segments. It lists them

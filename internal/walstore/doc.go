@@ -3,7 +3,7 @@
 // raftlock.Storage; that interface says what is promised, this page how it
 // lies on disk.
 //
-//	dir/                       one member's; mode 0700
+//	dir/                       one member's; mode 0700; on Linux, locked like LOCK
 //	├── LOCK                   empty; locked from Open to Close, never removed
 //	├── RESTORING              empty; there from Create to Finish, and Open refuses it
 //	├── member.json            the identity

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"sync"
 
-	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -63,7 +62,7 @@ type Store struct {
 	dir  string
 	log  *slog.Logger
 	zap  *zap.Logger
-	lock *fileutil.LockedFile
+	lock dirLock
 
 	identity *raftlock.Identity // as on disk; nil when there is none
 	wal      *wal.WAL           // nil until there is a log
@@ -335,7 +334,7 @@ func (s *Store) Close() error {
 	if closed {
 		return nil
 	}
-	return errors.Join(s.closeWAL(), s.lock.Close())
+	return errors.Join(s.closeWAL(), s.lock.unlockItself(), s.lock.file.Close())
 }
 
 // closeWAL closes the log. Its Close syncs first and on an error keeps all files

@@ -89,6 +89,14 @@ func TestOpenRefusesASecondHold(t *testing.T) {
 	open(t, dir)
 }
 
+// loseLocks deletes LOCK. The store gives up its lock on the directory itself, which
+// older builds and other systems do not have.
+func loseLocks(t *testing.T, s *Store) {
+	t.Helper()
+	must(t, errors.Join(os.Remove(filepath.Join(s.dir, lockName)), s.lock.unlockItself()))
+	s.lock.unlockItself = func() error { return nil }
+}
+
 // Somebody takes LOCK for stale, deletes it and starts the member again. The second store must
 // not clean up: the first one would fail at its next segment, or lose the write that it is making.
 func TestSecondStoreChangesNothingWithoutTheLock(t *testing.T) {
@@ -99,7 +107,7 @@ func TestSecondStoreChangesNothingWithoutTheLock(t *testing.T) {
 		_, err := first.Load()
 		must(t, errors.Join(err, first.SaveIdentity(storagetest.Bare()), first.Bootstrap(id)))
 		synctest.Wait() // the next segment is allocated
-		must(t, os.Remove(filepath.Join(dir, lockName)))
+		loseLocks(t, first)
 		if _, err := tryLoad(t, dir); !errors.Is(err, raftlock.ErrLocked) || !strings.Contains(err.Error(), dir) {
 			t.Errorf("second Load: %v, want ErrLocked with the directory's name", err)
 		}
@@ -117,7 +125,7 @@ func TestSecondStoreFindsTheLockOfANewerSegment(t *testing.T) {
 		id.Started = true
 		_, err := first.Load()
 		must(t, errors.Join(err, first.SaveIdentity(storagetest.Bare()), first.Bootstrap(id)))
-		must(t, os.Remove(filepath.Join(dir, lockName)))
+		loseLocks(t, first)
 		grow := func(from uint64) {
 			for i := from; i < from+6; i++ {
 				must(t, first.Append(storagetest.Hard(2, 7, i), storagetest.Entries(2, i, strings.Repeat("x", testSegmentSize))))

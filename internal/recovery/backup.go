@@ -38,6 +38,9 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if !walstore.HasCluster(dir) {
 		return 0, fmt.Errorf("%s is not the data directory of a member that has served", dir)
 	}
+	if old, err := os.Lstat(file); err == nil && !old.Mode().IsRegular() { // such as /dev/stdout
+		return 0, fmt.Errorf("%s is not a regular file, and the backup would replace it: give another name", file)
+	}
 	parent, name := filepath.Split(file) // filepath.Dir misreads ".." behind a symbolic link
 	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
 		return 0, err

@@ -286,6 +286,21 @@ func TestBackupRemovesWhatAKilledOneHasLeft(t *testing.T) {
 	}
 }
 
+// As root, a backup to /dev/stdout or /dev/null would replace that for the whole machine.
+func TestBackupReplacesOnlyARegularFile(t *testing.T) {
+	t.Parallel()
+	s, dir := newSite(t, "n1"), t.TempDir()
+	file, link := filepath.Join(dir, "file"), filepath.Join(dir, "link")
+	s.must(errors.Join(os.WriteFile(file, nil, 0o600), os.Symlink(file, link)))
+	if _, err := recovery.Backup(t.Context(), s.dir("n1"), link); err == nil || !strings.Contains(err.Error(), "not a regular file") {
+		t.Errorf("backup to a link: %v", err)
+	}
+	_, err := os.Readlink(link)
+	s.must(err)
+	_, err = recovery.Backup(t.Context(), s.dir("n1"), file)
+	s.must(err)
+}
+
 func TestWhatIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

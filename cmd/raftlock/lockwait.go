@@ -29,9 +29,13 @@ const (
 
 // dialInTime calls dial, but gives up at a signal or after --wait. dial looks for the command and
 // reads the TLS files, which can hang. It gets at least silentAfter, because a busy machine is slow.
+// With --try, it gets as long as a call to the cluster.
 func (l *locking) dialInTime(ctx context.Context, dial func() (client.Client, error)) (client.Client, error) {
 	var late <-chan time.Time
-	if l.wait > 0 {
+	switch {
+	case l.try:
+		late = time.After(client.DefaultClientConfig().RequestTimeout)
+	case l.wait > 0:
 		late = time.After(max(l.wait, silentAfter))
 	}
 	var locks client.Client

@@ -26,3 +26,19 @@ func TestWaitEndsAReadThatHangs(t *testing.T) {
 		})
 	}
 }
+
+// Under cron, each start of --try would leave one more process.
+func TestTryEndsAReadThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, begun := &locking{try: true}, time.Now()
+		_, err := l.dialInTime(t.Context(), func() (client.Client, error) {
+			time.Sleep(time.Hour)
+			return nil, io.EOF
+		})
+		e, own := errors.AsType[*exit](err)
+		if took := time.Since(begun); took != client.DefaultClientConfig().RequestTimeout || !own || e.code != exitNoCluster {
+			t.Errorf("it ended after %v: %v", took, err)
+		}
+		time.Sleep(time.Hour) // the read ends
+	})
+}

@@ -89,6 +89,23 @@ func TestOpenRefusesASecondHold(t *testing.T) {
 	open(t, dir)
 }
 
+// Older builds and other systems do not lock the directory itself.
+func TestLOCKAloneRefusesASecondStore(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		first := open(t, dir)
+		must(t, first.lock.unlockItself())
+		first.lock.unlockItself = func() error { return nil }
+		second, err := Open(Config{Dir: dir})
+		if err == nil {
+			must(t, second.Close())
+		}
+		if !errors.Is(err, raftlock.ErrLocked) {
+			t.Errorf("second Open: %v, want ErrLocked", err)
+		}
+	})
+}
+
 // loseLocks deletes LOCK. The store gives up its lock on the directory itself, which
 // older builds and other systems do not have.
 func loseLocks(t *testing.T, s *Store) {

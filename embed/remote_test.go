@@ -219,14 +219,3 @@ func TestProbesOfAClientInstanceShareItsCalls(t *testing.T) {
 		t.Errorf("%d probes have made %d calls", probes, got)
 	}
 }
-
-// Members take ":7101" for a port of this machine. All instances share one configuration.
-func TestClientInstanceTakesAnAddressWithoutAHost(t *testing.T) {
-	t.Parallel()
-	s := newService(t, "n1")
-	s.start("n1")
-	cfg := s.config("web-7")
-	_, port, _ := strings.Cut(s.addrs["n1"], ":")
-	cfg.InitialCluster["n1"], cfg.Insecure = ":"+port, true
-	takeTurn(t, openMember(t, cfg))
-}

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 
 	"google.golang.org/grpc/credentials"
@@ -28,7 +27,7 @@ type Config struct {
 // Locator asks members where they serve clients. All methods may be called concurrently.
 type Locator struct {
 	cfg   Config
-	names map[string]string // of the members, by endpoint
+	names map[string]string // of the members, by peer address
 
 	mu      sync.Mutex
 	reached map[string]bool // members that have answered, at any time
@@ -39,9 +38,6 @@ type Locator struct {
 func New(cfg Config) *Locator {
 	l := &Locator{cfg: cfg, names: map[string]string{}, reached: map[string]bool{}}
 	for name, addr := range cfg.Members {
-		if strings.HasPrefix(addr, ":") { // client.Dial wants a host
-			addr = "localhost" + addr
-		}
 		l.names[addr] = name
 	}
 	return l

@@ -53,6 +53,6 @@ var (
 	ErrCorrupt = storage.ErrCorrupt
 
 	// ErrLocked is in the error of Open when another member has the data directory open.
-	// Stop that member. Never delete the file LOCK. On some systems, two members could then destroy each other's writes.
+	// Stop that member. Never delete the file LOCK: two members could then destroy each other's writes.
 	ErrLocked = storage.ErrLocked
 )

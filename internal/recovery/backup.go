@@ -45,6 +45,9 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
 		return 0, err
 	}
+	if walstore.UsesName(dir, parent, name) {
+		return 0, fmt.Errorf("%s belongs to the member, and a backup there would damage it: give a name outside of %s", file, dir)
+	}
 	removeStale(parent)
 	scratch, err := os.MkdirTemp(parent, scratchPrefix)
 	if err != nil {

@@ -301,6 +301,30 @@ func TestBackupReplacesOnlyARegularFile(t *testing.T) {
 	s.must(err)
 }
 
+func TestBackupReplacesNoFileOfItsMember(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	dir, link := s.dir("n1"), filepath.Join(t.TempDir(), "link")
+	held := s.take(client.AcquireRequest{LockID: "a"})
+	segments, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
+	s.must(errors.Join(err, os.Symlink(filepath.Join(dir, "wal"), link)))
+	for _, file := range []string{
+		filepath.Join(dir, "member.json"), filepath.Join(dir, "LOCK"), filepath.Join(dir, "RESTORING"),
+		segments[0], filepath.Join(link, filepath.Base(segments[0])), link + "/../member.json",
+	} {
+		if _, err := recovery.Backup(t.Context(), dir, file); err == nil || !strings.Contains(err.Error(), "belongs to the member") {
+			t.Errorf("backup to %s: %v", file, err)
+		}
+	}
+	for _, file := range []string{filepath.Join(dir, "backup"), filepath.Join(t.TempDir(), "member.json")} {
+		_, err := recovery.Backup(t.Context(), dir, file)
+		s.must(err)
+	}
+	s.stop("n1")
+	s.start("n1")
+	s.renew(held)
+}
+
 func TestWhatIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

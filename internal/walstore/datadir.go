@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -44,6 +45,19 @@ func Owner(dir string) string {
 	file, _ := readWhole(filepath.Join(dir, identityName)) // without it there is no identity
 	id, _ := decodeIdentity(file)
 	return id.Name
+}
+
+// UsesName reports whether the member in dir uses a name in the directory parent, or may do so later.
+func UsesName(dir, parent, name string) bool {
+	own := []string{lockName, restoringName, identityName, identityName + tmpSuffix, walName, newWALName, snapshotsName}
+	return isSameFile(parent, filepath.Clean(dir)) && slices.Contains(own, name) ||
+		isSameFile(parent, filepath.Join(dir, walName)) || isSameFile(parent, filepath.Join(dir, snapshotsName))
+}
+
+func isSameFile(a, b string) bool {
+	first, err := os.Stat(a)
+	second, err2 := os.Stat(b)
+	return err == nil && err2 == nil && os.SameFile(first, second)
 }
 
 // dirLock keeps other stores out of a directory.

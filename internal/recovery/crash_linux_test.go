@@ -213,3 +213,24 @@ func TestRestoreCrashesAtEachStep(t *testing.T) {
 		t.Error("no crash left a directory that is refused")
 	}
 }
+
+// The operator repeats a command that has failed. That must work, whichever sync has failed.
+func TestRestoreIsRepeatedAfterEachFailedSync(t *testing.T) {
+	t.Parallel()
+	strace, w := findStrace(t), newWreck(t)
+	for _, call := range []string{"fsync", "fdatasync"} {
+		for nth := 1; ; nth++ {
+			s := crashSite(t)
+			child := exec.Command(strace, "-qq", "-e", "trace="+call, "-e", fmt.Sprintf("inject=%s:error=EIO:when=%d", call, nth), os.Args[0])
+			child.Env = append(os.Environ(), dirEnv+"="+s.dir("n1"), backupEnv+"="+w.backup)
+			out, failed := child.CombinedOutput()
+			if !strings.Contains(string(out), "INJECTED") {
+				s.must(failed)
+				break
+			}
+			if err := command(t.Context(), s.dir("n1"), w.backup); failed != nil && err != nil {
+				t.Errorf("the repeat after %s %d: %v", call, nth, err)
+			}
+		}
+	}
+}

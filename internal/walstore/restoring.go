@@ -24,11 +24,19 @@ func Create(cfg Config) (*Store, error) {
 }
 
 // Finish lets members start on a directory from Create. All its content must be durable.
+// After an error, Create accepts the directory again. Only Close may follow.
 func (s *Store) Finish() error {
-	if err := os.Remove(filepath.Join(s.dir, restoringName)); err != nil {
+	if err := s.closeWAL(); err != nil { // it syncs, so it must not fail after the mark is gone
 		return err
 	}
-	return syncDir(s.dir)
+	mark := filepath.Join(s.dir, restoringName)
+	if err := os.Remove(mark); err != nil {
+		return err
+	}
+	if err := syncDir(s.dir); err != nil {
+		return errors.Join(err, writeSynced(mark, nil))
+	}
+	return nil
 }
 
 // CanCreate returns an error if Create would refuse a directory's content. It changes nothing.

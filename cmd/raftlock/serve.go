@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"os/signal"
 	"slices"
@@ -95,6 +96,14 @@ func (s *serving) config(errOut io.Writer) (cfg embed.Config, err error) {
 	for _, f := range []struct{ flag, value string }{{"--name", cfg.Name}, {"--data-dir", cfg.DataDir}} {
 		if f.value == "" {
 			return cfg, misuse("%s is required", f.flag)
+		}
+	}
+	for _, f := range []struct{ flag, value string }{
+		{"--listen-client", cfg.ListenClient}, {"--advertise-client", cfg.AdvertiseClient}, {"--listen-peer", cfg.ListenPeer},
+		{"--listen-health", s.health}, {"--listen-http", s.http},
+	} {
+		if _, _, err := net.SplitHostPort(f.value); f.value != "" && err != nil {
+			return cfg, misuse("%s %q is not host:port, like 127.0.0.1:7001", f.flag, f.value)
 		}
 	}
 	if s.cluster != "" {

@@ -248,6 +248,8 @@ func TestServeRefuses(t *testing.T) {
 			append(minimal, "--initial-cluster", "n1"), exitUsage, `--initial-cluster: members "n1"`,
 		},
 		"a level that is none": {append(minimal, "--log-level", "loud"), exitUsage, `--log-level "loud"`},
+		"a port alone":         {append(minimal, "--listen-client", "7001"), exitUsage, `--listen-client "7001" is not host:port`},
+		"a host alone":         {append(minimal, "--listen-health", "localhost"), exitUsage, `--listen-health "localhost" is not host:port`},
 		"half a pair":          {append(minimal, "--client-cert", own.cert), exitUsage, "--client-cert and --client-key are both needed"},
 		"peers that anybody is": {
 			append(minimal, "--peer-cert", own.cert, "--peer-key", own.key), exitUsage, "--peer-ca is required",

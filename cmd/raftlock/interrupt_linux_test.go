@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -163,6 +164,18 @@ func TestFirstSignalEndsAReadThatHangs(t *testing.T) {
 			t.Errorf("%v: it ended with %v: %s", sig, p.ProcessState, &p.err)
 		}
 		noError(t, ca.Close())
+	}
+}
+
+// A shell makes such a pipe for --ca <(command).
+func TestPipeAsTLSFileIsNamed(t *testing.T) {
+	t.Parallel()
+	ca, err := os.ReadFile(newPapers(t, "locks.example").ca)
+	noError(t, err)
+	p := newProgram(t, "127.0.0.1:1", []string{"ls", "--ca", "/dev/stdin"})
+	p.Stdin = bytes.NewReader(ca)
+	if code := p.run(); code != exitUsage || !strings.Contains(p.err.String(), "/dev/stdin is a pipe") {
+		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
 

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
@@ -34,9 +36,20 @@ func (p *papersOf) files(side string) (embed.TLSFiles, error) {
 	return files, checkFiles("--"+side+"-", files)
 }
 
-// checkFiles reads the files once, so that an error can name the flag. The flags begin
-// with prefix.
+// checkFiles tries the files, so that an error can name the flag. The flags begin with prefix.
 func checkFiles(prefix string, files client.TLSFiles) error {
+	if err := readFiles(prefix, files); err != nil {
+		return err
+	}
+	for _, name := range []string{files.Cert, files.Key, files.CA} {
+		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && readFiles(prefix, files) != nil {
+			return misuse("%s is a pipe, and can be read only once: give a file, because raftlock reads it again for each connection", name)
+		}
+	}
+	return nil
+}
+
+func readFiles(prefix string, files client.TLSFiles) error {
 	if _, err := certs.Open(nil, certs.Files{Cert: files.Cert, Key: files.Key}, nil); err != nil {
 		return misuse("read %scert and %skey: %w", prefix, prefix, err)
 	}

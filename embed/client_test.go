@@ -74,11 +74,11 @@ func TestServesClients(t *testing.T) {
 	}
 }
 
-// An address that was read from a file may end with a newline. No header may contain one.
+// No header may contain a newline.
 func TestNewlineInTheLeadersAddressSpoilsNoAnswer(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")
-	s.adjust = func(cfg *embed.Config) { cfg.ListenClient, cfg.AdvertiseClient = "127.0.0.1:0", "127.0.0.1:7001\n" }
+	s.adjust = func(cfg *embed.Config) { cfg.ListenClient, cfg.AdvertiseClient = "127.0.0.1:0", "127.0.0.1\n:7001" }
 	m := s.start("n1")["n1"]
 	take(t, remote(t, m.ClientAddr(), insecure.NewCredentials()), "a", "c")
 }
@@ -96,6 +96,7 @@ func TestClientAddress(t *testing.T) {
 		},
 		"of all interfaces, without a name": {embed.Config{ListenClient: "0.0.0.0:0", Insecure: true}, func(string) string { return "" }},
 		"given":                             {embed.Config{ListenClient: "127.0.0.1:0", AdvertiseClient: "locks.example:7001"}, func(string) string { return "locks.example:7001" }},
+		"read from a file":                  {embed.Config{AdvertiseClient: "locks.example:7001\n"}, func(string) string { return "locks.example:7001" }},
 		"listened":                          {embed.Config{}, func(string) string { return "" }},
 	} {
 		cfg := test.cfg

@@ -193,6 +193,7 @@ func trimPort(addr string) string {
 
 func (c *Config) setDefaults() {
 	c.DataDir = walstore.Absolute(c.DataDir)
+	c.AdvertiseClient = strings.TrimSpace(c.AdvertiseClient) // it may have been read from a file
 	c.InitialCluster = maps.Clone(c.InitialCluster)
 	for name, addr := range c.InitialCluster {
 		c.InitialCluster[name] = trimPort(addr)

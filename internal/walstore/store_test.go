@@ -94,8 +94,7 @@ func TestLOCKAloneRefusesASecondStore(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		first := open(t, dir)
-		must(t, first.lock.unlockItself())
-		first.lock.unlockItself = func() error { return nil }
+		unlockDirectory(t, first)
 		second, err := Open(Config{Dir: dir})
 		if err == nil {
 			must(t, second.Close())
@@ -106,12 +105,18 @@ func TestLOCKAloneRefusesASecondStore(t *testing.T) {
 	})
 }
 
-// loseLocks deletes LOCK. The store gives up its lock on the directory itself, which
-// older builds and other systems do not have.
+// unlockDirectory gives up the lock on the directory itself, which older builds and other systems do not have.
+func unlockDirectory(t *testing.T, s *Store) {
+	t.Helper()
+	must(t, s.lock.unlockItself())
+	s.lock.unlockItself = func() error { return nil }
+}
+
+// loseLocks also deletes LOCK.
 func loseLocks(t *testing.T, s *Store) {
 	t.Helper()
-	must(t, errors.Join(os.Remove(filepath.Join(s.dir, lockName)), s.lock.unlockItself()))
-	s.lock.unlockItself = func() error { return nil }
+	unlockDirectory(t, s)
+	must(t, os.Remove(filepath.Join(s.dir, lockName)))
 }
 
 // Somebody takes LOCK for stale, deletes it and starts the member again. The second store must

@@ -74,7 +74,7 @@ func TestServesClients(t *testing.T) {
 	}
 }
 
-// No header may contain a newline.
+// No header may contain a newline. One at the end would be trimmed.
 func TestNewlineInTheLeadersAddressSpoilsNoAnswer(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")

@@ -95,7 +95,7 @@ func (l *locking) registerFlags(cmd *cobra.Command) {
 	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
 	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; it is renewed at least three times in that time")
 	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, also during an outage; at most 24h; default: until it is granted or an outage ends the wait, with a new place in the queue every 24h")
-	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held; give up after 30s if a TLS file or the search for COMMAND hangs")
+	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
 	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; may be given several times")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: made of host, process and a random part")

@@ -41,9 +41,10 @@ func checkFiles(prefix string, files client.TLSFiles) error {
 	if err := readFiles(prefix, files); err != nil {
 		return err
 	}
+	// A pipe is empty now, unless somebody fills it for each read.
 	for _, name := range []string{files.Cert, files.Key, files.CA} {
 		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && readFiles(prefix, files) != nil {
-			return misuse("%s is a pipe, and can be read only once: give a file, because raftlock reads it again for each connection", name)
+			return misuse("%s is a pipe: give a regular file, because raftlock reads it for each connection", name)
 		}
 	}
 	return nil

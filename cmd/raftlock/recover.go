@@ -169,7 +169,7 @@ func backupCommand() *cobra.Command {
 		Long: `Writes the locks that a member knows to FILE, for raftlock restore. The member may
 run meanwhile. The command needs room for a copy of the data directory beside FILE.
 If it is killed, the copy stays. A backup to that directory removes it after 12 hours.
-It replaces an older FILE, but no link, pipe or device, and no file of the member.`,
+An existing FILE is replaced. It must be a regular file.`,
 		Example: "  raftlock backup --data-dir /var/lib/raftlock locks.backup",
 		Args:    exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {

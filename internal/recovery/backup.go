@@ -46,7 +46,7 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 		return 0, err
 	}
 	if walstore.UsesName(dir, parent, name) {
-		return 0, fmt.Errorf("%s belongs to the member, and a backup there would damage it: give a name outside of %s", file, dir)
+		return 0, fmt.Errorf("%s belongs to the member: write the backup outside %s", file, dir)
 	}
 	removeStale(parent)
 	scratch, err := os.MkdirTemp(parent, scratchPrefix)

@@ -214,7 +214,6 @@ func TestRestoreCrashesAtEachStep(t *testing.T) {
 	}
 }
 
-// The operator repeats a command that has failed. That must work, whichever sync has failed.
 func TestRestoreIsRepeatedAfterEachFailedSync(t *testing.T) {
 	t.Parallel()
 	strace, w := findStrace(t), newWreck(t)

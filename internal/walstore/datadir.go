@@ -47,7 +47,7 @@ func Owner(dir string) string {
 	return id.Name
 }
 
-// UsesName reports whether the member in dir uses a name in the directory parent, or may do so later.
+// UsesName reports whether parent/name is reserved for the member in dir.
 func UsesName(dir, parent, name string) bool {
 	own := []string{lockName, restoringName, identityName, identityName + tmpSuffix, walName, newWALName, snapshotsName}
 	return isSameFile(parent, filepath.Clean(dir)) && slices.Contains(own, name) ||

@@ -24,9 +24,9 @@ func Create(cfg Config) (*Store, error) {
 }
 
 // Finish lets members start on a directory from Create. All its content must be durable.
-// After an error, Create accepts the directory again. Only Close may follow.
+// Call only Close afterwards. If Finish fails, Create accepts the directory again.
 func (s *Store) Finish() error {
-	if err := s.closeWAL(); err != nil { // it syncs, so it must not fail after the mark is gone
+	if err := s.closeWAL(); err != nil { // its sync can fail, so it comes first
 		return err
 	}
 	mark := filepath.Join(s.dir, restoringName)

@@ -112,7 +112,6 @@ func unlockDirectory(t *testing.T, s *Store) {
 	s.lock.unlockItself = func() error { return nil }
 }
 
-// loseLocks also deletes LOCK.
 func loseLocks(t *testing.T, s *Store) {
 	t.Helper()
 	unlockDirectory(t, s)

@@ -45,8 +45,8 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
 		return 0, err
 	}
-	if walstore.UsesName(dir, parent, name) {
-		return 0, fmt.Errorf("%s belongs to the member: write the backup outside %s", file, dir)
+	if walstore.IsReserved(dir, parent, name) {
+		return 0, fmt.Errorf("%s belongs to a member: write the backup outside its data directory", file)
 	}
 	removeStale(parent)
 	scratch, err := os.MkdirTemp(parent, scratchPrefix)

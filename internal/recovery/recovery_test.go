@@ -301,26 +301,31 @@ func TestBackupReplacesOnlyARegularFile(t *testing.T) {
 	s.must(err)
 }
 
-func TestBackupReplacesNoFileOfItsMember(t *testing.T) {
+func TestBackupReplacesNoFileOfAMember(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, "n1")
-	dir, link := s.dir("n1"), filepath.Join(t.TempDir(), "link")
+	s, elsewhere := newSite(t, "n1"), t.TempDir()
+	dir, other := s.dir("n1"), filepath.Join(elsewhere, "other")
 	held := s.take(client.AcquireRequest{LockID: "a"})
-	segments, err := filepath.Glob(filepath.Join(dir, "wal", "*.wal"))
-	s.must(errors.Join(err, os.Symlink(filepath.Join(dir, "wal"), link)))
+	s.stop("n1")
+	s.must(errors.Join(os.MkdirAll(filepath.Join(dir, "snapshots"), 0o700), os.CopyFS(other, os.DirFS(dir))))
+	for _, name := range []string{"member.json", "snapshots"} { // n1 has these elsewhere
+		moved := filepath.Join(elsewhere, "moved-"+name)
+		s.must(errors.Join(os.Rename(filepath.Join(dir, name), moved), os.Symlink(moved, filepath.Join(dir, name))))
+	}
 	for _, file := range []string{
-		filepath.Join(dir, "member.json"), filepath.Join(dir, "LOCK"), filepath.Join(dir, "RESTORING"),
-		segments[0], filepath.Join(link, filepath.Base(segments[0])), link + "/../member.json",
+		dir + "/LOCK", dir + "/RESTORING", dir + "/member.json.tmp", dir + "/wal.new", dir + "/wal/0.wal",
+		elsewhere + "/moved-member.json", elsewhere + "/moved-snapshots/0.snap",
+		other + "/member.json", other + "/wal/0.wal", other + "/snapshots/0.snap",
 	} {
-		if _, err := recovery.Backup(t.Context(), dir, file); err == nil || !strings.Contains(err.Error(), "belongs to the member") {
+		if _, err := recovery.Backup(t.Context(), dir, file); err == nil || !strings.Contains(err.Error(), "belongs to a member") {
 			t.Errorf("backup to %s: %v", file, err)
 		}
 	}
-	for _, file := range []string{filepath.Join(dir, "backup"), filepath.Join(t.TempDir(), "member.json")} {
+	s.must(os.Mkdir(elsewhere+"/snapshots", 0o700))
+	for _, file := range []string{dir + "/backup", elsewhere + "/member.json", elsewhere + "/snapshots/backup"} {
 		_, err := recovery.Backup(t.Context(), dir, file)
 		s.must(err)
 	}
-	s.stop("n1")
 	s.start("n1")
 	s.renew(held)
 }

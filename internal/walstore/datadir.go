@@ -47,11 +47,21 @@ func Owner(dir string) string {
 	return id.Name
 }
 
-// UsesName reports whether parent/name is reserved for the member in dir.
-func UsesName(dir, parent, name string) bool {
+// IsReserved reports whether parent/name is reserved for the member in dir, or for another
+// one in whose directory it lies. parent must have no symbolic links.
+func IsReserved(dir, parent, name string) bool {
 	own := []string{lockName, restoringName, identityName, identityName + tmpSuffix, walName, newWALName, snapshotsName}
-	return isSameFile(parent, filepath.Clean(dir)) && slices.Contains(own, name) ||
-		isSameFile(parent, filepath.Join(dir, walName)) || isSameFile(parent, filepath.Join(dir, snapshotsName))
+	if Owner(parent) != "" && slices.Contains(own, name) {
+		return true
+	}
+	for _, member := range []string{dir, filepath.Join(parent, "..")} {
+		for _, part := range []string{walName, snapshotsName} {
+			if isSameFile(parent, filepath.Join(member, part)) && Owner(member) != "" {
+				return true
+			}
+		}
+	}
+	return isSameFile(filepath.Join(parent, name), filepath.Join(dir, identityName)) // that may be a link
 }
 
 func isSameFile(a, b string) bool {

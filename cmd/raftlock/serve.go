@@ -98,13 +98,8 @@ func (s *serving) config(errOut io.Writer) (cfg embed.Config, err error) {
 			return cfg, misuse("%s is required", f.flag)
 		}
 	}
-	for _, f := range []struct{ flag, value string }{
-		{"--listen-client", cfg.ListenClient}, {"--advertise-client", cfg.AdvertiseClient}, {"--listen-peer", cfg.ListenPeer},
-		{"--listen-health", s.health}, {"--listen-http", s.http},
-	} {
-		if _, _, err := net.SplitHostPort(f.value); f.value != "" && err != nil {
-			return cfg, misuse("%s %q is not host:port, like 127.0.0.1:7001", f.flag, f.value)
-		}
+	if err := s.checkAddresses(); err != nil {
+		return cfg, err
 	}
 	if s.cluster != "" {
 		if cfg.InitialCluster, err = embed.ParseCluster(s.cluster); err != nil {
@@ -131,6 +126,23 @@ func (s *serving) config(errOut io.Writer) (cfg embed.Config, err error) {
 	}
 	cfg.PeerTLSFiles, err = s.peer.files("peer")
 	return cfg, err
+}
+
+// checkAddresses finds a wrong address before the member starts.
+func (s *serving) checkAddresses() error {
+	for _, f := range []struct{ flag, value string }{
+		{"--listen-client", s.cfg.ListenClient}, {"--advertise-client", strings.TrimSpace(s.cfg.AdvertiseClient)},
+		{"--listen-peer", s.cfg.ListenPeer}, {"--listen-health", s.health}, {"--listen-http", s.http},
+	} {
+		_, port, err := net.SplitHostPort(f.value)
+		if err == nil {
+			_, err = net.LookupPort("tcp", port)
+		}
+		if f.value != "" && err != nil {
+			return misuse("%s %q is not host:port, like 127.0.0.1:7001", f.flag, f.value)
+		}
+	}
+	return nil
 }
 
 // newLogger returns the logger of serve.

@@ -249,6 +249,8 @@ func TestServeRefuses(t *testing.T) {
 		},
 		"a level that is none": {append(minimal, "--log-level", "loud"), exitUsage, `--log-level "loud"`},
 		"a port alone":         {append(minimal, "--listen-client", "7001"), exitUsage, `--listen-client "7001" is not host:port`},
+		"a URL":                {append(minimal, "--listen-http", "http://localhost"), exitUsage, `--listen-http "http://localhost" is not host:port`},
+		"a port too large":     {append(minimal, "--listen-peer", "127.0.0.1:99999"), exitUsage, `--listen-peer "127.0.0.1:99999" is not host:port`},
 		"a host alone":         {append(minimal, "--listen-health", "localhost"), exitUsage, `--listen-health "localhost" is not host:port`},
 		"half a pair":          {append(minimal, "--client-cert", own.cert), exitUsage, "--client-cert and --client-key are both needed"},
 		"peers that anybody is": {

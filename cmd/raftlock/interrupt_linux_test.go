@@ -172,10 +172,12 @@ func TestPipeAsTLSFileIsNamed(t *testing.T) {
 	t.Parallel()
 	ca, err := os.ReadFile(newPapers(t, "locks.example").ca)
 	noError(t, err)
-	p := newProgram(t, "127.0.0.1:1", []string{"ls", "--ca", "/dev/stdin"})
-	p.Stdin = bytes.NewReader(ca)
-	if code := p.run(); code != exitUsage || !strings.Contains(p.err.String(), "/dev/stdin is a pipe") {
-		t.Errorf("exit code %d: %s", code, &p.err)
+	for _, line := range []string{"ls --ca /dev/stdin", "ls --cert /dev/stdin --key /dev/stdin"} {
+		p := newProgram(t, "127.0.0.1:1", strings.Fields(line))
+		p.Stdin = bytes.NewReader(ca)
+		if code := p.run(); code != exitUsage || !strings.Contains(p.err.String(), "/dev/stdin is a pipe") {
+			t.Errorf("%s: exit code %d: %s", line, code, &p.err)
+		}
 	}
 }
 

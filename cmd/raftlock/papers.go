@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -38,16 +39,18 @@ func (p *papersOf) files(side string) (embed.TLSFiles, error) {
 
 // checkFiles tries the files, so that an error can name the flag. The flags begin with prefix.
 func checkFiles(prefix string, files client.TLSFiles) error {
-	if err := readFiles(prefix, files); err != nil {
-		return err
+	err := readFiles(prefix, files)
+	names := []string{files.Cert, files.Key, files.CA}
+	pipe := slices.IndexFunc(names, isPipe)
+	if pipe >= 0 && (err != nil || readFiles(prefix, files) != nil) { // somebody may fill it for each read
+		return misuse("%s is a pipe: give a regular file, because raftlock reads it for each connection", names[pipe])
 	}
-	// A pipe is empty now, unless somebody fills it for each read.
-	for _, name := range []string{files.Cert, files.Key, files.CA} {
-		if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 && readFiles(prefix, files) != nil {
-			return misuse("%s is a pipe: give a regular file, because raftlock reads it for each connection", name)
-		}
-	}
-	return nil
+	return err
+}
+
+func isPipe(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
 }
 
 func readFiles(prefix string, files client.TLSFiles) error {

@@ -225,6 +225,9 @@ func TestRestoreIsRepeatedAfterEachFailedSync(t *testing.T) {
 			out, failed := child.CombinedOutput()
 			if !strings.Contains(string(out), "INJECTED") {
 				s.must(failed)
+				if nth == 1 {
+					t.Errorf("strace made no %s fail: %s", call, out)
+				}
 				break
 			}
 			if err := command(t.Context(), s.dir("n1"), w.backup); failed != nil && err != nil {

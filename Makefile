@@ -27,7 +27,7 @@ SQLROW := fence/sqlrow
 # What a stranger has: a module that uses only what is exported.
 STRANGER := examples/stranger
 
-TOOLS := internal/tools
+TOOLS := tools
 TOOL  := $(GO) tool -modfile=$(TOOLS)/go.mod
 
 .PHONY: help
@@ -44,7 +44,7 @@ test: ## run the tests of all modules with few rounds (a minute)
 	$(GO) -C $(SQLROW) test -vet=off ./...
 	$(GO) -C $(STRANGER) test -vet=off ./...
 
-# Package internal/testsize tells the tests how many rounds to do. The package that
+# Package internal/testutil/testsize tells the tests how many rounds to do. The package that
 # takes longest comes first, or a processor would idle at the end. Packages that never
 # ask for the size are left out: make test runs them in full.
 # To run only some packages, set LONGPKGS='./client/ ./embed/'.
@@ -58,7 +58,7 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 # Left out are the packages that run on one goroutine, or whose work is done by other
 # processes. make race-long has them. testcluster runs beside the others, or a processor
 # would idle. What both need is compiled first, so only once.
-NORACE := pb|examples/.*|tests/.*|internal/(bootstrap|command|frame|input|membership|replica|simulation|testport)
+NORACE := pb|examples/.*|tests/.*|internal/.*/(bootstrap|command|frame|input|membership|replica|simulation|testport)
 # By default each process that the detector watches sleeps for a second at its exit.
 RACETEST := GORACE="atexit_sleep_ms=0 $${GORACE:-}" $(GO) test -race -short -vet=off -cpu 1 -timeout 20m
 .PHONY: race
@@ -101,7 +101,7 @@ lint-size:
 
 .PHONY: systems
 systems: ## type-check all code and tests for macOS, Windows and 32-bit Linux (seconds)
-	cd $(TOOLS) && $(GO) run ./typecheck -root ../.. darwin windows linux/386
+	cd $(TOOLS) && $(GO) run ./typecheck -root .. darwin windows linux/386
 
 # With -trimpath, it shares the compiled dependencies with make release.
 .PHONY: cross
@@ -128,7 +128,7 @@ vuln: ## fail if a dependency's package has a known vulnerability; STRICT=yes: a
 .PHONY: release
 release: ## write archives, SBOMs and checksums for TARGETS to bin/release
 	@mkdir -p bin; rm -rf bin/release
-	cd $(TOOLS) && $(GO) run ./release -root ../.. -out ../../bin/release $(TARGETS)
+	cd $(TOOLS) && $(GO) run ./release -root .. -out ../bin/release $(TARGETS)
 
 .PHONY: upgrade
 upgrade: ## run this version and the commit FROM in one cluster, up and down, under load
@@ -139,7 +139,7 @@ upgrade: ## run this version and the commit FROM in one cluster, up and down, un
 
 .PHONY: gen
 gen: ## generate the Go code of all .proto files
-	cd $(TOOLS) && $(GO) run ./protogen -root ../..
+	cd $(TOOLS) && $(GO) run ./protogen -root ..
 
 # Compares both ways: a file that nothing generates any more is a diff too.
 .PHONY: verify-gen
@@ -200,7 +200,7 @@ SIM   := -test.v -test.artifacts -test.outputdir '$(CURDIR)/bin' -test.timeout $
 .PHONY: sim
 sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the whole stack
 	@mkdir -p bin; rm -f bin/sim-*.log
-	@$(GO) test -c -o bin/replicas.test ./internal/simulation
+	@$(GO) test -c -o bin/replicas.test ./internal/consensus/simulation
 	@$(GO) test -c -o bin/stack.test ./testcluster
 	@export GOMAXPROCS=1 RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 1) / 2)); \
 	one=$(FIRST); other=$(if $(FIRST),$$(($(FIRST) + RAFTLOCK_SIM_SEEDS))); \
@@ -226,7 +226,7 @@ torture: ## torment clusters of processes for DURATION (10m)
 
 .PHONY: torture-disk
 torture-disk: ## break each system call and byte of a member's life (half an hour)
-	RAFTLOCK_LONG=1 RAFTLOCK_EVERY=1 $(GO) test ./internal/walstore ./embed -run 'AtEverySystemCall$$|DamagedSnapshot' -v -count=1 -timeout 0
+	RAFTLOCK_LONG=1 RAFTLOCK_EVERY=1 $(GO) test ./internal/adapter/walstore ./embed -run 'AtEverySystemCall$$|DamagedSnapshot' -v -count=1 -timeout 0
 
 .PHONY: soak
 soak: DURATION = 20m
@@ -244,11 +244,11 @@ cover: ## measure how much of the code, generated aside, the tests reach
 # Each breaks the code in one way, in the sight of the compiler only.
 .PHONY: mutants
 mutants: ## break the code in each listed way: the tests must notice (MUTANTS=regexp)
-	cd $(TOOLS) && $(GO) run ./mutants -root ../.. -run '$(MUTANTS)'
+	cd $(TOOLS) && $(GO) run ./mutants -root .. -run '$(MUTANTS)'
 
 .PHONY: mutants-check
 mutants-check: ## see whether the list of mutants fits the source
-	cd $(TOOLS) && $(GO) run ./mutants -root ../.. -check
+	cd $(TOOLS) && $(GO) run ./mutants -root .. -check
 
 .PHONY: apicheck
 apicheck: ## compare package client with its published API

@@ -30,73 +30,73 @@ const module = "github.com/raftlock/raftlock"
 // Each package of the module, and what it may be made of: the packages that it
 // may import, and with them what those may.
 var arrows = map[string][]string{
-	"pb":               {},
-	"internal/clock":   {},
-	"internal/callctx": {},
-	"internal/input":   {},
-	"metrics":          {},
-	"client":           {"pb", "metrics", "internal/callstream", "internal/certs", "internal/clock", "internal/callctx", "internal/input", "internal/withdrawal"},
+	"pb":                    {},
+	"internal/base/clock":   {},
+	"internal/call/callctx": {},
+	"internal/call/input":   {},
+	"metrics":               {},
+	"client":                {"pb", "metrics", "internal/call/callstream", "internal/base/certs", "internal/base/clock", "internal/call/callctx", "internal/call/input", "internal/call/withdrawal"},
 
-	"internal/withdrawal": {"internal/callctx"},
-	"internal/callstream": {"pb", "internal/clock", "internal/callctx"},
+	"internal/call/withdrawal": {"internal/call/callctx"},
+	"internal/call/callstream": {"pb", "internal/base/clock", "internal/call/callctx"},
 
-	"internal/codec":           {},
-	"internal/codec/codectest": {"internal/codec"},
-	"internal/lifetime":        {"internal/clock"},
-	"internal/failure":         {"pb", "internal/input"},
-	"internal/command":         {"pb", "internal/codec"},
-	"internal/membership":      {"internal/command"},
-	"internal/snapshot":        {"internal/membership"},
-	"storage":                  {"internal/snapshot"},
-	"internal/fsm":             {"storage"},
-	"internal/raftlog":         {"storage"},
-	"internal/frame":           {"internal/snapshot", "internal/failure"},
-	"internal/bootstrap":       {"internal/fsm", "internal/clock"},
-	"internal/loglimit":        {},
-	"internal/buildinfo":       {},
-	"internal/observe":         {"internal/fsm", "internal/loglimit", "internal/clock", "internal/callctx", "internal/input", "metrics"},
-	"internal/replica":         {"internal/observe", "internal/fsm", "internal/frame", "internal/raftlog"},
-	"internal/loop":            {"internal/replica", "internal/lifetime", "internal/callctx"},
-	"internal/peers":           {"internal/loop", "internal/bootstrap"},
-	"internal/watchlog":        {"internal/lifetime"},
-	"internal/localclient":     {"internal/loop", "internal/watchlog", "internal/buildinfo", "client"},
-	"":                         {"internal/peers", "internal/localclient"},
-	"internal/simulation":      {}, // nothing but tests
+	"internal/model/codec":           {},
+	"internal/model/codec/codectest": {"internal/model/codec"},
+	"internal/base/lifetime":         {"internal/base/clock"},
+	"internal/model/failure":         {"pb", "internal/call/input"},
+	"internal/model/command":         {"pb", "internal/model/codec"},
+	"internal/model/membership":      {"internal/model/command"},
+	"internal/model/snapshot":        {"internal/model/membership"},
+	"storage":                        {"internal/model/snapshot"},
+	"internal/model/fsm":             {"storage"},
+	"internal/consensus/raftlog":     {"storage"},
+	"internal/model/frame":           {"internal/model/snapshot", "internal/model/failure"},
+	"internal/cluster/bootstrap":     {"internal/model/fsm", "internal/base/clock"},
+	"internal/base/loglimit":         {},
+	"internal/base/buildinfo":        {},
+	"internal/consensus/observe":     {"internal/model/fsm", "internal/base/loglimit", "internal/base/clock", "internal/call/callctx", "internal/call/input", "metrics"},
+	"internal/consensus/replica":     {"internal/consensus/observe", "internal/model/fsm", "internal/model/frame", "internal/consensus/raftlog"},
+	"internal/consensus/loop":        {"internal/consensus/replica", "internal/base/lifetime", "internal/call/callctx"},
+	"internal/cluster/peers":         {"internal/consensus/loop", "internal/cluster/bootstrap"},
+	"internal/serve/watchlog":        {"internal/base/lifetime"},
+	"internal/serve/localclient":     {"internal/consensus/loop", "internal/serve/watchlog", "internal/base/buildinfo", "client"},
+	"":                               {"internal/cluster/peers", "internal/serve/localclient"},
+	"internal/consensus/simulation":  {}, // nothing but tests
 
-	"internal/testsize": {},
-	"internal/testport": {},
-	"internal/certs":    {},
-	"internal/certtest": {"internal/certs"},
+	"internal/testutil/testsize": {},
+	"internal/testutil/testport": {},
+	"internal/base/certs":        {},
+	"internal/testutil/certtest": {"internal/base/certs"},
 
-	"access":         {"internal/input"},
-	"internal/guard": {"access", "client", "internal/connlimit"},
+	"access":               {"internal/call/input"},
+	"internal/serve/guard": {"access", "client", "internal/base/connlimit"},
 
-	"internal/lockservice": {"internal/guard", "internal/loglimit", "client", "pb", "internal/clock", "internal/callctx"},
+	"internal/serve/lockservice": {"internal/serve/guard", "internal/base/loglimit", "client", "pb", "internal/base/clock", "internal/call/callctx"},
 
-	"prommetrics":         {"client"},
-	"oteltrace":           {"client"},
-	"internal/statuspage": {"internal/overview"},
-	"internal/overview":   {"client"},
-	"fence":               {},
-	"history":             {"client", "pb", "internal/clock"},
+	"prommetrics":               {"client"},
+	"oteltrace":                 {"client"},
+	"internal/serve/statuspage": {"internal/serve/overview"},
+	"internal/serve/overview":   {"client"},
+	"fence":                     {},
+	"history":                   {"client", "pb", "internal/base/clock"},
 
-	"internal/walstore":      {""},
-	"internal/peerwire":      {"", "internal/connlimit"},
-	"internal/recovery":      {"internal/walstore"},
-	"internal/locate":        {""},
-	"internal/memnet":        {""},
-	"internal/storagetest":   {""},
-	"internal/transporttest": {""},
-	"testcluster":            {"", "client", "history", "internal/lockservice", "internal/memnet"},
-	"embed":                  {"", "client", "internal/statuspage", "internal/walstore", "internal/peerwire", "internal/locate", "internal/lockservice", "internal/connlimit", "internal/connmem"},
-	"internal/connmem":       {},
-	"internal/connlimit":     {},
-	"tests/deploy":           {}, // nothing but tests
-	"tests/e2e":              {}, // nothing but tests
-	"tests/hostile":          {}, // nothing but tests
-	"internal/supervise":     {},
-	"cmd/raftlock":           {"", "internal/recovery", "client", "embed", "history", "prommetrics", "internal/overview", "internal/supervise", "internal/connlimit"},
-	"examples/":              {"", "client", "embed", "fence"}, // each of them
+	"internal/adapter/walstore":       {""},
+	"internal/adapter/peerwire":       {"", "internal/base/connlimit"},
+	"internal/adapter/recovery":       {"internal/adapter/walstore"},
+	"internal/adapter/locate":         {""},
+	"internal/testutil/memnet":        {""},
+	"internal/testutil/storagetest":   {""},
+	"internal/testutil/transporttest": {""},
+	"testcluster":                     {"", "client", "history", "internal/serve/lockservice", "internal/testutil/memnet"},
+	"embed":                           {"", "client", "internal/serve/statuspage", "internal/adapter/walstore", "internal/adapter/peerwire", "internal/adapter/locate", "internal/serve/lockservice", "internal/base/connlimit", "internal/base/connmem"},
+	"internal/base/connmem":           {},
+	"internal/base/connlimit":         {},
+	"tests/deploy":                    {}, // nothing but tests
+	"tests/e2e":                       {}, // nothing but tests
+	"tests/hostile":                   {}, // nothing but tests
+	"cmd/raftlock/internal/supervise": {},
+	"cmd/raftlock":                    {"", "internal/adapter/recovery", "client", "embed", "history", "prommetrics", "internal/serve/overview", "cmd/raftlock/internal/supervise", "internal/base/connlimit"},
+	"examples/":                       {"", "client", "embed", "fence"}, // each of them
 }
 
 // What must never be linked, however far away: etcd's log registers metrics
@@ -135,7 +135,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 		for _, dep := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "tests/e2e", "tests/deploy", "tests/hostile", "internal/recovery"}, place)
+			user := slices.Contains([]string{"embed", "cmd/raftlock", "examples/", "tests/e2e", "tests/deploy", "tests/hostile", "internal/adapter/recovery"}, place)
 			if dep == module+"/embed" && !user {
 				t.Errorf("package %q, or a test of it, imports embed: only programs and tests of whole processes do", p.name)
 			}
@@ -291,7 +291,7 @@ func goDirs(t *testing.T) (dirs []string) {
 var pureImports = []string{
 	"cmp", "errors", "fmt", "io", "math/bits", "slices", "strings", "unicode/utf8",
 	"github.com/google/btree", "google.golang.org/protobuf/encoding/protowire", module + "/pb",
-	module + "/internal/codec", module + "/internal/command", module + "/internal/fsm", module + "/internal/snapshot",
+	module + "/internal/model/codec", module + "/internal/model/command", module + "/internal/model/fsm", module + "/internal/model/snapshot",
 }
 
 // TestPurity holds that the lock table is a function of the log: the pure files
@@ -319,7 +319,7 @@ func TestPurity(t *testing.T) {
 			checkPureMethods(t, s, pure, file)
 		}
 	}
-	for _, dir := range []string{"internal/codec", "internal/command", "internal/membership", "internal/snapshot"} {
+	for _, dir := range []string{"internal/model/codec", "internal/model/command", "internal/model/membership", "internal/model/snapshot"} {
 		s := parse(t, dir, isProduct)
 		for _, file := range s.files {
 			checkPureImports(t, s, file, pureFormats...)
@@ -331,7 +331,7 @@ func TestPurity(t *testing.T) {
 // What the packages of formats may import besides.
 var pureFormats = []string{
 	"bufio", "encoding/binary", "hash/crc32", "maps", "unicode",
-	"go.etcd.io/raft/v3/raftpb", "google.golang.org/protobuf/proto", module + "/internal/membership",
+	"go.etcd.io/raft/v3/raftpb", "google.golang.org/protobuf/proto", module + "/internal/model/membership",
 }
 
 func checkPureImports(t *testing.T, s *source, file *ast.File, more ...string) {

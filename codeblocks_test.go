@@ -141,7 +141,7 @@ func TestMakeCommands(t *testing.T) {
 func TestMutantOfContributingIsListed(t *testing.T) {
 	block := regexp.MustCompile(`(?m)^    == .*\n(    .*\n)+`).FindString(readText(t, "CONTRIBUTING.md"))
 	mutant := regexp.MustCompile(`(?m)^    `).ReplaceAllString(block, "")
-	if mutant == "" || !strings.Contains(readText(t, "internal/tools/mutants/mutants.txt"), mutant) {
+	if mutant == "" || !strings.Contains(readText(t, "tools/mutants/mutants.txt"), mutant) {
 		t.Errorf("mutants.txt does not have the mutant of CONTRIBUTING.md:\n%s", mutant)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
 // Config says who a member is and what it runs on. The fields without a

@@ -3,7 +3,7 @@ package raftlock
 import (
 	"slices"
 
-	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // A crowd is very many keys of about one instant. A new term makes one: it gives all waiters the

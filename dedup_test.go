@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 func TestMemoryForgetsTheEarliest(t *testing.T) {

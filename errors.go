@@ -1,9 +1,9 @@
 package raftlock
 
 import (
-	"github.com/raftlock/raftlock/internal/codec"
-	"github.com/raftlock/raftlock/internal/lifetime"
-	"github.com/raftlock/raftlock/internal/membership"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/model/codec"
+	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
 )
 

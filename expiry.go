@@ -3,7 +3,7 @@ package raftlock
 import (
 	"slices"
 
-	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // endKind says what ends. The order of the values is the order in which ends at

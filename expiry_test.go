@@ -9,9 +9,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // script makes a log of bytes: few locks, clients and times, so that everything

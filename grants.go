@@ -5,8 +5,8 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
 // How grants begin and end.

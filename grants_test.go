@@ -11,9 +11,9 @@ import (
 	"testing"
 	"unsafe"
 
-	"github.com/raftlock/raftlock/internal/codec"
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/internal/model/codec"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -144,7 +144,7 @@ var processes = []string{
 func TestNoSideEffects(t *testing.T) {
 	t.Parallel()
 	eachFile(t, isProduct, func(s *source, dir string, file *ast.File) {
-		if isProgram(dir) || dir == filepath.Join("internal", "testsize") { // only tests import that
+		if isProgram(dir) || dir == filepath.Join("internal", "testutil", "testsize") { // only tests import that
 			return
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -173,11 +173,11 @@ func TestNoSideEffects(t *testing.T) {
 // Variables of a package that are not constants in all but name, and why they
 // may stay.
 var knownVariables = map[string]string{
-	"internal/walstore.setSegmentSize":       "sets, once, what only the WAL package's own variable can say; documented there and in embed",
-	"internal/walstore.wal.SegmentSizeBytes": "the same",
-	"internal/peerwire.errClosed":            "an error; its address goes into an atomic pointer and is never written through",
-	"internal/peerwire.serviceDesc":          "grpc takes a pointer and only reads",
-	"internal/peerwire.framesDesc":           "the same",
+	"internal/adapter/walstore.setSegmentSize":       "sets, once, what only the WAL package's own variable can say; documented there and in embed",
+	"internal/adapter/walstore.wal.SegmentSizeBytes": "the same",
+	"internal/adapter/peerwire.errClosed":            "an error; its address goes into an atomic pointer and is never written through",
+	"internal/adapter/peerwire.serviceDesc":          "grpc takes a pointer and only reads",
+	"internal/adapter/peerwire.framesDesc":           "the same",
 }
 
 // TestNoVariables holds that packages keep no state: what is declared at their

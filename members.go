@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/raftlock/raftlock/internal/failure"
-	"github.com/raftlock/raftlock/internal/localclient"
-	"github.com/raftlock/raftlock/internal/loop"
-	"github.com/raftlock/raftlock/internal/membership"
-	"github.com/raftlock/raftlock/internal/replica"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -11,17 +11,17 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/bootstrap"
-	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/lifetime"
-	"github.com/raftlock/raftlock/internal/localclient"
-	"github.com/raftlock/raftlock/internal/loop"
-	"github.com/raftlock/raftlock/internal/membership"
-	"github.com/raftlock/raftlock/internal/observe"
-	"github.com/raftlock/raftlock/internal/peers"
-	"github.com/raftlock/raftlock/internal/replica"
-	"github.com/raftlock/raftlock/internal/watchlog"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/observe"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/watchlog"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -30,18 +30,18 @@ import (
 // Close ends all its goroutines:
 //
 //	goroutine    how many                          package
-//	loop         1; it owns raft and the table     internal/loop
-//	appender     1; it writes the log              internal/loop
-//	snapshot     1 while one is written            internal/loop
-//	outbox       2 per peer, and 2 per stream      internal/peers
+//	loop         1; it owns raft and the table     internal/consensus/loop
+//	appender     1; it writes the log              internal/consensus/loop
+//	snapshot     1 while one is written            internal/consensus/loop
+//	outbox       2 per peer, and 2 per stream      internal/cluster/peers
 //	receiver     1 per stream that a peer opens    the Transport
-//	transfer     1 per snapshot that is sent       internal/peers
-//	answers      up to 2 while a snapshot comes    internal/peers
-//	dialer       1 per member that has not come    internal/peers
-//	admission    1 per hello of a new member       internal/peers
-//	matcher      1 while patterns are watched      internal/watchlog
-//	withdrawal   1 per call that was given up      internal/localclient
-//	survey       1 per member, for a status        internal/localclient
+//	transfer     1 per snapshot that is sent       internal/cluster/peers
+//	answers      up to 2 while a snapshot comes    internal/cluster/peers
+//	dialer       1 per member that has not come    internal/cluster/peers
+//	admission    1 per hello of a new member       internal/cluster/peers
+//	matcher      1 while patterns are watched      internal/serve/watchlog
+//	withdrawal   1 per call that was given up      internal/serve/localclient
+//	survey       1 per member, for a status        internal/serve/localclient
 type Node struct {
 	cfg       Config
 	life      *lifetime.Lifetime

@@ -15,12 +15,12 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/bootstrap"
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
-	"github.com/raftlock/raftlock/internal/loop"
-	"github.com/raftlock/raftlock/internal/replica"
-	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/storage"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
 func TestMatch(t *testing.T) {

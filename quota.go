@@ -1,6 +1,6 @@
 package raftlock
 
-import "github.com/raftlock/raftlock/internal/command"
+import "github.com/raftlock/raftlock/internal/model/command"
 
 // usage counts grants or waits for each identity. The identity of a client is what stands
 // before the first "::" in its name. Clients without one are not counted. It is derived.

@@ -16,10 +16,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/codec"
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/membership"
-	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/internal/model/codec"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/storage"
 )
 

@@ -1,9 +1,9 @@
 package raftlock
 
 import (
-	"github.com/raftlock/raftlock/internal/codec"
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/model/codec"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // benchIDs returns n lock ids of 25 bytes, in no order: what a service that

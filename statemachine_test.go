@@ -12,9 +12,9 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/raftlock/raftlock/internal/codec/codectest"
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/model/codec/codectest"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -743,7 +743,7 @@ func TestRefusesOnlyWhatIsHeld(t *testing.T) {
 }
 
 func FuzzDecodeEntry(f *testing.F) {
-	for _, raw := range codectest.ReadGolden(f, "internal/command/testdata/entries.hex") {
+	for _, raw := range codectest.ReadGolden(f, "internal/model/command/testdata/entries.hex") {
 		f.Add(raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
 // bytesSource is randomness that bytes decide: two of them each draw, by its

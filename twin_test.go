@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftlock/raftlock/internal/command"
-	"github.com/raftlock/raftlock/internal/fsm"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // Func says who makes a call, and what this caller may do. An error refuses the call.

@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // These three are the programs of docs/migration.md. TestEveryCodeBlockIsRun compares them with the page.

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftlock/raftlock/internal/command"
+	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/raftlock/raftlock/internal/withdrawal"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
 )
 
 // claim is one request of Hold or of a handle, with a RequestID of its own. It lasts from the

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/base/certs"
 )
 
 // Dial returns a client of the cluster whose members listen at cfg.Endpoints. It

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // Do calls fn while it holds a lock. It waits in the lock's queue, and renews the lock in

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 )
 
 // endpoint is one address of a member, and the connections to it.

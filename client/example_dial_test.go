@@ -11,7 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 // oneMember serves a cluster of one in memory, in place of members on machines of

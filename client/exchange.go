@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/callctx"
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // HoldOption adjusts what Hold and Do ask for.

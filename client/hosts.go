@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // lookupFunc finds the addresses of a host.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )

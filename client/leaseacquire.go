@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/callctx"
-	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/withdrawal"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 

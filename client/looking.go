@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
 )
 

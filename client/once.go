@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // acquireInTime is Acquire with a copy of want. If the caller wants its answer before the deadline

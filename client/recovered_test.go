@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/failure"
-	"github.com/raftlock/raftlock/internal/localclient"
+	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/testcluster"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 )
 
 // StreamMode says whether Acquire, Release and Renew share one gRPC stream. That is several

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftlock/raftlock/internal/callctx"
-	"github.com/raftlock/raftlock/internal/withdrawal"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
 

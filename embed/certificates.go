@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/base/certs"
 )
 
 // TLSFiles names the files of a certificate, its key, and the CAs of the other side.

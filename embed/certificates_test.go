@@ -16,8 +16,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certs"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 // cable dials for a client, and can cut all its connections.

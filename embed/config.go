@@ -17,8 +17,8 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/peerwire"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
 )
 
 // Config says who a member is and where it lives. Name and DataDir are

@@ -9,8 +9,8 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certs"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 // startWithPolicy is the program of docs/security.md.

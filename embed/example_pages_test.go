@@ -13,8 +13,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/prommetrics"
 )
 

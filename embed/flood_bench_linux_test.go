@@ -19,7 +19,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/callstream"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/pb"
 )
 

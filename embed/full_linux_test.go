@@ -12,7 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // smallDisk mounts a file system in memory of size bytes for the test.

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // traffic is callers who take one lock from each other. None of their calls may

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testsize"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // What fails a system call, or kills at one, does so to a whole process: the test

@@ -5,8 +5,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/raftlock/raftlock/internal/testsize"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestMain(m *testing.M) {

@@ -15,11 +15,11 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/guard"
-	"github.com/raftlock/raftlock/internal/lockservice"
-	"github.com/raftlock/raftlock/internal/peerwire"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 var (

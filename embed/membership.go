@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 // membership shows a node to the service of the members.

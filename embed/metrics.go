@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/raftlock/raftlock/internal/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/metrics"
 )
 

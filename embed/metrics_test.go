@@ -20,7 +20,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/prommetrics"
 	"github.com/raftlock/raftlock/testcluster"
 )

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/connmem"
-	"github.com/raftlock/raftlock/internal/guard"
-	"github.com/raftlock/raftlock/internal/lockservice"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/base/connmem"
+	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 // outlet is where a member serves programs that do not embed: a gRPC server with

@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/guard"
-	"github.com/raftlock/raftlock/internal/overview"
-	"github.com/raftlock/raftlock/internal/statuspage"
+	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/serve/statuspage"
 )
 
 // page is what a member needs to show itself over HTTP.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certs"
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/overview"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 const elsewhere, here = "192.0.2.1:4000", "127.0.0.1:4000"

@@ -3,7 +3,7 @@ package embed
 import (
 	"crypto/tls"
 
-	"github.com/raftlock/raftlock/internal/peerwire"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 )
 
 // PeerCheck says how a member knows that a peer is the member it claims to be.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/bootstrap"
-	"github.com/raftlock/raftlock/internal/certs"
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // n2 has the certificate of n3, which is valid for the same host.

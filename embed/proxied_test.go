@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 // proxied stands for a listener of the PROXY protocol. The header is one byte.

@@ -18,12 +18,12 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/certs"
-	"github.com/raftlock/raftlock/internal/guard"
-	"github.com/raftlock/raftlock/internal/locate"
-	"github.com/raftlock/raftlock/internal/lockservice"
-	"github.com/raftlock/raftlock/internal/peerwire"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/internal/adapter/locate"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 // newService is a site whose instances share one configuration. Each start of a member

@@ -17,8 +17,8 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testsize"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // use is what a process has in use, and its members on their disks.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // Three instances that name no other member would be three clusters, and each would

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 func TestMutualTLS(t *testing.T) {

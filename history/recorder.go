@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // Recorder keeps what clients do. Its methods may be called concurrently. It

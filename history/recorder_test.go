@@ -14,8 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
-	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )

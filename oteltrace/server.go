@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // maxTraceState is how long the header tracestate may be. W3C asks for at least 512 bytes.

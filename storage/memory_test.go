@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/storagetest"
+	"github.com/raftlock/raftlock/internal/testutil/storagetest"
 )
 
 func TestMemoryStorageKeepsTheContract(t *testing.T) {

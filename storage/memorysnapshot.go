@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
 // keptSnapshots is how many snapshots a disk keeps for the log to stand on.

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/raftlock/raftlock/internal/snapshot"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
 // Storage is a member's disk. One Node owns it from Open to Close and calls it

@@ -11,9 +11,9 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/history"
-	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/loop"
-	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
 const (

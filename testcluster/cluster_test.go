@@ -11,7 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 

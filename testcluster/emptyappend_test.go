@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // The answer to a pre-vote comes with an empty append. A real disk never sees that.

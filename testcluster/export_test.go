@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/loop"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
 )
 
 // WithTLS is WithGRPC for clients that use TLS.

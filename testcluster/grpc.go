@@ -14,7 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 // WithGRPC has every member serve programs that do not embed, over connections

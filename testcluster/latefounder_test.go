@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/input"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/testcluster"
 )
 

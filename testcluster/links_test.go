@@ -12,12 +12,12 @@ import (
 func TestLinksNoMoreThanItNeeds(t *testing.T) {
 	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
 		"github.com/raftlock/raftlock/access",
-		"github.com/raftlock/raftlock/internal/connlimit",
-		"github.com/raftlock/raftlock/internal/guard",
+		"github.com/raftlock/raftlock/internal/base/connlimit",
+		"github.com/raftlock/raftlock/internal/serve/guard",
 		"github.com/raftlock/raftlock/testcluster",
 		"github.com/raftlock/raftlock/history",
-		"github.com/raftlock/raftlock/internal/lockservice",
-		"github.com/raftlock/raftlock/internal/memnet",
+		"github.com/raftlock/raftlock/internal/serve/lockservice",
+		"github.com/raftlock/raftlock/internal/testutil/memnet",
 	})
 	for _, dep := range depsOf(t, ".") {
 		module, _, _ := strings.Cut(dep, "/")

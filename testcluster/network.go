@@ -3,7 +3,7 @@ package testcluster
 import (
 	"time"
 
-	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
 // Everyone stands for every member where a fault of the network asks for one:

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // outside is a member's client as other machines have it: the ends of grants are

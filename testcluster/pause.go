@@ -5,8 +5,8 @@ import (
 	"net"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/clock"
-	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
 // Pause stops member i as SIGSTOP stops a process, until Resume: it thinks

@@ -1,8 +1,8 @@
 package testcluster
 
 import (
-	"github.com/raftlock/raftlock/internal/loop"
-	"github.com/raftlock/raftlock/internal/memnet"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
 // mayRest reports whether the members may skip idle time; see loop.Rest. They may not while a

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/clock"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/testcluster"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/callctx"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/testport"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // machines makes three directories look like the machines of docs/disasters.md. It starts

@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/connmem"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/base/connmem"
 )
 
 // tlsListener bounds the processor time and the memory of handshakes, as the client port does.

@@ -19,9 +19,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // listenHTTPS serves nothing but 404, until stop is called or the test ends.

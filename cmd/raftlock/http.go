@@ -18,8 +18,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/statuspage"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/serve/statuspage"
 	"github.com/raftlock/raftlock/prommetrics"
 )
 

@@ -20,10 +20,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/certs"
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // fetch returns the status and the body, or 0 and the error. host may be empty.

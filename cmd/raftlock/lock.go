@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 )
 
 const (

@@ -22,8 +22,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // worker is a command that must never run twice at a time. It says so in a file

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
 )
 
 // What differs from run to run in what is said of locks and members.

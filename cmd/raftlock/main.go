@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftlock/raftlock/internal/buildinfo"
-	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
 )
 
 func main() {

@@ -19,10 +19,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/raftlock/raftlock/internal/buildinfo"
-	"github.com/raftlock/raftlock/internal/supervise"
-	"github.com/raftlock/raftlock/internal/testsize"
-	"github.com/raftlock/raftlock/internal/walstore"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what was said to testdata")

@@ -22,7 +22,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/pb"
 )
 

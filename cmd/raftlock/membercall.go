@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 )
 
 func TestErrorNamesTheProgramOnce(t *testing.T) {

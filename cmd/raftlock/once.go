@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 )
 
 func onceCommand() *cobra.Command {

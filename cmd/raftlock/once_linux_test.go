@@ -14,8 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/supervise"
 )
 
 // ends runs a command line, and checks its exit code and what it says on standard error.

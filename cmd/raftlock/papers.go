@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/certs"
+	"github.com/raftlock/raftlock/internal/base/certs"
 )
 
 // papersOf are the files with which a member proves who it is to one side, and

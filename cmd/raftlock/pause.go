@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/connlimit"
-	"github.com/raftlock/raftlock/internal/connmem"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/base/connmem"
 )
 
 // lastPause gives a client time to read an answer, before the unread rest of its request resets the connection.

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 // While net/http has a connection, it keeps the request and the client's certificates.

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/recovery"
+	"github.com/raftlock/raftlock/internal/adapter/recovery"
 )
 
 // recovering are the flags that recover and restore share.

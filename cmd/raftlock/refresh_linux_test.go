@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // The answer to an acquire is late. Meanwhile somebody has forced the lock, and the first renewal

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/testport"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // securityScript is all commands of docs/security.md, for three members on this machine.

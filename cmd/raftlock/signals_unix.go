@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 )
 
 // endings are the signals that end the wait for a lock. Once there is a command

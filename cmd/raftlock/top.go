@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftlock/raftlock/internal/overview"
+	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 
 func topCommand() *cobra.Command {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/overview"
+	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 
 func TestTopShowsMembersLocksAndQueues(t *testing.T) {

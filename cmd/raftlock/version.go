@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/raftlock/raftlock/internal/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
 )
 
 func versionCommand() *cobra.Command {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 )
 
 // witness is a client that notes, in the time that all processes of the machine

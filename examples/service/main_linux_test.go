@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/certtest"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 func TestMain(m *testing.M) {

@@ -15,7 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/fence"
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 func TestMain(m *testing.M) {

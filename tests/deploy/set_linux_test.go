@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var seedFlag = flag.Uint64("e2e.seed", 0, "what the moments of the crashes are drawn from; 0 = a new one")

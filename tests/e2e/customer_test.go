@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
 )
 
 const (
@@ -32,7 +31,7 @@ type customerConfig struct {
 	Name      string
 	Endpoints []string
 	Journal   string // the file to write what happens to
-	Base      supervise.Instant
+	Base      bootTime
 	Seed      uint64
 	Retries   int
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 const (

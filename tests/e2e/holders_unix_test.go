@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // resource is what a lock protects: it takes no write with a token smaller than

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/supervise"
 )
 
 // instanceTTL is that of an instance's locks.
@@ -41,7 +40,7 @@ func (c *child) startInstance(job int64) error {
 	return nil
 }
 
-func (in *instance) note(at supervise.Instant, what string, n int64) {
+func (in *instance) note(at bootTime, what string, n int64) {
 	if _, err := fmt.Fprintln(in.log, at, os.Getpid(), what, n); err != nil {
 		panic(err)
 	}
@@ -49,7 +48,7 @@ func (in *instance) note(at supervise.Instant, what string, n int64) {
 
 // lead notes instants at which its context was alive. It reads the clock first.
 func (in *instance) lead(ctx context.Context, token int64) error {
-	for now := supervise.Now(); ctx.Err() == nil; now = supervise.Now() {
+	for now := bootNow(); ctx.Err() == nil; now = bootNow() {
 		in.note(now, "leads", token)
 		<-time.After(10 * time.Millisecond)
 	}
@@ -61,24 +60,24 @@ func (in *instance) runJobs(job int64) {
 		var work context.Context
 		ran, err := client.Once(context.Background(), in.locks, fmt.Sprint("job-", job), longTTL, func(ctx context.Context, _ int64) error {
 			work = ctx
-			if now := supervise.Now(); ctx.Err() == nil {
+			if now := bootNow(); ctx.Err() == nil {
 				in.note(now, "begins", job)
 			}
 			<-time.After(rand.N(100 * time.Millisecond))
 			if ctx.Err() == nil {
-				in.note(supervise.Now(), "succeeds", job)
+				in.note(bootNow(), "succeeds", job)
 			}
 			return nil
 		}, client.WithTTL(instanceTTL))
 		switch {
 		case err != nil:
-			in.note(supervise.Now(), "fails", job)
+			in.note(bootNow(), "fails", job)
 			<-time.After(10 * time.Millisecond)
 			continue
 		case ran && !errors.Is(context.Cause(work), client.ErrLockLost):
-			in.note(supervise.Now(), "records", job)
+			in.note(bootNow(), "records", job)
 		default: // done elsewhere, or recorded here after the lock was lost
-			in.note(supervise.Now(), "skips", job)
+			in.note(bootNow(), "skips", job)
 		}
 		job++
 	}

@@ -12,8 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/supervise"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var instanceKills = flag.Int("instance-kills", 0, "kill so many instances, and require a new leader within the TTL and 2 s")
@@ -40,9 +39,9 @@ func TestLongInstancesAreKilled(t *testing.T) {
 	for range cmp.Or(*instanceKills, 4) {
 		<-time.After(time.Duration(d.Int64N(int64(300 * time.Millisecond))))
 		victim := f.names()[d.IntN(3)]
-		before := supervise.Now()
+		before := bootNow()
 		f.at(victim).kill()
-		longest = max(longest, log.awaitWork(f, supervise.Now()).Sub(before))
+		longest = max(longest, log.awaitWork(f, bootNow()).Sub(before))
 		f.start(victim).await(eventReady)
 		f.at(victim).must(request{Op: "instance", Version: log.done})
 	}
@@ -62,7 +61,7 @@ func TestLongInstancesAreKilled(t *testing.T) {
 
 // deed is a line that an instance has written.
 type deed struct {
-	at      supervise.Instant
+	at      bootTime
 	process int
 	what    string
 	n       int64
@@ -97,7 +96,7 @@ func (l *deeds) read() []deed {
 
 // awaitWork waits until somebody has led after an instant, and a job has been done. It
 // returns when the first was.
-func (l *deeds) awaitWork(f *fleet, after supervise.Instant) (led supervise.Instant) {
+func (l *deeds) awaitWork(f *fleet, after bootTime) (led bootTime) {
 	l.t.Helper()
 	recorded := false
 	f.eventually("an instance leads, and a job is done", func() bool {

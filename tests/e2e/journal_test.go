@@ -13,7 +13,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
-	"github.com/raftlock/raftlock/internal/supervise"
 )
 
 // journal is a client whose operations are in a file as soon as they begin, and
@@ -27,7 +26,7 @@ import (
 type journal struct {
 	client.Client
 	name string
-	base supervise.Instant // what instants are counted from
+	base bootTime // what instants are counted from
 
 	mu   sync.Mutex
 	file *os.File
@@ -41,7 +40,7 @@ type entry struct {
 	Op     history.Op
 }
 
-func newJournal(c client.Client, name, file string, base supervise.Instant) (*journal, error) {
+func newJournal(c client.Client, name, file string, base bootTime) (*journal, error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
@@ -74,7 +73,7 @@ func (j *journal) write(number int, op history.Op) {
 	j.err = errors.Join(j.err, err)
 }
 
-func (j *journal) instant() time.Duration { return time.Duration(supervise.Now() - j.base) }
+func (j *journal) instant() time.Duration { return time.Duration(bootNow() - j.base) }
 
 // noted makes a call with a recorder of its own.
 func noted[R any](j *journal, call func(c client.Client) (R, error)) (R, error) {
@@ -175,3 +174,8 @@ func readJournal(file string, into *history.History) error {
 		into.Ops[i] = e.Op
 	}
 }
+
+// bootTime is a reading of CLOCK_BOOTTIME, which all processes of a machine share.
+type bootTime int64
+
+func (b bootTime) Sub(earlier bootTime) time.Duration { return time.Duration(b - earlier) }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var (

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var (

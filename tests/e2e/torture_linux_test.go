@@ -23,8 +23,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/history"
-	"github.com/raftlock/raftlock/internal/supervise"
-	"github.com/raftlock/raftlock/internal/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // recovery is how long a cluster may take until it serves again when its faults
@@ -67,7 +66,7 @@ type arena struct {
 	d      *rand.Rand
 	bin    string
 	tracer string // strace, if it works here
-	base   supervise.Instant
+	base   bootTime
 	dir    string
 
 	servers   []*server
@@ -86,7 +85,7 @@ type arena struct {
 
 func newArena(t *testing.T, bin, tracer string, size int) *arena {
 	a := &arena{
-		t: t, d: dice(t), bin: bin, tracer: tracer, base: supervise.Now(), dir: t.TempDir(),
+		t: t, d: dice(t), bin: bin, tracer: tracer, base: bootNow(), dir: t.TempDir(),
 		listen: map[string]string{}, peers: map[string]map[string]*relay{}, clients: map[string]*relay{}, struck: map[string]int{},
 	}
 	a.connect(size)

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/raftlock/raftlock/internal/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
 // withJunk adds a certificate of 20 kB to a chain. Parsed, it takes 1.5 MB.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/connlimit"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/pb"
 )
 

@@ -1,0 +1,201 @@
+package recovery
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// copyAttempts is how often Backup copies a directory that changes meanwhile.
+const copyAttempts = 5
+
+const (
+	// scratchPrefix begins the name of a backup's temporary directory.
+	scratchPrefix = ".raftlock-backup-"
+	// staleAfter is far longer than a backup takes. A younger directory may be in use.
+	staleAfter = 12 * time.Hour
+)
+
+// Backup writes what a data directory knows to a file, which is a snapshot. The member may
+// run. An older file of that name is replaced only by a whole new one. It returns how many
+// locks are held. It needs room for a copy of the directory beside the file.
+func Backup(ctx context.Context, dir, file string) (held int, err error) {
+	if !walstore.HasCluster(dir) {
+		return 0, fmt.Errorf("%s is not the data directory of a member that has served", dir)
+	}
+	if old, err := os.Lstat(file); err == nil && !old.Mode().IsRegular() { // such as /dev/stdout
+		return 0, fmt.Errorf("%s is not a regular file, and the backup would replace it: give another name", file)
+	}
+	parent, name := filepath.Split(file) // filepath.Dir misreads ".." behind a symbolic link
+	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
+		return 0, err
+	}
+	if walstore.IsReserved(dir, parent, name) {
+		return 0, fmt.Errorf("%s belongs to a member: write the backup outside its data directory", file)
+	}
+	removeStale(parent)
+	scratch, err := os.MkdirTemp(parent, scratchPrefix)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	var s *state
+	for attempt := 0; attempt < copyAttempts && s == nil && ctx.Err() == nil; attempt++ {
+		s, err = readCopy(dir, filepath.Join(scratch, "copy"))
+	}
+	if err = cmp.Or(ctx.Err(), err); err != nil {
+		return 0, fmt.Errorf("read %s: %w", dir, err)
+	}
+	whole := filepath.Join(scratch, "backup")
+	if err := s.write(whole); err != nil {
+		return 0, err
+	}
+	return s.table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
+}
+
+// removeStale removes the temporary directories that killed backups have left in parent.
+// A failure must not cost the backup, so it is ignored.
+func removeStale(parent string) {
+	entries, _ := os.ReadDir(parent)
+	for _, entry := range entries {
+		if !entry.IsDir() || !strings.HasPrefix(entry.Name(), scratchPrefix) {
+			continue
+		}
+		if info, err := entry.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
+			_ = os.RemoveAll(filepath.Join(parent, entry.Name()))
+		}
+	}
+}
+
+// readCopy reads a directory that may be in use, by way of a copy.
+func readCopy(dir, scratch string) (*state, error) {
+	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
+		return nil, err
+	}
+	if err := walstore.Copy(dir, scratch); err != nil {
+		return nil, err
+	}
+	disk, err := walstore.Open(walstore.Config{Dir: scratch})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = disk.Close() }() // the copy is deleted
+	s, _, err := read(disk)
+	return s, err
+}
+
+func (s *state) write(name string) error {
+	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	if err = s.table.View().WriteSnapshot(file, s.header); err == nil {
+		err = file.Sync()
+	}
+	return errors.Join(err, file.Close())
+}
+
+// Target is the member that Restore makes.
+type Target struct {
+	Dir, Name string
+	// ClusterName is the one in the members' configuration. Default "raftlock".
+	ClusterName string
+	// Members are the names of all members. Default: those in the backup.
+	Members []string
+}
+
+// Restore makes the first data directory of a new cluster from a backup. Without a file it
+// begins with no locks, and with a new cluster id. The directory must be empty or missing.
+// If the process dies while it writes, no member starts on the directory: call Restore again.
+func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, err error) {
+	old, err := readBackup(file)
+	if err == nil {
+		err = to.check(old)
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	self := storage.MemberID{NodeID: bootstrap.RandomID()}
+	self.Incarnation = self.NodeID
+	next, report, err := old.successor(to.Name, self, o)
+	if err != nil || o.DryRun {
+		return report, err
+	}
+	disk, err := walstore.Create(walstore.Config{Dir: to.Dir})
+	if err != nil {
+		return Report{}, err
+	}
+	defer func() { err = errors.Join(err, disk.Close()) }()
+	id := storage.Identity{Name: to.Name, ClusterName: cmp.Or(to.ClusterName, "raftlock"), Incarnation: self.Incarnation}
+	if _, err := disk.Load(); err != nil {
+		return Report{}, err
+	}
+	if err := disk.SaveIdentity(id); err != nil {
+		return Report{}, err
+	}
+	id.ClusterID, id.Members = next.header.Cluster, map[string]storage.MemberID{to.Name: self}
+	id.Started, id.Joined, id.JoinedAt = true, true, next.header.Index
+	id.Configured = slices.Sorted(slices.Values(append([]string{to.Name}, report.Others...)))
+	if err := disk.Join(id); err != nil {
+		return Report{}, err
+	}
+	if err := next.install(ctx, disk); err != nil {
+		return Report{}, err
+	}
+	return report, disk.Finish()
+}
+
+func readBackup(name string) (*state, error) {
+	if name == "" {
+		return emptyState(bootstrap.RandomID()), nil
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	loaded := fsm.Loaded{Table: raftlock.NewStateMachine()}
+	if loaded.Header, err = loaded.Table.Restore(bufio.NewReader(file)); err == nil {
+		err = loaded.Fits(loaded.Header.Cluster, command.NewestFormat)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is no backup that this version can read: %w", name, err)
+	}
+	return &state{header: *loaded.Header, table: loaded.Table, term: loaded.Header.Term}, nil
+}
+
+// check refuses a target that cannot be. It gives the state the target's members.
+func (to *Target) check(s *state) error {
+	if len(to.Members) > 0 {
+		s.header.Members.Members = nil
+	}
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(to.Members))) {
+		if why := membership.BadName(name); why != "" {
+			return fmt.Errorf("member %q: %s", name, why)
+		}
+		s.header.Members.Members = append(s.header.Members.Members, membership.Member{Name: name})
+	}
+	if s.header.Members.Find(to.Name) == nil {
+		var names []string
+		for _, m := range s.header.Members.Members {
+			names = append(names, m.Name)
+		}
+		return fmt.Errorf("%q is not among the members %v", to.Name, names)
+	}
+	return walstore.CanCreate(to.Dir)
+}

@@ -1,0 +1,121 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// state is all that is known of the old cluster.
+type state struct {
+	header snapshot.Header // as of the last entry
+	table  fsm.Machine
+
+	term       uint64        // the highest that was seen
+	wall       int64         // the latest wall clock of a leader, µs; 0 if the log has no entry
+	longestTTL time.Duration // in the entries
+}
+
+// read applies a member's whole log. That includes entries which it does not know to be
+// committed: their callers may have been answered. If they were not, a grant runs out
+// unused, or a holder is told that it has lost its lock.
+func read(disk storage.Storage) (*state, *storage.Identity, error) {
+	found, err := disk.Load()
+	if err != nil {
+		return nil, nil, err
+	}
+	if id := found.Identity; id != nil && !id.Started && found.Hard.GetTerm() > 1 { // it has taken Started back
+		return nil, nil, errors.New("this member has ended as a second cluster: use another member's directory; " +
+			"if it has met another cluster by mistake, correct the addresses, and let it serve again first")
+	}
+	if found.Identity == nil || !found.Identity.Started || found.Snapshot.GetIndex() == 0 {
+		return nil, nil, errors.New("this member has never served, and knows no locks: use another member's directory")
+	}
+	s, err := firstState(disk, &found)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range found.Entries {
+		if err := s.apply(e); err != nil {
+			return nil, nil, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+		}
+	}
+	s.term = max(s.header.Term, found.Hard.GetTerm())
+	return s, found.Identity, nil
+}
+
+// firstState is the state that a log begins after.
+func firstState(disk storage.Storage, found *storage.Recovered) (*state, error) {
+	id := found.Identity
+	if index := found.Snapshot.GetIndex(); index > snapshot.FirstIndex {
+		loaded, err := fsm.Load(disk, index, raftlock.NewStateMachine())
+		if err == nil {
+			err = loaded.Fits(id.ClusterID, command.NewestFormat)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("snapshot %d: %w", index, err)
+		}
+		return &state{header: *loaded.Header, table: loaded.Table}, nil
+	}
+	s := emptyState(id.ClusterID)
+	s.header.Conf = snapshot.ConfOf(found.Snapshot.GetConfState())
+	for _, name := range membership.Names(id.Members) {
+		m := id.Members[name]
+		s.header.Members.Members = append(s.header.Members.Members, membership.Member{
+			Name: name, Since: snapshot.FirstIndex, Node: m.NodeID, Incarnation: m.Incarnation, Voter: true,
+		})
+	}
+	return s, nil
+}
+
+func emptyState(cluster uint64) *state {
+	return &state{table: raftlock.NewStateMachine(), term: 1, header: snapshot.Header{
+		Format: command.OldestFormat, Cluster: cluster, Index: snapshot.FirstIndex, Term: 1,
+		Members: membership.Roster{Index: snapshot.FirstIndex},
+	}}
+}
+
+func (s *state) apply(e *raftpb.Entry) error {
+	s.header.Index, s.header.Term = e.GetIndex(), e.GetTerm()
+	switch {
+	case e.GetType() == raftpb.EntryConfChangeV2:
+		change, _, err := membership.ChangeIn(e)
+		if err != nil {
+			return err
+		}
+		if next, err := s.header.Members.Apply(&change, e.GetIndex()); err == nil { // members ignore one that does not fit
+			s.header.Members = *next
+		}
+		return nil
+	case e.GetType() != raftpb.EntryNormal:
+		return fmt.Errorf("%w: entry of type %v", raftlock.ErrUnknownFormat, e.GetType())
+	case len(e.GetData()) == 0:
+		return nil
+	}
+	var entry command.Entry
+	if err := command.NewestFormat.DecodeEntryInto(e.GetData(), &entry); err != nil {
+		return err
+	}
+	s.table.ApplyEach(&entry, nil)
+	s.header.Format = max(s.header.Format, entry.Format)
+	if entry.Wall <= maxToken { // the table ignores an absurd clock, too
+		s.wall = max(s.wall, entry.Wall)
+	}
+	for i := range entry.Commands {
+		if c := &entry.Commands[i]; !strings.HasSuffix(c.Lock, input.DoneSuffix) { // no work runs under a job's record
+			s.longestTTL = max(s.longestTTL, time.Duration(c.TTL))
+		}
+	}
+	return nil
+}

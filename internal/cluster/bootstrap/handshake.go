@@ -1,0 +1,406 @@
+package bootstrap
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// Hello is the first thing each side of a stream says, in JSON. The dialer says
+// it first; the answer is a hello too, or carries a refusal. Members that are
+// not yet a cluster agree on one through nothing but hellos (see Bootstrap).
+type Hello struct {
+	// Protocol is the newest version of the frames that this member speaks; two
+	// members speak the older one's. Entries is the newest format of log entries,
+	// and of the commands and results in frames, that it reads.
+	Protocol int `json:"protocol"`
+	Entries  int `json:"entries"`
+
+	// Identity says who the dialler is; its Members are those that it knows by
+	// now. A member whose place waits for it has no incarnation there.
+	storage.Identity
+	// MembersAt is how far in the log Members reach: of two members that know
+	// each other differently, the one whose number is greater is right.
+	MembersAt uint64 `json:"members_at,string,omitempty"`
+	// Left are the ids of the clusters that it has forgotten, oldest first. They stand for
+	// Identity.Forgotten, which is not sent. Older builds ignore them.
+	Left []uint64 `json:"left,omitempty"`
+	// told: Members are from a peer, not from the log, and may lack the empty places. It is not sent.
+	told bool
+	// Addresses are where the members are reached, told by who brings something, and
+	// to one that is admitted or may not know them all.
+	Addresses map[string]string `json:"addresses,omitempty"`
+
+	Target        string   `json:"target"`  // whom the dialer means to reach
+	Initial       []string `json:"initial"` // the names of its InitialCluster, or of Members
+	ClientAddress string   `json:"client_address,omitempty"`
+	// Frames: the dialer will send raft's messages on this stream, and its calls too if
+	// one of the two does not take them apart; Calls: calls; Snapshot: a snapshot.
+	// Otherwise it only asks.
+	Frames   bool `json:"frames,omitempty"`
+	Calls    bool `json:"calls,omitempty"`
+	Snapshot bool `json:"snapshot,omitempty"`
+
+	// WantsReport asks how the member is, and Report answers. Older builds ignore both.
+	WantsReport bool            `json:"wants_report,omitempty"`
+	Report      json.RawMessage `json:"report,omitempty"`
+
+	// Client is set if the dialer is no member, and in the answer to it. Such a hello has no
+	// name and no protocol, so older builds refuse it.
+	Client *ClientHello `json:"client,omitempty"`
+
+	Refusal *Refusal `json:"refusal,omitempty"` // in an answer
+}
+
+// ClientHello is from an instance that runs as a client. It asks for ClientAddress.
+type ClientHello struct {
+	Name string `json:"name,omitempty"`
+	// Missing are the members that it has never reached.
+	Missing []string `json:"missing,omitempty"`
+}
+
+// Refusal says why a stream is not accepted.
+type Refusal struct {
+	// DiskLost: the one who is refused has another incarnation than the one
+	// this cluster knows under its name.
+	DiskLost bool `json:"disk_lost,omitempty"`
+	// Removed: it was a member, and is none any more.
+	Removed bool `json:"removed,omitempty"`
+	// PlaceKept comes with Removed: its name has a place. Older builds do not say so.
+	PlaceKept bool `json:"place_kept,omitempty"`
+	// PlaceUnknown comes with Removed: its name may have a place that the one who refuses
+	// does not know.
+	PlaceUnknown bool `json:"place_unknown,omitempty"`
+	// Vacant: a place waits for it, and is not its own yet.
+	Vacant bool `json:"vacant,omitempty"`
+	// Unsure: no majority has confirmed DiskLost. A place may have been made for it
+	// since, of which the one who refuses has not heard.
+	Unsure bool `json:"unsure,omitempty"`
+	// Voters comes with Unsure: how many members vote, as far as the one who refuses knows.
+	// It is 0 if that is unknown, and from older builds.
+	Voters int    `json:"voters,omitempty"`
+	Text   string `json:"text"`
+}
+
+// oldestProtocol and NewestProtocol are the versions of the frames that this
+// build speaks. From the second on, calls have a stream of their own.
+const (
+	oldestProtocol = 1
+	NewestProtocol = 2
+)
+
+// TakesCallsApart reports whether a peer takes calls over a stream of their own. One that
+// does not would take such a stream for a question.
+func (h *Hello) TakesCallsApart() bool { return h.Protocol >= 2 }
+
+// CarriesCalls reports whether calls come on a stream, with or without raft's messages.
+func (h *Hello) CarriesCalls() bool { return h.Calls || !h.TakesCallsApart() }
+
+// These bound the work that a stranger's hello can cause. Hundreds can come at once.
+const (
+	maxHello      = 1 << 20 // bytes
+	maxHelloParts = 2048    // each member takes fewer than 10
+	maxHelloNames = 2048    // bytes of the names and the address that a refusal repeats
+)
+
+func (h *Hello) Encode() ([]byte, error) { return json.Marshal(h) }
+
+func DecodeHello(b []byte) (Hello, error) {
+	var h Hello
+	if len(b) > maxHello {
+		return h, fmt.Errorf("hello of %d bytes", len(b))
+	}
+	if !utf8.Valid(b) {
+		return h, errors.New("decode hello: it is not UTF-8")
+	}
+	if parts := countParts(b); parts > maxHelloParts {
+		return h, fmt.Errorf("hello of %d parts", parts)
+	}
+	if err := json.Unmarshal(b, &h); err != nil {
+		return Hello{}, fmt.Errorf("decode hello: %w", err)
+	}
+	if size := len(h.Name) + len(h.ClusterName) + len(h.Target) + len(h.Addresses[h.Name]); size > maxHelloNames {
+		return Hello{}, fmt.Errorf("hello with names of %d bytes", size)
+	}
+	return h, nil
+}
+
+// countParts returns about how many values a JSON text has.
+func countParts(text []byte) (parts int) {
+	inString := false
+	for i := 0; i < len(text); i++ {
+		switch text[i] {
+		case '\\':
+			i++
+		case '"':
+			inString = !inString
+		case ',', '[', '{':
+			if !inString {
+				parts++
+			}
+		}
+	}
+	return parts
+}
+
+// ErrRefused is in the error when a peer refuses this member, or this member a
+// peer. It is tried again: a configuration may be mended while members run.
+var ErrRefused = errors.New("refused")
+
+// ErrTooEarly is in a refusal that is usual while a member starts or joins. Members hear of
+// that one after the other. It adds no words to ErrRefused: the refusal itself says why.
+var ErrTooEarly = fmt.Errorf("%w", ErrRefused)
+
+func Refused(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+}
+
+// verify compares a peer's hello with this member's. The error says who has a problem:
+//
+//   - ErrDiskLost, ErrRemoved: this member
+//   - ErrPeerDiskLost, errPeerRemoved: the peer
+//   - ErrVacant: the peer is expected, but not admitted yet
+//   - ErrRefused: anything else
+func (h *Hello) verify(theirs *Hello) error {
+	switch {
+	case theirs.Protocol < oldestProtocol:
+		return Refused("%s speaks protocols up to %d, this member %d and newer: upgrade it first", theirs.Name, theirs.Protocol, oldestProtocol)
+	case theirs.Entries < int(command.OldestFormat):
+		return Refused("%s reads log entries up to format %d, this member writes %d and newer: upgrade it first", theirs.Name, theirs.Entries, command.OldestFormat)
+	case theirs.ClusterName != h.ClusterName:
+		return Refused("%s is of cluster %q, this member of %q", theirs.Name, theirs.ClusterName, h.ClusterName)
+	case theirs.Target != h.Name:
+		return Refused("%s means to reach %q, this is %q: check the peer addresses", theirs.Name, theirs.Target, h.Name)
+	case theirs.Name == h.Name, h.Members == nil && !slices.Contains(h.Initial, theirs.Name):
+		return h.Stranger(theirs)
+	case theirs.Incarnation == 0: // no member has it, but every empty place
+		return h.Stranger(theirs)
+	}
+	return h.verifyMembers(theirs)
+}
+
+func (h *Hello) Stranger(theirs *Hello) error {
+	return Refused("%q is not another member of this cluster %v", theirs.Name, h.Initial)
+}
+
+// Unknown refuses a peer of whose place this member knows nothing.
+func (h *Hello) Unknown(theirs *Hello) error {
+	if theirs.Members == nil && h.told {
+		return fmt.Errorf("%w: this member has not caught up, and does not know whether %q has a place", ErrTooEarly, theirs.Name)
+	}
+	return h.Stranger(theirs)
+}
+
+func (h *Hello) verifyMembers(theirs *Hello) error {
+	if h.Members != nil && theirs.Members != nil && h.ClusterID != theirs.ClusterID {
+		return h.verifyForeign(theirs)
+	}
+	us, them := h.verifyUs(theirs), h.verifyThem(theirs)
+	switch removed := errors.Is(them, errPeerRemoved); {
+	case us != nil && (!removed || !errors.Is(us, ErrRefused)):
+		return us
+	case them != nil:
+		return them // that it was removed one must hear also who does not know this member
+	}
+	if h.Members == nil && theirs.Members == nil && !slices.Equal(h.Initial, theirs.Initial) {
+		return Refused("%s was given the initial members %v, this member %v", theirs.Name, theirs.Initial, h.Initial)
+	}
+	if theirs.CarriesData() && (h.Members == nil || theirs.Members == nil) {
+		return fmt.Errorf("%w: the cluster is not formed yet", ErrTooEarly)
+	}
+	return nil
+}
+
+// verifyForeign looks at a member of another cluster with the same name. Usually an address
+// is wrong. Only isSplitFrom can show that one of the two is a second cluster.
+func (h *Hello) verifyForeign(theirs *Hello) error {
+	switch {
+	case h.isSplitFrom(theirs):
+		return fmt.Errorf("%w: %s is of a cluster %q (id %x) that knows member %q, and not with this data directory, which has made "+
+			"a cluster of its own (id %x); with all present members in InitialCluster, %s; if the two have nothing to do with each other, "+
+			"give them other cluster names", ErrSplit, theirs.Name, h.ClusterName, theirs.ClusterID, h.Name, h.ClusterID, diskLostRemedy(h.Name))
+	case theirs.isSplitFrom(h):
+		return fmt.Errorf("%w: the data directory of member %q is not the one that this cluster knows, and has made a cluster of its own (id %x)",
+			ErrPeerDiskLost, theirs.Name, theirs.ClusterID)
+	}
+	return Refused("%s belongs to another cluster %q (id %x) than this member (id %x)",
+		theirs.Name, h.ClusterName, theirs.ClusterID, h.ClusterID)
+}
+
+// isSplitFrom reports whether h is a second cluster that was made by accident. That happens
+// when a cluster of one has grown, and its first member starts alone on an empty disk.
+// Then h has no other member, and other knows h's name with another disk.
+func (h *Hello) isSplitFrom(other *Hello) bool {
+	was, known := other.Members[h.Name]
+	return h.isLoneFounder() && other.MembersAt > snapshot.FirstIndex && known && was.Incarnation != h.Incarnation
+}
+
+// isLoneFounder reports whether h has made its cluster, and is its only member that has come.
+func (h *Hello) isLoneFounder() bool {
+	for name, m := range h.Members {
+		if name != h.Name && m.Incarnation != 0 {
+			return false
+		}
+	}
+	return h.Members != nil && !h.Joined
+}
+
+// verifyUs looks at what a peer knows of this member.
+func (h *Hello) verifyUs(theirs *Hello) error {
+	m, known := theirs.Members[h.Name]
+	switch {
+	case theirs.Members == nil || known && m.Incarnation == h.Incarnation:
+		return nil
+	case h.Members == nil && !known:
+		return Refused("%s knows no member %q, only %v: add it there first", theirs.Name, h.Name, membership.Names(theirs.Members))
+	case h.Members == nil && m.Incarnation == 0:
+		return nil // it keeps a place for this member
+	case h.Members == nil && !theirs.Started:
+		return Refused("%s", anotherDirectory(h.Name))
+	case h.Members == nil || known && theirs.MembersAt == h.MembersAt:
+		return fmt.Errorf("%w: %s knows member %q with another data directory; %s",
+			membership.ErrDiskLost, theirs.Name, h.Name, diskLostRemedy(h.Name))
+	case theirs.MembersAt > h.MembersAt:
+		return fmt.Errorf("%w, says %s: %s", membership.ErrRemoved, theirs.Name, membership.RemovedRemedy)
+	}
+	return fmt.Errorf("%w: %s does not know this member yet", ErrTooEarly, theirs.Name)
+}
+
+// verifyThem looks at what this member knows of a peer.
+func (h *Hello) verifyThem(theirs *Hello) error {
+	m, known := h.Members[theirs.Name]
+	switch {
+	case h.Members == nil || known && m.Incarnation == theirs.Incarnation:
+		return nil
+	case theirs.Members == nil && !known:
+		return h.Unknown(theirs)
+	case theirs.Members == nil && m.Incarnation == 0:
+		return fmt.Errorf("%w: member %q has not come yet", ErrVacant, theirs.Name)
+	case theirs.Members == nil && !h.Started:
+		return Refused("%s", anotherDirectory(theirs.Name))
+	case theirs.Members == nil || known && theirs.MembersAt == h.MembersAt:
+		return fmt.Errorf("%w: member %q has another data directory than this cluster knows", ErrPeerDiskLost, theirs.Name)
+	case h.MembersAt > theirs.MembersAt:
+		return fmt.Errorf("%w: the member %q of this data directory was removed or replaced", errPeerRemoved, theirs.Name)
+	}
+	return fmt.Errorf("%w: this member does not know %s yet", ErrTooEarly, theirs.Name)
+}
+
+// In the error of verify: that the peer has lost its disk, that it was removed,
+// that a place waits for it. In that of CheckAnswer: that a peer which may be behind says
+// that this member has lost its disk.
+var (
+	ErrPeerDiskLost = errors.New("disk lost")
+	errPeerRemoved  = errors.New("removed")
+	ErrVacant       = errors.New("not admitted yet")
+	errUnsure       = errors.New("the peer knows this member with another disk, but may be behind") // health shows only this
+)
+
+// ErrSplit is in the error of verify when this member has founded its cluster again
+// and alone: see isSplitFrom.
+var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost)
+
+// diskLostRemedy is what the operator of a member that lost its disk can do,
+// whichever side finds out.
+func diskLostRemedy(name string) string {
+	return fmt.Sprintf("put that directory back, or call ReplaceMember(%q) at a member that runs "+
+		"(raftlock member replace %s) and start this one again, with an empty data directory; "+
+		"if most disks are lost, use raftlock recover instead (docs/disasters.md)", name, name)
+}
+
+// anotherDirectory says of the first start that a disk was lost in it, see isVoid.
+func anotherDirectory(name string) string {
+	return fmt.Sprintf("member %q has another data directory than when this first start began; the first start begins anew by itself "+
+		"when all members are up; if it does not, more than half of the directories are other ones: "+
+		"empty all data directories if no member has ever served, or see docs/disasters.md", name)
+}
+
+// Answer is the hello that answers theirs, and the error that its refusal says.
+func (h Hello) Answer(theirs *Hello) (Hello, error) {
+	h.Target, h.Frames, h.Calls, h.Snapshot = theirs.Name, theirs.Frames, theirs.Calls, theirs.Snapshot
+	err := h.verify(theirs)
+	if err != nil {
+		h.Refusal = &Refusal{
+			Text: err.Error(), DiskLost: errors.Is(err, ErrPeerDiskLost),
+			Removed: errors.Is(err, errPeerRemoved), Vacant: errors.Is(err, ErrVacant),
+		}
+		_, hasPlace := h.Members[theirs.Name]
+		h.Refusal.PlaceKept = h.Refusal.Removed && hasPlace
+		h.Refusal.PlaceUnknown = h.Refusal.Removed && !hasPlace && h.told
+	}
+	return h, err
+}
+
+// For returns as much of an answer as the dialer may hear. The numbers of members are for
+// members: a stranger only hears the refusal. A dialer with an incarnation that this member
+// knows is no stranger. It needs the numbers to end its first start: see isServedBy and isVoid.
+// For the same reason, a member in its first start hides nothing from the other names in its
+// InitialCluster. Only of those does it know what their certificates must say. A doubted
+// member is not Started either, but its Initial also has the names that were added.
+func (h Hello) For(theirs *Hello) Hello {
+	known := theirs.Incarnation != 0 && h.Members[theirs.Name].Incarnation == theirs.Incarnation
+	firstStart := !h.Started && h.MembersAt <= snapshot.FirstIndex
+	expected := firstStart && theirs.Name != h.Name && slices.Contains(h.Initial, theirs.Name)
+	if h.Refusal != nil && !known && !expected {
+		return Hello{Refusal: h.Refusal}
+	}
+	return h
+}
+
+// CheckAnswer turns an answer into the error that it means for the dialer.
+func (h *Hello) CheckAnswer(answer *Hello, target string) error {
+	switch r := answer.Refusal; {
+	case r == nil:
+	case r.Removed && r.PlaceUnknown:
+		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrPlaceUnknown, target, r.Text, membership.RemovedRemedy)
+	case r.Removed:
+		return fmt.Errorf("%w: by %s: %s; %s", membership.Removed(r.PlaceKept), target, r.Text, membership.RemovedRemedy)
+	case r.DiskLost && r.Unsure:
+		return fmt.Errorf("%w: by %s: %s, but cannot reach a majority to be sure; %s", errUnsure, target, r.Text, diskLostRemedy(h.Name))
+	case r.DiskLost && h.isLoneFounder():
+		return fmt.Errorf("%w: by %s: %s; %s", ErrSplit, target, r.Text, diskLostRemedy(h.Name))
+	case r.DiskLost:
+		return fmt.Errorf("%w: by %s: %s; %s", membership.ErrDiskLost, target, r.Text, diskLostRemedy(h.Name))
+	case r.Vacant:
+		return fmt.Errorf("%w, says %s: %s", ErrVacant, target, r.Text)
+	default:
+		return Refused("by %s: %s", target, r.Text)
+	}
+	if answer.Name != target {
+		return Refused("%q answers at the address of %q", answer.Name, target)
+	}
+	return h.verify(answer)
+}
+
+// Purpose is what a stream is opened for.
+type Purpose uint8
+
+const (
+	Asks Purpose = iota
+	SendsRaft
+	SendsCalls
+	SendsSnapshot
+	AsksForReport
+)
+
+// CarriesData reports whether more comes on the stream than hellos: both sides must be
+// members of a cluster then.
+func (h *Hello) CarriesData() bool { return h.Frames || h.Calls || h.Snapshot }
+
+// Newest is the newest format that a member reads.
+func (h *Hello) Newest() command.Format { return command.Format(min(h.Entries, 255)) }
+
+// HandshakeTimeout bounds the exchange of hellos at the member that is dialed.
+const HandshakeTimeout = 5 * time.Second
+
+// GreetLimit bounds a dial and its hellos. If a name server is silent, a resolver asks the next
+// one after 5 s. A much longer limit would delay the return after a network cut: TCP backs off.
+const GreetLimit = 8 * time.Second

@@ -1,0 +1,593 @@
+package peers
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/observe"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/codec"
+	"github.com/raftlock/raftlock/internal/model/frame"
+	"github.com/raftlock/raftlock/internal/model/membership"
+)
+
+// The meeting of members: greeting a peer, being greeted, receiving its frames.
+
+// greet opens a stream to a member and shakes hands. It blocks at most
+// GreetLimit. The error is around ErrDiskLost when the peer says so. With an error
+// comes the answer of a peer that refuses, if there is one.
+func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (Stream, bootstrap.Hello, error) {
+	ctx, cancel := p.life.Clock.WithTimeout(ctx, bootstrap.GreetLimit)
+	defer cancel()
+	addr, err := p.Address(name)
+	if err != nil {
+		return nil, bootstrap.Hello{}, err
+	}
+	if p.cfg.Dial == nil {
+		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: this member was opened without a Transport", name)
+	}
+	stream, err := p.cfg.Dial(ctx, addr)
+	if err != nil {
+		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+	}
+	if checked, ok := stream.(certified); ok {
+		if err := checked.SpeaksFor(name, addr); err != nil {
+			_ = stream.Close() // the certificate is the error that matters
+			return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+		}
+	}
+	mine := p.bootstrap.Hello(name, why)
+	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
+	mine.WantsReport = why == bootstrap.AsksForReport
+	answer, err := exchange(ctx, stream, &mine)
+	if err == nil {
+		err = mine.CheckAnswer(&answer, name)
+	}
+	if p.judgesByOldMembers(&mine, err) {
+		err = errNotStarted
+	}
+	if err == nil {
+		p.learn(&answer)
+	}
+	if err != nil {
+		_ = stream.Close() // the handshake's error is the one that matters
+		return nil, answer, fmt.Errorf("handshake with %s: %w", name, err)
+	}
+	return stream, answer, nil
+}
+
+// exchange says hello and takes the answer.
+func exchange(ctx context.Context, stream Stream, mine *bootstrap.Hello) (bootstrap.Hello, error) {
+	stop := context.AfterFunc(ctx, func() { _ = stream.Close() })
+	defer stop()
+	b, err := mine.Encode()
+	if err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
+	}
+	if err := stream.Send(b); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("send hello: %w", err)
+	}
+	if b, err = stream.Recv(); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("receive hello: %w", err)
+	}
+	return bootstrap.DecodeHello(b)
+}
+
+// Ask meets a member without sending frames, as members that are not yet a
+// cluster do.
+func (p *Peers) Ask(ctx context.Context, name string) (answer bootstrap.Hello, err error) {
+	err = p.life.Guard(func() (err error) { // each question has a goroutine of its own
+		answer, err = p.ask(ctx, name)
+		return err
+	})
+	if errors.Is(err, lifetime.ErrPanicked) {
+		p.life.End(fmt.Errorf("ask %s: %w", name, err))
+	}
+	return answer, err
+}
+
+func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
+	addr, _ := p.Address(name) // greet says so if there is none
+	if !p.missing.wasAsked(name) {
+		p.loop.Explain(p.missing.note(name, addr, errNoAnswerYet))
+	}
+	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+	if err != nil && ctx.Err() != nil {
+		return answer, err // nobody waits for that member any more
+	}
+	p.loop.Explain(cmp.Or(p.bootstrap.Obstacle(), p.missing.note(name, addr, err)))
+	if err != nil {
+		if why := plainly(err); p.askLogLimit.isNew(name + " " + why) {
+			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)
+		}
+		return answer, err
+	}
+	p.bootstrap.NoteHello(&answer)
+	if p.bootstrap.Identity().Members[name].Incarnation == answer.Incarnation { // or it may be of another cluster
+		p.met(&answer)
+	}
+	return answer, stream.Close()
+}
+
+// Stuck tells health and the log why the first start cannot go on, although nobody is missing.
+func (p *Peers) Stuck(why string) {
+	p.loop.Explain(why)
+	if p.askLogLimit.isNew(why) {
+		p.life.Logger.Warn("the first start needs an operator", "reason", why)
+	}
+}
+
+// AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.
+// If a peer says that this member was removed, or is a second cluster, it returns that error.
+// It blocks at most GreetLimit.
+func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
+	ctx, cancel := context.WithCancelCause(p.life.Ctx)
+	defer cancel(nil)
+	var asking sync.WaitGroup
+	var found atomic.Bool
+	for name := range p.cfg.Boot.InitialCluster {
+		if name == p.cfg.Boot.Name {
+			continue
+		}
+		asking.Go(func() {
+			_ = p.life.Guard(func() error { // it logs a panic, and that is no answer
+				stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+				if err == nil {
+					_ = stream.Close() // it has answered
+				}
+				if isVerdict(err) {
+					cancel(err)
+				} else if fits(&answer) { // also with an error: this member may not know the peer yet
+					found.Store(true)
+					cancel(nil)
+				}
+				return nil
+			})
+		})
+	}
+	asking.Wait()
+	if why := context.Cause(ctx); isVerdict(why) {
+		return false, why
+	}
+	return found.Load(), nil
+}
+
+// isVerdict reports whether a peer has refused this data directory, whatever InitialCluster names.
+func isVerdict(err error) bool {
+	return errors.Is(err, membership.ErrRemoved) || errors.Is(err, bootstrap.ErrSplit)
+}
+
+// Accept serves one stream of a peer: its hello, then its frames, until it ends.
+func (p *Peers) Accept(stream Stream) {
+	session := p.sessions.Add(1) // before the peer hears of it, and can open the next one
+	var theirs bootstrap.Hello
+	err := p.life.Guard(func() (err error) {
+		theirs, err = p.welcome(stream)
+		switch {
+		case err != nil:
+			return err
+		case theirs.Snapshot:
+			return p.receiveSnapshot(stream, &theirs)
+		case theirs.Frames, theirs.Calls:
+			return p.receiveFrames(stream, theirs, session)
+		}
+		return nil
+	})
+	if errors.Is(err, bootstrap.ErrSplit) {
+		p.life.End(err) // it asks nobody itself, and grants locks that the first cluster has granted
+	} else if err != nil && !errors.Is(err, bootstrap.ErrTooEarly) && p.life.Ctx.Err() == nil {
+		p.logFailure(&theirs, err)
+	}
+}
+
+// logFailure logs why a stream of a peer was refused, or has ended.
+func (p *Peers) logFailure(theirs *bootstrap.Hello, err error) {
+	why := err.Error()
+	why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
+	if !p.logLimitFor(theirs.Name, err).isNew(why) {
+		return
+	}
+	if _, ok := errors.AsType[formerMemberError](err); ok {
+		p.life.Logger.Info("a connection from a former member was refused", "reason", why)
+		return
+	}
+	if errors.Is(err, membership.ErrRemoved) && p.outboxOf(theirs) != nil { // it ends when its own hello is answered so
+		p.life.Logger.Info("another member says that this one was removed", "reason", why)
+		return
+	}
+	p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
+}
+
+// formerMemberError refuses a peer that was removed. That is no fault: it may hear of its removal this way.
+type formerMemberError struct{ error }
+
+func (e formerMemberError) Unwrap() error { return e.error }
+
+// logLimitFor returns the limit for warnings about who has this name. Strangers have their
+// own, so that they cannot hide the warnings about members. Only a known address tells the two
+// apart. A stranger with many hosts can still hide that a member's certificate is refused.
+func (p *Peers) logLimitFor(name string, why error) *logLimiter {
+	if _, err := p.Address(name); err != nil {
+		return &p.strangerLogLimit
+	}
+	if _, ok := errors.AsType[certificateError](why); ok {
+		return &p.certificateLogLimit
+	}
+	return &p.logLimit
+}
+
+// certificateError refuses a peer whose certificate does not fit its name.
+type certificateError struct{ error }
+
+func (e certificateError) Unwrap() error { return e.error }
+
+// maxLine is how much the log says of an error, in bytes: a peer chooses the names in it.
+const maxLine = 1000
+
+// welcome takes a peer's hello and answers it. The error is that of the
+// refusal, also when the peer has been told. The hello comes with that error, and with no other.
+func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
+	timer := p.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = stream.Close() })
+	defer timer.Stop()
+	b, err := stream.Recv()
+	if err != nil {
+		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
+	}
+	theirs, err := p.hellos.decode(stream, b)
+	if errors.Is(err, errUnread) {
+		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
+	}
+	if err != nil {
+		return bootstrap.Hello{}, err
+	}
+	if theirs.Client != nil {
+		return bootstrap.Hello{}, p.answerClient(stream, &theirs)
+	}
+	// First: the place has the address that the certificate must fit.
+	answer, refused := bootstrap.Hello{}, p.lookForPlace(&theirs)
+	if refused == nil {
+		refused = p.speaksFor(stream, &theirs)
+	}
+	if refused == nil {
+		answer, refused = p.reply(&theirs)
+		p.observe(&theirs, &answer, refused)
+		if r := answer.Refusal; r != nil && r.Removed {
+			refused = formerMemberError{refused}
+		}
+	} else {
+		reason := observe.Certificate
+		if errors.Is(refused, bootstrap.ErrTooEarly) {
+			reason = observe.NotStarted
+		}
+		p.cfg.Recorder.PeerRefused(reason)
+		answer.Refusal = p.refuseCertificate(&theirs, refused)
+	}
+	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {
+		limited.Trust() // before the peer has the answer, and begins to send
+	}
+	if refused == nil {
+		p.bootstrap.NoteHello(&theirs) // before the answer, on which the peer may end
+	}
+	answer = answer.For(&theirs)
+	if b, err = answer.Encode(); err != nil {
+		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
+	}
+	if err := stream.Send(b); err != nil && refused == nil { // the peer warns if it wanted the answer
+		p.life.Logger.Debug("a connection from another member has ended", "peer", theirs.Name, "reason", err)
+		return bootstrap.Hello{}, nil
+	}
+	if refused != nil {
+		_, _ = stream.Recv() // until the peer has read the answer and goes
+		return theirs, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
+	}
+	if !theirs.CarriesData() {
+		_, _ = stream.Recv() // likewise
+	}
+	return theirs, nil
+}
+
+// missHello is the error of a stream without a hello. One that only ends is no fault: a member
+// may end while it dials. If that member goes on, it warns itself.
+func (p *Peers) missHello(why error, timedOut bool) error {
+	if timedOut {
+		return fmt.Errorf("receive hello: %w", why)
+	}
+	if p.strangerLogLimit.isNew("no hello") {
+		p.life.Logger.Debug("a connection has ended before its hello", "reason", why)
+	}
+	return nil
+}
+
+// helloTurns decodes one large hello at a time, and one small one. A stranger can send
+// hundreds at once, and the loop would wait for a processor behind all of them.
+type helloTurns struct{ small, large *helloQueue }
+
+type helloQueue struct {
+	turn    chan struct{} // holds a token while a hello is decoded
+	most    int32         // may wait
+	waiting atomic.Int32
+}
+
+const (
+	// smallHello is how many bytes a hello may have that never waits behind large ones. So a
+	// stranger delays most members only for a moment.
+	smallHello = 8 << 10
+	// maxLargeHellos may wait. A hello stays after its stream's end, unless the stream is watched.
+	maxLargeHellos = 256
+	// maxSmallHellos is far more than can be open. So no single burst keeps a member out.
+	maxSmallHellos = 1024
+)
+
+func newHelloTurns() helloTurns {
+	return helloTurns{
+		small: &helloQueue{turn: make(chan struct{}, 1), most: maxSmallHellos},
+		large: &helloQueue{turn: make(chan struct{}, 1), most: maxLargeHellos},
+	}
+}
+
+// watched is a stream that tells when its connection is closed.
+type watched interface{ Gone() <-chan struct{} }
+
+var errUnread = errors.New("the connection was closed before its hello was read")
+
+// decode waits only while the stream is open. So the transport's limits on strangers bound the
+// queue. Otherwise a stranger who says hello and hangs up could keep it full.
+func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
+	queue := h.small
+	if len(b) > smallHello {
+		queue = h.large
+	}
+	defer queue.waiting.Add(-1)
+	if queue.waiting.Add(1) > queue.most {
+		return bootstrap.Hello{}, errors.New("too many hellos come at once")
+	}
+	var gone <-chan struct{}
+	if w, ok := stream.(watched); ok {
+		gone = w.Gone()
+	}
+	select {
+	case queue.turn <- struct{}{}:
+	case <-gone:
+		return bootstrap.Hello{}, errUnread
+	}
+	defer func() { <-queue.turn }()
+	return bootstrap.DecodeHello(b)
+}
+
+// errNotStarted refuses a peer for a moment: members start one after the other.
+var errNotStarted = fmt.Errorf("%w: this member is not started yet", bootstrap.ErrTooEarly)
+
+// certified is a stream that knows the certificate of its peer.
+type certified interface {
+	// SpeaksFor returns an error if the certificate is not that of this member.
+	SpeaksFor(name, addr string) error
+}
+
+// speaksFor refuses who shows the certificate of another than it says it is: a client, for
+// instance, whose certificate is of the same authority. Of one whose address is not known
+// here, the address that it tells has to do; who tells none is nobody.
+//
+// The address that is known here may be outdated. So this member still learns from a peer whose
+// certificate fits the address that it tells. That peer's next hello may then be accepted.
+func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
+	checked, ok := stream.(certified)
+	if !ok {
+		return nil
+	}
+	said := theirs.Addresses[theirs.Name]
+	addr, err := p.Address(theirs.Name)
+	if err != nil {
+		addr = said
+	}
+	err = checked.SpeaksFor(theirs.Name, addr)
+	if err == nil {
+		return nil
+	}
+	if addr == "" {
+		mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		return mine.Unknown(theirs)
+	}
+	if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
+		p.learn(theirs)
+	}
+	return certificateError{bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)}
+}
+
+// refuseCertificate tells a peer why its certificate is refused, or that it was removed.
+// The name of a removed member may be at another host by now, which its certificate lacks.
+func (p *Peers) refuseCertificate(theirs *bootstrap.Hello, why error) *bootstrap.Refusal {
+	loading := p.bootstrap.Loading()                                           // first: until it ends, the hello has old members
+	answer, _ := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs) // only its refusal is used
+	if r := answer.Refusal; r != nil && r.Removed && !loading {
+		return r
+	}
+	return &bootstrap.Refusal{Text: why.Error()}
+}
+
+// reply is the answer to a peer's hello, and the error that its refusal says.
+func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+	p.learn(theirs)
+	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
+	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
+	answer, refused := mine.Answer(theirs)
+	loading = loading || p.bootstrap.Loading() || p.judgesByOldMembers(&mine, refused)
+	if loading || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
+		refused = errNotStarted
+		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
+		return answer, refused
+	}
+	if errors.Is(refused, membership.ErrDiskLost) && mine.Members == nil {
+		// The peer may have missed a replacement. This member finds out by asking all of them.
+		answer.Refusal.Text = "its data directory is new, and it has not joined the cluster" // the peer logs this, so give no advice
+		return answer, errNotStarted
+	}
+	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil {
+		caughtUp := p.catchUp()
+		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		answer, refused = mine.Answer(theirs)
+		if answer.Refusal != nil {
+			answer.Refusal.Unsure = !caughtUp
+		}
+	}
+	if errors.Is(refused, bootstrap.ErrVacant) {
+		answer, refused = p.fillPlace(theirs)
+	}
+	if refused == nil && p.isAboutToJoin(theirs) {
+		answer, refused = p.confirmAdmission(theirs)
+	}
+	if r := answer.Refusal; r != nil && r.Unsure {
+		r.Voters = p.directory.Load().roster.Voters()
+	}
+	if refused == nil && theirs.MembersAt < answer.MembersAt && p.loop.IsRunning() {
+		answer.Addresses = p.addresses()
+	}
+	return answer, refused
+}
+
+// lookForPlace catches up before a follower calls a newcomer a stranger: the leader may have
+// made its place already. Strangers can cause this, so only one hello waits at a time.
+// If this member cannot tell, it returns a refusal that blames nobody.
+func (p *Peers) lookForPlace(theirs *bootstrap.Hello) error {
+	if !p.mayLackPlace(theirs) || p.asksLeader() || !p.mayLackPlace(theirs) { // the place may have come meanwhile
+		return nil
+	}
+	return fmt.Errorf("%w: this member could not ask a leader, and does not know whether %q has a place", bootstrap.ErrTooEarly, theirs.Name)
+}
+
+// mayLackPlace reports whether a hello fits a newcomer of this cluster, whose name this follower does not know.
+func (p *Peers) mayLackPlace(theirs *bootstrap.Hello) bool {
+	known, boot := p.directory.Load().roster, p.cfg.Boot
+	fits := theirs.Members == nil && theirs.ClusterName == boot.ClusterName && theirs.Target == boot.Name
+	return fits && known.Find(theirs.Name) == nil && known.Voters() > 0 && !p.loop.Leader().Leads
+}
+
+// askPause bounds how often strangers can make a follower ask. The leader asks all members each time.
+const askPause = 50 * time.Millisecond
+
+// asksLeader is catchUp for one hello at a time. False means that this member may be behind.
+func (p *Peers) asksLeader() bool {
+	if p.loop.Leader().Lead == 0 || !p.looking.CompareAndSwap(false, true) {
+		return false
+	}
+	defer p.looking.Store(false)
+	return p.life.Pause(p.life.Ctx, askPause) == nil && p.catchUp()
+}
+
+// fillPlace admits a newcomer, and answers it.
+func (p *Peers) fillPlace(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+	admitted := p.admit(theirs)
+	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
+	if errors.Is(refused, bootstrap.ErrVacant) && admitted == nil {
+		refused = fmt.Errorf("%w: %s has not applied the admission yet", bootstrap.ErrTooEarly, p.cfg.Boot.Name)
+		answer.Refusal.Text = refused.Error()
+	} else if refused != nil && admitted != nil {
+		refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
+		answer.Refusal.Text = refused.Error()
+	}
+	if r := answer.Refusal; r != nil && r.DiskLost {
+		r.Unsure = true // this member may be behind, and the place may be empty again
+	}
+	return answer, refused
+}
+
+// isAboutToJoin reports whether an accepted peer is a newcomer that has not heard of its
+// admission. An initial member that has forgotten its cluster is none: a majority may need it.
+// Only the log tells the two apart: a roster from a peer does not say who votes.
+func (p *Peers) isAboutToJoin(theirs *bootstrap.Hello) bool {
+	if theirs.Members != nil || p.directory.Load().roster.Find(theirs.Name) == nil {
+		return false
+	}
+	st, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).Status)
+	if err != nil {
+		return true // this member has ended, and confirms nothing
+	}
+	place := st.Roster.ByNode(theirs.Incarnation)
+	return place == nil || !place.Voter
+}
+
+// confirmAdmission answers a newcomer after a majority has confirmed the members. It may have
+// been replaced and admitted again with the same id. If it joined by the first admission, it
+// would take that replacement for its end.
+func (p *Peers) confirmAdmission(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+	caughtUp := p.catchUp()
+	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
+	if !caughtUp {
+		refused = fmt.Errorf("%w: no majority has confirmed the place of member %q", bootstrap.ErrVacant, theirs.Name)
+		answer.Refusal = &bootstrap.Refusal{Text: refused.Error(), Vacant: true}
+	}
+	return answer, refused
+}
+
+// judgesByOldMembers reports whether this member takes itself for a second cluster, or a peer's
+// disk for lost, by members that are older than those in its storage. That is so while it
+// applies its log again.
+func (p *Peers) judgesByOldMembers(mine *bootstrap.Hello, refused error) bool {
+	ends := errors.Is(refused, bootstrap.ErrSplit) || errors.Is(refused, bootstrap.ErrPeerDiskLost)
+	return ends && p.cfg.Stored != nil && mine.MembersAt < p.cfg.Stored.Index
+}
+
+// receiveFrames brings a peer's frames into the loop. What is not a frame of
+// that peer ends the stream, never the member.
+func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uint64) error {
+	o := p.outboxOf(&theirs)
+	if o == nil {
+		return formerMemberError{bootstrap.Refused("%q is not a member", theirs.Name)}
+	}
+	defer context.AfterFunc(o.ctx, func() { _ = stream.Close() })()
+	id := p.bootstrap.Identity()
+	carries := replica.Cargo{Raft: theirs.Frames, Calls: theirs.CarriesCalls()}
+	announce := func() {
+		p.met(&theirs)
+		o.noteInbound()
+		p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
+	}
+	if !o.inbound.add(session, stream, carries, announce) {
+		return nil // a peer that still uses the stream opens a new one
+	}
+	defer o.inbound.remove(session)
+	defer p.loop.DoInOrder(func(r *replica.Replica) { r.InboundDown(o.id, session) })
+	flow := loop.Stream{Peer: o.id, Session: session}
+	for {
+		b, err := stream.Recv()
+		if err != nil { // the outbox warns if the peer stays away
+			p.life.Logger.Debug("a connection from another member has ended", "peer", theirs.Name, "reason", err)
+			return nil
+		}
+		f, err := p.frameOf(b, &theirs, o.id, id.NodeID())
+		if err != nil {
+			return fmt.Errorf("receive from %s: %w", theirs.Name, err)
+		}
+		if !p.loop.Receive(&flow, f, len(b)) {
+			return lifetime.ErrClosed
+		}
+		if carries.Calls && o.inbound.callsMoved(session) {
+			return nil // ends the stream
+		}
+	}
+}
+
+// frameOf reads a frame, and refuses what does not belong on the stream that it came over.
+func (p *Peers) frameOf(b []byte, theirs *bootstrap.Hello, from, self uint64) (frame.Frame, error) {
+	f, err := frame.Decode(b, p.cfg.Boot.Newest)
+	if err != nil {
+		return f, err
+	}
+	if len(f.Messages) > 0 && !theirs.Frames || len(f.Forwards) > 0 && !theirs.CarriesCalls() {
+		return f, fmt.Errorf("%w: raft's messages and calls on one stream", codec.ErrMalformed)
+	}
+	for _, m := range f.Messages {
+		if err := frame.CheckMessage(m, from, self); err != nil {
+			return f, err
+		}
+	}
+	return f, nil
+}

@@ -1,0 +1,54 @@
+package peers
+
+import (
+	"context"
+	"errors"
+
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/observe"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+)
+
+// What the peers tell an operator.
+
+// AskForReport asks a member how it is. An older build answers with an empty report. The
+// error is a short text for people.
+func (p *Peers) AskForReport(ctx context.Context, name string) ([]byte, error) {
+	stream, answer, err := p.greet(ctx, name, bootstrap.AsksForReport)
+	if err != nil {
+		return nil, errors.New(plainly(err))
+	}
+	_ = stream.Close() // the report is here
+	return answer.Report, nil
+}
+
+// observe counts a refusal, or adds this member's report to the answer if the peer wants it.
+func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
+	switch r := answer.Refusal; {
+	case r == nil && theirs.WantsReport:
+		answer.Report, _ = p.cfg.Report() // without one, the peer says that it has none
+	case r == nil:
+	case r.DiskLost:
+		p.cfg.Recorder.PeerRefused(observe.DiskLost)
+	case r.Removed:
+		p.cfg.Recorder.PeerRefused(observe.Removed)
+	case r.Vacant || errors.Is(refused, bootstrap.ErrTooEarly):
+		p.cfg.Recorder.PeerRefused(observe.NotStarted)
+	default:
+		p.cfg.Recorder.PeerRefused(observe.Mismatch)
+	}
+}
+
+// warnUnreachable logs a peer that is gone. It may be this member that is cut off, so the
+// line says nothing about the others.
+func (p *Peers) warnUnreachable(name, why string) {
+	cutOff, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).LacksMajority)
+	switch {
+	case err != nil: // the member has ended
+	case !cutOff:
+		p.life.Logger.Warn("a member cannot be reached", "peer", name, "reason", why)
+	default:
+		p.life.Logger.Warn("a member cannot be reached, and this member has no majority: it cannot serve", "peer", name, "reason", why)
+	}
+}

@@ -1,0 +1,106 @@
+package peers
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/model/codec"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/frame"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
+	"github.com/raftlock/raftlock/storage"
+)
+
+// slowDisk is a disk whose snapshots take for ever to be read back.
+type slowDisk struct {
+	*storage.MemoryStorage
+	reads chan struct{} // one for each that has begun
+}
+
+func (d *slowDisk) CreateSnapshot(meta *raftpb.SnapshotMetadata) (storage.SnapshotSink, error) {
+	sink, err := d.MemoryStorage.CreateSnapshot(meta)
+	return &slowSink{sink, d.reads}, err
+}
+
+type slowSink struct {
+	storage.SnapshotSink
+	reads chan struct{}
+}
+
+func (s *slowSink) Commit(ctx context.Context) error {
+	s.reads <- struct{}{}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// chunksOf is a leader that sends a snapshot.
+type chunksOf struct {
+	Stream
+	left []byte
+}
+
+func (c *chunksOf) Send([]byte) error { return nil }
+
+func (c *chunksOf) Recv() ([]byte, error) {
+	chunk := c.left[:min(len(c.left), snapshotChunk)]
+	c.left = c.left[len(chunk):]
+	return chunk, nil
+}
+
+// receive has a member receive an empty table of its own cluster.
+func receive(t *testing.T, m *testMember, index uint64, newest command.Format) error {
+	header := snapshot.Header{
+		Format: newest, Cluster: m.bootstrap.Identity().ClusterID, Index: index, Term: 5, Conf: snapshot.Conf{Voters: []uint64{1}},
+	}
+	var b bytes.Buffer
+	if err := NewTable().View().WriteSnapshot(&b, header); err != nil {
+		t.Error(err)
+	}
+	s := &snapshotReceiver{stream: &chunksOf{left: b.Bytes()}, offer: &frame.Offer{Size: uint64(b.Len())}, progress: func() {}}
+	_, err := m.peers.receiveState(s, header.Meta())
+	return err
+}
+
+// A large snapshot that is read back, an own one or one from the leader, does not
+// hold up the end of a member.
+func TestCloseEndsTheReadingBack(t *testing.T) {
+	disk := &slowDisk{storage.NewMemoryStorage(), make(chan struct{}, 10)}
+	m := startMember(t, disk, nil)
+	received := make(chan error, 1)
+	go func() {
+		received <- receive(t, m, 77, command.NewestFormat)
+	}()
+	<-disk.reads
+	for i := 0; len(disk.reads) == 0; i++ { // until an own one is due
+		_, err := m.client().Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me"})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.close()
+	if err := <-received; !errors.Is(err, context.Canceled) {
+		t.Errorf("the one from the leader: %v", err)
+	}
+}
+
+// A snapshot that this member cannot go on from leaves nothing on its disk, however
+// often one is offered: a build that is too old is offered each new one of the leader.
+func TestRefusedSnapshotsLeaveNoFile(t *testing.T) {
+	disk := storage.NewMemoryStorage()
+	m := startMember(t, disk, nil)
+	for index := uint64(77); index < 80; index++ {
+		if err := receive(t, m, index, command.NewestFormat+1); !errors.Is(err, codec.ErrUnknownFormat) {
+			t.Fatalf("a snapshot of a newer format: %v", err)
+		}
+		if _, err := disk.OpenSnapshot(index); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("the refused snapshot %d is kept: %v", index, err)
+		}
+	}
+}

@@ -1,0 +1,249 @@
+package replica
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/internal/model/frame"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// withoutQuorum is a harness whose leader gets nothing committed and stays that serves:
+// one member is stopped, the other one hears it, and its disk hangs.
+func withoutQuorum(t *testing.T) (l *harness, leader, follower *testNode) {
+	l = newHarness(t, 3)
+	leader = l.leader()
+	follower = l.nodes[leader.id%3]
+	l.acquire(leader, "a", "holder", time.Minute)
+	l.pass(2 * testTick)
+	l.nodes[follower.id%3].stopped = true
+	follower.diskHung = true
+	return l, leader, follower
+}
+
+// reborn starts a member again. Its disk has lost nothing that it acknowledged.
+func (l *harness) reborn(n, leader *testNode) {
+	l.t.Helper()
+	n.life++
+	l.boot(n)
+	for range testElectionTicks {
+		if n.r.lead == leader.id {
+			return
+		}
+		l.pass(testTick)
+	}
+	l.t.Fatal("the member that was born again hears no leader")
+}
+
+// The answer to a call of an earlier life is not taken for that to a call of ours.
+func TestAnswerToAnEarlierLifeIsNotTaken(t *testing.T) {
+	l, leader, follower := withoutQuorum(t)
+	old := l.submit(follower, acquireOf("old", "old"))
+	l.settle()
+	l.reborn(follower, leader)
+	again := l.submit(follower, acquireOf("new", "new"))
+	l.settle()
+	for _, c := range []*Call{old, again} {
+		if rep, ok := repliedTo(c); ok {
+			t.Fatalf("answered without a majority: %+v", rep)
+		}
+	}
+	follower.diskHung = false
+	l.flush(follower)
+	l.pass(2 * testElection)
+	rep, ok := repliedTo(again)
+	if !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK || rep.Result.Lock.ID != "new" {
+		t.Errorf("%+v, %t", rep, ok)
+	}
+	if leader.r.leader.stage != leaderServing || leader.owner("old") != "old" {
+		t.Errorf("the call of the earlier life did not come through: stage %d, owner %q", leader.r.leader.stage, leader.owner("old"))
+	}
+}
+
+// A member that is told that a call of an earlier life waits says that nobody waits
+// for it: or its lock would be granted to nobody, for its whole TTL.
+func TestWaitOfAnEarlierLifeIsLeft(t *testing.T) {
+	l, leader, follower := withoutQuorum(t)
+	wait := acquireOf("a", "gone")
+	wait.Wait, wait.Timeout, wait.Request = true, command.Span(time.Minute), "r"
+	l.submit(follower, wait)
+	l.settle()
+	l.reborn(follower, leader)
+	follower.diskHung = false
+	l.flush(follower)
+	l.pass(testElection)
+	if !leader.isDetached(&wait) || len(leader.r.waiters.attached) != 0 || len(leader.r.waiters.forwarded) != 0 {
+		t.Errorf("it is detached: %t; %d calls wait, %d of others", leader.isDetached(&wait), len(leader.r.waiters.attached), len(leader.r.waiters.forwarded))
+	}
+}
+
+// A grant's metadata is up to ten thousand bytes: it goes to another member only for
+// callers who are shown it, and not with each of thousands of refusals.
+func TestRefusalsTravelWithoutMetadata(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	from := l.nodes[n.id%3]
+	take := acquireOf("a", "me")
+	take.Metadata = command.Metadata{{Key: "k", Value: "v"}}
+	grant := l.do(from, take).Result
+	renew := command.Command{Kind: command.Renew, Lock: "a", Client: "me", Version: grant.Lock.Version, TTL: command.Span(time.Minute)}
+	for what, got := range map[string]command.Result{"grant": grant, "renewal": l.do(from, renew).Result} {
+		if got.Code != pb.ErrorCode_OK || len(got.Lock.Metadata) != 1 {
+			t.Errorf("the %s: %+v", what, got)
+		}
+	}
+	renew.Client = "you"
+	for _, cmd := range []command.Command{acquireOf("a", "you"), renew} {
+		got := l.do(from, cmd).Result
+		if got.Code == pb.ErrorCode_OK || got.Lock.Owner != "me" || got.Lock.Version != grant.Lock.Version {
+			t.Errorf("the refusal: %+v", got)
+		}
+		if got.Lock.Metadata != nil {
+			t.Errorf("%v comes with %d entries of metadata", got.Code, len(got.Lock.Metadata))
+		}
+	}
+}
+
+// The answers to renewals and releases may overtake those to calls that come in crowds.
+func TestAnswersToCrowdsYield(t *testing.T) {
+	for kind, want := range map[command.Kind]bool{
+		command.Acquire: true, command.Enqueue: true, command.Withdraw: true, command.Detach: true,
+		command.Renew: false, command.Release: false,
+	} {
+		if got := answerTo(&Call{Cmd: command.Command{Kind: kind}}, &Reply{}).Yields; got != want {
+			t.Errorf("the answer to a command of kind %d yields: %t", kind, got)
+		}
+	}
+}
+
+// After an election a member may have thousands of calls for the new leader. It sends
+// what that can propose soon, and the rest as answers come; renewals do not wait behind
+// acquires.
+func TestLeaderIsSentWhatItHasRoomFor(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	from := l.nodes[n.id%3]
+	kept := l.acquire(from, "kept", "me", time.Minute).Result.Lock.Version
+	full := fullMetadata()
+	var calls []*Call
+	for i := range 2 * maxSentBytes / 10_000 {
+		take := acquireOf(fmt.Sprint(i), "me")
+		take.Metadata = full
+		calls = append(calls, l.submit(from, take))
+	}
+	calls = append(calls, l.submit(from, command.Command{Kind: command.Renew, Lock: "kept", Client: "me", Version: kept, TTL: command.Span(time.Minute)}))
+	n.stopped = true
+	l.turn(from, 0)
+	size, renewals := 0, 0
+	for _, c := range n.calls {
+		size += c.msg.Size()
+		if c.msg.Cmd.Kind == command.Renew {
+			renewals++
+		}
+	}
+	if size < maxSentBytes || size > maxSentBytes+maxSentBytes/10 || renewals != 1 {
+		t.Errorf("the leader is sent %d bytes at once, want about %d; %d renewals", size, maxSentBytes, renewals)
+	}
+	n.stopped = false
+	l.settle()
+	for i, c := range calls {
+		if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK {
+			t.Fatalf("call %d of %d: %+v, %t", i, len(calls), rep.Failure, ok)
+		}
+	}
+	if left := from.r.forwards.sent; left != ([lanes]load{}) {
+		t.Errorf("when all is answered, %+v counts as sent", left)
+	}
+}
+
+// A call that was sent stays on its way when its caller leaves. If that made room, callers
+// with short deadlines would fill a slow link, and renewals would wait behind their calls.
+func TestCallsThatWereGivenUpKeepTheirRoom(t *testing.T) {
+	for name, end := range map[string]func(l *harness, n, from *testNode){
+		"answered": func(l *harness, n, _ *testNode) {
+			n.stopped = false
+			l.settle()
+		},
+		"not sent": func(_ *harness, n, from *testNode) {
+			for _, c := range n.calls {
+				from.r.Unsent(c.msg.ID)
+			}
+		},
+		"stream lost": func(_ *harness, n, from *testNode) { from.r.OutboundDown(n.id, Cargo{Calls: true}) },
+		"overdue": func(l *harness, _, from *testNode) {
+			l.jump(2 * from.r.requestTimeout)
+			l.turn(from, 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newHarness(t, 3)
+			n := l.leader()
+			from := l.nodes[n.id%3]
+			n.stopped = true
+			full := fullMetadata()
+			for i := range 2 * maxSentBytes / 10_000 {
+				take := acquireOf(fmt.Sprint(i%10), fmt.Sprint(i))
+				take.Wait, take.Metadata = i%3 > 0, full
+				c := l.submit(from, take)
+				l.turn(from, 0)
+				if c.Cancel() {
+					from.r.Leave(c, frame.Cancelled)
+				}
+			}
+			l.turn(from, 0)
+			size := 0
+			for _, c := range n.calls {
+				size += c.msg.Size()
+			}
+			if size > maxSentBytes+maxSentBytes/10 {
+				t.Errorf("the leader is sent %d bytes before it answers, want about %d", size, maxSentBytes)
+			}
+			end(l, n, from)
+			if left := from.r.forwards.sent; left != ([lanes]load{}) {
+				t.Errorf("in the end, %+v counts as sent", left)
+			}
+		})
+	}
+}
+
+// fullMetadata is the most that a call may carry: about 10 kB.
+func fullMetadata() (full command.Metadata) {
+	for i := range input.MaxEntries {
+		full = append(full, command.Pair{Key: fmt.Sprintf("%064d", i), Value: strings.Repeat("v", input.MaxValue)})
+	}
+	return full
+}
+
+// A plain Acquire is held up until its leader leads again. Its repeat is refused meanwhile. The
+// table does not remember a plain call, so the leader must not propose it.
+func TestRefusedPlainAcquireIsNotGrantedLater(t *testing.T) {
+	l := newHarness(t, 3)
+	first, follower := l.leader(), l.node(2)
+	grant := l.acquire(first, "a", "me", time.Hour).Result.Lock
+	try := acquireOf("a", "you")
+	c := l.submit(follower, try)
+	l.turn(follower, 0)
+	late := first.calls
+	first.calls = nil
+	l.elect(l.node(3))
+	l.pass(partingTicks * testTick)
+	if rep, _ := repliedTo(c); len(late) != 1 || rep.Failure != failure.LeaderLost {
+		t.Fatalf("%d calls are held up, and the answer is %+v", len(late), rep.Failure)
+	}
+	try.Attempt++
+	if code := l.do(follower, try).Result.Code; code != pb.ErrorCode_LOCK_HELD {
+		t.Fatalf("the repeat gets %v", code)
+	}
+	l.do(follower, command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: grant.Version})
+	l.elect(first)
+	first.calls = late
+	l.settle()
+	if owner := first.owner("a"); owner != "" {
+		t.Errorf("%s holds the lock, although the call was refused", owner)
+	}
+}

@@ -1,0 +1,34 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+// A recovered cluster does not know all grants of the old one. So it grants nothing until
+// they have run out: as long as its table holds fsm.PauseLock. That table has no waiters,
+// and a leader proposes no Acquire and no Enqueue. So nothing can lead to a grant.
+
+// Pause returns how long a recovered cluster still grants nothing, and whether it pauses.
+func (r *Replica) Pause() (left time.Duration, paused bool) {
+	if !r.mayPause {
+		return 0, false
+	}
+	lock, _ := r.table.Info(fsm.PauseLock)
+	if !lock.Held() {
+		r.mayPause = false // only a snapshot brings the lock
+		return 0, false
+	}
+	return time.Duration(max(0, lock.End-r.clock.estimate())), true
+}
+
+// isPaused reports whether a call must be refused, because it could lead to a grant.
+func (r *Replica) isPaused(c *Call) bool {
+	if c.Read != readNone || c.Cmd.Kind != command.Acquire && c.Cmd.Kind != command.Enqueue {
+		return false
+	}
+	_, paused := r.Pause()
+	return paused
+}

@@ -1,0 +1,36 @@
+package replica
+
+import (
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/model/command"
+)
+
+// Each tick looks for calls that are overdue, and for those of silent members. With a million
+// waits, a look at each of them takes longer than the tick. This test plants calls that a look would end.
+func TestTickDoesNotVisitWaitingCalls(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, follower := l.leader(), l.nodes[1]
+	l.acquire(leader, "a", "me", testLimits.MaxTTL)
+	wait := acquireOf("a", "you")
+	wait.Wait, wait.Timeout = true, command.Span(testLimits.MaxWait)
+	c := l.submit(follower, wait)
+	l.settle()
+	if c.stage != stageAway || len(leader.r.waiters.forwarded) != 1 {
+		t.Fatal("the call does not wait at the leader")
+	}
+
+	c.stage, c.Spent = stageForwarded, follower.r.requestTimeout // overdue, if a tick looks
+	silent := l.nodes[2]
+	silent.stopped = true
+	trap := &Call{from: silent.id, session: 1, stage: stageProposed}
+	leader.r.waiters.forwarded[forwardedID{silent.id, 1}] = trap // not counted in ofMember
+	l.pass(5 * testElection)
+
+	if _, answered := repliedTo(c); answered {
+		t.Error("the follower visits its waiting calls")
+	}
+	if trap.leaving != 0 {
+		t.Error("the leader visits all waiting calls for a silent member that has none")
+	}
+}

@@ -1,7 +1,0 @@
-package localclient
-
-import "github.com/raftlock/raftlock/internal/fsm"
-
-// NewTable makes the real lock table. TestMain sets it, because only an external test may
-// import the root package.
-var NewTable func() fsm.Machine

@@ -1,0 +1,109 @@
+package fsm
+
+import (
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
+)
+
+// PauseLock is held in a recovered cluster for as long as that must grant nothing. No
+// client can take it. An operator can release it by force.
+const PauseLock = "raftlock:recovery"
+
+// PauseFormat is the first format whose leaders obey PauseLock.
+const PauseFormat command.Format = 3
+
+const recoveredPrefix = "recovered-"
+
+// RecoveredRequest is the request id that a recovery gives to the grant with that token.
+func RecoveredRequest(token int64) string { return recoveredPrefix + strconv.FormatInt(token, 10) }
+
+// IsRecovered reports whether a grant is from before a recovery.
+func IsRecovered(grant *command.Lock) bool {
+	return strings.HasPrefix(grant.Request, recoveredPrefix) && grant.Request == RecoveredRequest(grant.Version)
+}
+
+// Machine is the lock table as the code that replicates it sees it. One goroutine
+// owns it. No method blocks, except restore.
+type Machine interface {
+	// ApplyEach does what an entry says. If each is not nil, it gets each command's result
+	// as soon as that is known. The outcome's slices are valid until the next ApplyEach.
+	ApplyEach(e *command.Entry, each func(i int, r *command.Result)) Outcome
+	// Restore loads a snapshot into an empty table. After an error the table is of no use.
+	Restore(from io.Reader) (*snapshot.Header, error)
+
+	// Recovered returns a new table for a cluster that has lost the end of its log. It has
+	// the same grants, but for PauseLock, and no waiters. Its next token is above floor.
+	Recovered(floor int64) Machine
+
+	// Now is the stamp of the last entry.
+	Now() command.Time
+	// LastToken is the greatest token that was given.
+	LastToken() int64
+	// Revision grows with each grant and each end of a grant.
+	Revision() int64
+	// NextEnd is when the next grant or wait runs out; false if none does up to limit.
+	// Its cost grows with the limit.
+	NextEnd(limit command.Time) (command.Time, bool)
+	// Tidy corrects the outdated deadlines up to now, and a few of those that will soon come
+	// all at once. Call it at each tick. No result depends on it.
+	Tidy(now command.Time)
+	// NoEndBefore is a cheap bound: nextEnd is not earlier.
+	NoEndBefore() (command.Time, bool)
+	// NextForgetting is when the next freed lock or remembered request is due. It is
+	// command.Never if they are so few that one entry can forget them all.
+	NextForgetting() command.Time
+	// NextRoom is when the next freed lock is due. It is command.Never if the table has
+	// fewer locks and fewer bytes than these.
+	NextRoom(locks, bytes int64) command.Time
+	// Refuses reports whether an Acquire at that time would be refused with LOCK_HELD and
+	// change nothing. Then it needs no entry.
+	Refuses(c *command.Command, at command.Time) (command.Lock, bool)
+	// AwaitsClaim reports whether a command is a repeat with a RequestID, and its wait or
+	// grant may end soon unless a call claims it. The entry that detaches it may be on its way.
+	AwaitsClaim(c *command.Command) bool
+	// QuotaReached is the limit of its quota that would refuse an Acquire or Enqueue now; 0 if none would.
+	QuotaReached(c *command.Command) int64
+	// Info describes one lock; false if the table does not know it.
+	Info(id string) (command.Lock, bool)
+	// Grant is Info. If the lock has a grant with this token, it shows that one and not the first.
+	Grant(id string, token int64) (command.Lock, bool)
+	// InfoCost is how many further holders Info and Grant would visit now. They visit none,
+	// unless more has run out than the last entry could end.
+	InfoCost(id string) int
+	// Peek shows a lock with its first grant, even if that is overdue. It visits no other holder.
+	Peek(id string) command.Lock
+	// UsualHold is how long a lock was held lately; 0 if that is not known.
+	UsualHold(id string) command.Span
+
+	HeldCount() int
+	WaiterCount() int
+	ContestedCount() int // locks that have waiters
+
+	// Hash is equal for tables that have applied the same entries.
+	Hash() uint64
+	// View returns the state as it is now. It costs microseconds, whatever the size.
+	View() View
+}
+
+// View is the lock table at one entry. It never changes, and any goroutine may read it.
+type View interface {
+	// List returns one page of the locks that match a query.
+	List(q *Query) Page
+	// Revision is the table's at that entry.
+	Revision() int64
+	// Waiters lists a lock's queue in its order.
+	Waiters(id string) []Waiter
+	// OldestWaiter is when the oldest waiter joined its queue, by the wall clock in µs. It
+	// skips waiters whose metadata has the key except. False if there is none.
+	OldestWaiter(except string) (joined int64, ok bool)
+	// Describe adds the queue and the holders to a lock that was read at the same entry.
+	Describe(lock command.Lock) Listed
+	// DescribePart is Describe with only the clients that shown accepts. nil accepts all.
+	DescribePart(lock command.Lock, shown func(client string) bool) Listed
+	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
+	WriteSnapshot(w io.Writer, h snapshot.Header) error
+}

@@ -1,0 +1,146 @@
+package localclient
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/observe"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/serve/watchlog"
+)
+
+// Config is what the clients of a member are made from.
+type Config struct {
+	Name           string
+	Life           *lifetime.Lifetime
+	Loop           *loop.Loop
+	Limits         *replica.Limits
+	Watchers       *watchlog.Log
+	Tick           time.Duration
+	RequestTimeout time.Duration
+	// ElectionTimeout is the shortest silence of a leader that starts an election.
+	ElectionTimeout time.Duration
+	// Leader returns the leader's name and its address for clients. It must not block.
+	Leader func() (name, clientAddress string)
+	// AskPeer returns what Report returns at another member.
+	AskPeer func(ctx context.Context, name string) ([]byte, error)
+	// Warnings is raftlock.Config.Warnings. It may be nil.
+	Warnings func() []string
+	// Suspects returns a warning about clients that should perhaps be members, or "". It may be nil.
+	Suspects func() string
+	Recorder *observe.Recorder
+}
+
+// Member is what all clients of one member share.
+type Member struct {
+	cfg     Config
+	life    *lifetime.Lifetime
+	loop    *loop.Loop
+	started time.Time
+
+	listings chan struct{} // has a token for each listing that is being made
+	listers  listers
+
+	acquires    acquires
+	withdrawals withdrawal.Tracker
+	lastLeft    atomic.Pointer[time.Time] // see noteLeft
+
+	surveying sync.Mutex
+	survey    *survey // the last one
+}
+
+// withdrawLimit is how long a withdrawal is repeated. After that, a new term or the TTL
+// has ended the call.
+const withdrawLimit = 30 * time.Second
+
+// New prepares a member for clients.
+func New(cfg Config) *Member {
+	return &Member{
+		cfg: cfg, life: cfg.Life, loop: cfg.Loop, started: cfg.Life.Clock.Now(),
+		listings: make(chan struct{}, maxListings),
+	}
+}
+
+// NewClient returns a client of its own. Its Close closes only itself.
+func (m *Member) NewClient() client.Client { return newLocalClient(m) }
+
+// CatchUp returns when this member has applied all that was committed when it was
+// called. Its errors are those of a read, for the operation op.
+func (m *Member) CatchUp(ctx context.Context, op string) error {
+	_, err := newLocalClient(m).read(ctx, op, replica.ReadIndex, &client.GetLockInfoRequest{})
+	return err
+}
+
+// withdraw takes cancelled calls back in the background: their wait, or the grant that won the race.
+func (m *Member) withdraw(key withdrawal.Key, asker uint64) {
+	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request, Asker: asker}
+	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
+	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
+	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {
+		defer m.withdrawals.Done(key)
+		m.repeatWithdrawal(&cmd)
+	})
+	if !started {
+		m.withdrawals.Done(key)
+	}
+}
+
+// AwaitWithdrawals waits up to limit for the withdrawals that are under way: the member's end
+// would leave their grants held. It also waits without a leader: the next one may be near.
+func (m *Member) AwaitWithdrawals(limit time.Duration) {
+	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, limit)
+	defer cancel()
+	for ctx.Err() == nil && m.acquires.anyCancelled() { // it will need one of the next two steps
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
+	m.awaitUnheard(ctx)
+	for ctx.Err() == nil && m.withdrawals.Withdrawals() > 0 {
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
+}
+
+// noteLeft notes an Acquire that may have a grant, and may have no withdrawal. It was
+// cancelled, or its connection was lost.
+func (m *Member) noteLeft() { m.lastLeft.Store(new(m.life.Clock.Now())) }
+
+// reportUnheard tells the leader that nobody will hear of a grant. Close waits for that.
+func (m *Member) reportUnheard(res command.Result) {
+	m.loop.Do(func(r *replica.Replica) { r.Unheard(&res) })
+	m.noteLeft()
+}
+
+// awaitUnheard waits until the leader knows of each grant whose caller has left. Only this
+// member can tell it, and only after the answer has come.
+func (m *Member) awaitUnheard(ctx context.Context) {
+	if left := m.lastLeft.Load(); left == nil || m.life.Clock.Now().Sub(*left) > m.cfg.RequestTimeout {
+		return
+	}
+	_ = m.CatchUp(ctx, "Close") // it only lets the answers arrive that are on their way
+	for ctx.Err() == nil {
+		if open, err := loop.Look(ctx, m.loop, (*replica.Replica).HasUnheard); err != nil || !open {
+			return
+		}
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
+}
+
+func (m *Member) repeatWithdrawal(cmd *command.Command) {
+	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, withdrawLimit)
+	defer cancel()
+	for ctx.Err() == nil {
+		c := m.loop.NewCall(m.loop.Patience())
+		c.Cmd = *cmd
+		if f, _ := m.loop.Await(ctx, c); f == nil {
+			m.loop.Recycle(c)
+			return
+		}
+		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
+	}
+}

@@ -1,0 +1,181 @@
+package localclient
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/membership"
+)
+
+// How GetStatus learns about all members: it asks each one for a report, over the peer port.
+
+const (
+	// reportLimit is how long a member may take for its report.
+	reportLimit = time.Second
+	// surveyLife is how long the reports are used again. Each costs a connection, so
+	// callers must not decide how often members are asked.
+	surveyLife = 400 * time.Millisecond
+)
+
+// report is what a member says about itself. Members of different versions exchange its JSON.
+type report struct {
+	Role     string        `json:"role"`
+	Term     uint64        `json:"term"`
+	Problem  string        `json:"problem,omitempty"`
+	Warnings []string      `json:"warnings,omitempty"`
+	Disk     time.Duration `json:"disk_ns"`
+	Version  string        `json:"version"`
+	// Lags has all members, by name. Only a leader fills it.
+	Lags map[string]uint64 `json:"lags,omitempty"`
+
+	answered bool
+}
+
+// survey is one round of reports.
+type survey struct {
+	begun   time.Time
+	done    chan struct{} // closed when reports is filled
+	members []membership.Member
+	reports []report // of members
+}
+
+// Report returns this member's report for a peer.
+func (m *Member) Report() ([]byte, error) { return json.Marshal(m.report()) }
+
+func (m *Member) report() report {
+	if why := m.loop.WhyNotRunning(); why != "" {
+		return report{Problem: why, Version: buildinfo.Version()}
+	}
+	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, reportLimit)
+	defer cancel()
+	own, err := loop.Look(ctx, m.loop, m.raftReport)
+	if err != nil {
+		own.Problem = "the member is stuck, or is closing"
+	}
+	disk, slow := m.cfg.Recorder.Disk()
+	if slow {
+		own.Warnings = append(own.Warnings, fmt.Sprintf("the disk is slow: a write takes %v", disk.Round(time.Millisecond)))
+	}
+	if m.cfg.Warnings != nil {
+		own.Warnings = append(own.Warnings, m.cfg.Warnings()...)
+	}
+	own.Warnings = append(own.Warnings, m.suspects()...)
+	own.Disk, own.Version = disk, buildinfo.Version()
+	return own
+}
+
+func (m *Member) raftReport(r *replica.Replica) report {
+	st := r.Status()
+	own := report{Role: roleName(st.Role), Term: st.Term, Problem: m.notServing(&st), Warnings: pauseNote(r)}
+	// Each member says this itself. One that asks may be behind, and not know who votes.
+	if self := st.Roster.Find(m.cfg.Name); self == nil || !self.Voter {
+		own.Role = "Learner"
+	}
+	if st.Leads() {
+		own.Lags = map[string]uint64{m.cfg.Name: 0}
+		for _, p := range r.Progress() {
+			own.Lags[st.Roster.NameOf(p.Node)] = p.Lag
+		}
+	}
+	return own
+}
+
+// members describes all members. It returns nil if ctx ends first.
+func (m *Member) members(ctx context.Context, roster *membership.Roster) []*client.MemberStatus {
+	s := m.currentSurvey(roster)
+	select {
+	case <-s.done:
+		return s.statuses(m.cfg.Name)
+	case <-ctx.Done():
+	case <-m.life.Ctx.Done():
+	}
+	return nil
+}
+
+// currentSurvey returns the survey that is under way or recent, or begins one.
+func (m *Member) currentSurvey(roster *membership.Roster) *survey {
+	now := m.life.Clock.Now()
+	m.surveying.Lock()
+	defer m.surveying.Unlock()
+	if s := m.survey; s != nil && (!s.finished() || now.Sub(s.begun) < surveyLife) {
+		return s
+	}
+	s := &survey{begun: now, done: make(chan struct{}), members: roster.Members, reports: make([]report, len(roster.Members))}
+	m.survey = s
+	var asking sync.WaitGroup
+	for i, member := range s.members {
+		asking.Add(1)
+		if !m.life.Go("ask a member", func() { defer asking.Done(); s.reports[i] = m.ask(member) }) {
+			return s // the member has ended, and nobody waits
+		}
+	}
+	m.life.Go("ask the members", func() { asking.Wait(); close(s.done) })
+	return s
+}
+
+func (m *Member) ask(member membership.Member) (theirs report) {
+	switch {
+	case member.Name == m.cfg.Name:
+		theirs = m.report()
+	case member.Node == 0:
+		return report{Problem: "it was added or replaced, and has not joined yet: start it, or check its log and peer address"}
+	default:
+		ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, reportLimit)
+		defer cancel()
+		text, err := m.cfg.AskPeer(ctx, member.Name)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return report{Problem: fmt.Sprintf("it is silent for more than %v", reportLimit)}
+		case err != nil:
+			return report{Problem: err.Error()}
+		case json.Unmarshal(text, &theirs) != nil:
+			theirs = report{Warnings: []string{"it sends no report that this version can read: upgrade it"}}
+		}
+	}
+	theirs.answered = true
+	return theirs
+}
+
+func (s *survey) finished() bool {
+	select {
+	case <-s.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// statuses returns new values, which belong to the caller. self is the member that has asked.
+func (s *survey) statuses(self string) (list []*client.MemberStatus) {
+	var leader report
+	current := false // s.members says who votes now
+	for i, r := range s.reports {
+		if r.Lags != nil && r.Term >= leader.Term { // an old leader may not know yet that it is replaced
+			lag, known := r.Lags[self]
+			leader, current = r, known && lag == 0 && s.members[i].Voter
+		}
+	}
+	for i, member := range s.members {
+		r := s.reports[i]
+		if current && !member.Voter && r.Role == "Follower" { // an older build does not say it itself
+			r.Role = "Learner"
+		}
+		status := &client.MemberStatus{
+			Name: member.Name, Role: r.Role, Answers: r.answered, Problem: r.Problem, Warnings: slices.Clone(r.Warnings),
+			DiskLatency: r.Disk, Version: r.Version,
+		}
+		status.Lag, status.LagKnown = leader.Lags[member.Name]
+		list = append(list, status)
+	}
+	slices.SortFunc(list, func(a, b *client.MemberStatus) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}

@@ -1,0 +1,246 @@
+package localclient
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// What a member knows of itself: Health, GetStatus, GetBackoffAdvice. Only
+// GetStatus with IncludeMembers asks other members.
+
+// GetBackoffAdvice advises by this member's own table, which may be a moment
+// behind the leader's.
+func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
+	const op = "GetBackoffAdvice"
+	if req == nil {
+		return nil, ErrorOf(op, nilRequest, nil)
+	}
+	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
+		return nil, ErrorOf(op, f, nil)
+	}
+	id := req.LockID
+	return lookFor(ctx, c, op, func(r *replica.Replica) *client.BackoffAdvice {
+		lock := r.Table().Peek(id)
+		left := max(0, lock.End-r.EstimatedTime())
+		return adviceFor(&lock, &replica.Reply{Remaining: command.Span(left), Usual: r.Table().UsualHold(id)})
+	})
+}
+
+// GetStatus says what this member knows now.
+func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+	const op = "GetStatus"
+	if req == nil {
+		return nil, ErrorOf(op, nilRequest, nil)
+	}
+	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
+		return &client.ClusterStatus{
+			RaftStatus: &client.RaftStatus{NodeID: c.member.cfg.Name}, LockStats: &client.LockManagerStats{}, Health: c.member.notStarted(why),
+		}, nil
+	}
+	var members []*client.MemberStatus
+	if req.IncludeMembers { // first, so that the rest is not a second old
+		roster, err := lookFor(ctx, c, op, (*replica.Replica).KnownMembers)
+		if err != nil {
+			return nil, err
+		}
+		if members = c.member.members(ctx, roster); ctx.Err() != nil {
+			return nil, ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+		}
+		c = c.runningOn()
+	}
+	details := req.IncludeReplicationDetails
+	return lookFor(ctx, c, op, func(r *replica.Replica) *client.ClusterStatus {
+		status := &client.ClusterStatus{
+			RaftStatus: c.member.raftStatus(r), LockStats: lockStats(r), Health: c.member.health(r), Members: members,
+		}
+		if details {
+			status.RaftStatus.Replication = replication(r)
+		}
+		return status
+	})
+}
+
+// Health says whether this member can serve now. When it cannot, the error is
+// around client.ErrUnavailable and the status says NOT_SERVING.
+func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
+	const op = "Health"
+	if req == nil {
+		return nil, ErrorOf(op, nilRequest, nil)
+	}
+	var health *client.HealthStatus
+	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
+		health = c.member.notStarted(why)
+	} else if seen, err := lookFor(ctx, c, op, c.member.health); err == nil {
+		health = seen
+	} else {
+		return &client.HealthStatus{Status: client.HealthStatusNotServing, Message: err.Error()}, err
+	}
+	if health.Status == client.HealthStatusServing {
+		return health, nil
+	}
+	f := failure.New(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "%s", health.Message)
+	return health, ErrorOf(op, f, fmt.Errorf("%s", health.Message))
+}
+
+// lookFor looks at the replica for a call. see may run after the call has returned, so it
+// must not read the caller's request.
+func lookFor[T any](ctx context.Context, c *localClient, op string, see func(*replica.Replica) T) (T, error) {
+	var none T
+	if c.closed.Load() {
+		return none, ErrorOf(op, clientClosed, nil)
+	}
+	if f, err := c.member.loop.AwaitRunning(ctx); f != nil {
+		return none, ErrorOf(op, f, err)
+	}
+	seen, err := loop.Look(ctx, c.member.loop, see)
+	switch {
+	case err == nil:
+		return seen, nil
+	case ctx.Err() != nil:
+		return none, ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+	default:
+		return none, ErrorOf(op, failure.MemberGone, nil)
+	}
+}
+
+// notStarted is the health of a member that waits for its first start.
+func (m *Member) notStarted(why string) *client.HealthStatus {
+	now := m.life.Clock.Now()
+	return &client.HealthStatus{
+		Status: client.HealthStatusNotServing, Message: withNotes(why, m.suspects()), Uptime: now.Sub(m.started), LastHealthCheckAt: now,
+	}
+}
+
+func roleName(role raft.StateType) string {
+	switch role {
+	case raft.StateLeader:
+		return "Leader"
+	case raft.StateFollower:
+		return "Follower"
+	}
+	return "Candidate"
+}
+
+func (m *Member) health(r *replica.Replica) *client.HealthStatus {
+	_, address := m.cfg.Leader()
+	now, st, table := m.life.Clock.Now(), r.Status(), r.Table()
+	health := &client.HealthStatus{
+		Status:              client.HealthStatusServing,
+		Message:             "serving",
+		IsRaftLeader:        st.Leads(),
+		RaftLeaderAddress:   address,
+		RaftTerm:            st.Term,
+		RaftLastApplied:     st.Applied,
+		CurrentActiveLocks:  int32(table.HeldCount()),
+		CurrentTotalWaiters: int32(table.WaiterCount()),
+		Uptime:              now.Sub(m.started),
+		LastHealthCheckAt:   now,
+	}
+	if why := m.notServing(&st); why != "" {
+		health.Status, health.Message = client.HealthStatusNotServing, why
+	}
+	health.Message = withNotes(health.Message, append(pauseNote(r), m.suspects()...))
+	return health
+}
+
+// pauseNote says so if a recovered cluster grants nothing yet. It serves all the same:
+// holders must reach it to renew.
+func pauseNote(r *replica.Replica) []string {
+	if left, paused := r.Pause(); paused {
+		return []string{failure.Paused(left).Message}
+	}
+	return nil
+}
+
+// suspects returns the warning about clients that should perhaps be members, if there is one.
+func (m *Member) suspects() []string {
+	if m.cfg.Suspects != nil {
+		if text := m.cfg.Suspects(); text != "" {
+			return []string{text}
+		}
+	}
+	return nil
+}
+
+func withNotes(message string, notes []string) string {
+	return strings.Join(append([]string{message}, notes...), "; ")
+}
+
+func (m *Member) notServing(st *replica.Status) string {
+	switch {
+	case !m.loop.IsReady():
+		return "this member has not caught up yet"
+	case st.DiskHangs:
+		return "the disk does not answer: a write has not ended for more than two election time-outs"
+	case st.Lead == 0:
+		return "no leader is known"
+	case st.Leads() && !st.Serving:
+		return "this member is about to lead"
+	case !st.Leads() && !st.ReachesLeader:
+		return "the leader cannot be reached"
+	}
+	return ""
+}
+
+func (m *Member) raftStatus(r *replica.Replica) *client.RaftStatus {
+	st := r.Status()
+	first, lastIndex, lastTerm := r.LogRange()
+	return &client.RaftStatus{
+		NodeID:        m.cfg.Name,
+		Role:          roleName(st.Role),
+		Term:          st.Term,
+		LeaderID:      r.NameOf(st.Lead),
+		LastLogIndex:  lastIndex,
+		LastLogTerm:   lastTerm,
+		CommitIndex:   st.Commit,
+		LastApplied:   st.Applied,
+		SnapshotIndex: first.GetIndex(),
+		SnapshotTerm:  first.GetTerm(),
+	}
+}
+
+// lockStats counts over the table as it is, and over the last minute.
+func lockStats(r *replica.Replica) *client.LockManagerStats {
+	last, over := r.LastMinute()
+	table := r.Table()
+	stats := &client.LockManagerStats{
+		ActiveLocksCount:         int32(table.HeldCount()),
+		TotalWaitersCount:        int32(table.WaiterCount()),
+		ContestedLocksCount:      int32(table.ContestedCount()),
+		AcquisitionRatePerSecond: float64(last.Granted) / over.Seconds(),
+		ReleaseRatePerSecond:     float64(last.Ended-last.Expired) / over.Seconds(),
+		ExpiredLocksLastPeriod:   int32(min(last.Expired, 1<<31-1)),
+	}
+	if last.Ended > 0 {
+		stats.AverageHoldDuration = time.Duration(last.Held/float64(last.Ended)) * time.Microsecond
+	}
+	return stats
+}
+
+// replication is how far the peers have come, as a leader knows; nil elsewhere.
+func replication(r *replica.Replica) map[string]*client.PeerState {
+	st := r.Status()
+	if !st.Leads() {
+		return nil
+	}
+	states := map[string]*client.PeerState{}
+	for _, p := range r.Progress() {
+		states[st.Roster.NameOf(p.Node)] = &client.PeerState{
+			NextIndex: p.Next, MatchIndex: p.Match, ReplicationLag: p.Lag,
+			SnapshotInProgress: p.GetsSnapshot, IsActive: p.Active, LastActiveAt: p.LastHeard,
+		}
+	}
+	return states
+}

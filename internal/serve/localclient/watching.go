@@ -1,0 +1,110 @@
+package localclient
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/internal/serve/watchlog"
+)
+
+// awaitChanges is GetLocks with After. Each answer comes from a linearizable read, also the
+// empty one at the end of the wait. While the call waits, it takes no place among the listings.
+func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	pattern := ""
+	if req.Filter != nil {
+		pattern = req.Filter.LockIDPattern
+	}
+	watch, admitted := c.member.cfg.Watchers.Start(ctx, callctx.ViewOf(ctx).Identity, pattern)
+	if !admitted {
+		return &client.GetLocksResult{}, ErrorOf(op, failure.Overloaded, nil)
+	}
+	defer watch.End()
+	clock := c.member.life.Clock
+	end := clock.Now().Add(req.Wait)
+	for quietUntil := req.After; ; {
+		res, err := c.list(ctx, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
+			return changesOf(ctx, op, req, rep, watch, quietUntil)
+		})
+		left := end.Sub(clock.Now())
+		if err != nil || res.Since == 0 || res.TotalMatching > 0 || left <= 0 {
+			return res, err
+		}
+		quietUntil, c = res.Revision, c.runningOn()
+		if err := c.sleep(ctx, op, watch.Next(quietUntil), left); err != nil {
+			return &client.GetLocksResult{}, err
+		}
+	}
+}
+
+// changesOf lists the locks that have changed since req.After. None has until quietUntil. It
+// lists all locks if the member does not know all changes.
+func changesOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply, watch *watchlog.Watch, quietUntil int64) (*client.GetLocksResult, error) {
+	if ids, known := watch.Between(quietUntil, rep.Table.Revision()); known {
+		if visible := callctx.ViewOf(ctx).Lock; visible != nil { // a hidden lock must not end the wait
+			ids = slices.DeleteFunc(ids, func(id string) bool { return !visible(id) })
+		}
+		res, err := listingOf(ctx, op, req, rep, append([]string{}, ids...))
+		if err != nil {
+			return res, err
+		}
+		if int(res.TotalMatching) == len(ids) { // otherwise the table has forgotten a lock that was freed
+			res.Since = req.After
+			return res, nil
+		}
+	}
+	return listingOf(ctx, op, req, rep, nil)
+}
+
+// electionPatience is for how many election timeouts a call that waits for changes may lack a
+// leader. Up to two pass between a crash and the first campaign. The others are enough for an
+// election, also after a split vote.
+const electionPatience = 7
+
+// sleep waits for a change, at most for d. A member without a leader hears of no change, and
+// must not let its caller believe that there is none. So sleep fails if no election helps.
+// The same holds for a member whose disk hangs.
+func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struct{}, d time.Duration) error {
+	m := c.member
+	timer := m.life.Clock.NewTimer(d)
+	defer timer.Stop()
+	patience := min(electionPatience*m.cfg.ElectionTimeout, m.loop.Patience())
+	limit := m.life.Clock.NewTimer(patience)
+	defer limit.Stop()
+	var cutOff <-chan time.Time // nil while changes can arrive
+	for {
+		view := m.loop.Leader()
+		if view.Lead != 0 && !view.DiskHangs {
+			cutOff = nil
+		} else if cutOff == nil {
+			limit.Reset(patience)
+			cutOff = limit.C
+		}
+		select {
+		case <-view.Outdated():
+		case <-changed:
+			return nil
+		case <-timer.C:
+			return nil
+		case <-cutOff:
+			if view.DiskHangs {
+				return ErrorOf(op, failure.DiskHangs, nil)
+			}
+			return ErrorOf(op, failure.NoLeader.Because("this member has lost its leader while the call waited for changes"), nil)
+		case <-m.life.Ctx.Done():
+			return ErrorOf(op, failure.MemberGone, nil)
+		case <-ctx.Done():
+			return ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+		}
+	}
+}
+
+// beyondNames reports whether a filter has more than a LockIDPattern.
+func beyondNames(f *client.LockFilter) bool {
+	return f != nil && (f.OwnerIDPattern != "" || f.OnlyHeld || f.OnlyContested ||
+		f.ExpiresBefore != nil || f.ExpiresAfter != nil || len(f.MetadataFilter) > 0)
+}

@@ -1,0 +1,145 @@
+package overview
+
+import (
+	"errors"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
+)
+
+// View is a cluster at one moment. The page serves it as JSON (docs/monitoring.md).
+type View struct {
+	// State is the most severe level among the findings, or OK.
+	State    Level     `json:"state"`
+	Summary  string    `json:"summary"`
+	Findings []Finding `json:"findings"`
+	Cluster
+	Table
+}
+
+// Cluster is the part of a view that needs no leader.
+type Cluster struct {
+	// Member is the one that was asked.
+	Member  string   `json:"member"`
+	Leader  string   `json:"leader"`
+	Term    uint64   `json:"term"`
+	Members []Member `json:"members"`
+	// MembersHidden is set if Members has only the one that was asked.
+	MembersHidden bool `json:"members_hidden,omitempty"`
+
+	Held            int32   `json:"held"`
+	Contested       int32   `json:"contested"`
+	Waiters         int32   `json:"waiters"`
+	GrantsPerSecond float64 `json:"grants_per_second"`
+	Expired         int32   `json:"expired_last_minute"`
+	// CountsHidden is set if the five numbers above are not known: the caller may not
+	// look at all locks.
+	CountsHidden bool `json:"counts_hidden,omitempty"`
+
+	// StatusError says why all of the above is missing.
+	StatusError string `json:"status_error,omitempty"`
+	// Cause is the error behind StatusError.
+	Cause error `json:"-"`
+}
+
+// RateLimited reports whether a limit caused StatusError. The cluster may be well.
+func (c Cluster) RateLimited() bool { return errors.Is(c.Cause, client.ErrRateLimit) }
+
+// Member is one member of the cluster; see client.MemberStatus.
+type Member struct {
+	Name     string   `json:"name"`
+	Role     string   `json:"role"`
+	Answers  bool     `json:"answers"`
+	Problem  string   `json:"problem,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	Lag      *uint64  `json:"lag_entries"` // nil if no leader has told it
+	Disk     float64  `json:"disk_seconds"`
+	Version  string   `json:"version,omitempty"`
+}
+
+// Table is the part of a view that shows locks.
+type Table struct {
+	// Locks has the longest queues first, then other held locks by name.
+	Locks []Lock `json:"locks"`
+	// Matching counts the held locks that match the search, shown or not.
+	Matching int32 `json:"matching"`
+	// Unread counts the queues that did not fit into the listing. One may be the longest.
+	Unread int32 `json:"unread_queues,omitempty"`
+	// LocksError says why Locks is missing or out of date.
+	LocksError string `json:"locks_error,omitempty"`
+}
+
+// Lock is a lock that is held. For a shared lock, it describes the oldest grant.
+type Lock struct {
+	Name    string `json:"name"`
+	Holder  string `json:"holder"`
+	Holders int32  `json:"holders"`
+	// Token is a string in JSON, because JavaScript rounds large numbers.
+	Token   int64     `json:"token,string"`
+	Since   time.Time `json:"since"`
+	HeldFor float64   `json:"held_seconds"`
+	Left    float64   `json:"left_seconds"`
+	Waiters int32     `json:"waiters"`
+	// LongestWait counts all waiters. Queue has only the first ones.
+	LongestWait float64  `json:"longest_wait_seconds"`
+	Queue       []Waiter `json:"queue,omitempty"`
+	// Lead marks a lock of client.Lead. Its waiters are meant to wait.
+	Lead bool `json:"lead,omitempty"`
+}
+
+// Waiter is one place in a queue.
+type Waiter struct {
+	Client   string  `json:"client"`
+	Priority int32   `json:"priority"`
+	Waited   float64 `json:"waited_seconds"`
+}
+
+func clusterOf(status *client.ClusterStatus) Cluster {
+	c := Cluster{Members: []Member{}, CountsHidden: status.LockStats == nil}
+	if raft := status.RaftStatus; raft != nil {
+		c.Member, c.Leader, c.Term = raft.NodeID, raft.LeaderID, raft.Term
+	}
+	if stats := status.LockStats; stats != nil {
+		c.Held, c.Contested, c.Waiters = stats.ActiveLocksCount, stats.ContestedLocksCount, stats.TotalWaitersCount
+		c.GrantsPerSecond, c.Expired = stats.AcquisitionRatePerSecond, stats.ExpiredLocksLastPeriod
+	}
+	for _, m := range status.Members {
+		member := Member{
+			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: m.Warnings,
+			Disk: m.DiskLatency.Seconds(), Version: m.Version,
+		}
+		if m.LagKnown {
+			member.Lag = &m.Lag
+		}
+		c.Members = append(c.Members, member)
+	}
+	if len(c.Members) == 0 && status.RaftStatus != nil {
+		// Before the first start, from an older version, or for a caller that may not administer.
+		self := Member{Name: c.Member, Role: status.RaftStatus.Role, Answers: true}
+		if h := status.Health; h != nil && h.Status != client.HealthStatusServing {
+			self.Problem = h.Message
+		}
+		c.MembersHidden = true
+		c.Members = append(c.Members, self)
+	}
+	return c
+}
+
+func lockOf(info *client.LockInfo, now time.Time) Lock {
+	l := Lock{
+		Name: info.LockID, Holder: info.OwnerID, Token: info.Version, Since: info.AcquiredAt.UTC(),
+		HeldFor: seconds(now.Sub(info.AcquiredAt)), Left: seconds(info.ExpiresAt.Sub(now)), Waiters: info.WaiterCount,
+		Holders: max(1, info.HolderCount), Lead: info.Metadata[input.LeadKey] != "",
+	}
+	for _, w := range info.WaitersInfo {
+		waited := seconds(now.Sub(w.EnqueuedAt))
+		l.LongestWait = max(l.LongestWait, waited)
+		if len(l.Queue) < maxQueue {
+			l.Queue = append(l.Queue, Waiter{Client: w.ClientID, Priority: w.Priority, Waited: waited})
+		}
+	}
+	return l
+}
+
+func seconds(d time.Duration) float64 { return float64(max(0, d).Milliseconds()) / 1000 }

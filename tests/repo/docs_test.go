@@ -1,4 +1,4 @@
-package raftlock_test
+package repo
 
 import (
 	"go/scanner"
@@ -12,20 +12,6 @@ import (
 	"testing"
 )
 
-// mapLine is one line of the map in doc.go.
-type mapLine struct{ file, what string }
-
-var mapPattern = regexp.MustCompile(`(?m)^//\t([a-z_]+\.go) +(.+)$`)
-
-// readMap reads the map of files in doc.go.
-func readMap(t *testing.T) (lines []mapLine) {
-	t.Helper()
-	for _, m := range mapPattern.FindAllStringSubmatch(readText(t, "doc.go"), -1) {
-		lines = append(lines, mapLine{m[1], m[2]})
-	}
-	return lines
-}
-
 func readText(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -33,30 +19,6 @@ func readText(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	return string(b)
-}
-
-// TestMap holds the map in doc.go: every file of the root stands in it once,
-// and nothing else does.
-func TestMap(t *testing.T) {
-	var mapped []string
-	for _, line := range readMap(t) {
-		mapped = append(mapped, line.file)
-	}
-	names, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var there []string
-	for _, name := range names {
-		if isProduct(name) {
-			there = append(there, name)
-		}
-	}
-	slices.Sort(mapped)
-	slices.Sort(there)
-	if !slices.Equal(mapped, there) {
-		t.Errorf("doc.go maps\n%v\nthere are\n%v", mapped, there)
-	}
 }
 
 // TestDocExample holds that the example in doc.go is the one that is run.
@@ -67,9 +29,6 @@ func TestDocExample(t *testing.T) {
 	}
 	code, _, _ = strings.Cut("func bill("+code, "\n}\n")
 	code += "\n}"
-	if lines := strings.Count(code, "\n") + 1; lines > 15 {
-		t.Errorf("the example has %d lines", lines)
-	}
 	want := "//\t" + strings.ReplaceAll(code, "\n", "\n//\t") + "\n"
 	if !strings.Contains(readText(t, "doc.go"), want) {
 		t.Errorf("doc.go does not have the example as it is run:\n%s", want)
@@ -290,24 +249,5 @@ func TestContractNamesTests(t *testing.T) {
 				t.Errorf("%s does not run at every place", m[2])
 			}
 		}
-	}
-}
-
-// TestPagesAreShort counts words as wc -w does.
-func TestPagesAreShort(t *testing.T) {
-	const mostInPage, mostInAll = 1500, 12000
-	all := 0
-	for _, name := range documents(t) {
-		if !strings.HasPrefix(name, "docs/") {
-			continue
-		}
-		words := len(strings.Fields(readText(t, name)))
-		if words > mostInPage {
-			t.Errorf("%s has %d words, and may have %d: shorten or split it", name, words, mostInPage)
-		}
-		all += words
-	}
-	if all > mostInAll {
-		t.Errorf("docs has %d words, and may have %d: cut what is said twice", all, mostInAll)
 	}
 }

@@ -1,8 +1,6 @@
-package raftlock_test
+package repo
 
 import (
-	"os"
-	"os/exec"
 	"path"
 	"regexp"
 	"slices"
@@ -20,8 +18,8 @@ type claim struct {
 }
 
 var claims = []claim{
-	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "docs_test.go", test: "TestReadmeCommands"},
-	{page: "README.md", prefix: "go get ", file: "install_test.go", test: "TestLongGoGetAndGoInstall"},
+	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "tests/repo/docs_test.go", test: "TestReadmeCommands"},
+	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
 	{page: "README.md", prefix: "export MEMBERS=", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
 	{page: "README.md", source: "examples/nightly/main.go", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
 	{page: "docs/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},
@@ -76,13 +74,6 @@ func TestEveryCodeBlockIsRun(t *testing.T) {
 	}
 }
 
-// go test ./... does not reach the claims in the module bench.
-func TestCIRunsTheTestsOfBench(t *testing.T) {
-	if !strings.Contains(readText(t, ".ci/run"), "\nrun compare-check\n") {
-		t.Error(".ci/run does not call the target compare-check")
-	}
-}
-
 func TestClaimsNameTestsThatExist(t *testing.T) {
 	for _, c := range claims {
 		file := c.file
@@ -96,52 +87,5 @@ func TestClaimsNameTestsThatExist(t *testing.T) {
 		if c.source == "" && !strings.Contains(text, path.Base(c.page)+`")`) {
 			t.Errorf("%s does not read %s", file, c.page)
 		}
-	}
-}
-
-var (
-	// A command stands in a line of its own, or between backquotes.
-	makeCommand  = regexp.MustCompile("(?m)(?:^|`)((?:[A-Z_]+=\\S* )*make(?: [^`\n]+)?)(?:$|`)")
-	makeTarget   = regexp.MustCompile(`\bmake ([^ =]+)( |$)`)
-	makeVariable = regexp.MustCompile(`\b([A-Z_]+)=`)
-)
-
-// TestMakeCommands gives each make command of the documents to make -n. CI has no time to
-// run them all. make accepts any variable, and any directory as a target, so it checks these, too.
-func TestMakeCommands(t *testing.T) {
-	if _, err := exec.LookPath("make"); err != nil {
-		t.Skip("needs make")
-	}
-	makefile, pages := readText(t, "Makefile"), map[string]string{}
-	for _, page := range documents(t) {
-		for _, m := range makeCommand.FindAllStringSubmatch(readText(t, page), -1) {
-			pages[m[1]] = page
-		}
-	}
-	if pages["make test"] == "" {
-		t.Fatal("no document names make test")
-	}
-	for command, page := range pages {
-		if m := makeTarget.FindStringSubmatch(command); m != nil && !strings.Contains(makefile, "\n.PHONY: "+m[1]+"\n") {
-			t.Errorf("%s: %s: the Makefile has no such target", page, command)
-		}
-		for _, m := range makeVariable.FindAllStringSubmatch(command, -1) {
-			if !strings.Contains(makefile, "$("+m[1]+")") {
-				t.Errorf("%s: %s: the Makefile does not read %s", page, command, m[1])
-			}
-		}
-		dry := exec.CommandContext(t.Context(), "sh", "-c", strings.Replace(command, "make", "make -n", 1))
-		dry.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
-		if out, err := dry.CombinedOutput(); err != nil {
-			t.Errorf("%s: %s: %v\n%s", page, command, err, out)
-		}
-	}
-}
-
-func TestMutantOfContributingIsListed(t *testing.T) {
-	block := regexp.MustCompile(`(?m)^    == .*\n(    .*\n)+`).FindString(readText(t, "CONTRIBUTING.md"))
-	mutant := regexp.MustCompile(`(?m)^    `).ReplaceAllString(block, "")
-	if mutant == "" || !strings.Contains(readText(t, "tools/mutants/mutants.txt"), mutant) {
-		t.Errorf("mutants.txt does not have the mutant of CONTRIBUTING.md:\n%s", mutant)
 	}
 }

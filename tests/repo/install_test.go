@@ -1,4 +1,4 @@
-package raftlock_test
+package repo
 
 import (
 	"fmt"

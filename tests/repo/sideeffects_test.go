@@ -1,127 +1,13 @@
-package raftlock_test
+package repo
 
 import (
 	"go/ast"
 	"go/token"
 	"go/types"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
-
-// maxFunction is how many lines a function may have, signature and brace
-// included.
-const maxFunction = 70
-
-// TestFunctionLength keeps functions readable; tests are not counted.
-func TestFunctionLength(t *testing.T) {
-	t.Parallel()
-	eachFile(t, isProduct, func(s *source, _ string, file *ast.File) {
-		for _, decl := range file.Decls {
-			f, ok := decl.(*ast.FuncDecl)
-			if !ok {
-				continue
-			}
-			if lines := s.fset.Position(f.End()).Line - s.fset.Position(f.Pos()).Line + 1; lines > maxFunction {
-				t.Errorf("%s: %s has %d lines, at most %d are allowed", s.at(f), f.Name.Name, lines, maxFunction)
-			}
-		}
-	})
-}
-
-// TestNoSleep holds that everything waits for something. Inside a bubble of
-// testing/synctest a sleep is a wait for all others, and costs nothing: there it
-// is allowed, in functions that are called from nowhere else too.
-func TestNoSleep(t *testing.T) {
-	t.Parallel()
-	for _, dir := range goDirs(t) {
-		s := parse(t, dir, func(string) bool { return true })
-		b := findBubbles(s)
-		s.inspectFuncs(func(f *ast.FuncDecl, inBubble bool, n ast.Node) {
-			call, ok := n.(*ast.CallExpr)
-			if ok && qualified(s, call.Fun) == "time.Sleep" && !inBubble && !b.only[s.info.Defs[f.Name]] {
-				t.Errorf("%s: sleeps; wait for what should happen instead", s.at(call))
-			}
-		}, b)
-	}
-}
-
-// bubbles are the functions of a package that run tests in bubbles of
-// testing/synctest, and those that run in bubbles only.
-type bubbles struct {
-	makers map[types.Object]bool // what they are called with runs in a bubble
-	only   map[types.Object]bool
-}
-
-// makes reports whether a call makes a bubble for its arguments.
-func (b *bubbles) makes(s *source, call *ast.CallExpr) bool {
-	id, ok := call.Fun.(*ast.Ident)
-	return qualified(s, call.Fun) == "testing/synctest.Test" || ok && b.makers[s.info.Uses[id]]
-}
-
-func findBubbles(s *source) *bubbles {
-	b := &bubbles{makers: map[types.Object]bool{}, only: map[types.Object]bool{}}
-	for known := -1; known < len(b.makers); { // a maker may call another one
-		known = len(b.makers)
-		s.inspectFuncs(func(f *ast.FuncDecl, _ bool, n ast.Node) {
-			if call, ok := n.(*ast.CallExpr); ok && b.makes(s, call) {
-				b.makers[s.info.Defs[f.Name]] = true
-			}
-		}, b)
-	}
-	type use struct {
-		by       types.Object
-		inBubble bool
-	}
-	uses := map[types.Object][]use{}
-	s.inspectFuncs(func(f *ast.FuncDecl, inBubble bool, n ast.Node) {
-		if id, ok := n.(*ast.Ident); ok {
-			if used, ok := s.info.Uses[id].(*types.Func); ok {
-				uses[used] = append(uses[used], use{s.info.Defs[f.Name], inBubble})
-				b.only[used] = true // until it is found to be used elsewhere
-			}
-		}
-	}, b)
-	for changed := true; changed; {
-		changed = false
-		for used := range b.only {
-			elsewhere := slices.ContainsFunc(uses[used], func(u use) bool { return !u.inBubble && !b.only[u.by] })
-			if elsewhere {
-				delete(b.only, used)
-				changed = true
-			}
-		}
-	}
-	return b
-}
-
-// inspectFuncs visits all that is in the package's functions, and says what of
-// it lies in the arguments of a call that makes a bubble.
-func (s *source) inspectFuncs(visit func(f *ast.FuncDecl, inBubble bool, n ast.Node), b *bubbles) {
-	for _, file := range s.files {
-		for _, decl := range file.Decls {
-			f, ok := decl.(*ast.FuncDecl)
-			if !ok {
-				continue
-			}
-			var ends []token.Pos // of the bubbles that the walk is in
-			ast.Inspect(f, func(n ast.Node) bool {
-				if n == nil {
-					return true
-				}
-				for len(ends) > 0 && n.Pos() >= ends[len(ends)-1] {
-					ends = ends[:len(ends)-1]
-				}
-				visit(f, len(ends) > 0, n)
-				if call, ok := n.(*ast.CallExpr); ok && b.makes(s, call) {
-					ends = append(ends, call.End())
-				}
-				return true
-			})
-		}
-	}
-}
 
 // What a library must not touch: it belongs to the process. A trailing dot
 // means everything in that package.

@@ -63,55 +63,11 @@
 // (ErrUnknownFormat). A log that does not read back as it was written is not
 // opened (ErrCorrupt), but for the torn end that a crash leaves.
 //
-// # Where to find what
+// # Structure
 //
-// This package has the lock table, and Node, which connects everything else:
-//
-//	doc.go           this page
-//	node.go          Node: opens, connects and ends a member
-//	members.go       add, remove and replace members
-//	config.go        Config, with its defaults and limits
-//	errors.go        what ends a member
-//	transport.go     the contract of the network between members
-//	storage.go       names from package storage, the contract of a disk
-//	statemachine.go  pure: the lock table; what each command does
-//	grants.go        pure: how grants begin and end; shared locks
-//	locktree.go      pure: locks by id
-//	waitqueue.go     pure: who waits for what, and in which order
-//	expiry.go        pure: what ends next
-//	crowds.go        pure: correcting many deadlines of one instant early
-//	dedup.go         pure: request ids that must not come back
-//	quota.go         pure: what each identity has, and may have
-//	query.go         pure: one lock, or a page of them
-//	snapshot.go      pure: the table's part of a snapshot
-//
-// Pure files use no clock, no I/O, no goroutine and no configuration. So all members
-// that apply the same log have the same table.
-//
-// The packages in internal replicate the table. Each imports only those below it:
-//
-//	localclient  the client in process: repeats, results, error details
-//	watchlog     which locks have changed lately, for calls that wait for a change
-//	peers        streams to and from the other members
-//	loop         the goroutine that runs a replica
-//	replica      the core: raft, heartbeats, group commit, reads, a disk that hangs
-//	observe      counts for the metrics, and log lines about locks and disks
-//	bootstrap    identity, handshake, first start
-//	raftlog      writes the log
-//	frame        what members send to each other
-//	failure      why a call was not answered; refusals are worded in client/errors.go
-//	fsm          the lock table as an interface
-//	snapshot     the format of a snapshot file
-//	membership   who belongs to the cluster
-//	command      what stands in the log
-//	codec        reads and writes fields
-//	lifetime     starts and ends goroutines
-//
-// The others in internal are adapters: walstore is the disk, peerwire the network between
-// members, and lockservice the gRPC service for clients. guard checks their permissions,
-// callstream carries their calls on one stream, certs reads certificates, and locate finds
-// the members for an instance that is a client. recovery makes a cluster from one disk.
-// overview and statuspage show a cluster to people.
+// This package has the lock table, and Node, which connects it to raft, the disk and the
+// network. The table (statemachine*.go and waitqueue.go) uses no clock, no I/O, no goroutine
+// and no configuration. So all members that apply the same log have the same table.
 //
 // docs/locktable.md specifies the table. docs/design.md says how it all works.
 // docs/guarantees.md names the tests of each promise.

@@ -36,25 +36,6 @@
 // by a client that is not wrapped makes a correct history look wrong; and so does a
 // grant that its owner asked for before, past the recorder.
 //
-// # The files, in reading order
-//
-//	operation.go  an operation, and what an answer shows
-//	history.go    the list of them, as lines of JSON
-//	recorder.go   keeping what clients do
-//	recorded.go   a client that is recorded
-//	bounds.go     the times that the rules allow
-//	report.go     rules, violations, and their words
-//	index.go      Check: what a history says about each lock and each grant
-//	asks.go       what the calls of one identity mean for its grants
-//	service.go    the time in which the cluster is seen to serve
-//	exclusion.go  rules: mutual exclusion, one token per request id
-//	shares.go     the same rules for locks that several hold at once
-//	tokens.go     rules: unique and growing tokens, none unasked, no stale token, no stale read
-//	losses.go     rule: no hold lost early
-//	expiry.go     rule: expiry within its bound
-//	queue.go      rule: queue order
-//	waiters.go    rule: waiters served
-//
 // # The format
 //
 // A history is a text of lines, each a JSON object. The first is

@@ -2,15 +2,6 @@
 //
 // Peers is the network of a loop. The transport calls Accept for each stream that comes.
 //
-//	handshake.go        greet a peer, be greeted, receive its frames
-//	directory.go        who the peers are, as members come and go
-//	outbox.go           send to one peer
-//	inbound.go          close streams from a peer that a later one has replaced
-//	snapshotsend.go     send a snapshot, on a stream of its own
-//	snapshotreceive.go  receive one
-//	vacant.go           dial members that have not come yet
-//	missing.go          tell whom the first start waits for
-//
 // Sending never blocks the loop. Calls never delay raft's messages. A malformed message ends
 // only its stream. But raft trusts its members: one that lies about the log can end others.
 //

@@ -3,7 +3,7 @@
 // A snapshot has a Header, the records of the lock table, and an end. file.go describes the
 // blocks and checksums, header.go the fields, and records.go their order.
 // The table writes and reads its own records:
-// see snapshot.go in the root package.
+// see statemachine_snapshot.go in the root package.
 //
 //	w := snapshot.NewWriter(file, &header)
 //	w.Add(snapshot.RecordLock, lock.appendTo)

@@ -113,12 +113,4 @@
 //		}
 //		os.Exit(mode.Run(os.Stdin, os.Stdout, os.Stderr))
 //	}
-//
-// The files: spec.go is what goes in and comes out; run_linux.go the
-// supervisor's loop; child_linux.go the command as its parent sees it;
-// gate_linux.go the gate; watchdog_linux.go the watchdog; last_linux.go the kernel's SIGTERM;
-// orders_linux.go how the supervisor talks with it; once_linux.go which of the two sends SIGTERM;
-// family_linux.go who belongs to a command and how it is ended;
-// terminal_linux.go who has the terminal; jobcontrol_linux.go what a stop of the
-// command means; instant_linux.go the clock.
 package supervise

@@ -34,6 +34,8 @@ Exit codes: 0 all promises were kept, 1 one was broken, 2 the file is no history
 		RunE: func(cmd *cobra.Command, args []string) error { return check(cmd, args[0], asJSON) },
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
+	cmd.Flags().Duration("timeout", 0, "has no effect; accepted for older scripts")
+	cmd.Flags().Lookup("timeout").Hidden = true
 	return cmd
 }
 

@@ -22,6 +22,7 @@ func onceCommand() *cobra.Command {
 		Short: "Run a scheduled job on one machine",
 		Long: `Put the same line into the crontab of several machines. One of them runs COMMAND.
 The others wait for it, and run COMMAND only if it fails or its machine dies.
+Give --wait: without it, a few seconds of outage at the start skip the run.
 
 After a success, COMMAND does not run again for --every, counted from its start.
 Choose that clearly shorter than the schedule: 20h for a nightly job, 50m for an
@@ -38,7 +39,7 @@ COMMAND runs under the lock NAME, as in raftlock lock. Exit codes:
   0    the job is done, here or elsewhere; nothing is printed
   75   not run: another machine runs it (--try), or --wait was over
   the others are those of raftlock lock`,
-		Example: `  raftlock once nightly-report --every 20h -- /opt/report.sh`,
+		Example: `  raftlock once nightly-report --every 20h --wait 3h -- /opt/report.sh`,
 		Args:    o.arguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -156,6 +157,22 @@ func TestGrantDuringAuthorizeIsNotLoggedAsRefused(t *testing.T) {
 		}
 		if err != nil || log.Len() > 0 {
 			t.Errorf("the error is %v, and the audit log has %q", err, log.String())
+		}
+	})
+}
+
+func TestRefusalsCannotFillTheAuditLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		g := NewGate(byAddress(access.Limits{}), slog.New(slog.NewTextHandler(&log, nil)))
+		admitted(g, "noisy", "/no/Rule", 1000)
+		admitted(g, "quiet", "/no/Rule", 1)
+		time.Sleep(time.Second)
+		admitted(g, "noisy", "/no/Rule", 1)
+		for words, want := range map[string]int{"identity=noisy": 101, "identity=quiet": 1, "not_logged_before=900": 1} {
+			if got := strings.Count(log.String(), words); got != want {
+				t.Errorf("%d lines have %s, want %d", got, words, want)
+			}
 		}
 	})
 }

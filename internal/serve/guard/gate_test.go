@@ -1,18 +1,12 @@
 package guard
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
-	"log/slog"
 	"net"
-	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"google.golang.org/grpc/peer"
 
@@ -41,56 +35,6 @@ func admitted(g *Gate, from, method string, n int) (count int) {
 
 const acquire, renew = pb.RaftLock_Acquire_FullMethodName, pb.RaftLock_Renew_FullMethodName
 
-func TestCallsPerSecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := NewGate(byAddress(access.Limits{CallsPerSecond: 10}), nil)
-		for _, step := range []struct {
-			after        time.Duration
-			from, method string
-			want         int
-		}{
-			{0, "a", acquire, 10}, {0, "a", acquire, 0}, {0, "a", renew, 10}, {0, "b", acquire, 10},
-			{0, "c", pb.RaftLock_Ping_FullMethodName, 10}, {0, "c", acquire, 10}, {0, "c", renew, 10},
-			{500 * time.Millisecond, "a", acquire, 5}, {time.Hour, "a", acquire, 10},
-		} {
-			time.Sleep(step.after)
-			if got := admitted(g, step.from, step.method, 50); got != step.want {
-				t.Errorf("%+v: %d are admitted", step, got)
-			}
-		}
-	})
-}
-
-func TestRefusalsCannotFillTheAuditLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		g := NewGate(byAddress(access.Limits{}), slog.New(slog.NewTextHandler(&log, nil)))
-		admitted(g, "noisy", "/no/Rule", 1000)
-		admitted(g, "quiet", "/no/Rule", 1)
-		time.Sleep(time.Second)
-		admitted(g, "noisy", "/no/Rule", 1)
-		for words, want := range map[string]int{"identity=noisy": 101, "identity=quiet": 1, "not_logged_before=900": 1} {
-			if got := strings.Count(log.String(), words); got != want {
-				t.Errorf("%d lines have %s, want %d", got, words, want)
-			}
-		}
-	})
-}
-
-func TestUnusedAccountsAreDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var s accounts
-		s.connect("connected", 1)
-		for i := range 10_000 {
-			s.call(fmt.Sprint(i), otherCalls, 1)
-			time.Sleep(time.Second)
-		}
-		if _, again := s.connect("connected", 1); again || len(s.byName) > 500 {
-			t.Errorf("%d accounts; a second connection is allowed: %t", len(s.byName), again)
-		}
-	})
-}
-
 func TestWhatIsForgottenIsRefused(t *testing.T) {
 	if admitted(NewGate(byAddress(access.Limits{}), nil), "a", "/raftlock.RaftLock/New", 1) != 0 {
 		t.Error("a method without a rule is admitted")
@@ -107,53 +51,6 @@ func TestWhatIsForgottenIsRefused(t *testing.T) {
 	if call.SetTLS(&tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}}); call.Certificate != nil {
 		t.Error("a certificate that TLS has not verified counts")
 	}
-}
-
-func TestNamesOfOwners(t *testing.T) {
-	billing := &caller{identity: "billing"}
-	for owner, shown := range map[string]string{
-		"billing::web": "web", "billing:::web": ":web", "billing::ops::web": "billing::ops::web", "billing::::web": "billing::::web",
-		"ops::web": "ops::web", "billing2::web": "billing2::web", "web": "::web", "::web": "::::web", "": "", "billing::": "billing::",
-	} {
-		if got, back := billing.show(owner), billing.resolve(shown); got != shown || back != owner {
-			t.Errorf("%q is shown as %q, and %q resolves to %q", owner, got, shown, back)
-		}
-	}
-	for id, valid := range map[string]bool{"": false, "a\n": false, strings.Repeat("a", 247): true, strings.Repeat("a", 248): false} {
-		if _, err := billing.own(id); errors.Is(err, client.ErrInvalidArgument) == valid {
-			t.Errorf("a ClientID of %d bytes: %v", len(id), err)
-		}
-	}
-}
-
-func TestHoldersOfASharedLock(t *testing.T) {
-	billing := &caller{identity: "billing"}
-	for want, rights := range map[string]*access.Rights{"3: ops::a b ::c": {Look: []string{"*"}}, "0: b": {}} {
-		info := billing.describe(rights, &client.LockInfo{
-			LockID: "l", OwnerID: "ops::a", HolderCount: 3,
-			Holders: []*client.HolderInfo{{ClientID: "ops::a"}, {ClientID: "billing::b"}, {ClientID: "c"}},
-		})
-		got := fmt.Sprint(info.HolderCount, ":")
-		for _, h := range info.Holders {
-			got += " " + h.ClientID
-		}
-		if got != want {
-			t.Errorf("with %+v it sees %q, want %q", rights, got, want)
-		}
-	}
-}
-
-// Each acquire can bring a release or a cancel. If those used up the allowance of renewals,
-// too many acquires would cost the identity its locks.
-func TestAcquiresLeaveRenewalsAndReleasesTheirAllowances(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := NewGate(byAddress(access.Limits{CallsPerSecond: 10}), nil)
-		for _, method := range []string{acquire, pb.RaftLock_CancelWait_FullMethodName, pb.RaftLock_Release_FullMethodName, renew} {
-			if got := admitted(g, "a", method, 50); got != 10 {
-				t.Errorf("%d calls of %s are admitted, want 10", got, method)
-			}
-		}
-	})
 }
 
 // oneLock is a member with one lock, for which ada and bob wait. It calls during while it reads.

@@ -1,8 +1,12 @@
 package lockservice_test
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -10,6 +14,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -177,4 +186,100 @@ func TestRefusals(t *testing.T) {
 
 func call3[A interface{ GetError() *pb.ErrorDetail }](answer A, header metadata.MD, err error) (interface{ GetError() *pb.ErrorDetail }, metadata.MD, error) {
 	return answer, header, err
+}
+
+// With permissions, a holder in a member's process is shown with "::" before its name.
+func TestHolderWithTheLongestNameCanBeForced(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			return access.Rights{Identity: "oncall", Lock: []string{"*"}, Force: []string{"*"}}, nil
+		}, nil)
+		p.serve(true)
+		ctx, oncall := t.Context(), p.dial(client.StreamOn)
+		if _, err := p.cfg.Client.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: strings.Repeat("x", input.MaxID)}); err != nil {
+			t.Fatal(err)
+		}
+		info, err := oncall.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		force := client.ReleaseRequest{LockID: "a", ClientID: info.OwnerID + "x", Version: info.Version, Force: true}
+		if _, err := oncall.Release(ctx, &force); !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("a name that is too long: %v", err)
+		}
+		force.ClientID = info.OwnerID
+		if _, err := oncall.Release(ctx, &force); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A client of the original SDK has its deadline pass together with the wait, and then
+// begins again, for minutes. It is told in time that the wait is over.
+func TestOtherClientsAreToldInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1)
+		d := openDesk(t, at(c, 0))
+		must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
+		for _, asked := range []time.Duration{0, 30 * time.Second} {
+			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 30*time.Second)
+			defer cancel()
+			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{
+				LockId: "a", ClientId: "other", Wait: true, WaitTimeout: durationpb.New(asked),
+			})
+			if err != nil || answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || ctx.Err() != nil {
+				t.Errorf("a wait of %v ends with %v, %v", asked, answer, err)
+			}
+		}
+	})
+}
+
+// A wait of zero is the cluster's default, also where that is not a minute.
+func TestOtherClientsGetTheDefaultWait(t *testing.T) {
+	for _, tc := range []struct {
+		limits         raftlock.Limits
+		deadline, want time.Duration
+	}{
+		{raftlock.Limits{DefaultWait: 5 * time.Second}, 30 * time.Second, 5 * time.Second},
+		{raftlock.Limits{DefaultWait: 5 * time.Second, MaxWait: 10 * time.Second}, 30 * time.Second, 5 * time.Second},
+		{raftlock.Limits{DefaultWait: 5 * time.Minute}, 70 * time.Second, 70 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithLimits(tc.limits))
+			cfg := at(c, 0)
+			cfg.Client = c.Node(0).Client()
+			d := openDesk(t, cfg)
+			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
+			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), tc.deadline)
+			defer cancel()
+			begun := time.Now()
+			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "other", Wait: true})
+			if took := time.Since(begun); answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || took.Round(time.Second) != tc.want {
+				t.Errorf("with %+v, the wait ends after %v with %v, %v", tc.limits, took, answer.GetError().GetCode(), err)
+			}
+		})
+	}
+}
+
+// A deadline is in package time, however far the clock of a test's member has moved from that.
+func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
+	for _, ppm := range []float64{-30_000, 30_000} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1)
+			c.SkewRate(0, ppm)
+			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes at 500 ppm
+			c.SkewRate(0, ppm/60)        // 500 ppm, as on a real machine
+			cfg := at(c, 0)
+			cfg.Client = c.Node(0).Client()
+			d := openDesk(t, cfg)
+			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
+			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 5*time.Second)
+			defer cancel()
+			begun := time.Now()
+			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "other", Wait: true})
+			if took := time.Since(begun); answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || took.Round(time.Second) != 5*time.Second {
+				t.Errorf("at %v ppm, the wait ends after %v with %v, %v", ppm, took, answer.GetError().GetCode(), err)
+			}
+		})
+	}
 }

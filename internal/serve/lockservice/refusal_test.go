@@ -1,18 +1,16 @@
 package lockservice_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/access"
@@ -20,7 +18,6 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
-	"github.com/raftlock/raftlock/testcluster"
 )
 
 // want is how each code travels: OK for what is part of the answer.
@@ -116,72 +113,6 @@ func TestForeignErrors(t *testing.T) {
 	}
 }
 
-// A NOT_LEADER points at the leader that is known, and otherwise nowhere.
-func TestNotLeaderPointsAtTheLeader(t *testing.T) {
-	for _, leader := range []struct{ name, address string }{{"n2", "n2.example:7001"}, {"n2", ""}, {"", ""}} {
-		locks := &fake{err: client.NewClientError("Release", client.ErrLeaderUnavailable, pb.ErrorCode_NOT_LEADER, map[string]string{"leader_address": "old:1"})}
-		d := openDesk(t, lockservice.Config{
-			Client: locks, Cluster: none, Leader: func() (string, string) { return leader.name, leader.address },
-		})
-		_, _, err := call(t, d.rpc.Release, &pb.ReleaseRequest{LockId: "a", ClientId: "one"})
-		if got := detail(t, err).GetDetails(); got["leader_address"] != leader.address || got["leader_id"] != leader.name {
-			t.Errorf("%v: %v", leader, got)
-		}
-	}
-}
-
-func TestPanicIsAnAnswer(t *testing.T) {
-	var log bytes.Buffer
-	d := openDesk(t, lockservice.Config{
-		Client: &fake{panics: true}, Cluster: none, Leader: nobody, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-	})
-	for range 2 {
-		_, _, err := call(t, d.rpc.Release, &pb.ReleaseRequest{LockId: "a", ClientId: "one"})
-		if status.Code(err) != codes.Internal || detail(t, err).GetCode() != pb.ErrorCode_INTERNAL_ERROR {
-			t.Errorf("a panic: %v", err)
-		}
-	}
-	if err := d.service.Drain(within(t)); err != nil {
-		t.Errorf("after a panic: %v", err)
-	}
-	if !strings.Contains(log.String(), "value=broken") || !strings.Contains(log.String(), "fake_test.go") {
-		t.Errorf("the log does not say where: %s", log.String())
-	}
-}
-
-// A panic of Authorize comes before all limits, so a stranger can repeat it without end.
-func TestPanicsDoNotFloodTheLog(t *testing.T) {
-	var log bytes.Buffer
-	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
-	d := openDesk(t, lockservice.Config{
-		Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-	})
-	const calls = 100
-	for range calls {
-		if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); status.Code(err) != codes.Internal {
-			t.Fatalf("a panic: %v", err)
-		}
-	}
-	if lines := strings.Count(log.String(), `level=ERROR msg="panic in a call"`); lines == 0 || lines > calls/2 {
-		t.Errorf("%d panics have made %d lines", calls, lines)
-	}
-}
-
-// An interceptor for timeouts runs the call on a goroutine of its own.
-func TestPanicOnTheGoroutineOfAnInterceptorIsAnAnswer(t *testing.T) {
-	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
-	aside := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (answer any, err error) {
-		var running sync.WaitGroup
-		running.Go(func() { answer, err = handle(ctx, req) })
-		running.Wait()
-		return answer, err
-	}
-	d := openDeskWith(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, []grpc.ServerOption{grpc.UnaryInterceptor(aside)})
-	if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); detail(t, err).GetCode() != pb.ErrorCode_INTERNAL_ERROR {
-		t.Errorf("a panic: %v", err)
-	}
-}
-
 // A member whose health is not to be had does not serve.
 func TestSickHealth(t *testing.T) {
 	d := openDesk(t, lockservice.Config{Client: &fake{err: client.ErrUnavailable}, Cluster: none, Leader: nobody})
@@ -211,20 +142,31 @@ func TestOtherClientsGoOn(t *testing.T) {
 	}
 }
 
-// A call that is meant for another cluster changes nothing.
-func TestCallForAnotherCluster(t *testing.T) {
-	c := testcluster.New(t, 1)
-	d := openDesk(t, at(c, 0))
-	req := &pb.AcquireRequest{LockId: "a", ClientId: "one"}
-	_, err := d.rpc.Acquire(metadata.AppendToOutgoingContext(within(t), lockservice.ClusterHeader, "other"), req)
-	if got := detail(t, err); got.GetCode() != pb.ErrorCode_UNAVAILABLE || got.GetDetails()["outcome"] != "not_proposed" {
-		t.Errorf("it ends with %v", err)
-	}
-	found := must(t, d.rpc.GetLocks, &pb.GetLocksRequest{}).GetLocks()
-	if len(found) != 0 {
-		t.Errorf("it has left %v", found)
-	}
-	if _, err := d.rpc.Acquire(metadata.AppendToOutgoingContext(within(t), lockservice.ClusterHeader, c.Node(0).ClusterID()), req); err != nil {
-		t.Errorf("one for this cluster: %v", err)
-	}
+// The policy can change while a call is on its way to the table.
+func TestRefusalNamesTheQuotaOfItsCall(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		var reloaded atomic.Bool
+		changed := make(chan struct{})
+		p.cfg.Gate = guard.NewGate(func(context.Context, access.Call) (access.Rights, error) {
+			if reloaded.Load() {
+				return access.Rights{Identity: "ada", Lock: []string{"*"}, Limits: access.Limits{Waiters: 1}}, nil
+			}
+			return access.Rights{Identity: "ada", Lock: []string{"*"}, Limits: access.Limits{Locks: 1}, Changed: changed}, nil
+		}, nil)
+		p.serve(true)
+		c := p.dial(client.StreamOn)
+		if _, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"}); err != nil {
+			t.Fatal(err)
+		}
+		p.cluster.DelayDisk(0, 10*time.Millisecond, 0)
+		go func() {
+			synctest.Wait()
+			reloaded.Store(true)
+			close(changed)
+		}()
+		_, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "b", ClientID: "me"})
+		if err == nil || !strings.Contains(err.Error(), "its limit of 1 locks") {
+			t.Errorf("the error is %v", err)
+		}
+	})
 }

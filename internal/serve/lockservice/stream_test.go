@@ -1,6 +1,7 @@
 package lockservice_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
@@ -463,5 +465,64 @@ func TestGateDecidesEachCallOnAStream(t *testing.T) {
 			t.Errorf("%d streams were opened, want 2: the member must end the stream of an unknown caller", p.streams.Load())
 		}
 		p.server.GracefulStop() // the client must end an idle stream
+	})
+}
+
+// Decoded metadata can take twenty times its size on the wire. Calls pile up before their check
+// if the member is busy. So a caller without any permission could fill the memory.
+func TestUncheckedCallsOnAStreamKeepNoMetadata(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		p.cfg.Gate = guard.NewGate(func(ctx context.Context, call access.Call) (access.Rights, error) {
+			if call.Lock != "" {
+				<-ctx.Done()
+			}
+			return access.Rights{Identity: "ada"}, nil
+		}, nil)
+		p.serve(true)
+		conn := p.connect()
+		wire, err := pb.NewCallsClient(conn).Open(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		const calls = 60
+		before := liveBytes()
+		for i := range int64(calls) {
+			if err := wire.Send(&pb.Requests{Items: acquireItem(2*i, 3700)}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if kept := liveBytes() - before; kept > 6<<20 {
+			t.Fatalf("%d calls keep %d KiB", calls, kept>>10)
+		}
+		for declined := 0; declined < calls; {
+			replies, err := wire.Recv()
+			if err != nil {
+				t.Fatal(err)
+			}
+			declined += bytes.Count(replies.GetItems(), []byte{byte(callstream.Declined)}) // no tag has that byte
+		}
+	})
+}
+
+// A caller with a permission gets further, and its worker stays as well.
+func TestInvalidCallsOnAStreamKeepNoMetadata(t *testing.T) {
+	withPort(t, func(t *testing.T, p *port) {
+		conn := p.connect()
+		const streams = 60
+		before := liveBytes()
+		for range streams {
+			wire, err := pb.NewCallsClient(conn).Open(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := wire.Send(&pb.Requests{Items: acquireItem(0, 3700)}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if kept := liveBytes() - before; kept > 6<<20 {
+			t.Errorf("%d calls that are over keep %d KiB", streams, kept>>10)
+		}
 	})
 }

@@ -1,16 +1,24 @@
 package lockservice_test
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -241,72 +249,86 @@ func TestOtherClientsDoNotWaitAtAMemberThatIsCutOff(t *testing.T) {
 	})
 }
 
-// A client of the original SDK has its deadline pass together with the wait, and then
-// begins again, for minutes. It is told in time that the wait is over.
-func TestOtherClientsAreToldInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 1)
-		d := openDesk(t, at(c, 0))
-		must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
-		for _, asked := range []time.Duration{0, 30 * time.Second} {
-			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 30*time.Second)
-			defer cancel()
-			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{
-				LockId: "a", ClientId: "other", Wait: true, WaitTimeout: durationpb.New(asked),
-			})
-			if err != nil || answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || ctx.Err() != nil {
-				t.Errorf("a wait of %v ends with %v, %v", asked, answer, err)
-			}
-		}
+func TestPanicIsAnAnswer(t *testing.T) {
+	var log bytes.Buffer
+	d := openDesk(t, lockservice.Config{
+		Client: &fake{panics: true}, Cluster: none, Leader: nobody, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
-}
-
-// A wait of zero is the cluster's default, also where that is not a minute.
-func TestOtherClientsGetTheDefaultWait(t *testing.T) {
-	for _, tc := range []struct {
-		limits         raftlock.Limits
-		deadline, want time.Duration
-	}{
-		{raftlock.Limits{DefaultWait: 5 * time.Second}, 30 * time.Second, 5 * time.Second},
-		{raftlock.Limits{DefaultWait: 5 * time.Second, MaxWait: 10 * time.Second}, 30 * time.Second, 5 * time.Second},
-		{raftlock.Limits{DefaultWait: 5 * time.Minute}, 70 * time.Second, 70 * time.Second},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := testcluster.New(t, 1, testcluster.WithLimits(tc.limits))
-			cfg := at(c, 0)
-			cfg.Client = c.Node(0).Client()
-			d := openDesk(t, cfg)
-			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
-			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), tc.deadline)
-			defer cancel()
-			begun := time.Now()
-			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "other", Wait: true})
-			if took := time.Since(begun); answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || took.Round(time.Second) != tc.want {
-				t.Errorf("with %+v, the wait ends after %v with %v, %v", tc.limits, took, answer.GetError().GetCode(), err)
-			}
-		})
+	for range 2 {
+		_, _, err := call(t, d.rpc.Release, &pb.ReleaseRequest{LockId: "a", ClientId: "one"})
+		if status.Code(err) != codes.Internal || detail(t, err).GetCode() != pb.ErrorCode_INTERNAL_ERROR {
+			t.Errorf("a panic: %v", err)
+		}
+	}
+	if err := d.service.Drain(within(t)); err != nil {
+		t.Errorf("after a panic: %v", err)
+	}
+	if !strings.Contains(log.String(), "value=broken") || !strings.Contains(log.String(), "fake_test.go") {
+		t.Errorf("the log does not say where: %s", log.String())
 	}
 }
 
-// A deadline is in package time, however far the clock of a test's member has moved from that.
-func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
-	for _, ppm := range []float64{-30_000, 30_000} {
-		synctest.Test(t, func(t *testing.T) {
-			c := testcluster.New(t, 1)
-			c.SkewRate(0, ppm)
-			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes at 500 ppm
-			c.SkewRate(0, ppm/60)        // 500 ppm, as on a real machine
-			cfg := at(c, 0)
-			cfg.Client = c.Node(0).Client()
-			d := openDesk(t, cfg)
-			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
-			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 5*time.Second)
-			defer cancel()
-			begun := time.Now()
-			answer, err := d.rpc.Acquire(ctx, &pb.AcquireRequest{LockId: "a", ClientId: "other", Wait: true})
-			if took := time.Since(begun); answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT || took.Round(time.Second) != 5*time.Second {
-				t.Errorf("at %v ppm, the wait ends after %v with %v, %v", ppm, took, answer.GetError().GetCode(), err)
-			}
+// A panic of Authorize comes before all limits, so a stranger can repeat it without end.
+func TestPanicsDoNotFloodTheLog(t *testing.T) {
+	var log bytes.Buffer
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
+	d := openDesk(t, lockservice.Config{
+		Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	const calls = 100
+	for range calls {
+		if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); status.Code(err) != codes.Internal {
+			t.Fatalf("a panic: %v", err)
+		}
+	}
+	if lines := strings.Count(log.String(), `level=ERROR msg="panic in a call"`); lines == 0 || lines > calls/2 {
+		t.Errorf("%d panics have made %d lines", calls, lines)
+	}
+}
+
+// An interceptor for timeouts runs the call on a goroutine of its own.
+func TestPanicOnTheGoroutineOfAnInterceptorIsAnAnswer(t *testing.T) {
+	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
+	aside := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (answer any, err error) {
+		var running sync.WaitGroup
+		running.Go(func() { answer, err = handle(ctx, req) })
+		running.Wait()
+		return answer, err
+	}
+	d := openDeskWith(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, []grpc.ServerOption{grpc.UnaryInterceptor(aside)})
+	if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); detail(t, err).GetCode() != pb.ErrorCode_INTERNAL_ERROR {
+		t.Errorf("a panic: %v", err)
+	}
+}
+
+// A call that is meant for another cluster changes nothing.
+func TestCallForAnotherCluster(t *testing.T) {
+	c := testcluster.New(t, 1)
+	d := openDesk(t, at(c, 0))
+	req := &pb.AcquireRequest{LockId: "a", ClientId: "one"}
+	_, err := d.rpc.Acquire(metadata.AppendToOutgoingContext(within(t), lockservice.ClusterHeader, "other"), req)
+	if got := detail(t, err); got.GetCode() != pb.ErrorCode_UNAVAILABLE || got.GetDetails()["outcome"] != "not_proposed" {
+		t.Errorf("it ends with %v", err)
+	}
+	found := must(t, d.rpc.GetLocks, &pb.GetLocksRequest{}).GetLocks()
+	if len(found) != 0 {
+		t.Errorf("it has left %v", found)
+	}
+	if _, err := d.rpc.Acquire(metadata.AppendToOutgoingContext(within(t), lockservice.ClusterHeader, c.Node(0).ClusterID()), req); err != nil {
+		t.Errorf("one for this cluster: %v", err)
+	}
+}
+
+// A NOT_LEADER points at the leader that is known, and otherwise nowhere.
+func TestNotLeaderPointsAtTheLeader(t *testing.T) {
+	for _, leader := range []struct{ name, address string }{{"n2", "n2.example:7001"}, {"n2", ""}, {"", ""}} {
+		locks := &fake{err: client.NewClientError("Release", client.ErrLeaderUnavailable, pb.ErrorCode_NOT_LEADER, map[string]string{"leader_address": "old:1"})}
+		d := openDesk(t, lockservice.Config{
+			Client: locks, Cluster: none, Leader: func() (string, string) { return leader.name, leader.address },
 		})
+		_, _, err := call(t, d.rpc.Release, &pb.ReleaseRequest{LockId: "a", ClientId: "one"})
+		if got := detail(t, err).GetDetails(); got["leader_address"] != leader.address || got["leader_id"] != leader.name {
+			t.Errorf("%v: %v", leader, got)
+		}
 	}
 }

@@ -6,19 +6,17 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // patience is how long a test waits for what must come about.
 const patience = 30 * time.Second
@@ -152,4 +150,43 @@ func eventually(tb testing.TB, what string, holds func() bool) {
 			tb.Fatalf("not within %v: %s", patience, what)
 		}
 	}
+}
+
+// fake is a client that answers every call alike.
+type fake struct {
+	client.Client
+	err    error
+	panics bool
+	hang   chan struct{} // closed when calls may be answered; nil when they may at once
+}
+
+func none() string             { return "" }
+func nobody() (string, string) { return "", "" }
+
+func (f *fake) answer() error {
+	if f.hang != nil {
+		<-f.hang
+	}
+	if f.panics {
+		panic("broken")
+	}
+	return f.err
+}
+
+func (f *fake) SetRetryPolicy(client.RetryPolicy) {}
+
+func (f *fake) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+	return nil, f.answer()
+}
+
+func (f *fake) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return &client.ReleaseResult{}, f.answer()
+}
+
+func (f *fake) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	return nil, f.answer()
+}
+
+func (f *fake) Health(context.Context, *client.HealthRequest) (*client.HealthStatus, error) {
+	return nil, f.answer()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
@@ -32,6 +33,8 @@ const (
 // come, and must therefore be called from the test's own goroutine. Members are
 // numbered from 0.
 type Cluster struct {
+	hookCarrier
+
 	tb      testing.TB
 	network *memnet.Network
 	limits  raftlock.Limits
@@ -119,6 +122,7 @@ func New(tb testing.TB, size int, opts ...Option) *Cluster {
 	checkBubble(tb)
 	checkSockets(tb)
 	c := &Cluster{tb: tb, tick: tick, network: memnet.New(), seed: rand.Uint64(), over: make(chan struct{})}
+	c.hookCarrier = clusterhooks.Carry(hooks{c})
 	if inBubble() {
 		c.rest = loop.NewRest(c.mayRest)
 	}

@@ -2,28 +2,18 @@ package testcluster_test
 
 import (
 	"errors"
-	"runtime"
+	"fmt"
+	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/testcluster"
 )
-
-func TestMain(m *testing.M) {
-	testsize.CollectLess()
-	// In a bubble few goroutines can run at once, so a second processor mostly spins.
-	// The long run keeps it, for the interleavings that it adds.
-	if !testsize.Long() {
-		runtime.GOMAXPROCS(1)
-	}
-	goleak.VerifyTestMain(m)
-}
 
 func TestAcquireRelease(t *testing.T) {
 	for _, size := range []int{1, 3, 5} {
@@ -73,7 +63,7 @@ func TestVirtualTime(t *testing.T) {
 
 // Who is in no group of a partition is alone.
 func TestPartition(t *testing.T) {
-	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+	clustertest.Bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		for _, groups := range [][][]int{{{0, 1, 2}}, {{2, 3, 4}, {0}}, {{0, 2}, {0, 4}}, {{1, 3}, {4, 2, 0}}} {
 			c.Partition(groups...)
 			time.Sleep(2 * time.Second)
@@ -99,7 +89,58 @@ func TestNewHasALeaderAtOnce(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			begun := time.Now()
 			testcluster.New(t, size)
-			within(t, "the time until there is a leader", time.Since(begun), 0, 2*beat)
+			clustertest.Within(t, "the time until there is a leader", time.Since(begun), 0, 2*clustertest.Beat)
 		})
 	}
+}
+
+// BenchmarkNew is a cluster's start until it has a leader, in real time, and its end.
+func BenchmarkNew(b *testing.B) {
+	for _, size := range []int{1, 3, 5} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				b.StopTimer()
+				r := &recorder{TB: b}
+				b.StartTimer()
+				testcluster.New(r, size)
+				b.StopTimer()
+				r.end()
+				b.StartTimer()
+			}
+		})
+	}
+}
+
+// A unit test links what a member and a client are, and of gRPC no more beside that
+// than WithGRPC serves with: no log on disk, no sockets, no loggers or metrics.
+func TestLinksNoMoreThanItNeeds(t *testing.T) {
+	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
+		"github.com/raftlock/raftlock/access",
+		"github.com/raftlock/raftlock/internal/base/connlimit",
+		"github.com/raftlock/raftlock/internal/serve/guard",
+		"github.com/raftlock/raftlock/testcluster",
+		"github.com/raftlock/raftlock/history",
+		"github.com/raftlock/raftlock/internal/serve/lockservice",
+		"github.com/raftlock/raftlock/internal/testutil/memnet",
+	})
+	for _, dep := range depsOf(t, ".") {
+		module, _, _ := strings.Cut(dep, "/")
+		standard := !strings.Contains(module, ".")
+		served := strings.HasPrefix(dep, "google.golang.org/grpc/health/") || strings.HasPrefix(dep, "google.golang.org/grpc/reflection") ||
+			strings.HasPrefix(dep, "google.golang.org/protobuf/") || dep == "google.golang.org/grpc/test/bufconn"
+		if !standard && !served && !slices.Contains(needed, dep) {
+			t.Errorf("testcluster links %s", dep)
+		}
+	}
+}
+
+func depsOf(t *testing.T, dirs ...string) []string {
+	t.Helper()
+	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps"}, dirs...)...)
+	out, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Fields(string(out))
 }

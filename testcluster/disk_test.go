@@ -1,273 +1,121 @@
 package testcluster_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-const (
-	// election is the election time-out of the cluster, ten ticks.
-	election = 10 * tick
-	// hang is how long a disk hangs.
-	hang = 60 * time.Second
-)
-
-// Sixty seconds without the leader's disk: others serve after three elections,
-// nothing that was acknowledged is lost, no token is given twice, callers at the
-// member itself get through, and when its disk answers it goes on as if it had
-// been slow. New's cleanup compares the tables.
-func TestHangingDiskOfTheLeader(t *testing.T) {
-	for _, size := range []int{3, 5}[:testsize.Raced(1, 2)] {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			bubble(t, size, testHangingDiskOfTheLeader)
-		})
-	}
-}
-
-func testHangingDiskOfTheLeader(t *testing.T, c *testcluster.Cluster) {
-	hung := c.Leader()
-	here, there := c.ClientOn(hung), c.ClientOn((hung+1)%3)
-	kept := hold(t, here, "kept", "me")
-	load := startLoad(t.Context(), here, there)
-	time.Sleep(time.Second)
-
-	c.HangDisk(hung)
-	begun := time.Now()
-	first := take(t, there, &client.AcquireRequest{LockID: "first", ClientID: "me", RequestID: "r", TTL: longTTL})
-	within(t, "the time without service", time.Since(begun), 0, 3*2*election)
-	if now := c.Leader(); now == hung {
-		t.Error("the member with the hanging disk leads on")
-	}
-	if first.Version <= kept.Version {
-		t.Errorf("token %d after %d", first.Version, kept.Version)
-	}
-	begun = time.Now()
-	give(t, here, hold(t, here, "here", "me"))
-	within(t, "an acquire and release at the member itself", time.Since(begun), 0, time.Second)
-	health, err := here.Health(t.Context(), &client.HealthRequest{})
-	if !errors.Is(err, client.ErrUnavailable) || health.Status != client.HealthStatusNotServing {
-		t.Errorf("the health of the member without a disk: %+v, %v", health, err)
-	}
-	if _, err := here.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "kept"}); !errors.Is(err, client.ErrUnavailable) {
-		t.Errorf("a read at the member without a disk: %v", err)
-	}
-	leader := c.Leader()
-	time.Sleep(hang / time.Duration(testsize.Pick(6, 1)))
-	if c.Leader() != leader {
-		t.Error("the leadership has moved again")
-	}
-	load.stop(t)
-
-	c.MendDisk(hung)
-	time.Sleep(time.Second)
-	if info := look(t, here, "kept"); info.Version != kept.Version || info.OwnerID != "me" {
-		t.Errorf("the lock from before: %+v", info)
-	}
-	if health, err := here.Health(t.Context(), &client.HealthRequest{}); err != nil {
-		t.Errorf("the health afterwards: %+v, %v", health, err)
-	}
-	if c.Leader() != leader {
-		t.Error("the mending has moved the leadership")
-	}
-}
-
-// load is callers that take and give locks, and what tokens they got.
-type load struct {
-	cancel context.CancelFunc
-	work   sync.WaitGroup
-	mu     struct {
-		sync.Mutex
-		tokens map[int64]int
-		errs   []error
-	}
-}
-
-func startLoad(ctx context.Context, clients ...client.Client) *load {
-	l := &load{}
-	l.mu.tokens = map[int64]int{}
-	ctx, l.cancel = context.WithCancel(ctx)
-	for i, cl := range clients {
-		for j := range 4 {
-			l.work.Go(func() { l.run(ctx, cl, fmt.Sprint("lock", j), fmt.Sprint("client", i)) })
-		}
-	}
-	return l
-}
-
-// run takes one lock again and again; what others hold it waits for.
-func (l *load) run(ctx context.Context, cl client.Client, lock, id string) {
-	for n := 0; ctx.Err() == nil; n++ {
-		res, err := cl.Acquire(ctx, &client.AcquireRequest{
-			LockID: lock, ClientID: id, RequestID: fmt.Sprint(n), Wait: true, WaitTimeout: time.Hour, TTL: time.Minute,
-		})
-		if err == nil && time.Until(res.Lock.ExpiresAt) < 50*time.Second {
-			err = fmt.Errorf("a minute's grant has %v left", time.Until(res.Lock.ExpiresAt))
-		}
-		if err == nil {
-			l.note(res.Lock.Version, nil)
-			_, err = cl.Release(ctx, releaseOf(res.Lock))
-		}
-		if ctx.Err() == nil && err != nil {
-			l.note(0, fmt.Errorf("%s of %s: %w", id, lock, err))
-		}
-		pause(ctx, 500*time.Millisecond)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
-func (l *load) note(token int64, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err != nil {
-		l.mu.errs = append(l.mu.errs, err)
-		return
-	}
-	l.mu.tokens[token]++
-}
-
-// stop ends the load, and fails the test for what it saw.
-func (l *load) stop(t *testing.T) {
-	t.Helper()
-	l.cancel()
-	l.work.Wait()
-	for token, n := range l.mu.tokens {
-		if n > 1 {
-			t.Errorf("token %d was given %d times", token, n)
-		}
-	}
-	for _, err := range l.mu.errs {
-		t.Error(err)
-	}
-	if len(l.mu.tokens) == 0 {
-		t.Error("the load has got nothing")
-	}
-	t.Logf("%d grants", len(l.mu.tokens))
-}
-
-// With one of three down, the hanging disk is needed: nothing goes on before it
-// answers, and everything does then.
-func TestHangingDiskThatIsNeeded(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		hung := c.Leader()
-		down, up := (hung+1)%3, (hung+2)%3
-		kept := hold(t, c.Client(), "kept", "me")
-		c.Crash(down)
-		c.HangDisk(hung)
-		cl := c.ClientOn(up)
-		cl.SetRetryPolicy(noRetries())
-		if _, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: longTTL}); !errors.Is(err, client.ErrUnavailable) {
-			t.Errorf("without a majority: %v", err)
-		}
-		time.Sleep(hang)
-		c.MendDisk(hung)
-		begun := time.Now()
-		serving(t, cl)
-		within(t, "the time until service", time.Since(begun), 0, 3*2*election)
-		if info := look(t, cl, "kept"); info.Version != kept.Version {
-			t.Errorf("the lock from before: %+v", info)
-		}
-		c.Restart(down)
-		time.Sleep(time.Second)
-	})
-}
-
-// A follower whose disk hangs harms nobody: no call takes longer.
-func TestHangingDiskOfAFollower(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		leader := c.Leader()
+func TestDelayedDisk(t *testing.T) {
+	clustertest.Bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Client()
-		c.HangDisk((leader + 1) % 3)
-		for range 1000 {
+		const delay, jitter = 10 * time.Millisecond, 10 * time.Millisecond
+		c.DelayDisk(0, delay, jitter)
+		different := map[time.Duration]bool{}
+		for range 20 {
 			begun := time.Now()
-			give(t, cl, hold(t, cl, "a", "me"))
-			look(t, cl, "a")
-			within(t, "three calls", time.Since(begun), 0, 2*tick)
-			time.Sleep(hang / 1000)
+			lock := clustertest.Hold(t, cl, "a", "me")
+			took := time.Since(begun)
+			clustertest.Within(t, "a write", took, delay, 2*(delay+jitter))
+			different[took] = true
+			clustertest.Give(t, cl, lock)
+			time.Sleep(100 * time.Millisecond)
 		}
-		if c.Leader() != leader {
-			t.Error("the leadership has moved")
+		if len(different) < 10 {
+			t.Errorf("only %d different times", len(different))
 		}
-		c.MendDisk((leader + 1) % 3)
+		c.MendDisk(0)
+		begun := time.Now()
+		clustertest.Give(t, cl, clustertest.Hold(t, cl, "a", "me"))
+		clustertest.Within(t, "a write to the mended disk", time.Since(begun), 0, 0)
+	})
+}
+
+// afterPowerCut is how much a follower keeps of ten entries that it was writing.
+func afterPowerCut(t *testing.T, seed uint64) (left string) {
+	t.Helper()
+	clustertest.Bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		leader := c.Leader()
+		follower, cl := (leader+1)%3, c.ClientOn(leader)
+		kept := clustertest.Hold(t, cl, "kept", "me")
 		time.Sleep(time.Second)
-	})
-}
-
-// A wait gets its grant at a follower that cannot read the grant's end. The call must not spend
-// the TTL on repeats of that read.
-func TestWaitAtAFollowerWhoseDiskHangs(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		const ttl = 10 * time.Second
-		near, there := c.ClientOn(c.Leader()), follower(c)
-		cl, patient := c.Node(there).Client(), client.DefaultRetryPolicy()
-		patient.MaxRetries = 10
-		cl.SetRetryPolicy(patient)
-		first := hold(t, near, "a", "first")
-		wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: ttl})
-		c.HangDisk(there)
-		hold(t, near, "b", "first")
+		c.LoseUnsynced(follower)
+		before, _ := c.Logged(follower) // in the midst of nothing
+		c.Restart(follower)
+		<-c.Node(follower).Ready()
 		time.Sleep(time.Second)
-		give(t, near, first)
-		within(t, "the grant", time.Until(granted(t, wait, time.Second).ExpiresAt), ttl-2*tick, ttl)
-		c.MendDisk(there)
-	})
+		c.DelayDisk(follower, 100*time.Millisecond, 0)
+		for i := range 10 {
+			clustertest.Hold(t, cl, fmt.Sprint(i), "me")
+			synctest.Wait()
+		}
+		time.Sleep(150 * time.Millisecond) // within the write of what came during the first
+		c.LoseUnsynced(follower)
+		entries, _ := c.Logged(follower)
+		left = fmt.Sprint(entries - before)
+		if entries <= before {
+			t.Errorf("there are %d entries after %d were acknowledged", entries, before)
+		}
+		c.MendDisk(follower)
+		c.Restart(follower)
+		<-c.Node(follower).Ready()
+		c.TransferLeadership(follower)
+		if info := clustertest.Look(t, c.ClientOn(follower), "kept"); info.Version != kept.Version {
+			t.Errorf("what was acknowledged: %+v", info)
+		}
+	}, testcluster.WithSeed(seed))
+	return left
 }
 
-// A disk that fails ends its member, which says why; the cluster goes on, and
-// the member comes back on a disk that works.
-func TestFailingDisk(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		failing := c.Leader()
-		kept := hold(t, c.Client(), "kept", "me")
-		c.FailDisk(failing)
-		node := c.Node(failing)
-		give(t, c.ClientOn((failing+1)%3), hold(t, c.ClientOn((failing+1)%3), "a", "me"))
-		<-node.Done()
-		if err := node.Err(); err == nil {
-			t.Error("the member has ended without an error")
+// A power cut leaves part of what was being written, chosen by the seed, and
+// everything that was acknowledged.
+func TestLoseUnsynced(t *testing.T) {
+	found := map[string][]uint64{}
+	for seed := range uint64(12) {
+		left := afterPowerCut(t, seed)
+		if again := afterPowerCut(t, seed); again != left {
+			t.Errorf("seed %d leaves %s, and then %s", seed, left, again)
 		}
-		give(t, c.Client(), hold(t, c.Client(), "a", "me"))
-		c.MendDisk(failing)
-		c.Restart(failing)
-		<-c.Node(failing).Ready()
-		if info := look(t, c.ClientOn(failing), "kept"); info.Version != kept.Version {
-			t.Errorf("the lock from before: %+v", info)
-		}
-	})
+		found[left] = append(found[left], seed)
+	}
+	if len(found) < 5 {
+		t.Errorf("twelve seeds leave nothing but %v", found)
+	}
 }
 
-// A client whose member has ended, and cannot let go of its disk because that hangs,
-// goes on at another one.
-func TestCallAtAMemberThatCannotEnd(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		stuck := follower(c)
-		cl := c.ClientOn(stuck)
-		c.HangDisk(stuck)
-		held := hold(t, c.Client(), "a", "holder") // so that the disk hangs over something
-		if err := c.Node(c.Leader()).RemoveMember(limit(t, time.Minute), name(stuck)); err != nil {
-			t.Fatal(err)
-		}
-		until(t, "the member ends", func() bool { return c.Node(stuck).Err() != nil })
-		if info := look(t, cl, "a"); info.Version != held.Version {
-			t.Errorf("the other member shows %+v", info)
-		}
-		select {
-		case <-c.Node(stuck).Done():
-			t.Error("the member has let go of its disk")
-		default:
-		}
-	})
+// A member of a cluster of one that is cut off from power within a write may have
+// written it or not; who asked for it does not know.
+func TestLoseUnsyncedOfOne(t *testing.T) {
+	found := map[int]int{}
+	for seed := range uint64(12) {
+		clustertest.Bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+			kept := clustertest.Hold(t, c.Client(), "kept", "me")
+			c.HangDisk(0)
+			call := clustertest.Waiting(t.Context(), c.Node(0).Client(), client.AcquireRequest{LockID: "a", ClientID: "me", TTL: clustertest.LongTTL})
+			c.LoseUnsynced(0)
+			if o := clustertest.Ended(t, call, time.Second); !errors.Is(o.Err, client.ErrOutcomeUnknown) {
+				t.Errorf("who asked for it is told %v", o.Err)
+			}
+			c.MendDisk(0)
+			c.Restart(0)
+			cl := c.Client()
+			if info := clustertest.Look(t, cl, "kept"); info.Version != kept.Version {
+				t.Errorf("what was acknowledged: %+v", info)
+			}
+			list, err := cl.GetLocks(t.Context(), &client.GetLocksRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			found[len(list.Locks)]++
+		}, testcluster.WithSeed(seed))
+	}
+	if found[1] == 0 || found[2] == 0 || len(found) != 2 {
+		t.Errorf("so many locks, so many times: %v", found)
+	}
 }

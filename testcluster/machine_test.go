@@ -9,29 +9,10 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
-
-// eachMachine runs a test with a client on a machine of its own, in process and
-// over gRPC, and another one that suffers nothing.
-func eachMachine(t *testing.T, test func(t *testing.T, c *testcluster.Cluster, cl, other *testcluster.Client)) {
-	t.Helper()
-	for name, dial := range map[string]func(c *testcluster.Cluster) *testcluster.Client{
-		"in process": func(c *testcluster.Cluster) *testcluster.Client { return c.ClientOn(follower(c)) },
-		"gRPC":       func(c *testcluster.Cluster) *testcluster.Client { return c.Dial(c.ClientConfig()) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-				cl := dial(c)
-				if _, err := cl.Health(t.Context(), &client.HealthRequest{}); err != nil {
-					t.Fatal(err) // and the connections stand
-				}
-				test(t, c, cl, c.Client())
-			}, testcluster.WithGRPC())
-		})
-	}
-}
 
 // holdsOn holds a lock by each way that renews, calls fault, and checks that
 // every holder was told of its loss before another had the lock.
@@ -71,7 +52,7 @@ func holdsOn(t *testing.T, cl, other *testcluster.Client, fault func()) {
 	fault()
 	free := map[string]time.Time{}
 	for _, lock := range []string{"hold", "do", "run"} {
-		take(t, other, &client.AcquireRequest{LockID: lock, ClientID: "other", TTL: longTTL, Wait: true})
+		clustertest.Take(t, other, &client.AcquireRequest{LockID: lock, ClientID: "other", TTL: clustertest.LongTTL, Wait: true})
 		free[lock] = time.Now()
 	}
 	<-held.Done()
@@ -86,17 +67,17 @@ func holdsOn(t *testing.T, cl, other *testcluster.Client, fault func()) {
 }
 
 func TestCutClientLosesItsHolds(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
 		holdsOn(t, cl, other, cl.Cut)
 		cl.Mend()
-		if l := hold(t, cl, "after", "me"); l.OwnerID != "me" {
+		if l := clustertest.Hold(t, cl, "after", "me"); l.OwnerID != "me" {
 			t.Error(l)
 		}
 	})
 }
 
 func TestHoldsEndWithoutAnswers(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
 		// Renewals are applied, so that only the holders' ends free the locks.
 		held, err := client.Hold(t.Context(), cl, "a", client.WithTTL(9*time.Second))
 		if err != nil {
@@ -107,7 +88,7 @@ func TestHoldsEndWithoutAnswers(t *testing.T) {
 		if err := held.Err(); !errors.Is(err, client.ErrLockLost) {
 			t.Error("the hold ended with ", err)
 		}
-		if owner := look(t, other, "a").OwnerID; owner == "" {
+		if owner := clustertest.Look(t, other, "a").OwnerID; owner == "" {
 			t.Error("no renewal of the hold was applied")
 		}
 	})
@@ -116,7 +97,7 @@ func TestHoldsEndWithoutAnswers(t *testing.T) {
 // A release that a hold makes behind the back of its test must not outlive it, or
 // the bubble would report a deadlock.
 func TestPausesEndWithTheTest(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, _ *testcluster.Client) {
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, _ *testcluster.Client) {
 		patient := client.DefaultRetryPolicy()
 		patient.InitialBackoff, patient.MaxBackoff = time.Hour, time.Hour
 		cl.SetRetryPolicy(patient)
@@ -131,8 +112,8 @@ func TestPausesEndWithTheTest(t *testing.T) {
 // An attempt whose line broke may still be about to begin when the next one does: they
 // share nothing (under the race detector), and each is numbered.
 func TestAttemptsOfOneCallSideBySide(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
-		hold(t, c.Client(), "a", "other")
+	clustertest.Bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		clustertest.Hold(t, c.Client(), "a", "other")
 		quick := client.DefaultRetryPolicy()
 		quick.InitialBackoff, quick.MaxBackoff = time.Microsecond, time.Microsecond
 		for i := range 100 {
@@ -145,7 +126,7 @@ func TestAttemptsOfOneCallSideBySide(t *testing.T) {
 				ended <- err
 			}()
 			for range 3 {
-				yield(i % 10)
+				clustertest.Yield(i % 10)
 				cl.Cut()
 				cl.Mend()
 				time.Sleep(time.Microsecond)
@@ -161,14 +142,14 @@ func TestAttemptsOfOneCallSideBySide(t *testing.T) {
 // A place in a queue is kept for 2 s: a slow policy does not lose it in process
 // either.
 func TestSlowPolicyClaimsThePlaceInTime(t *testing.T) {
-	eachMachine(t, func(t *testing.T, c *testcluster.Cluster, cl, other *testcluster.Client) {
+	clustertest.EachMachine(t, func(t *testing.T, c *testcluster.Cluster, cl, other *testcluster.Client) {
 		slow := client.DefaultRetryPolicy()
 		slow.InitialBackoff, slow.MaxBackoff = 5*time.Second, 5*time.Second
 		cl.SetRetryPolicy(slow)
-		held := hold(t, other, "a", "other")
+		held := clustertest.Hold(t, other, "a", "other")
 		won := make(chan *client.Lock, 1)
 		go func() {
-			res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "first", TTL: longTTL, Wait: true})
+			res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "first", TTL: clustertest.LongTTL, Wait: true})
 			if err != nil {
 				t.Error(err)
 			}
@@ -177,16 +158,16 @@ func TestSlowPolicyClaimsThePlaceInTime(t *testing.T) {
 		time.Sleep(time.Second)
 		later := make(chan *client.Lock, 1)
 		go func() {
-			later <- take(t, other, &client.AcquireRequest{LockID: "a", ClientID: "later", TTL: longTTL, Wait: true})
+			later <- clustertest.Take(t, other, &client.AcquireRequest{LockID: "a", ClientID: "later", TTL: clustertest.LongTTL, Wait: true})
 		}()
 		time.Sleep(time.Second)
 		cl.Cut()
 		cl.Mend()
 		time.Sleep(3 * time.Second)
-		give(t, other, held)
+		clustertest.Give(t, other, held)
 		select {
 		case first := <-won:
-			give(t, other, first)
+			clustertest.Give(t, other, first)
 			<-later
 		case <-later:
 			t.Fatal("who came later was served first")
@@ -197,20 +178,20 @@ func TestSlowPolicyClaimsThePlaceInTime(t *testing.T) {
 // What a call over a cut line ends with: first nobody can know whether it was
 // applied, then the client knows that it was not.
 func TestCallsOverACutLine(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
-		cl.SetRetryPolicy(noRetries())
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		cl.SetRetryPolicy(clustertest.NoRetries())
 		cl.Cut()
 		begun := time.Now()
 		res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"})
 		wantEnd(t, "the call into the dead connection", err, client.ErrUnavailable, true)
-		wantDetail(t, res.Error, err)
-		within(t, "its time", time.Since(begun), 3*time.Second, 3*time.Second)
+		clustertest.WantDetail(t, res.Error, err)
+		clustertest.Within(t, "its time", time.Since(begun), 3*time.Second, 3*time.Second)
 		synctest.Wait() // all its connections break at this instant, that one was the first to notice
 		begun = time.Now()
 		res, err = cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"})
 		wantEnd(t, "the call without a connection", err, client.ErrUnavailable, false)
-		wantDetail(t, res.Error, err)
-		within(t, "its time", time.Since(begun), time.Second, 15*time.Second) // gRPC draws its pauses
+		clustertest.WantDetail(t, res.Error, err)
+		clustertest.Within(t, "its time", time.Since(begun), time.Second, 15*time.Second) // gRPC draws its pauses
 		if cl.IsConnected() {
 			t.Error("a client that is cut off says that it is connected")
 		}
@@ -236,10 +217,10 @@ func wantEnd(t *testing.T, what string, err, is error, unknown bool) {
 
 // A call that a fault interrupts goes on after it.
 func TestMendedCallsGoOn(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
-		first := hold(t, other, "a", "other")
-		call := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: time.Minute})
-		behind := waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "third", RequestID: "r", TTL: time.Minute})
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		first := clustertest.Hold(t, other, "a", "other")
+		call := clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: time.Minute})
+		behind := clustertest.Waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "third", RequestID: "r", TTL: time.Minute})
 		for range 5 { // more often than the policy has attempts
 			time.Sleep(time.Second)
 			cl.Cut()
@@ -247,50 +228,50 @@ func TestMendedCallsGoOn(t *testing.T) {
 			cl.Mend()
 		}
 		time.Sleep(time.Second)
-		give(t, other, first)
-		l := granted(t, call, time.Second)
-		stillWaits(t, behind)
-		give(t, cl, l)
-		granted(t, behind, 0)
+		clustertest.Give(t, other, first)
+		l := clustertest.Granted(t, call, time.Second)
+		clustertest.StillWaits(t, behind)
+		clustertest.Give(t, cl, l)
+		clustertest.Granted(t, behind, 0)
 		cl.Cut()
-		call = waiting(t.Context(), cl, client.AcquireRequest{LockID: "b", ClientID: "me"})
-		stillWaits(t, call)
+		call = clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "b", ClientID: "me"})
+		clustertest.StillWaits(t, call)
 		cl.Mend()
-		granted(t, call, time.Second)
+		clustertest.Granted(t, call, time.Second)
 	})
 }
 
 // Who is cut off loses the place in the queue, as one whose machine is gone.
 func TestCutClientLosesItsPlace(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
-		first := hold(t, other, "a", "other")
-		call := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
-		behind := waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "third", RequestID: "r"})
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		first := clustertest.Hold(t, other, "a", "other")
+		call := clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
+		behind := clustertest.Waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "third", RequestID: "r"})
 		cl.Cut()
 		time.Sleep(6 * time.Second)
-		give(t, other, first)
-		granted(t, behind, 0)
-		o := ended(t, call, time.Minute)
-		wantEnd(t, "the wait", o.err, client.ErrUnavailable, true)
+		clustertest.Give(t, other, first)
+		clustertest.Granted(t, behind, 0)
+		o := clustertest.Ended(t, call, time.Minute)
+		wantEnd(t, "the wait", o.Err, client.ErrUnavailable, true)
 	})
 }
 
 // Calls whose answers are lost are applied; the same call made again finds out.
 func TestDroppedAnswers(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
 		cl.DropAnswers()
-		req := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: longTTL}
+		req := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: clustertest.LongTTL}
 		res, err := cl.Acquire(t.Context(), req)
 		wantEnd(t, "Acquire", err, client.ErrUnavailable, true)
-		wantDetail(t, res.Error, err)
+		clustertest.WantDetail(t, res.Error, err)
 		_, err = cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
 		wantEnd(t, "GetLockInfo", err, client.ErrUnavailable, false)
-		info := look(t, other, "a")
+		info := clustertest.Look(t, other, "a")
 		if info.OwnerID != "me" {
 			t.Fatal("the call without an answer was not applied")
 		}
 		cl.Mend()
-		if l := take(t, cl, req); l.Version != info.Version {
+		if l := clustertest.Take(t, cl, req); l.Version != info.Version {
 			t.Errorf("the repeat was granted %d, the table has %d", l.Version, info.Version)
 		}
 	})
@@ -298,36 +279,36 @@ func TestDroppedAnswers(t *testing.T) {
 
 // A release whose first answer is lost succeeds only if the grant that it names is over.
 func TestRepeatedReleaseOfAnotherClientsGrant(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
-		lock := hold(t, other, "a", "owner")
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		lock := clustertest.Hold(t, other, "a", "owner")
 		release := func(id string) (*client.ReleaseResult, error) {
 			cl.DropAnswers()
 			defer time.AfterFunc(50*time.Millisecond, cl.Mend).Stop() // before the first pause ends
 			return cl.Release(t.Context(), &client.ReleaseRequest{LockID: "a", ClientID: id, Version: lock.Version})
 		}
 		res, err := release("stranger")
-		wantError(t, err, client.ErrNotLockOwner, pb.ErrorCode_NOT_LOCK_OWNER)
+		clustertest.WantError(t, err, client.ErrNotLockOwner, pb.ErrorCode_NOT_LOCK_OWNER)
 		if res.Released {
 			t.Error("the result says that the grant was released")
 		}
-		next := waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "next", RequestID: "r"})
+		next := clustertest.Waiting(t.Context(), other, client.AcquireRequest{LockID: "a", ClientID: "next", RequestID: "r"})
 		if res, err := release("owner"); err != nil || !res.Released {
 			t.Errorf("the owner's release: %+v, %v", res, err)
 		}
-		granted(t, next, 0)
+		clustertest.Granted(t, next, 0)
 	})
 }
 
 // A waiting call whose answers are lost ends too: no attempt has stood in a queue, so
 // each of them counts, however long all of them have taken together.
 func TestDroppedAnswersEndAWaitingCall(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, _ *testcluster.Client) {
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, _ *testcluster.Client) {
 		cl.DropAnswers()
 		begun := time.Now()
-		req := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: longTTL, Wait: true}
-		_, err := cl.Acquire(limit(t, time.Hour), req)
+		req := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", TTL: clustertest.LongTTL, Wait: true}
+		_, err := cl.Acquire(clustertest.Limit(t, time.Hour), req)
 		wantEnd(t, "Acquire", err, client.ErrUnavailable, true)
-		within(t, "its time", time.Since(begun), 0, time.Minute)
+		clustertest.Within(t, "its time", time.Since(begun), 0, time.Minute)
 	})
 }
 
@@ -337,14 +318,14 @@ func TestPausedClientBelieves(t *testing.T) {
 		"Resume": (*testcluster.Client).Resume, "Wake": (*testcluster.Client).Wake,
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+			clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
 				held, err := client.Hold(t.Context(), cl, "a", client.WithTTL(9*time.Second))
 				if err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(20 * time.Second)
 				cl.Pause()
-				next := take(t, other, &client.AcquireRequest{LockID: "a", ClientID: "other", TTL: longTTL, Wait: true})
+				next := clustertest.Take(t, other, &client.AcquireRequest{LockID: "a", ClientID: "other", TTL: clustertest.LongTTL, Wait: true})
 				time.Sleep(time.Minute)
 				if err := held.Err(); err != nil {
 					t.Error("a paused machine has found out: ", err)
@@ -356,7 +337,7 @@ func TestPausedClientBelieves(t *testing.T) {
 				if err := held.Err(); !errors.Is(err, client.ErrLockLost) {
 					t.Error("after the pause the hold says ", err)
 				}
-				hold(t, cl, "b", "me")
+				clustertest.Hold(t, cl, "b", "me")
 			})
 		})
 	}
@@ -365,9 +346,9 @@ func TestPausedClientBelieves(t *testing.T) {
 // A short pause costs nothing but time; the calls of a paused machine wait for
 // its end.
 func TestPausedCallsStandStill(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
-		first := hold(t, other, "b", "other")
-		under := waiting(t.Context(), cl, client.AcquireRequest{LockID: "b", ClientID: "me", RequestID: "r"})
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		first := clustertest.Hold(t, other, "b", "other")
+		under := clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "b", ClientID: "me", RequestID: "r"})
 		held, err := client.Hold(t.Context(), cl, "h", client.WithTTL(30*time.Second))
 		if err != nil {
 			t.Fatal(err)
@@ -375,19 +356,19 @@ func TestPausedCallsStandStill(t *testing.T) {
 		cl.Pause()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		begun := waiting(ctx, cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
-		give(t, other, first)
+		begun := clustertest.Waiting(ctx, cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
+		clustertest.Give(t, other, first)
 		time.Sleep(5 * time.Second)
-		stillWaits(t, begun)
-		stillWaits(t, under)
+		clustertest.StillWaits(t, begun)
+		clustertest.StillWaits(t, under)
 		if _, err := other.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"}); !errors.Is(err, client.ErrLockNotFound) {
 			t.Error("a call of a paused machine was applied: ", err)
 		}
 		cl.Resume()
-		if o := ended(t, begun, time.Second); !errors.Is(o.err, context.DeadlineExceeded) {
-			t.Error("the call whose deadline passed in the pause ended with ", o.err)
+		if o := clustertest.Ended(t, begun, time.Second); !errors.Is(o.Err, context.DeadlineExceeded) {
+			t.Error("the call whose deadline passed in the pause ended with ", o.Err)
 		}
-		granted(t, under, time.Second)
+		clustertest.Granted(t, under, time.Second)
 		time.Sleep(time.Minute)
 		if err := held.Err(); err != nil {
 			t.Error("a short pause cost the hold: ", err)
@@ -400,19 +381,19 @@ func TestPausedCallsStandStill(t *testing.T) {
 
 // A cluster lets go of what a machine waited for that has been paused for long.
 func TestPausedClientLosesItsPlace(t *testing.T) {
-	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
-		first := hold(t, other, "a", "other")
-		call := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
+	clustertest.EachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, other *testcluster.Client) {
+		first := clustertest.Hold(t, other, "a", "other")
+		call := clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
 		cl.Pause()
 		time.Sleep(20 * time.Second)
-		if ids := queueOf(t, other, "a"); len(ids) != 0 {
+		if ids := clustertest.QueueOf(t, other, "a"); len(ids) != 0 {
 			t.Error("a paused machine stands in the queue: ", ids)
 		}
 		cl.Resume()
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		give(t, other, first)
-		granted(t, call, time.Second)
+		clustertest.Give(t, other, first)
+		clustertest.Granted(t, call, time.Second)
 	})
 }
 
@@ -427,18 +408,18 @@ func TestFaultsEndWithTheTest(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &recorder{TB: t}
 				c := testcluster.New(r, 3, testcluster.WithGRPC())
-				hold(t, c.Client(), "a", "other")
-				var calls []<-chan outcome
+				clustertest.Hold(t, c.Client(), "a", "other")
+				var calls []<-chan clustertest.Outcome
 				for id, cl := range map[string]*testcluster.Client{"one": c.Client(), "two": c.Dial(c.ClientConfig())} {
-					calls = append(calls, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: id, RequestID: "r"}))
+					calls = append(calls, clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: id, RequestID: "r"}))
 					fault(cl)
-					calls = append(calls, waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: id, RequestID: "s"}))
+					calls = append(calls, clustertest.Waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: id, RequestID: "s"}))
 				}
 				r.end()
 				r.wants(t, false)
 				for _, call := range calls {
-					if o := ended(t, call, 10*time.Second); !errors.Is(o.err, client.ErrUnavailable) {
-						t.Errorf("a call at the end of the test ended with %+v, %v", o.res, o.err)
+					if o := clustertest.Ended(t, call, 10*time.Second); !errors.Is(o.Err, client.ErrUnavailable) {
+						t.Errorf("a call at the end of the test ended with %+v, %v", o.Res, o.Err)
 					}
 				}
 			})
@@ -450,10 +431,10 @@ func TestFaultsEndWithTheTest(t *testing.T) {
 // A repeat is told what the try was told, also when the lock is free by then.
 func TestTryWhoseAnswersAreLost(t *testing.T) {
 	for _, free := range []bool{false, true} {
-		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-			first := hold(t, c.Client(), "a", "first")
+		clustertest.Bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			first := clustertest.Hold(t, c.Client(), "a", "first")
 			cl := c.Dial(c.ClientConfig())
-			look(t, cl, "a")
+			clustertest.Look(t, cl, "a")
 			cl.DropAnswers()
 			done := make(chan error, 1)
 			go func() {
@@ -462,7 +443,7 @@ func TestTryWhoseAnswersAreLost(t *testing.T) {
 			}()
 			time.Sleep(250 * time.Millisecond) // for two attempts or three
 			if free {
-				give(t, c.Client(), first)
+				clustertest.Give(t, c.Client(), first)
 			}
 			cl.Mend()
 			if err := <-done; !errors.Is(err, client.ErrLockHeld) {
@@ -506,8 +487,8 @@ func TestEndsOfHoldersGoByTheClientsClock(t *testing.T) {
 		if err != nil || len(info.Holders) != 1 {
 			t.Fatalf("got %+v, %v, want one holder", info, err)
 		}
-		if late := info.Holders[0].ExpiresAt.Sub(info.ExpiresAt); late != 0 {
-			t.Errorf("the holder's end is %v after that of its lock", late)
+		if clustertest.Late := info.Holders[0].ExpiresAt.Sub(info.ExpiresAt); clustertest.Late != 0 {
+			t.Errorf("the holder's end is %v after that of its lock", clustertest.Late)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package testcluster_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"reflect"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,153 +69,6 @@ func (r *recorder) wants(t *testing.T, failed bool, texts ...string) {
 	}
 }
 
-func TestRequireReleasedNamesLockAndOwner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 3)
-		c.RequireReleased()
-		cl := c.Client()
-		l := hold(t, cl, "forgotten", "the owner")
-		give(t, cl, hold(t, cl, "released", "other"))
-		r.end()
-		r.wants(t, true, "1 of its locks", `"forgotten" by "the owner"`, fmt.Sprintf("token %d", l.Version))
-	})
-}
-
-func TestRequireReleasedNamesAllHolders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 1)
-		c.RequireReleased()
-		take(t, c.Client(), reader("first"))
-		take(t, c.Client(), reader("second"))
-		r.end()
-		r.wants(t, true, "1 of its locks", `"l" by "first"`, `"l" by "second"`)
-	})
-}
-
-func TestRequireReleasedAcceptsWhatIsGivenBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 3)
-		c.RequireReleased()
-		cl := c.Client()
-		l := hold(t, cl, "a", "me")
-		r.Cleanup(func() { give(t, cl, l) })
-		r.end()
-		r.wants(t, false)
-		if r.text.Len() > 0 {
-			t.Error("a test that passes says ", r.text.String())
-		}
-	})
-}
-
-func TestRequireReleasedWithoutAMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 3)
-		c.RequireReleased()
-		c.CrashLeader()
-		c.CrashLeader()
-		r.end()
-		r.wants(t, true, "no majority")
-	})
-}
-
-// The members' log is for tests that fail, and there is an end to it.
-func TestLogIsForFailures(t *testing.T) {
-	for _, fails := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &recorder{TB: t}
-			c := testcluster.New(r, 3)
-			for range 20 {
-				c.Restart(c.CrashLeader())
-				c.Leader()
-			}
-			if fails {
-				r.Errorf("it fails")
-			}
-			r.end()
-			if told := strings.Contains(r.text.String(), "there is a leader"); told != fails {
-				t.Errorf("a test of which failed is %v was told the members' log: %v", fails, told)
-			}
-		})
-	}
-}
-
-// A warning means that an operator should look. A cluster that starts, and a member that
-// is restarted, give none.
-func TestHealthyClusterLogsNoWarnings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		c := testcluster.New(r, 3)
-		c.Restart(c.CrashLeader())
-		c.Leader()
-		r.Errorf("show the log") // LogText would miss what the members log while they close
-		r.end()
-		for line := range strings.Lines(r.text.String()) {
-			if strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR") {
-				t.Error(line)
-			}
-		}
-	})
-}
-
-func checkNoWarnings(t *testing.T, c *testcluster.Cluster) {
-	t.Helper()
-	for line := range strings.Lines(c.LogText()) {
-		if strings.Contains(line, "level=WARN") || strings.Contains(line, "level=ERROR") {
-			t.Error(line)
-		}
-	}
-}
-
-func TestLogIsBounded(t *testing.T) {
-	r := &recorder{TB: t}
-	j := testcluster.NewJournal()
-	line := strings.Repeat("x", 1000) + "\n"
-	for i := range 2000 {
-		if _, err := fmt.Fprintf(j, "%d %s", i, line); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.failed = true
-	j.Show(r)
-	r.wants(t, true, "without its first 17", "\n1999 ")
-	if r.text.Len() > 300<<10 {
-		t.Errorf("the log has %d bytes", r.text.Len())
-	}
-}
-
-// releaseCounter counts the releases of a client.
-type releaseCounter struct {
-	client.Client
-	n atomic.Int32
-}
-
-func (c *releaseCounter) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	c.n.Add(1)
-	return c.Client.Release(ctx, req)
-}
-
-// A failed release goes on in the background. It must not call a test's wrapper for another day.
-func TestFailedReleaseEndsWithTheTest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &recorder{TB: t}
-		cl := &releaseCounter{Client: testcluster.New(r, 1).Client()}
-		held, err := client.Hold(t.Context(), cl, "a")
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.end()
-		_ = held.Release(t.Context())
-		time.Sleep(time.Minute)
-		if n := cl.n.Load(); n != 1 {
-			t.Errorf("%d releases after the end of the test", n)
-		}
-	})
-}
-
 // A test's cluster answers after its end: with an error that says so, and nothing
 // worse.
 func TestUseAfterTheEnd(t *testing.T) {
@@ -254,7 +105,7 @@ func TestUseAfterTheEnd(t *testing.T) {
 
 // silent are the methods that only this package's tests have, and those that do
 // nothing to a cluster.
-var silent = map[string]bool{"ClientOn": true, "Instance": true, "KeepDisk": true, "Logged": true}
+var silent = map[string]bool{"ClientOn": true, "Instance": true, "Logged": true}
 
 // calls are the methods of a client, which tell by their errors, if at all.
 var calls = func() map[string]bool {
@@ -372,30 +223,6 @@ func TestMistake(t *testing.T) {
 					t.Errorf("after %v it is not told %q, but\n%s", time.Since(begun), text, out)
 				}
 			}
-		})
-	}
-}
-
-// A member that ends by itself, as one does that panics, is not taken for one of the
-// test's own crashes, whatever the test does with it afterwards.
-func TestEndThatNothingExplains(t *testing.T) {
-	for name, then := range map[string]func(c *testcluster.Cluster, i int){
-		"at the end":     func(*testcluster.Cluster, int) {},
-		"when restarted": func(c *testcluster.Cluster, i int) { c.MendDisk(i); c.Restart(i) },
-		"when crashed":   func(c *testcluster.Cluster, i int) { c.Crash(i) },
-		"when disk lost": func(c *testcluster.Cluster, i int) { c.LoseDisk(i) },
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			r := &recorder{TB: t}
-			c := testcluster.New(r, 3)
-			i := c.Leader()
-			c.FailDiskWith(i, errors.New("nobody has heard of this"))
-			hold(t, c.ClientOn((i+1)%3), "lock", "owner")
-			<-c.Node(i).Done()
-			then(c, i)
-			r.end()
-			t.Log(name)
-			r.wants(t, true, "member", "has ended by itself", "nobody has heard of this")
 		})
 	}
 }

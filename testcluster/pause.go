@@ -148,3 +148,8 @@ func (c clientConn) Write(b []byte) (int, error) {
 	}
 	return c.Conn.Write(b)
 }
+
+// SpeaksFor lets a member check the certificate of its peer.
+func (s socket) SpeaksFor(name, addr string) error {
+	return s.PeerStream.(interface{ SpeaksFor(name, addr string) error }).SpeaksFor(name, addr)
+}

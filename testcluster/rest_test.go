@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -47,7 +48,7 @@ func TestRestChangesNoInstant(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for idle := time.Second; idle < time.Second+election; idle += testsize.Raced(election, 13*time.Millisecond) {
 		t.Run(fmt.Sprint(idle), func(t *testing.T) {
-			with, without := instants(t, idle), instants(t, idle, testcluster.WithoutRest())
+			with, without := instants(t, idle), instants(t, idle, clustertest.WithoutRest())
 			if !slices.Equal(with, without) {
 				t.Errorf("a grant ends, a leader steps down, a grant has left after a failover: %v with rests, %v without", with, without)
 			}
@@ -59,7 +60,7 @@ func TestRestChangesNoInstant(t *testing.T) {
 func instants(t *testing.T, idle time.Duration, opts ...testcluster.Option) (spans []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, opts...)
-		begun := time.Now().Truncate(tick) // the first election, which may have waited for a connection
+		begun := time.Now().Truncate(clustertest.Tick) // the first election, which may have waited for a connection
 		leader := c.Leader()
 		old, one, two := c.Node(leader), c.Node((leader+1)%3), c.Node((leader+2)%3)
 		time.Sleep(time.Until(begun.Add(election + time.Millisecond/2))) // never at the instant of a tick

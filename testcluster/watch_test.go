@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -27,10 +28,10 @@ func TestCleanupJudgesTheClients(t *testing.T) {
 				r := &recorder{TB: t}
 				cluster := testcluster.New(r, 3, testcluster.WithGRPC())
 				c.before(cluster)
-				held := hold(t, cluster.Client(), "lock", "one")
+				held := clustertest.Hold(t, cluster.Client(), "lock", "one")
 				time.Sleep(time.Second)
-				give(t, cluster.Unseen(0), held)
-				hold(t, cluster.Client(), "lock", "two")
+				clustertest.Give(t, cluster.Unseen(0), held)
+				clustertest.Hold(t, cluster.Client(), "lock", "two")
 				r.end()
 				if c.told {
 					r.wants(t, true, "mutual exclusion", "one", "two")

@@ -263,7 +263,7 @@ func TestPanicIsAnAnswer(t *testing.T) {
 	if err := d.service.Drain(within(t)); err != nil {
 		t.Errorf("after a panic: %v", err)
 	}
-	if !strings.Contains(log.String(), "value=broken") || !strings.Contains(log.String(), "fake_test.go") {
+	if !strings.Contains(log.String(), "value=broken") || !strings.Contains(log.String(), "harness_test.go") {
 		t.Errorf("the log does not say where: %s", log.String())
 	}
 }

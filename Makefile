@@ -51,21 +51,21 @@ test: ## run the tests of all modules with few rounds (a minute)
 LONG = $(sort $(dir $(shell grep -rlE --include='*_test.go' 'testsize\.(Pick|Long)|RAFTLOCK_LONG' .)))
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp)
-	RAFTLOCK_LONG=1 $(GO) test -vet=off -run '$(RUN)' $(filter $(LONGPKGS),./testcluster/ $(filter-out ./testcluster/,$(LONG)))
+	RAFTLOCK_LONG=1 $(GO) test -vet=off -run '$(RUN)' $(filter $(LONGPKGS),./tests/integration/ $(filter-out ./tests/integration/,$(LONG)))
 
 # One processor: with two, the detector itself can crash on timers in a synctest bubble
 # ("ThreadSanitizer: CHECK failed"). It finds races by their order, not by their timing.
 # Left out are the packages that run on one goroutine, or whose work is done by other
-# processes. make race-long has them. testcluster runs beside the others, or a processor
+# processes. make race-long has them. tests/integration runs beside the others, or a processor
 # would idle. What both need is compiled first, so only once.
 NORACE := pb|examples/.*|tests/.*|internal/.*/(bootstrap|command|frame|input|membership|replica|simulation|testport)
 # By default each process that the detector watches sleeps for a second at its exit.
 RACETEST := GORACE="atexit_sleep_ms=0 $${GORACE:-}" $(GO) test -race -short -vet=off -cpu 1 -timeout 20m
 .PHONY: race
-race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for testcluster)
+race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for tests/integration)
 	GOGC=400 $(GO) build -race ./testcluster
-	$(RACETEST) -run '$(RACE)' ./testcluster & longest=$$!; failed=; \
-	$(RACETEST) $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)|testcluster))?$$') || failed=1; \
+	$(RACETEST) -run '$(RACE)' ./tests/integration & longest=$$!; failed=; \
+	$(RACETEST) $$($(GO) list ./... | grep -vE '/raftlock/raftlock(/($(NORACE)))?$$') || failed=1; \
 	wait $$longest; [ -z "$$failed" ]
 
 .PHONY: race-long
@@ -201,7 +201,7 @@ SIM   := -test.v -test.artifacts -test.outputdir '$(CURDIR)/bin' -test.timeout $
 sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the whole stack
 	@mkdir -p bin; rm -f bin/sim-*.log
 	@$(GO) test -c -o bin/replicas.test ./internal/consensus/simulation
-	@$(GO) test -c -o bin/stack.test ./testcluster
+	@$(GO) test -c -o bin/stack.test ./tests/integration
 	@export GOMAXPROCS=1 RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 1) / 2)); \
 	one=$(FIRST); other=$(if $(FIRST),$$(($(FIRST) + RAFTLOCK_SIM_SEEDS))); \
 	{ RAFTLOCK_SIM_SEEDS=$$((($(SEEDS) + 9) / 10)) bin/stack.test $(SIM) '^TestSimulation$$' >bin/sim-stack.log 2>&1 && \

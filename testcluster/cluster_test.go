@@ -122,6 +122,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/testcluster",
 		"github.com/raftlock/raftlock/history",
 		"github.com/raftlock/raftlock/internal/serve/lockservice",
+		"github.com/raftlock/raftlock/internal/testutil/clusterhooks",
 		"github.com/raftlock/raftlock/internal/testutil/memnet",
 	})
 	for _, dep := range depsOf(t, ".") {

@@ -487,8 +487,8 @@ func TestEndsOfHoldersGoByTheClientsClock(t *testing.T) {
 		if err != nil || len(info.Holders) != 1 {
 			t.Fatalf("got %+v, %v, want one holder", info, err)
 		}
-		if clustertest.Late := info.Holders[0].ExpiresAt.Sub(info.ExpiresAt); clustertest.Late != 0 {
-			t.Errorf("the holder's end is %v after that of its lock", clustertest.Late)
+		if late := info.Holders[0].ExpiresAt.Sub(info.ExpiresAt); late != 0 {
+			t.Errorf("the holder's end is %v after that of its lock", late)
 		}
 	})
 }

@@ -67,7 +67,7 @@ func TestCutOfTheLeader(t *testing.T) {
 			if c.Leader() == leader {
 				t.Errorf("it still leads, cut off (what it hears: %v)", into)
 			}
-			clustertest.Within(t, "the time without service", time.Since(begun), election, 4*2*election)
+			clustertest.Within(t, "the time without service", time.Since(begun), clustertest.Election, 4*2*clustertest.Election)
 			c.Heal()
 		})
 	}
@@ -109,23 +109,13 @@ func TestDelayedLinks(t *testing.T) {
 	})
 }
 
-// stubborn is a client that repeats what fails until it does not, soon enough to
-// keep its place in a queue.
-func stubborn(c *testcluster.Cluster, i int) client.Client {
-	cl := c.ClientOn(i)
-	policy := client.DefaultRetryPolicy()
-	policy.MaxRetries, policy.MaxBackoff = 1000, 100*time.Millisecond
-	cl.SetRetryPolicy(policy)
-	return cl
-}
-
 // What a member is told got lost, and has arrived, comes twice.
 func TestDuplicatedFrames(t *testing.T) {
 	clustertest.Bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader := c.Leader()
 		follower := (leader + 1) % 3
 		renews := func() uint64 {
-			cl := stubborn(c, follower)
+			cl := clustertest.Stubborn(c, follower)
 			lock := clustertest.Hold(t, cl, "a", "me")
 			before := applied(t, c, leader)
 			if _, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: lock.Version, NewTTL: clustertest.LongTTL}); err != nil {
@@ -168,7 +158,7 @@ func comesBehind(t *testing.T, c *testcluster.Cluster) bool {
 	t.Helper()
 	leader := c.Leader()
 	follower := (leader + 1) % 3
-	cl := stubborn(c, follower)
+	cl := clustertest.Stubborn(c, follower)
 	lock := clustertest.Hold(t, cl, "a", "me")
 	synctest.Wait() // or the follower's last acknowledgement is the frame that is held up
 	before := applied(t, c, leader)

@@ -21,7 +21,7 @@ func testPausedLeader(t *testing.T, c *testcluster.Cluster) {
 	c.Pause(paused)
 	begun := time.Now()
 	next := clustertest.Take(t, there, &client.AcquireRequest{LockID: "a", ClientID: "you", Wait: true, TTL: clustertest.LongTTL})
-	clustertest.Within(t, "the time until the lock is free", time.Since(begun), ttl, ttl+3*2*election)
+	clustertest.Within(t, "the time until the lock is free", time.Since(begun), ttl, ttl+3*2*clustertest.Election)
 	if now := c.Leader(); now == paused {
 		t.Error("the paused member leads on")
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -27,8 +28,9 @@ func TestRequireReleasedNamesAllHolders(t *testing.T) {
 		r := &recorder{TB: t}
 		c := testcluster.New(r, 1)
 		c.RequireReleased()
-		clustertest.Take(t, c.Client(), reader("first"))
-		clustertest.Take(t, c.Client(), reader("second"))
+		for _, owner := range []string{"first", "second"} {
+			clustertest.Take(t, c.Client(), &client.AcquireRequest{LockID: "l", ClientID: owner, RequestID: "r", TTL: clustertest.LongTTL, Weight: 1, Limit: client.Unlimited})
+		}
 		r.end()
 		r.wants(t, true, "1 of its locks", `"l" by "first"`, `"l" by "second"`)
 	})

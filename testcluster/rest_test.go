@@ -46,7 +46,7 @@ func TestIdleMembersSkipVirtualTime(t *testing.T) {
 func TestRestChangesNoInstant(t *testing.T) {
 	// With two processors, what is due at one instant happens in any order. That can cost a millisecond.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	for idle := time.Second; idle < time.Second+election; idle += testsize.Raced(election, 13*time.Millisecond) {
+	for idle := time.Second; idle < time.Second+clustertest.Election; idle += testsize.Raced(clustertest.Election, 13*time.Millisecond) {
 		t.Run(fmt.Sprint(idle), func(t *testing.T) {
 			with, without := instants(t, idle), instants(t, idle, clustertest.WithoutRest())
 			if !slices.Equal(with, without) {
@@ -63,7 +63,7 @@ func instants(t *testing.T, idle time.Duration, opts ...testcluster.Option) (spa
 		begun := time.Now().Truncate(clustertest.Tick) // the first election, which may have waited for a connection
 		leader := c.Leader()
 		old, one, two := c.Node(leader), c.Node((leader+1)%3), c.Node((leader+2)%3)
-		time.Sleep(time.Until(begun.Add(election + time.Millisecond/2))) // never at the instant of a tick
+		time.Sleep(time.Until(begun.Add(clustertest.Election + time.Millisecond/2))) // never at the instant of a tick
 		for _, req := range []client.AcquireRequest{
 			{LockID: "long", ClientID: "a", TTL: time.Minute},
 			{LockID: "short", ClientID: "a", TTL: idle},
@@ -95,7 +95,7 @@ func instants(t *testing.T, idle time.Duration, opts ...testcluster.Option) (spa
 func pollQuietly(t *testing.T, holds func() bool) {
 	t.Helper()
 	for begun := time.Now(); !holds(); time.Sleep(time.Millisecond) {
-		if time.Since(begun) > 20*election {
+		if time.Since(begun) > 20*clustertest.Election {
 			t.Fatal("it does not happen within 20 election timeouts")
 		}
 	}

@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	// election is the election time-out of the cluster, ten ticks.
-	election = 10 * tick
 	// hang is how long a disk hangs.
 	hang = 60 * time.Second
 )

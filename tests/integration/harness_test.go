@@ -25,10 +25,11 @@ import (
 
 // Short names for the shared harness.
 const (
-	tick    = clustertest.Tick
-	beat    = clustertest.Beat
-	late    = clustertest.Late
-	longTTL = clustertest.LongTTL
+	tick     = clustertest.Tick
+	beat     = clustertest.Beat
+	election = clustertest.Election
+	late     = clustertest.Late
+	longTTL  = clustertest.LongTTL
 )
 
 type outcome = clustertest.Outcome
@@ -36,6 +37,7 @@ type outcome = clustertest.Outcome
 var (
 	bubble          = clustertest.Bubble
 	eachMachine     = clustertest.EachMachine
+	stubborn        = clustertest.Stubborn
 	follower        = clustertest.Follower
 	checkNoWarnings = clustertest.CheckNoWarnings
 	limit           = clustertest.Limit

@@ -257,7 +257,7 @@ func TestRepeatEndsWithTheRequestTimeout(t *testing.T) {
 				renewal := make(chan outcome, 1)
 				go func() {
 					_, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: time.Hour})
-					renewal <- outcome{err: err, at: time.Now()}
+					renewal <- outcome{Err: err, At: time.Now()}
 				}()
 				waiter := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "you", WaitTimeout: wait})
 				time.Sleep(requestTimeout - 2*time.Second)

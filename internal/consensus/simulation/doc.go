@@ -12,5 +12,5 @@
 //
 // Snapshot streams, the meeting of members and the joining of a new one are only imitated. A write
 // and its acknowledgement happen at one instant, so a wrong order goes unnoticed. TestSimulation
-// of package testcluster covers all of these.
+// in tests/integration covers all of these.
 package simulation

@@ -19,6 +19,8 @@ const (
 	Tick = 10 * time.Millisecond
 	// Beat is how often a leader is heard.
 	Beat = 2 * Tick
+	// Election is the election timeout.
+	Election = 10 * Tick
 	// Late is how long after its end a grant may stand in steady state.
 	Late = 20 * time.Millisecond
 	// LongTTL outlives whatever a test does while it holds a lock.
@@ -92,4 +94,14 @@ func CheckNoWarnings(t *testing.T, c *testcluster.Cluster) {
 			t.Error(line)
 		}
 	}
+}
+
+// Stubborn is a client that repeats what fails until it does not, soon enough to
+// keep its place in a queue.
+func Stubborn(c *testcluster.Cluster, i int) client.Client {
+	cl := c.ClientOn(i)
+	policy := client.DefaultRetryPolicy()
+	policy.MaxRetries, policy.MaxBackoff = 1000, 100*time.Millisecond
+	cl.SetRetryPolicy(policy)
+	return cl
 }

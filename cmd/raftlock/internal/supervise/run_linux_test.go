@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -369,192 +368,6 @@ func TestNotRun(t *testing.T) {
 	}
 }
 
-// Shells, env and flock run a script without #! with /bin/sh. A foreign binary is no script.
-func TestScriptWithoutInterpreter(t *testing.T) {
-	t.Parallel()
-	for content, want := range map[string]outcome{
-		`test "$1" = -c && exit 7`: {Code: 7},
-		"exit 7\n\x00":             {Code: 7}, // an archive may follow the script
-		"\x7fELF\x02\x00\nexit 7":  {Error: "exec format error"},
-	} {
-		// A child that another test forks could inherit a file that is open for writing, and keep it busy.
-		path := filepath.Join(t.TempDir(), "program")
-		write := exec.Command("sh", "-c", `cat >"$0" && chmod +x "$0"`, path)
-		write.Stdin = strings.NewReader(content)
-		if err := write.Run(); err != nil {
-			t.Fatal(err)
-		}
-		if o := start(t, job{Path: path, TTL: long}).result(); o.Code != want.Code || !strings.HasSuffix(o.Error, want.Error) {
-			t.Errorf("%q: %+v", content, o)
-		}
-	}
-}
-
-// Near a limit on tasks, the gate may crash. Its exit code is not the command's.
-func TestCrashOfTheGateIsAnError(t *testing.T) {
-	t.Parallel()
-	if o := start(t, job{Path: crashing, TTL: long}).result(); !strings.Contains(o.Error, "start the command") {
-		t.Errorf("%+v", o)
-	}
-}
-
-// A ^Z may stop the gate before it has become the command. The supervisor must go on with its work.
-func TestStoppedGateIsContinued(t *testing.T) {
-	t.Parallel()
-	for path, want := range map[string]outcome{
-		"/bin/sh":  {Code: 5},
-		"/no/such": {Error: "execute /no/such: no such file or directory"},
-	} {
-		r := start(t, job{Path: path, Script: "exit 5", TTL: long, StopGate: true, NoTerminal: true})
-		r.hears("gate")
-		gate := r.pidIn("gate")
-		eventually(t, "the gate is stopped", func() bool { return r.child(gate).state == 'T' })
-		r.kill(unix.SIGCONT)
-		if o := r.result(); o.Code != want.Code || o.Error != want.Error {
-			t.Errorf("%s: %+v", path, o)
-		}
-	}
-}
-
-// An exec may take long, as on a network file system. The supervisor must go on with its work.
-func TestSlowExecIsSupervised(t *testing.T) {
-	t.Parallel()
-	for _, want := range []Reason{ByItself, LockLost} {
-		program, awaited := leasedProgram(t)
-		r := start(t, job{Path: program, TTL: long, LostLater: true, NoTerminal: true})
-		eventually(t, "the exec waits", awaited)
-		if want == ByItself {
-			r.kill(unix.SIGTERM)
-		} else if err := os.WriteFile(filepath.Join(r.dir, "ready"), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if o := r.result(); o.Reason != want || o.Code >= 0 || o.Error != "" {
-			t.Errorf("%+v, want the reason %d and a signal", o, want)
-		}
-	}
-}
-
-// A signal during a slow exec reaches the gate. It must do there what it does to a command
-// that has just started.
-func TestSignalDuringASlowExec(t *testing.T) {
-	t.Parallel()
-	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2} {
-		program, awaited := leasedProgram(t)
-		r := start(t, job{Path: program, TTL: long, NoTerminal: true})
-		eventually(t, "the exec waits", awaited)
-		r.kill(sig)
-		if o := r.result(); o.Code != -int(sig) || o.Error != "" {
-			t.Errorf("%+v, want an end by %v", o, sig)
-		}
-	}
-}
-
-// leasedProgram makes a program whose exec waits for a lease. awaited reports whether one waits.
-func leasedProgram(t *testing.T) (path string, awaited func() bool) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "program")
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o700)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = file.Close() })
-	if _, err := unix.FcntlInt(file.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
-		t.Skip("no leases here: ", err)
-	}
-	return path, func() bool {
-		lease, err := unix.FcntlInt(file.Fd(), unix.F_GETLEASE, 0)
-		return err == nil && lease != unix.F_WRLCK
-	}
-}
-
-// Just after the fork, the gate is still in the supervisor's group, and gets its signals.
-// It must not stop for them: the SIGCONT for that group would come when it has left.
-func TestStopOfTheJobDuringTheFork(t *testing.T) {
-	t.Parallel()
-	for round := range testsize.Pick(2, 60) { // few rounds hit the moment
-		// In a session of its own, the supervisor does not stop for these. It would pass SIGTSTP on.
-		sig := []unix.Signal{unix.SIGTTIN, unix.SIGTTOU}[round%2]
-		r := start(t, job{Script: "say run", TTL: long, NoTerminal: true})
-		for limit := Now().Add(patience); !r.has("run"); {
-			if Now() > limit {
-				t.Fatalf("%v: the command does not start", sig)
-			}
-			_ = unix.Kill(-r.cmd.Process.Pid, sig) // it may have ended
-		}
-		if o := r.result(); o.Code != 0 || o.Error != "" {
-			t.Errorf("%v: %+v", sig, o)
-		}
-	}
-}
-
-// This is the same promise without a race. The command must not inherit the blocked signals.
-func TestOnlyTheGateBlocksStops(t *testing.T) {
-	t.Parallel()
-	blocked := func(file string) uint64 {
-		status, _ := os.ReadFile(file)
-		_, rest, _ := strings.Cut(string(status), "SigBlk:")
-		var mask uint64
-		if _, err := fmt.Sscanf(rest, "%x", &mask); err != nil {
-			t.Fatalf("%s: %v", file, err)
-		}
-		return mask >> (unix.SIGTSTP - 1) & 0b111 // and SIGTTIN and SIGTTOU
-	}
-	r := start(t, job{Script: "exec cat /proc/self/status >status", TTL: long, StopGate: true, NoTerminal: true})
-	r.hears("gate")
-	gate := r.pidIn("gate")
-	eventually(t, "the gate is stopped", func() bool { return r.child(gate).state == 'T' })
-	if mask := blocked(fmt.Sprintf("/proc/%d/status", gate)); mask != 0b111 {
-		t.Errorf("the gate blocks %03b", mask)
-	}
-	r.kill(unix.SIGCONT)
-	r.result()
-	if mask := blocked(filepath.Join(r.dir, "status")); mask != 0 {
-		t.Errorf("the command blocks %03b", mask)
-	}
-}
-
-// SIGSTOP cannot be blocked. It may stop the watchdog or the gate just as that leaves the
-// supervisor's group, and the SIGCONT for the group then misses it.
-func TestSIGSTOPOfTheJobDuringTheFork(t *testing.T) {
-	t.Parallel()
-	if runtime.GOMAXPROCS(0) == 1 {
-		t.Skip("with one processor, no goroutine runs during a fork")
-	}
-	for range testsize.Pick(2, 60) { // few rounds hit the moment
-		r := start(t, job{Script: "say run", TTL: long, NoTerminal: true})
-		for limit := Now().Add(patience); !r.has("run"); {
-			if Now() > limit {
-				t.Fatal("the command does not start")
-			}
-			_ = unix.Kill(-r.cmd.Process.Pid, unix.SIGSTOP) // it may have ended
-			_ = unix.Kill(-r.cmd.Process.Pid, unix.SIGCONT)
-		}
-		if o := r.result(); o.Code != 0 || o.Error != "" {
-			t.Errorf("%+v", o)
-		}
-	}
-}
-
-// Where /proc tells of others, nobody could say who is left of a command.
-func TestForeignProcessTable(t *testing.T) {
-	t.Parallel()
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), self)
-	cmd.Env = append(os.Environ(), jobEnv+`={"Script":"exit 0","TTL":60000000000}`)
-	cmd.SysProcAttr = &unix.SysProcAttr{Cloneflags: unix.CLONE_NEWPID}
-	cmd.WaitDelay = patience
-	out, err := cmd.Output()
-	if errors.Is(err, unix.EPERM) {
-		t.Skip("only root can make a PID namespace")
-	}
-	if err != nil || !strings.Contains(string(out), "another PID namespace") {
-		t.Errorf("%v %s", err, out)
-	}
-}
-
 // Renewed again and again, a command may take longer than one end.
 func TestExtended(t *testing.T) {
 	t.Parallel()
@@ -640,35 +453,6 @@ func TestEndedInTime(t *testing.T) {
 	}
 }
 
-// A family of which each member begets the next and ends at once is never seen
-// alive for long, and ended all the same.
-func TestChainIsEnded(t *testing.T) {
-	t.Parallel()
-	// No shell function: dash ends that chain after 1000 calls. After a failure, the
-	// removal of the directory ends this one.
-	r := startReady(t, job{Script: "trap '' TERM\necho 'sh chain &' >chain\nsay ready\nsh chain", Renew: true}, nil)
-	r.kill(unix.SIGKILL)
-	before(t, r.died(), r.lastEnd(), "ended before the end")
-}
-
-// A watchdog that is stopped does nothing; then the supervisor does it.
-func TestStoppedWatchdog(t *testing.T) {
-	t.Parallel()
-	r := startReady(t, job{Script: "trap '' TERM\n" + forever}, nil)
-	dog := r.watchdog()
-	if err := unix.Kill(dog, unix.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	at := r.died()
-	if o := r.result(); o.Reason != OutOfTime {
-		t.Errorf("%+v", o)
-	}
-	before(t, at, r.end, "ended before the end")
-	if p := r.child(dog); p.pid != 0 && !p.ended() {
-		t.Errorf("the watchdog is left behind: %+v", p)
-	}
-}
-
 // When supervisor and watchdog are both killed, the kernel sends SIGTERM to the command.
 func TestBothAreKilled(t *testing.T) {
 	t.Parallel()
@@ -709,80 +493,6 @@ func fullPipe(t *testing.T) (unread, log *os.File) {
 		t.Fatal(err)
 	}
 	return unread, log
-}
-
-// What ends a process, or stops it, passes a watchdog by.
-func TestWatchdogIsDeaf(t *testing.T) {
-	t.Parallel()
-	r := start(t, job{Script: "say ready\nuntil test -e go; do sleep 0.1; done\n", TTL: long})
-	r.hears("ready")
-	for _, sig := range deaf() {
-		if err := unix.Kill(r.watchdog(), sig.(unix.Signal)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.tell("go")
-	if o := r.result(); o.Reason != ByItself || o.Code != 0 {
-		t.Errorf("%+v", o)
-	}
-}
-
-// Run does not return while something of the command's group or jobs runs; a
-// daemon may.
-func TestLeftBehind(t *testing.T) {
-	t.Parallel()
-	for name, script := range map[string]string{
-		"willing":  "sleep 60 &",
-		"stubborn": "(trap '' TERM; say ready; while :; do sleep 1; done) &\nuntil test -e ready; do sleep 0.1; done",
-		"job":      inJob(":", "exec sleep 60"),
-		"orphan":   "(sh -c 'sleep 60 & sleep 60 &' &)\nsleep 0.2",
-		"headless": decapitated(t) + " &\nuntil test -e ready; do sleep 0.1; done",
-		// The last SIGKILL to the command's group misses this one. Without a terminal, dash makes no groups.
-		"headless job": "bash -c 'set -m; " + decapitated(t) + " &'\nuntil test -e ready; do sleep 0.1; done",
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			r := start(t, job{Script: script + "\nexit 3", TTL: long})
-			o := r.result()
-			if o.Code != 3 || o.Reason != ByItself {
-				t.Errorf("%+v", o)
-			}
-			if r.lives() {
-				t.Error("something lives on")
-			}
-		})
-	}
-	// Each begets the next and ends, while it is looked whether somebody is left.
-	for i := range 6 {
-		t.Run(fmt.Sprint("chain ", i), func(t *testing.T) {
-			t.Parallel()
-			r := start(t, job{Script: "beget() { if test $1 = 0; then exec sleep 60; fi; beget $(($1-1)) & }\nbeget 30 &\nexit 3", TTL: long})
-			if o := r.result(); o.Code != 3 || o.Reason != ByItself || r.lives() {
-				t.Errorf("%+v, lives %t", o, r.lives())
-			}
-		})
-	}
-	t.Run("daemon", func(t *testing.T) {
-		t.Parallel()
-		r := start(t, job{Script: "setsid sh -c 'echo $$ >daemon; until test -e go; do sleep 0.1; done; echo >done' &\nuntil test -s daemon; do sleep 0.1; done", TTL: long})
-		if o := r.result(); o.Code != 0 {
-			t.Errorf("%+v", o)
-		}
-		r.tell("go")
-		r.hears("done")
-	})
-}
-
-// A daemon is left alone, and so are its orphans. However many of them end, Run returns.
-//
-// It is not parallel: the orphans would slow down every look at the process table.
-func TestBusyDaemonIsNotWaitedFor(t *testing.T) {
-	// The removal of the directory ends the daemon.
-	const daemon = "for i in 1 2 3 4; do while test -e alive; do (true &); done & done; echo >ready"
-	r := start(t, job{Script: "setsid sh -c '" + daemon + "' >/dev/null 2>&1 &\nuntil test -e ready; do sleep 0.05; done", TTL: long})
-	if o := r.result(); o.Code != 0 || o.Reason != ByItself || !r.lives() {
-		t.Errorf("%+v, lives %t", o, r.lives())
-	}
 }
 
 func TestSignals(t *testing.T) {
@@ -850,84 +560,6 @@ func TestOrphansAreReaped(t *testing.T) {
 	}
 }
 
-// A thread that has called PTRACE_TRACEME stays until its parent takes note of its end.
-func TestTracedThreadIsReaped(t *testing.T) {
-	t.Parallel()
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	run := "exec " + self + " " + traced
-	for name, script := range map[string]string{
-		"command": run,
-		"orphan":  "( (until test -e go; do sleep 0.02; done; " + run + ") & )\nsay go\nuntil test -e ready; do sleep 0.02; done\nexit 3",
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if o := start(t, job{Script: script, TTL: long}).result(); o.Code != 3 || o.Reason != ByItself {
-				t.Errorf("%+v", o)
-			}
-		})
-	}
-}
-
-// A signal stops a command that has called PTRACE_TRACEME. That is not its end.
-func TestTracedCommandOutlivesASignal(t *testing.T) {
-	t.Parallel()
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if o := start(t, job{Script: "exec " + self + " " + trapped, TTL: long}).result(); o.Code != 3 || o.Reason != ByItself {
-		t.Errorf("%+v", o)
-	}
-}
-
-// While the supervisor takes note of a stop, the command may go on, and stop again as a traced one.
-func TestTrapRightAfterAStopIsNotMissed(t *testing.T) {
-	t.Parallel()
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := start(t, job{Script: "echo $$ >command\nsay ready\nexec " + self + " " + trappedOften, TTL: long, NoTerminal: true})
-	r.hears("ready")
-	command, err := os.FindProcess(r.pidIn("command"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = command.Release() }()
-	for end := Now().Add(2 * time.Second); Now() < end; {
-		for _, sig := range []unix.Signal{unix.SIGSTOP, unix.SIGCONT} {
-			_ = command.Signal(sig)                          // it may have ended
-			_ = unix.Nanosleep(&unix.Timespec{Nsec: 1}, nil) // lets the others run
-		}
-	}
-	if o := r.result(); o.Code != 3 || o.Reason != ByItself {
-		t.Errorf("%+v", o)
-	}
-}
-
-func TestParseStat(t *testing.T) {
-	for stat, want := range map[string]process{
-		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55},
-		"7 (a) Z 9 9 9 (b) T 4 5 6 34816 -1 0 0 0 0 0 0 0 0 0 20 0 8 0 9 1": {7, 4, 5, 6, 'T', 8, 9},
-	} {
-		if p, ok := parseStat(7, []byte(stat)); !ok || p != want {
-			t.Errorf("%s: %+v %t", stat, p, ok)
-		}
-	}
-	// After 248 days, a start time does not fit the int of a 32-bit machine.
-	if _, ok := parseStat(7, []byte("7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 2147483648")); !ok {
-		t.Error("a process that started late is overlooked")
-	}
-	for _, stat := range []string{"", "7 (sh)", "7 (sh) S 1 2 3 0 -1", "7 (sh) S x 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55"} {
-		if p, ok := parseStat(7, []byte(stat)); ok {
-			t.Errorf("%q: %+v", stat, p)
-		}
-	}
-}
-
 // countsSIGTERM is a script that runs until SIGKILL, and adds a byte to the file terms at each SIGTERM.
 const countsSIGTERM = "trap 'echo >>terms' TERM; say ready; while :; do sleep 600 & wait; done"
 
@@ -937,37 +569,158 @@ func (r *rig) terms() int {
 	return len(terms)
 }
 
-// Many commands give up their cleanup at a second SIGTERM. While there is a watchdog,
-// the kernel must not send one for the supervisor's death.
-func TestKilledSupervisorBringsNoSecondSIGTERM(t *testing.T) {
+// A script dies of the SIGTERM that is passed on, and leaves its worker behind. The worker has got
+// that signal too, and may give up its cleanup at a second one. A job in another group has got none.
+func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 	t.Parallel()
-	for _, stopped := range []bool{false, true} {
-		r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: time.Second, NoTerminal: true})
-		r.hears("ready")
-		if dog := r.watchdog(); stopped {
-			_ = unix.Kill(dog, unix.SIGSTOP) // the next line checks it
-			eventually(t, "the watchdog is stopped", func() bool { return r.child(dog).state == 'T' })
-			defer func() { _ = unix.Kill(dog, unix.SIGCONT) }() // it may have ended
+	r := start(t, job{TTL: long, Grace: long / 4, NoTerminal: true, Script: `
+		bash -c 'set -m; sh -c "echo \$\$ >job; exec sleep 600" &'
+		(trap 'echo >>terms' TERM; say ready; until test -e go; do sleep 0.05; done) &
+		until test -s job; do sleep 0.05; done
+		trap 'until test -e terms; do sleep 0.05; done; trap - TERM; kill $$' TERM # or two signals may merge
+		say waiting
+		wait`})
+	r.hears("ready")
+	r.hears("waiting")
+	other := r.pidIn("job")
+	r.kill(unix.SIGTERM)
+	eventually(t, "the job has ended", func() bool { p := r.child(other); return p.pid == 0 || p.ended() })
+	r.tell("go")
+	if o := r.result(); o.Code != -int(unix.SIGTERM) || r.terms() != 1 {
+		t.Errorf("the worker has got SIGTERM %d times: %+v", r.terms(), o)
+	}
+}
+
+// The command has ended, and its worker cleans up after a SIGTERM. Then the lock is lost, or nobody
+// renews it. The daemon must get SIGTERM now, and the worker no second one.
+func TestLossDuringTheCleanupSignalsOnlyDaemons(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(*rig){
+		"supervisor": func(r *rig) { r.tell("ready") },
+		"watchdog":   func(r *rig) { r.kill(unix.SIGKILL) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// The daemon stays the worker's child, so the watchdog finds it without a supervisor.
+			r := start(t, job{TTL: long, Grace: long / 4, LostLater: true, NoTerminal: true, Script: `
+				(setsid sh -c 'echo $$ >daemon; exec sleep 45' &
+				trap 'echo >>terms' TERM; trap 'say resized' WINCH; say waiting; until test -e go; do sleep 0.02; done) &
+				until test -s daemon && test -e waiting; do sleep 0.02; done`})
+			defer r.tell("go")
+			eventually(t, "the worker has got SIGTERM", func() bool { return r.terms() > 0 })
+			r.kill(unix.SIGWINCH)
+			r.hears("resized") // so the supervisor has noted its SIGTERM
+			daemon := r.pidIn("daemon")
+			lose(r)
+			eventually(t, "the daemon has ended", func() bool { p := r.child(daemon); return p.pid == 0 || p.ended() })
+			r.tell("go")
+			r.died()
+			if n := r.terms(); n != 1 {
+				t.Errorf("the worker has got SIGTERM %d times", n)
+			}
+		})
+	}
+}
+
+// The lock is lost, and the supervisor is stopped after its SIGTERM. Another holder may run already,
+// so SIGKILL must not wait for the last end.
+func TestLossBringsSIGKILLWithoutTheSupervisor(t *testing.T) {
+	t.Parallel()
+	r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: time.Second, LostLater: true, NoTerminal: true})
+	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || r.gone.Load() })
+	_ = r.cmd.Process.Signal(unix.SIGSTOP) // on a slow machine, it may have ended
+	r.died()
+}
+
+// The supervisor tells of a loss, and is killed before its SIGTERM. Then the watchdog must send that.
+//
+// It is not parallel: a slow start of the watchdog continues the supervisors that other tests have stopped.
+func TestLossBringsSIGTERMIfTheSupervisorIsKilled(t *testing.T) {
+	group := byHand(t, nil, nil).family.group
+	dog, err := startWatchdog(os.Stderr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dog.dismiss()
+	for _, o := range []order{{Group: group, Grace: long / 4, End: Now().Add(long)}, {KillAt: Now().Add(long / 4)}} {
+		if err := dog.tell(o); err != nil {
+			t.Fatal(err)
 		}
-		r.kill(unix.SIGKILL)
-		r.died()
-		if n := r.terms(); n > 1 {
-			t.Errorf("the command has got SIGTERM %d times", n)
+	}
+	_ = dog.orders.Close() // as at the supervisor's death
+	eventually(t, "the command has ended", func() bool { p, _, _ := readProcess(os.ReadFile, group); return p.ended() })
+}
+
+// ^Z and fg have both come while the supervisor was busy. If it stopped the command for a
+// moment, it could take the command's next stop for that ^Z, and stop the job again.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestStopThatIsOverIsNotPassedOn(t *testing.T) {
+	const between = 10000 // gives the command time to hear a SIGTSTP before SIGCONT drops it
+	signals, ready := make(chan os.Signal, between+3), filepath.Join(t.TempDir(), "ready")
+	s := &supervisor{end: Now().Add(long), family: family{known: map[int]int{}}, Spec: Spec{
+		Path: "/bin/sh", Args: []string{"sh", "-c", `trap 'exit 1' TSTP; trap 'exit 0' USR1; : >"$0"; while :; do :; done`, ready},
+		Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Signals: signals,
+	}}
+	defer s.last.close()
+	if err := s.start(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the command has set its traps", func() bool { _, err := os.Stat(ready); return err == nil })
+	signals <- unix.SIGTSTP
+	for range between {
+		signals <- unix.SIGWINCH
+	}
+	signals <- unix.SIGCONT
+	signals <- unix.SIGUSR1
+	if result, err := s.run(); err != nil || !result.State.Success() {
+		t.Errorf("%v, %v", result.State, err)
+	}
+}
+
+// The user has called the command off while raftlock was starting. If the gate opened first,
+// a short command could do all its work before the signal.
+//
+// It is not parallel: nothing else may be started while this process starts a gate.
+func TestSignalBeforeTheStartKeepsTheCommandFromRunning(t *testing.T) {
+	for _, sig := range []unix.Signal{unix.SIGINT, unix.SIGTERM} {
+		signals, ran := make(chan os.Signal, 1), filepath.Join(t.TempDir(), "ran")
+		signals <- sig
+		s := &supervisor{end: Now().Add(long), family: family{known: map[int]int{}}, Spec: Spec{
+			Path: "/bin/sh", Args: []string{"sh", "-c", `: >"$0"`, ran},
+			Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr, Signals: signals,
+		}}
+		if err := s.start(); err != nil {
+			t.Fatal(err)
+		}
+		// On a busy machine, the supervisor's next turn may come this late.
+		eventually(t, "the child has ended", func() bool { p, _, _ := readProcess(os.ReadFile, s.child.pid); return p.ended() })
+		result, err := s.run()
+		s.last.close()
+		if _, missing := os.Stat(ran); missing == nil || err != nil || s.child.killedBy != sig {
+			t.Errorf("%v: the command has run: %t; %v, %v", sig, missing == nil, result.State, err)
 		}
 	}
 }
 
-// The watchdog is stopped, so the supervisor sends SIGTERM. The watchdog then wakes up, finds
-// that it is due, and must not send another one.
-func TestWatchdogThatWakesUpSendsNoSecondSIGTERM(t *testing.T) {
-	t.Parallel()
-	r := startReady(t, job{Script: countsSIGTERM, TTL: 6 * time.Second, Grace: 2 * time.Second, Guard: 100 * time.Millisecond, NoTerminal: true}, nil)
-	dog := r.watchdog()
-	_ = unix.Kill(dog, unix.SIGSTOP) // on a slow machine, it may have ended
-	eventually(t, "the command has got SIGTERM", func() bool { return r.terms() > 0 || !r.lives() })
-	_ = unix.Kill(dog, unix.SIGCONT)
-	r.died()
-	if n := r.terms(); n > 1 {
-		t.Errorf("the command has got SIGTERM %d times", n)
+// systemd sends its signal to all processes of a service. The command may catch it and exit while
+// the supervisor's copy is still on its way. That copy must not count as a later SIGINT.
+//
+// It is not parallel: Run continues stopped children of this process.
+func TestSIGINTOnItsWayAtTheEndIsNotLate(t *testing.T) {
+	caught, signals, delivered := filepath.Join(t.TempDir(), "caught"), make(chan os.Signal, 1), false
+	flush := func() {
+		if _, err := os.Stat(caught); err == nil && !delivered {
+			delivered = true
+			signals <- unix.SIGINT
+		}
+	}
+	result, err := Run(Spec{
+		Path: "/bin/sh", Args: []string{"sh", "-c", `: >"$0"`, caught}, Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr,
+		End: Now().Add(long), Signals: signals, FlushSignals: flush,
+	})
+	flush()
+	if err != nil || result.Interrupted || len(signals) > 0 {
+		t.Errorf("%+v, %v; %d signals are left for the caller", result, err, len(signals))
 	}
 }

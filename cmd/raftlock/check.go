@@ -8,6 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/history"
 )
 
@@ -30,7 +33,7 @@ Exit codes: 0 all promises were kept, 1 one was broken, 2 the file is no history
 3 the history is too thin to tell.`,
 		Example: `  raftlock check history.jsonl
   gunzip -c history.jsonl.gz | raftlock check -`,
-		Args: exactly("FILE"),
+		Args: flags.Exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return check(cmd, args[0], asJSON) },
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object")
@@ -60,19 +63,19 @@ type violationView struct {
 func check(cmd *cobra.Command, name string, asJSON bool) error {
 	h, err := readHistory(name, cmd.InOrStdin())
 	if err != nil {
-		return &exit{exitMalformed, err}
+		return exit.New(exitMalformed, err)
 	}
 	v := judge(h)
 	if asJSON {
-		err = printJSON(cmd.OutOrStdout(), v)
+		err = view.PrintJSON(cmd.OutOrStdout(), v)
 	} else {
 		err = v.print(cmd.OutOrStdout())
 	}
 	if err != nil {
 		return err
 	}
-	if v.code != exitDone {
-		return &exit{v.code, errors.New(v.why)}
+	if v.code != exit.Done {
+		return exit.New(v.code, errors.New(v.why))
 	}
 	return nil
 }
@@ -99,7 +102,7 @@ func judge(h *history.History) *finding {
 	}
 	switch {
 	case len(v.Violations) > 0:
-		v.Verdict, v.code, v.why = "violated", exitFailed, "the cluster broke its promises"
+		v.Verdict, v.code, v.why = "violated", exit.Failed, "the cluster broke its promises"
 	case report.Thin():
 		v.Verdict, v.code = "thin", exitThin
 		v.why = "the history is too thin to tell: no lock is granted twice in it"

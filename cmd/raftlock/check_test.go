@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -56,7 +57,7 @@ func TestCheckPlantedFaults(t *testing.T) {
 				named = string(rule) + ": operation "
 			}
 		}
-		if code != exitFailed || named == "" || !strings.HasPrefix(said, named) || !strings.Contains(said, "\nviolated: ") || errOut == "" {
+		if code != exit.Failed || named == "" || !strings.HasPrefix(said, named) || !strings.Contains(said, "\nviolated: ") || errOut == "" {
 			t.Errorf("%s: exit %d: %s%s", name, code, said, errOut)
 		}
 	}
@@ -90,7 +91,7 @@ func TestCheckMalformed(t *testing.T) {
 		t.Errorf("exit %d: %s", code, errOut)
 	}
 	for _, args := range [][]string{{}, {name, name}} {
-		if code, _, errOut := checked(t, args...); code != exitUsage {
+		if code, _, errOut := checked(t, args...); code != exit.Usage {
 			t.Errorf("%q: exit %d: %s", args, code, errOut)
 		}
 	}
@@ -113,7 +114,7 @@ func TestCheckRealCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { h = recordFailovers(t, testcluster.New(t, 3), seed) })
 	name := written(t, h)
 	code, said, errOut := checked(t, name)
-	if code != exitDone || !strings.HasPrefix(said, "kept: ") || errOut != "" {
+	if code != exit.Done || !strings.HasPrefix(said, "kept: ") || errOut != "" {
 		t.Fatalf("seed %d: exit %d: %s%s", seed, code, said, errOut)
 	}
 	t.Log(said)

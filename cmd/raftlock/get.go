@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 )
 
 func getCommand() *cobra.Command {
@@ -26,23 +29,23 @@ more than a minute ago.`,
 		Example: `  raftlock get nightly-report
   raftlock get nightly-report --waiters
   raftlock get nightly-report --json | jq .token`,
-		Args: exactly("NAME"),
+		Args: flags.Exactly("NAME"),
 		RunE: g.run,
 	}
 	cmd.Flags().BoolVar(&g.waiters, "waiters", false, "show who waits")
 	cmd.Flags().BoolVar(&g.json, "json", false, "print a JSON object")
-	g.register(cmd)
-	g.registerTimeout(cmd)
+	g.Register(cmd)
+	g.RegisterTimeout(cmd)
 	return cmd
 }
 
 type getting struct {
-	connection
+	connect.Flags
 	waiters, json bool
 }
 
 func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
-	locks, err := g.dial()
+	locks, err := g.Dial()
 	if err != nil {
 		return err
 	}
@@ -51,14 +54,14 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 	if errors.Is(err, client.ErrLockNotFound) {
 		return unknownLock(args[0])
 	} else if err != nil {
-		return explain(err)
+		return connect.Explain(err)
 	}
 	if !g.waiters {
 		info.WaitersInfo = nil
 	}
-	v := viewOf(info, time.Now())
+	v := view.LockOf(info, time.Now())
 	if g.json {
-		return printJSON(cmd.OutOrStdout(), v)
+		return view.PrintJSON(cmd.OutOrStdout(), v)
 	}
 	return g.print(cmd.OutOrStdout(), v)
 }
@@ -70,11 +73,11 @@ func (g *getting) lookUp(cmd *cobra.Command, locks client.RaftLockClient, name s
 	if g.waiters || !mayBeBlocked(unlisted) {
 		return info, unlisted
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), silentAfter) // an outage must not take --timeout twice
+	ctx, cancel := context.WithTimeout(cmd.Context(), connect.SilentAfter) // an outage must not take --timeout twice
 	defer cancel()
 	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
 	if err == nil && info.OwnerID != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: if the lock is shared, its holders cannot be listed now: %s\n", reason(unlisted))
+		fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: if the lock is shared, its holders cannot be listed now: %s\n", connect.Reason(unlisted))
 	}
 	return info, err
 }
@@ -88,54 +91,54 @@ func unknownLock(name string) error {
 	return fmt.Errorf("the lock %s is not known: nobody has taken it, or it has been free for more than a minute", name)
 }
 
-func (g *getting) print(out io.Writer, v lockView) error {
+func (g *getting) print(out io.Writer, v view.Lock) error {
 	rows := [][]string{{"lock", v.Lock}}
 	if v.Held {
 		rows = append(rows,
-			[]string{"holder", v.holder()},
+			[]string{"holder", v.Holder()},
 			[]string{"token", fmt.Sprint(v.Token)},
-			[]string{"since", clockTime(v.AcquiredAt)},
-			[]string{"left", span(v.Left)},
+			[]string{"since", view.ClockTime(v.AcquiredAt)},
+			[]string{"left", view.Span(v.Left)},
 		)
 	} else {
 		rows = append(rows,
 			[]string{"holder", "nobody"},
 			[]string{"last token", fmt.Sprint(v.Token)},
-			[]string{"free since", clockTime(v.ModifiedAt)},
+			[]string{"free since", view.ClockTime(v.ModifiedAt)},
 		)
 	}
 	if len(v.Metadata) > 0 {
-		rows = append(rows, []string{"metadata", pairs(v.Metadata)})
+		rows = append(rows, []string{"metadata", view.Pairs(v.Metadata)})
 	}
 	rows = append(rows, []string{"waiters", fmt.Sprint(v.Waiters)})
-	err := table(out, rows)
+	err := view.Table(out, rows)
 	for _, rows := range [][][]string{shareRows(v.Shares), queueRows(v.Queue)} {
 		if err == nil && len(rows) > 1 {
-			err = table(out, append([][]string{nil}, rows...))
+			err = view.Table(out, append([][]string{nil}, rows...))
 		}
 	}
 	return err
 }
 
-func shareRows(shares []shareView) [][]string {
+func shareRows(shares []view.Share) [][]string {
 	rows := [][]string{{"HOLDER", "TOKEN", "PERMITS", "SINCE", "LEFT"}}
 	for _, s := range shares {
-		rows = append(rows, []string{s.Owner, fmt.Sprint(s.Token), permitsText(s.Weight, s.Limit), clockTime(s.AcquiredAt), span(s.Left)})
+		rows = append(rows, []string{s.Owner, fmt.Sprint(s.Token), view.PermitsText(s.Weight, s.Limit), view.ClockTime(s.AcquiredAt), view.Span(s.Left)})
 	}
 	return rows
 }
 
 // queueRows has a column for permits only if somebody waits for a share.
-func queueRows(queue []waiterView) [][]string {
+func queueRows(queue []view.Waiter) [][]string {
 	rows := [][]string{{"PLACE", "WAITER", "PRIORITY", "SINCE", "TIMES OUT IN"}}
-	shares := slices.ContainsFunc(queue, func(w waiterView) bool { return w.Limit > 0 })
+	shares := slices.ContainsFunc(queue, func(w view.Waiter) bool { return w.Limit > 0 })
 	if shares {
 		rows[0] = append(rows[0], "PERMITS")
 	}
 	for _, w := range queue {
-		row := []string{fmt.Sprint(w.Position), w.Client, fmt.Sprint(w.Priority), clockTime(w.Since), span(w.TimesOut)}
+		row := []string{fmt.Sprint(w.Position), w.Client, fmt.Sprint(w.Priority), view.ClockTime(w.Since), view.Span(w.TimesOut)}
 		if shares {
-			row = append(row, permitsText(w.Weight, w.Limit))
+			row = append(row, view.PermitsText(w.Weight, w.Limit))
 		}
 		rows = append(rows, row)
 	}

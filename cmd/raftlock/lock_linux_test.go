@@ -5,14 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,8 +18,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/lockrun"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
@@ -97,26 +98,26 @@ func TestLockExitCodes(t *testing.T) {
 		{"lock a -- sh -c kill$IFS-TERM$IFS$$", 128 + 15, ""},
 		{"lock a -- sh -c kill$IFS-KILL$IFS$$", 128 + 9, ""},
 		{"lock a -- sh -c kill$IFS-INT$IFS$$", 128 + 2, ""},
-		{"lock", exitUsage, "the name of the lock is missing"},
-		{"lock a", exitUsage, "raftlock lock a [flags] -- COMMAND"},
-		{"lock a b -- true", exitUsage, `"b" is too much`},
-		{"lock a --", exitUsage, "no command after"},
-		{"lock -- true", exitUsage, "the name of the lock is missing"},
-		{"lock a --nonsense -- true", exitUsage, "unknown flag"},
-		{"lock a --ttl 500ms -- true", exitUsage, "too short"},
-		{"lock a --ttl 3s --kill-after 2s -- true", exitUsage, "a third"},
-		{"lock a --kill-after -1s -- true", exitUsage, "negative"},
-		{"lock a --try --wait 1s -- true", exitUsage, "give one of them"},
-		{"lock a --wait 0s -- true", exitUsage, "use --try"},
-		{"lock a --priority 5000 -- true", exitUsage, "the cluster refuses this"},
-		{"lock a --endpoints nowhere -- true", exitUsage, "host:port"},
-		{"lock a --endpoints 192.0.2.1:7001 -- true", exitUsage, "--insecure"},
-		{"lock a --endpoints 127.0.0.1:1 -- true", exitNoCluster, "no member can be reached: 127.0.0.1:1: connection refused; see --endpoints"},
-		{"lock taken --try -- true", exitNotAcquired, "held by other"},
-		{"lock taken --wait 200ms -- true", exitNotAcquired, "within 200ms"},
-		{"lock a -- no-such-command", exitNotFound, `no command "no-such-command"`},
-		{"lock a -- /no/such/command", exitNotFound, `no command "/no/such/command"`},
-		{"lock a -- " + text, exitNotExecutable, "permission denied"},
+		{"lock", exit.Usage, "the name of the lock is missing"},
+		{"lock a", exit.Usage, "raftlock lock a [flags] -- COMMAND"},
+		{"lock a b -- true", exit.Usage, `"b" is too much`},
+		{"lock a --", exit.Usage, "no command after"},
+		{"lock -- true", exit.Usage, "the name of the lock is missing"},
+		{"lock a --nonsense -- true", exit.Usage, "unknown flag"},
+		{"lock a --ttl 500ms -- true", exit.Usage, "too short"},
+		{"lock a --ttl 3s --kill-after 2s -- true", exit.Usage, "a third"},
+		{"lock a --kill-after -1s -- true", exit.Usage, "negative"},
+		{"lock a --try --wait 1s -- true", exit.Usage, "give one of them"},
+		{"lock a --wait 0s -- true", exit.Usage, "use --try"},
+		{"lock a --priority 5000 -- true", exit.Usage, "the cluster refuses this"},
+		{"lock a --endpoints nowhere -- true", exit.Usage, "host:port"},
+		{"lock a --endpoints 192.0.2.1:7001 -- true", exit.Usage, "--insecure"},
+		{"lock a --endpoints 127.0.0.1:1 -- true", exit.NoCluster, "no member can be reached: 127.0.0.1:1: connection refused; see --endpoints"},
+		{"lock taken --try -- true", exit.NotAcquired, "held by other"},
+		{"lock taken --wait 200ms -- true", exit.NotAcquired, "within 200ms"},
+		{"lock a -- no-such-command", exit.NotFound, `no command "no-such-command"`},
+		{"lock a -- /no/such/command", exit.NotFound, `no command "/no/such/command"`},
+		{"lock a -- " + text, exit.NotExecutable, "permission denied"},
 	} {
 		args := strings.Fields(c.args)
 		for i := range args {
@@ -146,7 +147,7 @@ func TestTryWinsOverWaitInTheEnvironment(t *testing.T) {
 	} {
 		p := f.raftlock(strings.Fields(c.args + " -- true")...)
 		p.Env = append(p.Env, "RAFTLOCK_WAIT="+c.wait)
-		if code := p.run(); code != exitNotAcquired || !strings.Contains(p.err.String(), c.says) {
+		if code := p.run(); code != exit.NotAcquired || !strings.Contains(p.err.String(), c.says) {
 			t.Errorf("RAFTLOCK_WAIT=%s raftlock %s: exit code %d; it says %q, want %q", c.wait, c.args, code, &p.err, c.says)
 		}
 	}
@@ -165,51 +166,10 @@ func TestWaitAtASilentCluster(t *testing.T) {
 		programs = append(programs, newProgram(t, silent.Addr().String(), strings.Fields(line)).start())
 	}
 	for _, p := range programs {
-		if code := p.end(); code != exitNoCluster {
+		if code := p.end(); code != exit.NoCluster {
 			t.Errorf("%v: exit code %d: %s", p.Args[1:], code, &p.err)
 		}
 	}
-}
-
-// A call has timed out, and the cluster has not said that the lock is held.
-func TestExitCodeOfATimeout(t *testing.T) {
-	for _, c := range []struct {
-		wait time.Duration
-		look error
-		want int
-	}{
-		{0, client.ErrTimeout, exitNoCluster},
-		{time.Second, client.ErrTimeout, exitNoCluster},
-		{time.Second, client.ErrLeaderUnavailable, exitNoCluster},
-		{time.Second, nil, exitNotAcquired}, // the answer was only late
-	} {
-		l := &locking{name: "a", wait: c.wait}
-		err := l.notAcquired(t.Context(), answering{err: c.look}, client.ErrTimeout)
-		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != c.want {
-			t.Errorf("%+v: exit code %d: %v", c, code, err)
-		}
-	}
-}
-
-// A script that does not know of this code takes a refusal for a failure of its command.
-func TestHelpListsTheExitCodeOfARefusal(t *testing.T) {
-	for _, refusal := range []error{client.ErrPermissionDenied, client.ErrRateLimit} {
-		err := (&locking{name: "a"}).notAcquired(t.Context(), nil, refusal)
-		code := report(t.Context(), err, "raftlock lock", true, io.Discard)
-		if !strings.Contains(lockCommand().Long, fmt.Sprintf("\n  %d ", code)) {
-			t.Errorf("%v: the help lacks the exit code %d", refusal, code)
-		}
-	}
-}
-
-// answering is a client whose look at a held lock ends with err.
-type answering struct {
-	client.Client
-	err error
-}
-
-func (a answering) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	return &client.LockInfo{OwnerID: "another"}, a.err
 }
 
 // The command's environment names the grant, and the lock shows whose it is.
@@ -239,286 +199,6 @@ func TestLockEnvironment(t *testing.T) {
 	touch(t, filepath.Join(dir, "go"))
 	if code := p.end(); code != 0 {
 		t.Errorf("exit code %d: %s", code, p.err.String())
-	}
-}
-
-// Signals end the wait for a lock, and go to the command once that runs.
-func TestLockSignals(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 3, nil)
-	dir := t.TempDir()
-	first := f.raftlock("lock", "a", "--", "sh", "-c", "trap 'exit 9' USR1; touch "+dir+"/ready; while :; do sleep 0.1; done").start()
-	eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
-	for sig, want := range map[unix.Signal]int{unix.SIGINT: -1, unix.SIGTERM: 143, unix.SIGHUP: 129} {
-		waits := f.raftlock("lock", "a", "--", "touch", dir+"/wrong").start()
-		eventually(t, "it waits", func() bool { return f.waiters("a") == 1 })
-		if err := waits.Process.Signal(sig); err != nil {
-			t.Fatal(err)
-		}
-		if code := waits.end(); code != want || !strings.Contains(waits.err.String(), "while waiting for the lock a") {
-			t.Errorf("%v: exit code %d: %s", sig, code, waits.err.String())
-		}
-		eventually(t, "it does not wait any more", func() bool { return f.waiters("a") == 0 })
-	}
-	if err := first.Process.Signal(unix.SIGUSR1); err != nil {
-		t.Fatal(err)
-	}
-	if code := first.end(); code != 9 {
-		t.Errorf("exit code %d: %s", code, first.err.String())
-	}
-	if exists(filepath.Join(dir, "wrong")) {
-		t.Error("a command ran without its lock")
-	}
-}
-
-// A signal that comes before the wait, while a certificate is read say, ends the
-// program all the same.
-func TestLockSignalBeforeTheWait(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // as main does at a signal
-	file := filepath.Join(t.TempDir(), "ran")
-	var out, errOut bytes.Buffer
-	code := run(ctx, []string{"lock", "a", "--endpoints", f.endpoints(), "--", "touch", file}, &out, &errOut)
-	if code != exitInterrupted || exists(file) {
-		t.Errorf("exit code %d, ran %t: %s", code, exists(file), errOut.String())
-	}
-}
-
-// A SIGSTOP for the job may stop a fork, which blocks one processor. Another must continue it.
-func TestSIGSTOPDuringTheForkOnOneProcessor(t *testing.T) {
-	testsize.LongOnly(t)
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	for range 60 { // few rounds hit the moment
-		p := f.raftlock("lock", "a", "--ttl", "10m", "--", "true")
-		p.Env = append(p.Env, "GOMAXPROCS=1")
-		p.SysProcAttr = &unix.SysProcAttr{Setsid: true}
-		p.start()
-		for limit := time.Now().Add(patience); !p.ended() && time.Now().Before(limit); {
-			_ = unix.Kill(-p.Process.Pid, unix.SIGSTOP) // it may have ended
-			_ = unix.Kill(-p.Process.Pid, unix.SIGCONT)
-		}
-		if code := p.end(); code != 0 {
-			t.Fatalf("exit code %d: %s", code, &p.err)
-		}
-	}
-}
-
-func TestForksHaveASecondProcessor(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	resume := pauseGC()
-	defer resume()
-	if n := runtime.GOMAXPROCS(0); n != 2 {
-		t.Errorf("GOMAXPROCS is %d, want 2", n)
-	}
-}
-
-// GOGC=off is meant for the command. The supervisor would grow with each look at the processes.
-func TestSupervisorCollectsGarbage(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	pauseGC()()
-	if percent := debug.SetGCPercent(-1); percent < 0 {
-		t.Error("the collector stays off while the command runs")
-	}
-}
-
-// Children that end by the dozen leave room for the signals that count.
-func TestChildrenLeaveRoomForSignals(t *testing.T) {
-	signals := make(chan os.Signal, 1)
-	children := hearForCommand(signals)
-	defer signal.Stop(signals)
-	defer signal.Stop(children)
-	for range 20 {
-		send(t, os.Getpid(), unix.SIGCHLD)
-		<-children
-	}
-	send(t, os.Getpid(), unix.SIGUSR1)
-	if sig := <-signals; sig != unix.SIGUSR1 {
-		t.Errorf("%v took its place", sig)
-	}
-}
-
-// So does a window whose size changes many times while the supervisor is busy.
-func TestResizesLeaveRoomForSignals(t *testing.T) {
-	signals, sent := make(chan os.Signal, 1), make(chan os.Signal, 1)
-	defer signal.Stop(hearForCommand(signals))
-	defer signal.Stop(signals)
-	signal.Notify(sent, unix.SIGWINCH)
-	defer signal.Stop(sent)
-	send(t, os.Getpid(), unix.SIGWINCH)
-	<-sent
-	send(t, os.Getpid(), unix.SIGUSR1)
-	if sig := <-signals; sig != unix.SIGUSR1 {
-		t.Errorf("%v took its place", sig)
-	}
-}
-
-// Signals wait while the watchdog starts. Many others must not take the place of a SIGTERM.
-func TestOtherSignalsLeaveRoomForSIGTERM(t *testing.T) {
-	t.Parallel()
-	signals := append(slices.Repeat([]unix.Signal{unix.SIGCONT}, 2*signalRoom), unix.SIGTERM)
-	if code := signalDuringStart(t, signals...); code != 143 {
-		t.Errorf("exit code %d", code)
-	}
-}
-
-// The last of many signals that wait while the watchdog starts is passed on, too.
-func TestLockPassesOnManyWaitingSignals(t *testing.T) {
-	t.Parallel()
-	signals := append(slices.Repeat([]unix.Signal{unix.SIGCONT}, 40), unix.SIGUSR1)
-	if code := signalDuringStart(t, signals...); code != 128+int(unix.SIGUSR1) {
-		t.Errorf("exit code %d", code)
-	}
-}
-
-// Signals keep their order. Otherwise a ^Z could overtake a ^C, and stop a command that should end.
-func TestLockPassesOnSignalsInOrder(t *testing.T) {
-	t.Parallel()
-	// The first signal that ends a process decides its status.
-	if code := signalDuringStart(t, unix.SIGHUP, unix.SIGUSR1); code != 128+int(unix.SIGHUP) {
-		t.Errorf("exit code %d", code)
-	}
-}
-
-// A signal for the whole job can also reach a watchdog that does not ignore it yet. That is no failure.
-func TestSignalThatAlsoEndsTheStartingWatchdog(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	for line, sig := range map[string]unix.Signal{
-		"lock a -- true": unix.SIGTERM, "once a --every 1h -- true": unix.SIGTERM, "lock a --try -- true": unix.SIGUSR1,
-	} {
-		slow := filepath.Join(t.TempDir(), "slow")
-		p := f.raftlock(strings.Fields(line)...)
-		p.Env = append(p.Env, slowEnv+"="+slow)
-		p.start()
-		eventually(t, "the watchdog starts", func() bool { return pidIn(slow) != 0 })
-		send(t, p.Process.Pid, sig)
-		eventually(t, "raftlock has got the signal", func() bool {
-			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
-			return bytes.Contains(status, []byte("ShdPnd:\t0000000000000000"))
-		})
-		send(t, pidIn(slow), unix.SIGTERM) // SIGUSR1 ends it only during the fork
-		if code := p.end(); code != exitSignal+int(sig) || f.owner("a") != "" {
-			t.Errorf("%s: exit code %d, holder %q: %s", line, code, f.owner("a"), &p.err)
-		}
-	}
-}
-
-// systemd, for one, takes SIGRTMIN+3 as the order to halt.
-func TestLockPassesOnRealTimeSignals(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	for _, sig := range []int{35, 64} {
-		p := f.raftlock("lock", "a", "--", "sh", "-c", fmt.Sprintf("kill -%d $PPID; exec sleep 10", sig))
-		if code := p.run(); code != exitSignal+sig {
-			t.Errorf("signal %d: exit code %d: %s", sig, code, &p.err)
-		}
-	}
-}
-
-// signalDuringStart sends signals to raftlock lock while its watchdog starts, and returns the exit code.
-func signalDuringStart(t *testing.T, signals ...unix.Signal) int {
-	t.Helper()
-	slow := filepath.Join(t.TempDir(), "slow")
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sleep", "600")
-	p.Env = append(p.Env, slowEnv+"="+slow)
-	p.start()
-	eventually(t, "the watchdog starts", func() bool { return exists(slow) })
-	// Signals that come at once may merge, or change places. So they are spread over a second.
-	// A busy machine catches up: the watchdog must start within ten.
-	began := time.Now()
-	for i, sig := range signals {
-		send(t, p.Process.Pid, sig)
-		next := time.Second * time.Duration(i+1) / time.Duration(len(signals))
-		pause := unix.NsecToTimespec(int64(next - time.Since(began)))
-		_ = unix.Nanosleep(&pause, nil) // a timer of Go is too coarse; EINVAL: it is late
-	}
-	if err := os.Remove(slow); err != nil {
-		t.Fatal(err)
-	}
-	return p.end()
-}
-
-func TestLockPassesOnAResize(t *testing.T) {
-	t.Parallel()
-	ready := filepath.Join(t.TempDir(), "ready")
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "trap 'exit 42' WINCH; touch "+ready+"; while :; do sleep 0.05; done").start()
-	eventually(t, "the command runs", func() bool { return exists(ready) })
-	send(t, p.Process.Pid, unix.SIGWINCH)
-	if code := p.end(); code != 42 {
-		t.Errorf("exit code %d", code)
-	}
-}
-
-// A grant that was confirmed by a renewal lasts as that says: what the machine
-// slept while it waited is not known from the grant.
-func TestWitnessTakesTheConfirmedEnd(t *testing.T) {
-	w := newWitness(slept{}, time.Minute, "a")
-	if _, err := w.Acquire(t.Context(), &client.AcquireRequest{LockID: "a"}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.Renew(t.Context(), &client.RenewRequest{LockID: "a"}); err != nil {
-		t.Fatal(err)
-	}
-	if left := w.first().Sub(supervise.Now()); left < 30*time.Second {
-		t.Errorf("%v are left", left)
-	}
-}
-
-// slept is a client whose grant seems to be over, and is not.
-type slept struct{ client.Client }
-
-func (slept) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
-	return &client.AcquireResult{Acquired: true, Lock: &client.Lock{ExpiresAt: time.Now().Add(-time.Hour)}}, nil
-}
-
-func (slept) Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
-	return &client.RenewResult{Renewed: true, Lock: &client.Lock{ExpiresAt: time.Now().Add(time.Minute)}}, nil
-}
-
-// A command and its raftlock that both got SIGINT both die of it, as ^C in a
-// shell's script needs.
-func TestLockDiesOfInterrupt(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 3, nil)
-	dir := t.TempDir()
-	p := f.raftlock("lock", "a", "--", "sh", "-c", "touch "+dir+"/ready; exec sleep 60").start()
-	eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
-	if err := p.Process.Signal(unix.SIGINT); err != nil {
-		t.Fatal(err)
-	}
-	p.end()
-	if status := p.ProcessState.Sys().(interface{ Signal() unix.Signal }); status.Signal() != unix.SIGINT {
-		t.Errorf("it ended with %v: %s", p.ProcessState, p.err.String())
-	}
-	eventually(t, "the lock is free", func() bool { return f.owner("a") == "" })
-}
-
-// Another thread may handle the signal. If the exit comes first, bash goes on with its script.
-func TestExitDoesNotOvertakeTheInterrupt(t *testing.T) {
-	t.Parallel()
-	for range 5 {
-		p := newProgram(t, "", nil)
-		p.Env = append(p.Env, asEnv+"=interrupted")
-		p.run()
-		if status := p.ProcessState.Sys().(interface{ Signal() unix.Signal }); status.Signal() != unix.SIGINT {
-			t.Fatalf("it ended with %v: %s", p.ProcessState, &p.err)
-		}
-	}
-}
-
-// What raftlock was started to ignore, as by nohup, its command ignores too.
-func TestLockIgnoredSignals(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	p := f.raftlock("lock", "a", "--", "sh", "-c", "kill -HUP $$; kill -INT $$; exit 5")
-	p.Args = append([]string{"sh", "-c", `trap "" HUP INT; exec "$0" "$@"`}, p.Args...)
-	p.Path = "/bin/sh"
-	if code := p.run(); code != 5 {
-		t.Errorf("exit code %d: %v %s", code, p.ProcessState, p.err.String())
 	}
 }
 
@@ -599,10 +279,10 @@ func misfortunes(t *testing.T, f *fleet) []misfortune {
 		ttl = "12s"
 	}
 	return []misfortune{
-		{"stopped", ttl, exitLost, func(first *program) { send(t, first.Process.Pid, unix.SIGSTOP) }},
+		{"stopped", ttl, exit.Lost, func(first *program) { send(t, first.Process.Pid, unix.SIGSTOP) }},
 		{"killed", ttl, -1, func(first *program) { send(t, first.Process.Pid, unix.SIGKILL) }},
-		{"unwatched", "10m", exitOwnFault, func(first *program) { send(t, watchdogOf(t, first.Process.Pid), unix.SIGKILL) }},
-		{"cut off", ttl, exitLost, func(*program) { f.way.cut() }},
+		{"unwatched", "10m", exit.OwnFault, func(first *program) { send(t, watchdogOf(t, first.Process.Pid), unix.SIGKILL) }},
+		{"cut off", ttl, exit.Lost, func(*program) { f.way.cut() }},
 	}
 }
 
@@ -688,165 +368,10 @@ func TestLockTakenAway(t *testing.T) {
 		if ttl == "1h" {
 			touch(t, filepath.Join(dir, "go"))
 		}
-		if code := p.end(); code != exitLost || !strings.Contains(p.err.String(), says) {
+		if code := p.end(); code != exit.Lost || !strings.Contains(p.err.String(), says) {
 			t.Errorf("exit code %d: %s", code, p.err.String())
 		}
 	}
-}
-
-// The signal comes while raftlock asks whether the cluster is there. Nobody has said that the lock is held.
-func TestSignalAfterATimeout(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	l, cmd := &locking{name: "a", wait: time.Second}, lockCommand()
-	cmd.SetContext(ctx)
-	s := &invocation{cmd: cmd, signals: make(chan os.Signal, 1)}
-	s.witness = newWitness(interrupting{signal: func() { s.signals <- unix.SIGTERM; cancel() }}, time.Minute, "a")
-	err := l.acquire(s, func(context.Context) error { return client.ErrTimeout })
-	if code := report(ctx, err, "raftlock lock", true, io.Discard); code != exitSignal+int(unix.SIGTERM) {
-		t.Errorf("exit code %d: %v", code, err)
-	}
-}
-
-// A SIGHUP does not end the program's context. It counts all the same.
-func TestHangupAfterATimeout(t *testing.T) {
-	l, cmd := &locking{name: "a", ttl: time.Minute, wait: time.Second}, lockCommand()
-	cmd.SetContext(t.Context())
-	s := &invocation{cmd: cmd, signals: make(chan os.Signal, 1)}
-	s.witness = newWitness(hangingUp{signals: s.signals}, l.ttl, "a")
-	err := l.acquire(s, func(context.Context) error { return client.ErrTimeout })
-	if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != exitSignal+int(unix.SIGHUP) {
-		t.Errorf("exit code %d: %v", code, err)
-	}
-}
-
-// hangingUp is a client whose look at a lock meets a SIGHUP, and times out.
-type hangingUp struct {
-	client.Client
-	signals chan<- os.Signal
-}
-
-func (h hangingUp) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	h.signals <- unix.SIGHUP
-	return nil, client.ErrTimeout
-}
-
-// interrupting is a client whose look at a lock meets a signal.
-type interrupting struct {
-	client.Client
-	signal func()
-}
-
-func (i interrupting) GetLockInfo(ctx context.Context, _ *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	i.signal()
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-// A waiter hears of its grant late. The watchdog must not end the command before the first renewal is due.
-func TestLateGrantIsRenewedAtOnce(t *testing.T) {
-	w := newWitness(late{}, time.Hour, "a")
-	w.reserve = 20 * time.Minute
-	held, err := client.Hold(t.Context(), w, "a", client.WithTTL(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if left := w.first().Sub(supervise.Now()); left < 50*time.Minute {
-		t.Errorf("the command starts with %v left", left)
-	}
-	if err := held.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-}
-
-// late is a client whose grants arrive when half of their time is over.
-type late struct{ granting }
-
-func (late) Acquire(_ context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	return &client.AcquireResult{Acquired: true, Lock: &client.Lock{Version: 1, ExpiresAt: time.Now().Add(req.TTL / 2)}}, nil
-}
-
-func (late) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	return &client.ReleaseResult{Released: true}, nil
-}
-
-// A signal ends the wait while a late grant is renewed. Then raftlock closes its client, and exits.
-func TestSignalDuringTheFirstRenewalFreesTheLock(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	locks, err := (&connection{endpoints: []string{f.endpoints()}}).dial()
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	w := newWitness(leaving{locks, cancel}, time.Hour, "a")
-	w.reserve = 45 * time.Minute // so every grant counts as late
-	if _, err := client.Hold(ctx, w, "a", client.WithTTL(time.Hour)); !errors.Is(err, context.Canceled) {
-		t.Errorf("Hold returns %v", err)
-	}
-	if err := locks.Close(); err != nil {
-		t.Error(err)
-	}
-	eventually(t, "the lock is free", func() bool { return f.owner("a") == "" })
-}
-
-// leaving is a client whose renewal meets a signal, and that is closed before a release begins.
-type leaving struct {
-	client.Client
-	signal func()
-}
-
-func (l leaving) Renew(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
-	l.signal()
-	return nil, ctx.Err()
-}
-
-func (leaving) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	return nil, client.ErrClientClosed
-}
-
-// In a container, raftlock may be process 1. The kernel then drops a signal that would end it.
-func TestInterruptOfTheFirstProcess(t *testing.T) {
-	t.Parallel()
-	unshare := []string{"unshare", "--pid", "--fork", "--mount-proc"}
-	probe := exec.Command(unshare[0], append(unshare[1:], "true")...)
-	if err := probe.Run(); err != nil {
-		t.Skip("only root can make a PID namespace: ", err)
-	}
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "kill -INT 1; exec sleep 60")
-	p.Path, p.Args = probe.Path, append(unshare, p.Args...)
-	if code := p.run(); code != exitInterrupted {
-		t.Errorf("exit code %d: %s", code, &p.err)
-	}
-}
-
-// The command has ended in time. The network delays the release until the lock has expired.
-func TestLateReleaseIsNoLoss(t *testing.T) {
-	for delay, want := range map[time.Duration]int{0: exitLost, 2 * time.Hour: exitDone} {
-		l := &locking{name: "a", ttl: time.Hour, log: io.Discard}
-		w := newWitness(nil, l.ttl, "a")
-		w.Client = refusing{meanwhile: func() { w.locks["a"] = w.locks["a"].Add(-delay) }}
-		held, err := client.Hold(t.Context(), w, "a", client.WithTTL(l.ttl))
-		if err != nil {
-			t.Fatal(err)
-		}
-		err = l.release(w, held, true)
-		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != want {
-			t.Errorf("a refusal after %v: exit code %d: %v", delay, code, err)
-		}
-	}
-}
-
-// refusing is a client whose release finds the lock with another holder.
-type refusing struct {
-	late
-	meanwhile func()
-}
-
-func (r refusing) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	r.meanwhile()
-	return nil, client.ErrNotLockOwner
 }
 
 // A script in PATH that lacks chmod +x is there. The user must not look for it.
@@ -856,48 +381,16 @@ func TestCommandInPathThatCannotBeExecuted(t *testing.T) {
 	touch(t, filepath.Join(dir, "script"))
 	p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--", "script"})
 	p.Env = append(p.Env, "PATH="+dir)
-	if code := p.run(); code != exitNotExecutable || !strings.Contains(p.err.String(), "permission denied") {
+	if code := p.run(); code != exit.NotExecutable || !strings.Contains(p.err.String(), "permission denied") {
 		t.Errorf("exit code %d: %s", code, &p.err)
-	}
-}
-
-// Behind a symbolic link, .. leads elsewhere than the text of the path suggests.
-//
-// It is not parallel: it sets PATH.
-func TestCommandIsFoundWherePathLeads(t *testing.T) {
-	dir := t.TempDir()
-	noError(t, os.MkdirAll(dir+"/real/sub", 0o700))
-	noError(t, os.Symlink("real/sub", dir+"/link"))
-	noError(t, os.WriteFile(dir+"/real/job", nil, 0o700))
-	t.Chdir(dir + "/real")
-	for path, want := range map[string]int{
-		dir + "/link/..":     exitDone,
-		"/none:" + dir:       exitNotFound,
-		".:" + dir + "/real": exitNotExecutable, // a relative directory is refused
-		":" + dir + "/real":  exitNotExecutable,
-	} {
-		t.Setenv("PATH", path)
-		file, err := find("job")
-		if code := report(t.Context(), err, "raftlock lock", true, io.Discard); code != want || err == nil && !exists(file) {
-			t.Errorf("PATH=%s: found %q, exit code %d: %v", path, file, code, err)
-		}
 	}
 }
 
 // helpOfCode is the line of lock's help for an exit code.
 func helpOfCode(code int) string {
-	_, rest, _ := strings.Cut(lockCommand().Long, fmt.Sprintf("\n  %d ", code))
+	_, rest, _ := strings.Cut(lockrun.ExitCodes, fmt.Sprintf("\n  %d ", code))
 	line, _, _ := strings.Cut(rest, "\n")
 	return line
-}
-
-// A full queue is a limit of the cluster, but its code is not that of the other limits.
-func TestHelpListsTheExitCodeOfAFullQueue(t *testing.T) {
-	err := (&locking{name: "a"}).notAcquired(t.Context(), nil, client.ErrWaitQueueFull)
-	code := report(t.Context(), err, "raftlock lock", true, io.Discard)
-	if help := helpOfCode(code); !strings.Contains(help, "queue is full") {
-		t.Errorf("exit code %d, of which the help says: %s", code, help)
-	}
 }
 
 // The command has succeeded, and raftlock has seen that: only then does its child get SIGTERM.
@@ -908,7 +401,7 @@ until test -e ready; do sleep 0.02; done`
 	p := newFleet(t, 1, nil).raftlock("lock", "a", "--ttl", "1h", "--kill-after", "1m", "--", "sh", "-c", script)
 	p.Dir, p.Env = t.TempDir(), append(p.Env, "RAFTLOCK="+p.Path)
 	code := p.run()
-	if help := helpOfCode(code); code != exitLost || !strings.Contains(help, "its children") {
+	if help := helpOfCode(code); code != exit.Lost || !strings.Contains(help, "its children") {
 		t.Errorf("exit code %d, of which the help says: %s", code, help)
 	}
 }
@@ -917,7 +410,7 @@ until test -e ready; do sleep 0.02; done`
 func TestWaitForAnUnreachableClusterPrintsNoCodes(t *testing.T) {
 	t.Parallel()
 	p := newProgram(t, "127.0.0.1:1", strings.Fields("lock a --wait 1s -- true"))
-	if code := p.run(); code != exitNoCluster || strings.Contains(p.err.String(), "code:") {
+	if code := p.run(); code != exit.NoCluster || strings.Contains(p.err.String(), "code:") {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
@@ -933,7 +426,7 @@ func TestFailedReleaseTellsThatAnOutageDelaysTheEnd(t *testing.T) {
 	eventually(t, "the command runs", func() bool { return exists(filepath.Join(p.Dir, "held")) })
 	way.cut()
 	touch(t, filepath.Join(p.Dir, "cut"))
-	if code := p.end(); code != exitDone || !strings.Contains(p.err.String(), "plus any time without a leader") {
+	if code := p.end(); code != exit.Done || !strings.Contains(p.err.String(), "plus any time without a leader") {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }
@@ -971,15 +464,212 @@ func TestSignalEndsAWarningThatNobodyReads(t *testing.T) {
 	}
 }
 
-// The cluster answers and has a leader, but its refusal has the code of an outage.
-func TestHelpListsTheExitCodeOfAClusterThatGrantsNothingYet(t *testing.T) {
-	for _, detail := range []string{"recovery", "upgrade"} {
-		refusal := &client.ClientError{Op: "Acquire", Err: client.ErrUnavailable, Details: map[string]string{detail: "x"}}
-		err := (&locking{name: "a"}).notAcquired(t.Context(), nil, refusal)
-		code := report(t.Context(), err, "raftlock lock", true, io.Discard)
-		_, help, _ := strings.Cut(lockCommand().Long, helpOfCode(code)+"\n")
-		if more, _, _ := strings.Cut(help, "\n"); !strings.Contains(more, detail) {
-			t.Errorf("exit code %d, whose help does not name the %s", code, detail)
+// The second client gets the last connection that its identity may have. It takes a lock over
+// that one. Its renewals and its release need another.
+func TestLastConnectionGrantsNoLockThatCannotBeReleased(t *testing.T) {
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
+		Authorize: func(context.Context, access.Call) (access.Rights, error) {
+			return access.Rights{Identity: "billing", Lock: []string{"*"}, Limits: access.Limits{Connections: 3}}, nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	f := &fleet{t: t, members: []*embed.Member{m}}
+	p := f.raftlock("lock", "a", "--and", "a2", "--", "sh", "-c", ": >held; exec sleep 60") // --and renews at once
+	p.Dir = t.TempDir()
+	p.start()
+	eventually(t, "the command runs", func() bool { return exists(filepath.Join(p.Dir, "held")) })
+	q := f.raftlock("lock", "b", "--ttl", "1h", "--", "true")
+	if code := q.run(); f.owner("b") != "" {
+		t.Errorf("the lock is left behind; exit code %d: %s", code, &q.err)
+	}
+}
+
+func TestLockCommandSet(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	f.occupy("taken")
+	f.ends("lock a --and taken --try -- true", exit.NotAcquired, "held by other")
+	p, token := f.polite("lock", "b", "--and", "c,d", "--and", "a", "--try", "--client-id", "me", "--ttl", "6s")
+	if owner, last := f.holder("c,d"); owner != "me" || fmt.Sprint(last) != token {
+		t.Errorf("the command has token %s; the last lock has %d, and is held by %q", token, last, owner)
+	}
+	f.ends("release a --force", 0, "")
+	if code := p.end(); code != exit.Lost {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+	for _, lock := range []string{"b", "c,d"} {
+		if owner, _ := f.holder(lock); owner != "" {
+			t.Errorf("%s is still held", lock)
+		}
+	}
+}
+
+// The lock is forced after its last renewal. Only the refused release shows that.
+func TestLockThatIsForcedAfterTheLastRenewal(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for line, says := range map[string]string{"lock job": "was lost", "once job --every 1h": "counts as done"} {
+		dir := t.TempDir()
+		script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done"
+		p := f.raftlock(append(strings.Fields(line), "--ttl", "1h", "--", "sh", "-c", script)...).start()
+		eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) })
+		f.ends("release job --force", 0, "")
+		touch(t, filepath.Join(dir, "go"))
+		if code := p.end(); code != exit.Lost || !strings.Contains(p.err.String(), says) {
+			t.Errorf("%s: exit code %d: %s", line, code, &p.err)
+		}
+	}
+	if f.owner("job:done") == "" {
+		t.Error("no success was recorded")
+	}
+}
+
+// raftlock is stopped beyond the TTL. Meanwhile the lock is forced, and then the command finishes.
+// After the TTL, the refused release looks like an expiry. So raftlock must not report a success.
+func TestLockThatIsForcedDuringAStop(t *testing.T) {
+	t.Parallel()
+	const ttl = 3 * time.Second
+	f := newFleet(t, 1, nil)
+	for name, line := range map[string]string{"a": "lock a", "b": "once b --every 1h"} {
+		t.Run(line, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done"
+			p := f.raftlock(append(strings.Fields(line), "--ttl", ttl.String(), "--", "sh", "-c", script)...).start()
+			eventually(t, "the command runs", func() bool { return exists(filepath.Join(dir, "ready")) || p.ended() })
+			_ = p.Process.Signal(unix.SIGSTOP) // on a busy machine, it may have lost the lock and ended
+			end := supervise.Now().Add(ttl)
+			f.raftlock("release", name, "--force").run() // it fails if the lock has expired
+			touch(t, filepath.Join(dir, "go"))
+			eventually(t, "the TTL is over", func() bool { return supervise.Now() > end })
+			_ = p.Process.Signal(unix.SIGCONT)
+			if code := p.end(); code != exit.Lost {
+				t.Errorf("exit code %d: %s", code, &p.err)
+			}
+		})
+	}
+}
+
+// A waiter is stopped, as by ^Z. Its grant comes, and expires. After fg, it must wait again.
+func TestGrantThatExpiresDuringAStop(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	f.occupy("a")
+	f.occupy("b")
+	programs := map[string]*program{}
+	for name, line := range map[string]string{"a": "lock a", "b": "once b --every 1h"} {
+		p := f.raftlock(strings.Fields(line + " --ttl 1s -- true")...).start()
+		eventually(t, "it waits", func() bool { return f.waiters(name) == 1 })
+		send(t, p.Process.Pid, unix.SIGSTOP)
+		eventually(t, "it is stopped", func() bool {
+			status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
+			return strings.Contains(string(status), "(stopped)")
+		})
+		owner, token := f.holder(name)
+		_, err := f.client().Release(t.Context(), &client.ReleaseRequest{LockID: name, ClientID: owner, Version: token})
+		noError(t, err)
+		programs[name] = p
+	}
+	for name, p := range programs {
+		eventually(t, "its grant has expired", func() bool { return f.owner(name) == "" })
+		f.occupy(name)
+		send(t, p.Process.Pid, unix.SIGCONT)
+		eventually(t, "it waits again, or has ended", func() bool { return f.waiters(name) == 1 || p.ended() })
+		if p.ended() {
+			t.Errorf("%v: exit code %d: %s", p.Args[1:], p.end(), &p.err)
+		}
+	}
+}
+
+// A wait that loses its permission has an unknown outcome, so its error is ErrUnavailable too.
+func TestWaiterThatLosesItsPermissionReportsNoOutage(t *testing.T) {
+	t.Parallel()
+	changed := make(chan struct{})
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",
+		Authorize: func(context.Context, access.Call) (access.Rights, error) {
+			select {
+			case <-changed:
+				return access.Rights{Identity: "billing"}, nil
+			default:
+				return access.Rights{Identity: "billing", Lock: []string{"*"}, Changed: changed}, nil
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() })
+	f := &fleet{t: t, members: []*embed.Member{m}}
+	held, err := client.Hold(t.Context(), f.client(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = held.Release(t.Context()) }()
+	p := f.raftlock("lock", "a", "--", "true").start()
+	eventually(t, "raftlock waits", func() bool { return f.waiters("a") == 1 })
+	close(changed)
+	if code := p.end(); code != exit.Failed || !strings.HasPrefix(p.err.String(), "raftlock: permission denied") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}
+
+func TestOverlongNameIsAWrongCommandLine(t *testing.T) {
+	t.Parallel()
+	m, err := embed.Start(t.Context(), embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0"})
+	noError(t, err)
+	t.Cleanup(func() { _ = m.Close() })
+	for _, command := range []string{"get", "ls", "watch", "release --force"} {
+		var out strings.Builder
+		args := append(strings.Fields(command), strings.Repeat("x", 5000), "--endpoints", m.ClientAddr())
+		if code := run(t.Context(), args, &out, &out); code != exit.Usage {
+			t.Errorf("%s: exit code %d: %s", command, code, &out)
+		}
+	}
+}
+
+// takeShare takes a share for an hour. It repeats the call until the members have met.
+func takeShare(t *testing.T, locks client.Client, req client.AcquireRequest) (lock *client.Lock) {
+	t.Helper()
+	req.RequestID, req.TTL = "r", time.Hour
+	eventually(t, "a share is granted", func() bool {
+		res, err := locks.Acquire(t.Context(), &req)
+		lock = res.Lock
+		return err == nil
+	})
+	return lock
+}
+
+func TestLockCommandShares(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	reader := takeShare(t, f.client(), client.AcquireRequest{LockID: "catalog", ClientID: "reader", Limit: client.Unlimited})
+	encoder := takeShare(t, f.client(), client.AcquireRequest{LockID: "encoder", ClientID: "encoder", Weight: 2, Limit: 3})
+	const show = ` -- sh -c echo$IFS$((RAFTLOCK_TOKEN>RAFTLOCK_FLOOR)):$RAFTLOCK_FLOOR`
+	for _, c := range []struct {
+		args string
+		code int
+		says string
+	}{
+		{"lock catalog --shared --try" + show, 0, fmt.Sprint("1:", reader.Version)},
+		{"lock encoder --permits 1/3 --try" + show, 0, fmt.Sprint("1:", encoder.Version)},
+		{"lock alone" + show, 0, "0:1"},
+		{"lock catalog --try -- true", exit.NotAcquired, "held by reader"},
+		{"lock encoder --permits 2/3 --try -- true", exit.NotAcquired, "held by encoder"},
+		{"lock a --shared --permits 1/2 -- true", exit.Usage, "give one of them"},
+		{"lock a --shared --and b -- true", exit.Usage, "holds its locks alone"},
+		{"lock a --permits 5 -- true", exit.Usage, "must be N/M"},
+		{"lock a --permits 0/5 -- true", exit.Usage, "must be N/M"},
+		{"lock a --permits 6/5 -- true", exit.Usage, "must be N/M"},
+	} {
+		p := f.raftlock(strings.Fields(c.args)...)
+		p.Env = append(p.Env, "RAFTLOCK_FLOOR=7") // of an outer lock
+		if code, said := p.run(), p.out.String()+p.err.String(); code != c.code || !strings.Contains(said, c.says) {
+			t.Errorf("%s: exit code %d and %q, want %d and %q", c.args, code, said, c.code, c.says)
 		}
 	}
 }

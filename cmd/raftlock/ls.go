@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 )
 
 func lsCommand() *cobra.Command {
@@ -34,21 +37,21 @@ The cluster remembers a released lock for a minute. --all shows those too.`,
 	f.StringVar(&l.owner, "owner", "", "only locks whose holder's name fits this `pattern`")
 	f.Var(&l.metadata, "metadata", "only locks with this `key=value`")
 	f.BoolVar(&l.json, "json", false, "print a JSON array")
-	l.register(cmd)
-	l.registerTimeout(cmd)
+	l.Register(cmd)
+	l.RegisterTimeout(cmd)
 	return cmd
 }
 
 type listing struct {
-	connection
+	connect.Flags
 	all, contested bool
 	owner          string
-	metadata       metadataFlag
+	metadata       flags.Metadata
 	json           bool
 }
 
 func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
-	locks, err := l.dial()
+	locks, err := l.Dial()
 	if err != nil {
 		return err
 	}
@@ -59,15 +62,15 @@ func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
 	if len(args) == 1 {
 		filter.LockIDPattern = args[0]
 	}
-	views := []lockView{}
+	views := []view.Lock{}
 	for info, err := range client.Locks(cmd.Context(), locks, &filter) {
 		if err != nil {
-			return explain(err)
+			return connect.Explain(err)
 		}
-		views = append(views, viewOf(info, time.Now()))
+		views = append(views, view.LockOf(info, time.Now()))
 	}
 	if l.json {
-		return printJSON(cmd.OutOrStdout(), views)
+		return view.PrintJSON(cmd.OutOrStdout(), views)
 	}
 	if len(views) == 0 {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no locks")
@@ -77,9 +80,9 @@ func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
 	for _, v := range views {
 		held, left := "-", "-"
 		if v.Held {
-			held, left = span(v.HeldFor), span(v.Left)
+			held, left = view.Span(v.HeldFor), view.Span(v.Left)
 		}
-		rows = append(rows, []string{v.Lock, orDash(v.holder()), fmt.Sprint(v.Token), held, left, fmt.Sprint(v.Waiters)})
+		rows = append(rows, []string{v.Lock, view.OrDash(v.Holder()), fmt.Sprint(v.Token), held, left, fmt.Sprint(v.Waiters)})
 	}
-	return table(cmd.OutOrStdout(), rows)
+	return view.Table(cmd.OutOrStdout(), rows)
 }

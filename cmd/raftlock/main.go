@@ -5,12 +5,13 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/output"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 )
@@ -25,29 +26,13 @@ func main() {
 	// A reader that has gone (raftlock demo | head) becomes an error of the
 	// write, so that the demo can clean up behind itself.
 	signal.Ignore(syscall.SIGPIPE)
-	ctx, stop := signal.NotifyContext(context.Background(), heeded(os.Interrupt, syscall.SIGTERM)...)
+	ctx, stop := signal.NotifyContext(context.Background(), exit.Heeded(os.Interrupt, syscall.SIGTERM)...)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	code, err := execute(ctx, os.Args[1:], os.Stdout, os.Stderr)
-	if endsScript(err) {
-		dieOf(syscall.SIGINT)
+	if exit.EndsScript(err) {
+		exit.DieOf(syscall.SIGINT)
 	}
 	os.Exit(code)
-}
-
-// signalOf is the signal that has ended main's context. Only the text of the cause names it.
-func signalOf(ctx context.Context) os.Signal {
-	if strings.Contains(context.Cause(ctx).Error(), syscall.SIGTERM.String()) {
-		return syscall.SIGTERM
-	}
-	return os.Interrupt
-}
-
-// heeded are those of some signals that this process was not started to ignore,
-// as nohup and shells do it with SIGHUP and SIGINT: to ask for one would make it
-// count again, also for what the process runs. SIGTERM always counts, so that
-// something is left: no signals would mean all.
-func heeded(signals ...os.Signal) []os.Signal {
-	return slices.DeleteFunc(signals, signal.Ignored)
 }
 
 // execute is the program without its process. It has printed the error that it returns.
@@ -60,12 +45,12 @@ func execute(ctx context.Context, args []string, out, errOut io.Writer) (code in
 	root.PersistentPreRun = func(*cobra.Command, []string) { parsed = true }
 	cmd, err := root.ExecuteContextC(ctx)
 	var message strings.Builder
-	code = report(ctx, err, cmd.CommandPath(), parsed, &message)
-	if message.Len() == 0 || writeLast(ctx, errOut, message.String()) {
+	code = exit.Report(ctx, err, cmd.CommandPath(), parsed, &message)
+	if message.Len() == 0 || output.WriteLast(ctx, errOut, message.String()) {
 		return code, err
 	}
-	code = exitSignal + number(signalOf(ctx))
-	return code, &exit{code, context.Cause(ctx)}
+	code = exit.Signal + exit.SignalNumber(exit.SignalOf(ctx))
+	return code, exit.New(code, context.Cause(ctx))
 }
 
 func rootCommand() *cobra.Command {

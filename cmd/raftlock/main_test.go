@@ -3,23 +3,32 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
+	"crypto/x509"
 	"flag"
+	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/spf13/cobra"
 	"go.uber.org/goleak"
 
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/output"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -48,8 +57,8 @@ func TestMain(m *testing.M) {
 		os.Exit(worker())
 	case as == "interrupted":
 		go func() { // on another thread than the first, which gets the signal
-			dieOf(syscall.SIGINT)
-			os.Exit(exitInterrupted)
+			exit.DieOf(syscall.SIGINT)
+			os.Exit(exit.Interrupted)
 		}()
 		select {}
 	default:
@@ -112,91 +121,6 @@ func (w *watched) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-// What differs from run to run.
-var (
-	hashes    = regexp.MustCompile(`\b[0-9a-f]{16}\.`)
-	directory = regexp.MustCompile(`/\S*/raftlock-demo-[0-9]+/`)
-	durations = regexp.MustCompile(`\b[0-9.]+ (ms|s)\b`)
-	members   = regexp.MustCompile(`\bn[123]\b`)
-	tokens    = regexp.MustCompile(`token [0-9]+`)
-	indexes   = regexp.MustCompile(`index [0-9]+`)
-)
-
-// steady is a demo's output without what differs from run to run: who leads
-// decides where everybody else is.
-func steady(said string) string {
-	for _, sub := range []struct {
-		pattern *regexp.Regexp
-		by      string
-	}{
-		{tokens, "token T"}, {hashes, "HASH."}, {directory, "DIR/"},
-		{indexes, "index I"}, {durations, "TIME"}, {members, "nX"},
-	} {
-		said = sub.pattern.ReplaceAllString(said, sub.by)
-	}
-	return said
-}
-
-// The demo says what testdata/demo.txt says, every time. That the promises hold
-// is for the demo itself to check.
-func TestDemo(t *testing.T) {
-	var out watched
-	code, errOut := command(t, t.Context(), &out, "demo")
-	if code != exitDone || errOut != "" {
-		t.Fatalf("exit %d: %s\n%s", code, errOut, out.String())
-	}
-	golden(t, "demo.txt", steady(out.String()))
-}
-
-// golden holds what was said to what a file of testdata says.
-func golden(t *testing.T, name, got string) {
-	t.Helper()
-	file := filepath.Join("testdata", name)
-	if *rewrite {
-		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("it said:\n%s\nwant:\n%s", got, want)
-	}
-}
-
-func TestDemoInterrupted(t *testing.T) {
-	words := []string{"Four more ask", "1. Start", "dies", "old stops"}
-	for _, word := range words[:testsize.Pick(1, 4)] {
-		ctx, cancel := context.WithCancel(t.Context())
-		out := watched{word: word, then: func() error { cancel(); return nil }}
-		code, errOut := command(t, ctx, &out, "demo")
-		if code != exitInterrupted || errOut != "raftlock: interrupted\n" {
-			t.Errorf("at %q: exit %d: %s", word, code, errOut)
-		}
-		cancel()
-	}
-}
-
-func TestDemoWithoutReader(t *testing.T) {
-	gone := errors.New("nobody reads")
-	out := watched{word: "3. ", then: func() error { return gone }}
-	code, errOut := command(t, t.Context(), &out, "demo")
-	if code != exitFailed || errOut != "raftlock: nobody reads\n" {
-		t.Errorf("exit %d: %s", code, errOut)
-	}
-}
-
-func TestDemoWithoutDirectory(t *testing.T) {
-	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
-	var out, errOut bytes.Buffer
-	code := run(t.Context(), []string{"demo"}, &out, &errOut)
-	if code != exitFailed || !strings.HasPrefix(errOut.String(), "raftlock: make a temporary directory: ") {
-		t.Errorf("exit %d: %s", code, errOut.String())
-	}
-}
-
 func TestVersionAndHelp(t *testing.T) {
 	for args, want := range map[string]string{
 		"version":    "raftlock " + buildinfo.Version(),
@@ -210,32 +134,251 @@ func TestVersionAndHelp(t *testing.T) {
 		var out watched
 		code, errOut := command(t, t.Context(), &out, strings.Fields(args)...)
 		if want == "" {
-			if code != exitUsage || errOut == "" {
+			if code != exit.Usage || errOut == "" {
 				t.Errorf("raftlock %s: exit %d: %s", args, code, errOut)
 			}
 			continue
 		}
-		if code != exitDone || !strings.Contains(out.String(), want) {
+		if code != exit.Done || !strings.Contains(out.String(), want) {
 			t.Errorf("raftlock %s: exit %d, %q without %q", args, code, out.String(), want)
 		}
 	}
 }
 
-// A log gets no colours, nor does anybody who does not want any.
-func TestColour(t *testing.T) {
-	if newStage(&bytes.Buffer{}).colour {
-		t.Error("colours in a buffer")
+// What differs from run to run in what is said of locks and members.
+var (
+	fencing  = regexp.MustCompile(`\b[0-9]{16}\b`)
+	dates    = regexp.MustCompile(`[0-9]{4}-[0-9]{2}-[0-9]{2}[ T][0-9:.]+Z?`)
+	spans    = regexp.MustCompile(`\b([0-9]+h)?([0-9]+m)?[0-9.]+m?s\b`)
+	fraction = regexp.MustCompile(`(_seconds": )[0-9.e+-]+`)
+	ports    = regexp.MustCompile(`127\.0\.0\.1:[0-9]{2,5}`)
+	blanks   = regexp.MustCompile(` {3,}`)
+	counted  = regexp.MustCompile(`("(term|commit_index|applied_index|snapshot_index|match_index)": )[0-9]+`)
+	// term and applied index, in the table
+	standing = regexp.MustCompile(`(?m)^(\S+  n[0-9]  \S+  \S+  )[0-9]+  [0-9]+`)
+)
+
+// Where no cluster is, every command says so with a code of its own, and status
+// tells of each endpoint.
+func TestNoCluster(t *testing.T) {
+	t.Parallel()
+	s := &session{t: t, endpoints: "127.0.0.1:1"}
+	for _, args := range [][]string{{"ls"}, {"get", "a"}, {"release", "a", "--force"}, {"status"}} {
+		if code, _ := s.run(args...); code != exit.NoCluster {
+			t.Errorf("%v: exit code %d", args, code)
+		}
 	}
-	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	f := newFleet(t, 1, nil)
+	s.endpoints = f.endpoints() + ",127.0.0.1:1"
+	if code, _ := s.run("status"); code != exit.Failed {
+		t.Errorf("with one of two: exit code %d", code)
+	}
+	golden(t, "nocluster.txt", calm(s.said.String()))
+}
+
+// How a cluster is found, and what is refused before anything is sent.
+func TestConnection(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]string{
+		"--endpoints=,":                            "names no member",
+		"--endpoints=10.0.0.1:7001":                "on another machine",
+		"--endpoints=localhost:1,example.com:7001": "example.com:7001 is on another machine",
+		"--endpoints=localhost":                    "must be host:port",
+		"--insecure --tls":                         "--insecure means no TLS",
+		"--cert=x":                                 "belong together",
+		"--cert=/no/such --key=/no/such":           "read --cert and --key",
+		"--ca=/no/such":                            "read --ca: open /no/such",
+		"--ca=main.go":                       "no certificate in PEM format",
+		"--timeout=-1s":                            "must not be negative",
+		"--timeout=1d":                             "write days as hours, such as 24h",
+		"--timeout=soon":                           "invalid argument",
+	} {
+		var out, errOut bytes.Buffer
+		code := run(t.Context(), append([]string{"ls"}, strings.Fields(args)...), &out, &errOut)
+		if code != exit.Usage || !strings.Contains(errOut.String(), want) || !strings.Contains(errOut.String(), "Try `raftlock ls --help`.") {
+			t.Errorf("ls %s: exit code %d: %s", args, code, errOut.String())
+		}
+	}
+}
+
+// A flag comes from the environment if the command line does not have it.
+func TestEnvironment(t *testing.T) {
+	f := newFleet(t, 1, nil)
+	t.Setenv("RAFTLOCK_ENDPOINTS", f.endpoints())
+	t.Setenv("RAFTLOCK_TLS", "")
+	for _, c := range []struct {
+		key, value, args string
+		code             int
+		says             string
+	}{
+		{"RAFTLOCK_TIMEOUT", "5s", "ls", exit.Done, ""},
+		{"RAFTLOCK_TIMEOUT", "soon", "ls", exit.Usage, "environment variable RAFTLOCK_TIMEOUT: invalid argument"},
+		{"RAFTLOCK_TIMEOUT", "soon", "ls --timeout 5s", exit.Done, ""},
+		{"RAFTLOCK_ENDPOINTS", "127.0.0.1:1", "ls", exit.NoCluster, "127.0.0.1:1"},
+		{"RAFTLOCK_ENDPOINTS", "127.0.0.1:1", "ls --endpoints " + f.endpoints(), exit.Done, ""},
+	} {
+		t.Run(c.key+" "+c.value+" "+c.args, func(t *testing.T) {
+			t.Setenv(c.key, c.value)
+			var out, errOut bytes.Buffer
+			code := run(t.Context(), strings.Fields(c.args), &out, &errOut)
+			if code != c.code || !strings.Contains(errOut.String(), c.says) {
+				t.Errorf("exit code %d: %s", code, errOut.String())
+			}
+		})
+	}
+}
+
+// Every command explains itself, with an example.
+func TestHelp(t *testing.T) {
+	var all strings.Builder
+	for _, cmd := range rootCommand().Commands() {
+		if cmd.Name() == "demo" || cmd.Name() == "version" {
+			continue
+		}
+		for _, sub := range append(cmd.Commands(), cmd) {
+			path := strings.Fields(sub.CommandPath())[1:]
+			var out, errOut bytes.Buffer
+			if code := run(t.Context(), append(path, "--help"), &out, &errOut); code != exit.Done || errOut.Len() > 0 || sub.Example == "" {
+				t.Errorf("%v --help: exit code %d: %s; example %q", path, code, errOut.String(), sub.Example)
+			}
+			fmt.Fprintf(&all, "$ %s --help\n%s\n", sub.CommandPath(), out.String())
+		}
+	}
+	golden(t, "help.txt", all.String())
+}
+
+// U+202E makes a terminal show the rest of its line backwards. Names may contain it.
+func TestNamesDoNotReverseALine(t *testing.T) {
+	t.Parallel()
+	const name = "a\u202eb"
+	f := newFleet(t, 1, nil)
+	_, err := f.client().Acquire(t.Context(), &client.AcquireRequest{LockID: name, ClientID: name, TTL: time.Hour, Metadata: map[string]string{"k": name}})
+	noError(t, err)
+	var members, watched strings.Builder
+	noError(t, printMembers(&members, []memberEntry{{Name: name, Peer: name}}))
+	noError(t, (&watching{}).print(&watched, view.Lock{Lock: name, Held: true, Owner: name}))
+	said := []string{members.String(), watched.String()}
+	for _, line := range []string{"ls", "top", "get " + name, "release --force " + name} {
+		_, out := (&session{t: t, endpoints: f.endpoints()}).run(strings.Fields(line)...)
+		said = append(said, out)
+	}
+	for _, text := range said {
+		if text == "" || strings.Contains(text, name) {
+			t.Errorf("it prints %+q", text)
+		}
+	}
+}
+
+func TestFailedHandshakeHasNoTextOfGRPC(t *testing.T) {
+	t.Parallel()
+	plain := failing(t, 0, "")
+	for _, command := range []string{"status", "member list"} {
+		s := &session{t: t, endpoints: plain}
+		s.run(strings.Fields(command + " --tls")...)
+		if said := s.said.String(); strings.Contains(said, "desc =") || !strings.Contains(said, "handshake") {
+			t.Error(said)
+		}
+	}
+}
+
+func TestMetadataIsTakenAsGiven(t *testing.T) {
+	for arg, want := range map[string]map[string]string{
+		`q=say "hi"`:          {"q": `say "hi"`},
+		`q="hi"`:              {"q": `"hi"`},
+		`q=a="b"`:             {"q": `a="b"`},
+		`j={"a":"x=1","b":2}`: {"j": `{"a":"x=1","b":2}`},
+		"url=/?ids=1,2":       {"url": "/?ids=1,2"},
+		"why=this, and that":  {"why": "this, and that"},
+		"text=a=b\nc":         {"text": "a=b\nc"},
+		"text=a\n":            {"text": "a\n"},
+		"empty=":              {"empty": ""},
+		"a=1,b=2":             {"a": "1", "b": "2"},
+		`"dn=cn=a,dc=b",c=3`:  {"dn": "cn=a,dc=b", "c": "3"},
+		"no pair":             nil,
+		"":                    nil,
+	} {
+		for _, cmd := range []*cobra.Command{lockCommand(), onceCommand(), lsCommand()} {
+			err := cmd.ParseFlags([]string{"--metadata", "first=1", "--metadata", arg})
+			if (err != nil) != (want == nil) {
+				t.Errorf("%s --metadata %q: %v", cmd.Name(), arg, err)
+			} else if want != nil {
+				want["first"] = "1"
+				if got := *cmd.Flag("metadata").Value.(*flags.Metadata); !maps.Equal(got, want) {
+					t.Errorf("%s --metadata %q gives %q", cmd.Name(), arg, got)
+				}
+			}
+		}
+	}
+}
+
+// Whoever holds a lock chooses its metadata. That must not forge lines, or steer the terminal.
+func TestControlCharactersInMetadataAreQuoted(t *testing.T) {
+	lock := view.Lock{Lock: "a", Held: true, Owner: "web-1", Metadata: map[string]string{
+		"line": "x\npayroll is free", "\x1b[2J": "\u009b2J", "plain": `say "grüß dich"`,
+	}}
+	const want = `"\x1b[2J"="\u009b2J" line="x\npayroll is free" plain=say "grüß dich"` + "\n"
+	for name, show := range map[string]func(io.Writer, view.Lock) error{"get": new(getting).print, "watch": new(watching).print} {
+		var out strings.Builder
+		if err := show(&out, lock); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%s prints %q, with the error %v; want %q in it", name, out.String(), err, want)
+		}
+	}
+}
+
+// Standard error is a full pipe, as with 2>&1 | less. The first signal must end the program.
+func TestSignalEndsALastMessageThatNobodyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		unread, pipe := io.Pipe()
+		defer func() { _ = unread.Close() }()
+		ctx, interrupt := context.WithCancel(t.Context())
+		defer interrupt()
+		codes := make(chan int, 1)
+		go func() { codes <- run(ctx, []string{"lock"}, pipe, pipe) }()
+		time.Sleep(time.Hour)
+		if len(codes) > 0 {
+			t.Fatal("it has given its message up without a signal")
+		}
+		interrupt()
+		time.Sleep(output.FlushLimit)
+		if synctest.Wait(); len(codes) == 0 || <-codes != exit.Interrupted {
+			t.Error("the signal has not ended it")
+		}
+	})
+}
+
+// A member that asks for certificates is talked to with all flags of TLS, and
+// with less only a refusal is heard.
+func TestTLS(t *testing.T) {
+	t.Parallel()
+	own, other := newPapers(t, "locks.example"), newPapers(t, "locks.example")
+	m, err := embed.Start(t.Context(), embed.Config{
+		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0", ClientTLS: own.server(t),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer file.Close()
-	if newStage(file).colour {
-		t.Error("colours in a file")
-	}
-	painted := &stage{out: &bytes.Buffer{}, colour: true}
-	if got := painted.token(7); got != "\x1b[36mtoken 7\x1b[0m" {
-		t.Errorf("%q", got)
+	t.Cleanup(func() { _ = m.Close() })
+	_, _ = x509.SystemCertPool() // the first call takes seconds on a busy machine: not within a handshake
+	for _, c := range []struct {
+		name string
+		args []string
+		code int
+		says string
+	}{
+		{"all", []string{"--ca", own.ca, "--cert", own.cert, "--key", own.key, "--server-name", "locks.example"}, exit.Done, ""},
+		{"no server name", []string{"--ca", own.ca, "--cert", own.cert, "--key", own.key}, exit.NoCluster, "certificate"},
+		{"another authority", []string{"--ca", other.ca, "--cert", own.cert, "--key", own.key, "--server-name", "locks.example"}, exit.NoCluster, "unknown authority"},
+		{"the system's authorities", []string{"--tls", "--server-name", "locks.example"}, exit.NoCluster, "certificate"},
+		{"another's certificate", []string{"--ca", own.ca, "--cert", other.cert, "--key", other.key, "--server-name", "locks.example"}, exit.NoCluster, ""},
+		{"no TLS", nil, exit.NoCluster, "if it uses TLS, give --ca or --tls"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			var out, errOut bytes.Buffer
+			code := run(t.Context(), append([]string{"ls", "--endpoints", m.ClientAddr(), "--timeout", "1m"}, c.args...), &out, &errOut)
+			if code != c.code || !strings.Contains(errOut.String(), c.says) {
+				t.Errorf("exit code %d, want %d: %s", code, c.code, errOut.String())
+			}
+		})
 	}
 }

@@ -8,6 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -95,12 +98,12 @@ If members serve other machines without client certificates, start them with
 }
 
 func memberChangeCommand(c memberChange) *cobra.Command {
-	with := &connection{}
+	with := &connect.Flags{}
 	cmd := &cobra.Command{
-		Use: c.use, Short: c.short, Long: c.long, Args: exactly(strings.Fields(c.use)[1:]...),
+		Use: c.use, Short: c.short, Long: c.long, Args: flags.Exactly(strings.Fields(c.use)[1:]...),
 		Example: "  raftlock member " + strings.NewReplacer("NAME", "n4", "ADDRESS", "10.0.0.4:7101").Replace(c.use),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := with.askMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
+			err := with.AskMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
 				return c.change(ctx, m, args)
 			})
 			if err != nil {
@@ -110,22 +113,22 @@ func memberChangeCommand(c memberChange) *cobra.Command {
 			return err
 		},
 	}
-	with.register(cmd)
-	with.registerTimeout(cmd)
+	with.Register(cmd)
+	with.RegisterTimeout(cmd)
 	return cmd
 }
 
 func memberListCommand() *cobra.Command {
-	with, asJSON := &connection{}, false
+	with, asJSON := &connect.Flags{}, false
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the members",
 		Long:    "Lists the members of the cluster. To see which of them are up, use raftlock status.",
 		Example: "  raftlock member list\n  raftlock member list --json",
-		Args:    exactly(),
+		Args:    flags.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list := []memberEntry{}
-			err := with.askMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
+			err := with.AskMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
 				answer, err := m.List(ctx, &pb.ListMembersRequest{})
 				for _, m := range answer.GetMembers() {
 					list = append(list, memberEntry{m.GetName(), m.GetPeerAddress(), m.GetClientAddress(), m.GetIsLeader(), m.GetIsVoter()})
@@ -136,14 +139,14 @@ func memberListCommand() *cobra.Command {
 			case err != nil:
 				return err
 			case asJSON:
-				return printJSON(cmd.OutOrStdout(), list)
+				return view.PrintJSON(cmd.OutOrStdout(), list)
 			}
 			return printMembers(cmd.OutOrStdout(), list)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
-	with.register(cmd)
-	with.registerTimeout(cmd)
+	with.Register(cmd)
+	with.RegisterTimeout(cmd)
 	return cmd
 }
 
@@ -157,7 +160,7 @@ func printMembers(out io.Writer, list []memberEntry) error {
 		case !m.Voter:
 			part = "learner"
 		}
-		rows = append(rows, []string{m.Name, part, orDash(m.Peer), orDash(m.Client)})
+		rows = append(rows, []string{m.Name, part, view.OrDash(m.Peer), view.OrDash(m.Client)})
 	}
-	return table(out, rows)
+	return view.Table(out, rows)
 }

@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,8 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -113,35 +111,10 @@ func TestMember(t *testing.T) {
 	golden(t, "member.txt", calm(s.said.String()))
 }
 
-// An operator who has lost a disk can replace the member at once: a cluster that was
-// started as the documentation says lets him.
-func TestServeAllowsMemberChanges(t *testing.T) {
-	t.Parallel()
-	c := newCrew(t, 1)
-	c.start("n1")
-	c.ready("n1")
-	s := &session{t: t, endpoints: c.clients["n1"]}
-	if got := partsOf(s); got != "n1 voter" {
-		t.Errorf("the members are %q", got)
-	}
-	for name, s := range map[string]struct {
-		serving serving
-		want    bool
-	}{
-		"clients on this machine":     {serving{cfg: embed.Config{ListenClient: "127.0.0.1:7001"}}, true},
-		"clients with certificates":   {serving{cfg: embed.Config{ListenClient: ":7001"}, client: papersOf{ca: "ca.pem"}}, true},
-		"clients that anybody may be": {serving{cfg: embed.Config{ListenClient: ":7001"}, client: papersOf{cert: "node.pem"}}, false},
-	} {
-		if got := s.serving.trustsClients(); got != s.want {
-			t.Errorf("%s may change the members: %t, want %t", name, got, s.want)
-		}
-	}
-}
-
 // partsOf are what `raftlock member list` says of each member, in order.
 func partsOf(s *session) string {
 	var list []memberEntry
-	if code, out := s.run("member", "list", "--json"); code != exitDone || json.Unmarshal([]byte(out), &list) != nil {
+	if code, out := s.run("member", "list", "--json"); code != exit.Done || json.Unmarshal([]byte(out), &list) != nil {
 		return ""
 	}
 	var parts []string
@@ -185,7 +158,7 @@ func TestReplaceMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start("n3")
-	if code := c.runs["n3"].end(); code != exitFailed {
+	if code := c.runs["n3"].end(); code != exit.Failed {
 		t.Fatalf("without its data directory it ends with %d", code)
 	}
 	said := c.runs["n3"].err.String()
@@ -195,7 +168,7 @@ func TestReplaceMember(t *testing.T) {
 		}
 	}
 	s := &session{t: t, endpoints: c.clients["n1"]}
-	if code, out := s.run("member", "replace", "n3"); code != exitDone {
+	if code, out := s.run("member", "replace", "n3"); code != exit.Done {
 		t.Fatalf("replace ends with %d: %s", code, out)
 	}
 	if got, want := partsOf(s), "n1 voter, n2 voter, n3 learner"; got != want {
@@ -228,8 +201,8 @@ func TestRefusedChangeSaysWhy(t *testing.T) {
 	s := &session{t: t, endpoints: c.clients["n1"]}
 	for name, why := range map[string]string{"n1": "is the only one that votes", "n9": `there is no member "n9"`} {
 		s.said.Reset()
-		if code, _ := s.run("member", "remove", name); code != exitFailed || !strings.Contains(s.said.String(), why) {
-			t.Errorf("want exit code %d and %q:\n%s", exitFailed, why, s.said.String())
+		if code, _ := s.run("member", "remove", name); code != exit.Failed || !strings.Contains(s.said.String(), why) {
+			t.Errorf("want exit code %d and %q:\n%s", exit.Failed, why, s.said.String())
 		}
 	}
 }
@@ -243,7 +216,7 @@ func TestChangeWhoseAnswerIsLostIsNotRepeated(t *testing.T) {
 		s := &session{t: t, endpoints: serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, first) }) +
 			"," + serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, next) })}
 		code, _ := s.run(strings.Fields("member " + change)...)
-		if said := s.said.String(); code != exitNoCluster || len(next.asked) > 0 || !strings.Contains(said, "may have been made") {
+		if said := s.said.String(); code != exit.NoCluster || len(next.asked) > 0 || !strings.Contains(said, "may have been made") {
 			t.Errorf("the next endpoint was asked for %v:\n%s", next.asked, said)
 		}
 	}
@@ -260,7 +233,7 @@ func (readable) List(context.Context, *pb.ListMembersRequest) (*pb.ListMembersRe
 func TestChangeLeavesAProxyWhoseMemberIsDown(t *testing.T) {
 	t.Parallel()
 	s := &session{t: t, endpoints: failing(t, codes.Unavailable, "no healthy upstream") + "," + failing(t, codes.OK, "")}
-	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+	if code, _ := s.run("member", "remove", "n2"); code != exit.Done {
 		t.Error(s.said.String())
 	}
 }
@@ -343,7 +316,7 @@ func TestTimeoutSaysThatTheClusterCannotServe(t *testing.T) {
 	defer func() { _ = hangs.Close() }()
 	for _, command := range []string{"ls", "get a", "release --force a", "member list", "member remove n2"} {
 		s := &session{t: t, endpoints: hangs.Addr().String()}
-		if code, _ := s.run(strings.Fields(command + " --timeout 100ms")...); code != exitNoCluster {
+		if code, _ := s.run(strings.Fields(command + " --timeout 100ms")...); code != exit.NoCluster {
 			t.Error(s.said.String())
 		}
 	}
@@ -354,7 +327,7 @@ func TestChangeOutlastsTheLimitThatItsOwnReadHasUsed(t *testing.T) {
 	t.Parallel()
 	limited := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &frugal{}) })
 	s := &session{t: t, endpoints: limited + ",127.0.0.1:1"}
-	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+	if code, _ := s.run("member", "remove", "n2"); code != exit.Done {
 		t.Error(s.said.String())
 	}
 }
@@ -450,7 +423,7 @@ func TestChangeLeavesAnEndpointWithoutALeader(t *testing.T) {
 	alone := &register{refuse: said.Err()}
 	first := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, alone) })
 	s := &session{t: t, endpoints: first + "," + failing(t, codes.OK, "")}
-	if code, _ := s.run("member", "remove", "n1"); code != exitDone || strings.Join(alone.asked, ", ") != "list" {
+	if code, _ := s.run("member", "remove", "n1"); code != exit.Done || strings.Join(alone.asked, ", ") != "list" {
 		t.Errorf("the first endpoint was asked for %v:\n%s", alone.asked, s.said.String())
 	}
 }
@@ -465,7 +438,7 @@ func TestChangeAtAClusterWithoutALeaderSaysSo(t *testing.T) {
 	alone := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &register{refuse: said.Err()}) })
 	for _, endpoints := range []string{alone, alone + ",127.0.0.1:1", "127.0.0.1:1," + alone} {
 		s := &session{t: t, endpoints: endpoints}
-		if code, _ := s.run("member", "remove", "n2"); code != exitNoCluster || !strings.Contains(s.said.String(), "a majority must be up") {
+		if code, _ := s.run("member", "remove", "n2"); code != exit.NoCluster || !strings.Contains(s.said.String(), "a majority must be up") {
 			t.Error(s.said.String())
 		}
 	}
@@ -482,7 +455,7 @@ func TestInterruptedChangeIsInDoubt(t *testing.T) {
 		}
 		var said strings.Builder
 		code := run(ctx, []string{"member", "remove", "n2", "--endpoints", endpoints}, &said, &said)
-		if code != exitInterrupted || strings.Contains(said.String(), "may have been made") != sent {
+		if code != exit.Interrupted || strings.Contains(said.String(), "may have been made") != sent {
 			t.Errorf("sent: %t, exit code %d: %s", sent, code, said.String())
 		}
 	}
@@ -520,7 +493,7 @@ func TestChangeAtAMemberThatWaitsForALeaderBlamesNoEndpoint(t *testing.T) {
 	waits := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, cutOff{}) })
 	s := &session{t: t, endpoints: waits + strings.Repeat(",127.0.0.1:1", 60)} // so many make each endpoint's time short
 	code, _ := s.run("member", "remove", "n2", "--timeout", "500ms")
-	if said := s.said.String(); code != exitNoCluster || strings.Contains(said, "no member can be reached") || !strings.Contains(said, "a majority must be up") {
+	if said := s.said.String(); code != exit.NoCluster || strings.Contains(said, "no member can be reached") || !strings.Contains(said, "a majority must be up") {
 		t.Error(said)
 	}
 }
@@ -529,13 +502,13 @@ func TestChangeAtAMemberThatWaitsForALeaderBlamesNoEndpoint(t *testing.T) {
 func TestMemberRefusesAMalformedEndpoint(t *testing.T) {
 	t.Parallel()
 	up := failing(t, codes.OK, "")
-	if code, out := (&session{t: t, endpoints: up}).run("member", "list"); code != exitDone {
+	if code, out := (&session{t: t, endpoints: up}).run("member", "list"); code != exit.Done {
 		t.Fatalf("a good endpoint: exit code %d: %s", code, out)
 	}
 	// gRPC would dial the last one, which has passed the check for other machines without TLS.
 	for _, endpoints := range []string{"127.0.0.1", "127.0.0.1:99999", "127.0.0.1," + up, strings.Replace(up, ":", "%3A", 1)} {
 		s := &session{t: t, endpoints: endpoints}
-		if code, _ := s.run("member", "list"); code != exitUsage || !strings.Contains(s.said.String(), "must be host:port") {
+		if code, _ := s.run("member", "list"); code != exit.Usage || !strings.Contains(s.said.String(), "must be host:port") {
 			t.Errorf("%s: %s", endpoints, s.said.String())
 		}
 	}
@@ -547,7 +520,7 @@ func TestMemberTakesAnEndpointWithAZone(t *testing.T) {
 	_, port, err := net.SplitHostPort(failing(t, codes.OK, ""))
 	noError(t, err)
 	s := &session{t: t, endpoints: net.JoinHostPort("::ffff:127.0.0.1%lo", port)}
-	if code, _ := s.run("member", "list", "--insecure"); code != exitDone {
+	if code, _ := s.run("member", "list", "--insecure"); code != exit.Done {
 		t.Error(s.said.String())
 	}
 }
@@ -580,7 +553,7 @@ func TestChangeReturnsToAnEndpointThatWasSlow(t *testing.T) {
 	t.Parallel()
 	slow := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &electing{}) })
 	s := &session{t: t, endpoints: slow + ",127.0.0.1:1"}
-	if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+	if code, _ := s.run("member", "remove", "n2"); code != exit.Done {
 		t.Error(s.said.String())
 	}
 }
@@ -591,7 +564,7 @@ func TestChangeReturnsToASlowEndpointAfterALastOneThatCannotServe(t *testing.T) 
 	for _, last := range []string{failing(t, codes.Unavailable, "no healthy upstream"), failing(t, codes.DeadlineExceeded, "it is cut off")} {
 		slow := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &electing{}) })
 		s := &session{t: t, endpoints: slow + "," + last}
-		if code, _ := s.run("member", "remove", "n2"); code != exitDone {
+		if code, _ := s.run("member", "remove", "n2"); code != exit.Done {
 			t.Error(s.said.String())
 		}
 	}
@@ -612,29 +585,4 @@ func (e *electing) List(context.Context, *pb.ListMembersRequest) (*pb.ListMember
 
 func (*electing) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
 	return &pb.RemoveMemberResponse{}, nil
-}
-
-// During an upgrade, an operator must see which members are left. Each endpoint tells its own
-// version, and the leader tells those of the others.
-func TestStatusShowsVersions(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 3, nil)
-	s := &session{t: t, endpoints: f.endpoints()}
-	eventually(t, "status shows the versions of three endpoints and two peers", func() bool {
-		_, text := s.run("status")
-		_, asJSON := s.run("status", "--json")
-		return strings.Count(text, buildinfo.Version()) == 5 && strings.Count(asJSON, `"version": "`+buildinfo.Version()) == 5
-	})
-}
-
-// A member was added, and nobody has started it. The leader sends it nothing yet.
-func TestStatusShowsAMemberThatHasNotJoined(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	noError(t, f.members[0].Node().AddMember(t.Context(), "n4", "127.0.0.1:1"))
-	s, row := &session{t: t, endpoints: f.endpoints()}, regexp.MustCompile(`\nn4 +0 +[1-9][0-9]* +no +-\n`)
-	eventually(t, "status shows the new member", func() bool {
-		_, out := s.run("status")
-		return row.MatchString(out)
-	})
 }

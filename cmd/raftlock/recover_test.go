@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strings"
 	"testing"
+
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 )
 
 func TestRecoverAndRestoreSayHowLongThePauseIs(t *testing.T) {
@@ -16,7 +18,7 @@ func TestRecoverAndRestoreSayHowLongThePauseIs(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		code := run(t.Context(), append(strings.Fields(c.args), "--data-dir", dir), &out, &out)
-		if code != exitDone || !strings.Contains(out.String(), c.want) {
+		if code != exit.Done || !strings.Contains(out.String(), c.want) {
 			t.Errorf("raftlock %s exits with %d, and does not say %q:\n%s", c.args, code, c.want, &out)
 		}
 	}

@@ -9,6 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 )
 
 func releaseCommand() *cobra.Command {
@@ -28,7 +32,7 @@ If the member cannot list them all, --force relies on the leader's clock.
 A wrong clock can then spare an old holder, or end a new one. Check with raftlock get.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
   raftlock release nightly-report --force --reason "its machine is gone"`,
-		Args: exactly("NAME"),
+		Args: flags.Exactly("NAME"),
 		RunE: r.run,
 	}
 	f := cmd.Flags()
@@ -36,14 +40,14 @@ A wrong clock can then spare an old holder, or end a new one. Check with raftloc
 	f.Int64Var(&r.token, "token", 0, "fencing `token` of the grant")
 	f.BoolVar(&r.force, "force", false, "release it whoever holds it")
 	f.StringVar(&r.reason, "reason", "", "why you force it: `text` for the audit log of the member")
-	fromEnvironment(cmd, "client-id")
-	r.register(cmd)
-	r.registerTimeout(cmd)
+	flags.FromEnvironment(cmd, "client-id")
+	r.Register(cmd)
+	r.RegisterTimeout(cmd)
 	return cmd
 }
 
 type releasing struct {
-	connection
+	connect.Flags
 	clientID string
 	token    int64
 	force    bool
@@ -55,12 +59,12 @@ type releasing struct {
 func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
 	own := r.clientID != "" && r.token != 0
 	if !own && !r.force {
-		return misuse("say whose grant it is with --client-id and --token, as `raftlock get %s` shows them; or take the lock away from its holder with --force", args[0])
+		return exit.Misuse("say whose grant it is with --client-id and --token, as `raftlock get %s` shows them; or take the lock away from its holder with --force", args[0])
 	}
 	if r.reason != "" && !r.force {
-		return misuse("--reason needs --force")
+		return exit.Misuse("--reason needs --force")
 	}
-	locks, err := r.dial()
+	locks, err := r.Dial()
 	if err != nil {
 		return err
 	}
@@ -81,7 +85,7 @@ func (r *releasing) release(cmd *cobra.Command, locks client.RaftLockClient, nam
 	if done.WaiterPromoted {
 		next = "; the next one in its queue has it"
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d%s\n", harmless(name), harmless(h.ClientID), h.Version, next)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d%s\n", view.Harmless(name), view.Harmless(h.ClientID), h.Version, next)
 	return err
 }
 
@@ -98,7 +102,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	case first.OwnerID == "":
 		return fmt.Errorf("nobody holds the lock %s", name)
 	case len(holders) == 0 && r.listsAll(first):
-		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, harmless(first.OwnerID), first.Version)
+		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, view.Harmless(first.OwnerID), first.Version)
 	}
 	info, left := first, int(first.HolderCount)
 	for len(holders) > 0 {
@@ -177,5 +181,5 @@ func refusedRelease(name, holder string, err error) error {
 	case errors.Is(err, client.ErrNotLockOwner):
 		return fmt.Errorf("%s does not hold the lock %s; `raftlock get %s` shows who does", holder, name, name)
 	}
-	return explain(err)
+	return connect.Explain(err)
 }

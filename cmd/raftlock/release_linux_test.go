@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -56,27 +59,13 @@ func TestForcedReleaseNeedsNoListing(t *testing.T) {
 	}
 	blockListings(t, f)
 	s := &session{t: t, endpoints: f.endpoints()}
-	if code, out := s.run("release", "shared", "--force", "--client-id", "b"); code != exitFailed {
+	if code, out := s.run("release", "shared", "--force", "--client-id", "b"); code != exit.Failed {
 		t.Errorf("a holder that cannot be found: exit code %d: %s", code, out)
 	}
 	for _, name := range []string{"exclusive", "shared"} {
 		if code, out := s.run("release", name, "--force"); code != 0 || f.owner(name) != "" {
 			t.Errorf("%s: exit code %d, held by %q: %s", name, code, f.owner(name), out)
 		}
-	}
-}
-
-// An operator needs get to see who blocks the listings.
-func TestGetNeedsNoListing(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	blockListings(t, f)
-	s := &session{t: t, endpoints: f.endpoints()}
-	if code, out := s.run("get", "large"); code != exitDone || !strings.Contains(out, "0 and 49 more") || !strings.Contains(s.said.String(), "cannot be listed") {
-		t.Error(s.said.String())
-	}
-	if code, _ := s.run("get", "large", "--waiters"); code != exitFailed {
-		t.Errorf("an empty queue would be a lie: %s", s.said.String())
 	}
 }
 
@@ -191,5 +180,73 @@ func TestForcedReleaseSparesAWaiterAlthoughTheClockIsBehind(t *testing.T) {
 				t.Errorf("%s: the waiter does not hold the lock: %+v, %v", name, info, err)
 			}
 		})
+	}
+}
+
+// The holders have so much metadata that one answer cannot list them all.
+func TestLongForcedReleaseOfManyHolders(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	const holders = 350
+	f := newFleet(t, 1, nil)
+	locks, metadata := f.client(), map[string]string{}
+	for i := range 32 {
+		metadata[fmt.Sprintf("%064d", i)] = strings.Repeat("x", 256)
+	}
+	for i := range holders {
+		takeShare(t, locks, client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint(i), Limit: client.Unlimited, Metadata: metadata})
+	}
+	info, err := locks.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a", IncludeWaiters: true})
+	if err != nil || info.HolderCount != holders || len(info.Holders) >= holders {
+		t.Fatalf("the answer is not cut short: %v", err)
+	}
+	s := &session{t: t, endpoints: f.endpoints()}
+	if code, out := s.run("release", "a", "--force"); code != 0 || strings.Count(out, "released") != holders {
+		t.Errorf("exit code %d after %d releases", code, strings.Count(out, "released"))
+	}
+}
+
+// manyHolders lists only the first two holders, as a member does if its answer is full.
+type manyHolders struct {
+	client.RaftLockClient
+	holders []*client.HolderInfo
+}
+
+func (m *manyHolders) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	first := m.holders[0]
+	return &client.LockInfo{
+		OwnerID: first.ClientID, Version: first.Version,
+		HolderCount: int32(len(m.holders)), Holders: slices.Clone(m.holders[:min(2, len(m.holders))]),
+	}, nil
+}
+
+func (m *manyHolders) Release(_ context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	m.holders = slices.DeleteFunc(m.holders, func(h *client.HolderInfo) bool { return h.Version == req.Version })
+	return &client.ReleaseResult{Released: true}, nil
+}
+
+// The client that is to be forced may have grants among the holders that no answer lists.
+func TestForcedReleaseOfAClientThatIsNotListed(t *testing.T) {
+	for owners, says := range map[string]string{
+		"x a b x": "--token",
+		"a b x":   "--token",
+		"x a x":   "",
+		"x x x a": "",
+		"x a b":   "",
+		"a b":     "not as you say",
+	} {
+		locks := new(manyHolders)
+		for i, owner := range strings.Fields(owners) {
+			locks.holders = append(locks.holders, &client.HolderInfo{ClientID: owner, Version: int64(i + 1)})
+		}
+		cmd := releaseCommand()
+		cmd.SetOut(io.Discard)
+		err := (&releasing{clientID: "x", force: true}).takeAway(cmd, locks, "a")
+		if (err == nil) != (says == "") || !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("holders %s: %v, want %q", owners, err, says)
+		}
+		if err == nil && slices.ContainsFunc(locks.holders, func(h *client.HolderInfo) bool { return h.ClientID == "x" }) {
+			t.Errorf("holders %s: success, but x still holds the lock", owners)
+		}
 	}
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 )
 
 func statusCommand() *cobra.Command {
@@ -29,17 +33,17 @@ It exits with 0 if all of them serve, with 1 if some do not, and with 69 if none
 answers.`,
 		Example: `  raftlock status --endpoints 10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
   raftlock status --json`,
-		Args: exactly(),
+		Args: flags.Exactly(),
 		RunE: s.run,
 	}
 	cmd.Flags().BoolVar(&s.json, "json", false, "print a JSON array, one object for each endpoint")
-	s.register(cmd)
-	s.registerTimeout(cmd)
+	s.Register(cmd)
+	s.RegisterTimeout(cmd)
 	return cmd
 }
 
 type asking struct {
-	connection
+	connect.Flags
 	json bool
 }
 
@@ -76,7 +80,7 @@ type peerView struct {
 }
 
 func (s *asking) run(cmd *cobra.Command, _ []string) error {
-	cfg, err := s.config()
+	cfg, err := s.Config()
 	if err != nil {
 		return err
 	}
@@ -94,7 +98,7 @@ func (s *asking) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	if s.json {
-		err = printJSON(cmd.OutOrStdout(), views)
+		err = view.PrintJSON(cmd.OutOrStdout(), views)
 	} else {
 		err = s.print(cmd.OutOrStdout(), views)
 	}
@@ -108,15 +112,15 @@ func (s *asking) run(cmd *cobra.Command, _ []string) error {
 // is an endpoint that cannot be one.
 func (s *asking) ask(ctx context.Context, cfg client.Config) (v memberView, err error) {
 	v.Endpoint = cfg.Endpoints[0]
-	member, err := dial(cfg)
+	member, err := connect.Dial(cfg)
 	if err != nil {
 		return v, err
 	}
 	defer func() { err = errors.Join(err, member.Close()) }()
 	status, err := member.GetStatus(ctx, &client.GetStatusRequest{IncludeReplicationDetails: true})
 	if err != nil {
-		v.Problem = strings.TrimPrefix(reason(err), v.Endpoint+": ")
-		v.refused = notAdmitted(err)
+		v.Problem = strings.TrimPrefix(connect.Reason(err), v.Endpoint+": ")
+		v.refused = connect.NotAdmitted(err)
 		return v, nil
 	}
 	v.answered = true
@@ -177,7 +181,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 	for _, v := range views {
 		state := strings.TrimSuffix("serving; "+v.Warning, "; ")
 		if !v.Serving {
-			state = "not serving: " + orDash(v.Problem)
+			state = "not serving: " + view.OrDash(v.Problem)
 		}
 		if !v.answered {
 			state = "no answer: "
@@ -188,24 +192,24 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 			continue
 		}
 		rows = append(rows, []string{
-			v.Endpoint, orDash(v.Member), orDash(v.Role), orDash(v.Leader), fmt.Sprint(v.Term), ifKnown(v.Applied != 0, v.Applied),
-			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), span(v.Uptime), orDash(v.Version), state,
+			v.Endpoint, view.OrDash(v.Member), view.OrDash(v.Role), view.OrDash(v.Leader), fmt.Sprint(v.Term), ifKnown(v.Applied != 0, v.Applied),
+			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), view.Span(v.Uptime), view.OrDash(v.Version), state,
 		})
 		for _, name := range slices.Sorted(maps.Keys(v.Peers)) {
 			peer, alive := v.Peers[name], "no"
 			if peer.Active {
 				alive = "yes"
 			}
-			behind = append(behind, []string{name, fmt.Sprint(peer.Match), fmt.Sprint(peer.Lag), alive, orDash(peer.Version)})
+			behind = append(behind, []string{name, fmt.Sprint(peer.Match), fmt.Sprint(peer.Lag), alive, view.OrDash(peer.Version)})
 		}
 	}
-	if err := table(out, rows); err != nil || len(behind) == 0 {
+	if err := view.Table(out, rows); err != nil || len(behind) == 0 {
 		return err
 	}
 	if _, err := fmt.Fprintln(out, "\nThe others as the leader sees them:"); err != nil {
 		return err
 	}
-	return table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS", "VERSION"}}, behind...))
+	return view.Table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS", "VERSION"}}, behind...))
 }
 
 // ifKnown prints a number, or a dash if the member did not tell it.
@@ -229,9 +233,9 @@ func verdict(views []memberView) error {
 	}
 	switch {
 	case answered == 0:
-		return &exit{code: exitNoCluster}
+		return &exit.Error{Code: exit.NoCluster}
 	case serving < len(views):
-		return &exit{code: exitFailed}
+		return &exit.Error{Code: exit.Failed}
 	}
 	return nil
 }

@@ -11,6 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 
@@ -33,31 +36,31 @@ and ends. It exits with 69 if no member answers.`,
 	}
 	cmd.Flags().BoolVar(&t.once, "once", false, "print one view and end")
 	cmd.Flags().BoolVar(&t.json, "json", false, "print one view as a JSON object")
-	t.register(cmd)
+	t.Register(cmd)
 	return cmd
 }
 
 type top struct {
-	connection
+	connect.Flags
 	once, json bool
 }
 
 func (t *top) run(cmd *cobra.Command, args []string) (err error) {
-	locks, err := t.dial()
+	locks, err := t.Dial()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
 	search, out := strings.Join(args, ""), cmd.OutOrStdout()
-	if _, _, terminal := terminalSize(out); t.once || t.json || !terminal {
+	if _, _, terminal := view.TerminalSize(out); t.once || t.json || !terminal {
 		return t.print(out, overview.Read(cmd.Context(), locks, search))
 	}
-	for view := range overview.Follow(cmd.Context(), locks, search) {
+	for state := range overview.Follow(cmd.Context(), locks, search) {
 		var text bytes.Buffer
-		if err := printView(&text, view); err != nil {
+		if err := printView(&text, state); err != nil {
 			return err
 		}
-		width, height, _ := terminalSize(out)
+		width, height, _ := view.TerminalSize(out)
 		if _, err := io.WriteString(out, redraw(text.String(), width, height)); err != nil {
 			return err
 		}
@@ -65,18 +68,18 @@ func (t *top) run(cmd *cobra.Command, args []string) (err error) {
 	return nil
 }
 
-func (t *top) print(out io.Writer, view overview.View) error {
+func (t *top) print(out io.Writer, state overview.View) error {
 	switch {
-	case view.StatusError != "":
-		code := exitNoCluster
-		if notAdmitted(view.Cause) {
-			code = exitFailed
+	case state.StatusError != "":
+		code := exit.NoCluster
+		if connect.NotAdmitted(state.Cause) {
+			code = exit.Failed
 		}
-		return &exit{code, fmt.Errorf("cannot read the status: %s", reason(errors.New(view.StatusError)))}
+		return exit.New(code, fmt.Errorf("cannot read the status: %s", connect.Reason(errors.New(state.StatusError))))
 	case t.json:
-		return printJSON(out, view)
+		return view.PrintJSON(out, state)
 	}
-	return printView(out, view)
+	return printView(out, state)
 }
 
 // redraw paints text over the screen without flicker, and cuts what does not fit.
@@ -99,7 +102,7 @@ func printView(out io.Writer, v overview.View) error {
 	for _, f := range v.Findings {
 		text = append(text, "  ! "+printable(f.Text))
 	}
-	source := "As seen by " + orDash(printable(v.Member))
+	source := "As seen by " + view.OrDash(printable(v.Member))
 	if !v.CountsHidden {
 		source += fmt.Sprintf(": %d held, %d waiting, %.1f grants/s", v.Held, v.Waiters, v.GrantsPerSecond)
 	}
@@ -107,7 +110,7 @@ func printView(out io.Writer, v overview.View) error {
 	if _, err := fmt.Fprintln(out, strings.Join(text, "\n")); err != nil {
 		return err
 	}
-	if err := table(out, memberRows(v.Members)); err != nil {
+	if err := view.Table(out, memberRows(v.Members)); err != nil {
 		return err
 	}
 	heading := fmt.Sprintf("%d of %d locks", len(v.Locks), v.Matching)
@@ -117,7 +120,7 @@ func printView(out io.Writer, v overview.View) error {
 	if _, err := fmt.Fprintf(out, "\n%s\n", heading); err != nil || len(v.Locks) == 0 {
 		return err
 	}
-	return table(out, lockRows(v.Locks))
+	return view.Table(out, lockRows(v.Locks))
 }
 
 func memberRows(members []overview.Member) [][]string {
@@ -135,7 +138,7 @@ func memberRows(members []overview.Member) [][]string {
 		} else if m.Problem != "" {
 			state = "not serving"
 		}
-		rows = append(rows, []string{printable(m.Name), orDash(printable(m.Role)), lag, disk, state})
+		rows = append(rows, []string{printable(m.Name), view.OrDash(printable(m.Role)), lag, disk, state})
 	}
 	return rows
 }
@@ -152,8 +155,8 @@ func lockRows(locks []overview.Lock) [][]string {
 			holder += fmt.Sprintf(" +%d", l.Holders-1)
 		}
 		rows = append(rows, []string{
-			printable(l.Name), holder, overview.Span(l.HeldFor), span(l.Left), fmt.Sprint(l.Waiters),
-			orDash(printable(strings.Join(queue, ", "))),
+			printable(l.Name), holder, overview.Span(l.HeldFor), view.Span(l.Left), fmt.Sprint(l.Waiters),
+			view.OrDash(printable(strings.Join(queue, ", "))),
 		})
 	}
 	return rows
@@ -162,7 +165,7 @@ func lockRows(locks []overview.Lock) [][]string {
 // printable keeps names that clients chose from sending commands to the terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
-		if isHarmful(r) {
+		if view.IsHarmful(r) {
 			return unicode.ReplacementChar
 		}
 		return r

@@ -12,6 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 )
 
 func watchCommand() *cobra.Command {
@@ -34,18 +37,18 @@ When the cluster is back, it prints all locks again. Exit codes:
 		RunE: w.run,
 	}
 	cmd.Flags().BoolVar(&w.json, "json", false, "print a JSON object on each line")
-	w.register(cmd)
-	w.registerTimeout(cmd)
+	w.Register(cmd)
+	w.RegisterTimeout(cmd)
 	return cmd
 }
 
 type watching struct {
-	connection
+	connect.Flags
 	json bool
 }
 
 func (w *watching) run(cmd *cobra.Command, args []string) (err error) {
-	locks, err := w.dial()
+	locks, err := w.Dial()
 	if err != nil {
 		return err
 	}
@@ -57,42 +60,42 @@ func (w *watching) run(cmd *cobra.Command, args []string) (err error) {
 	var failure error
 	for lock, err := range client.Watch(ctx, locks, pattern) {
 		if err != nil && failure == nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: the locks may have changed; trying again: %s\n", reason(err))
+			fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: the locks may have changed; trying again: %s\n", connect.Reason(err))
 		}
 		if failure = err; err != nil {
 			continue
 		}
-		if err := w.print(cmd.OutOrStdout(), viewOf(lock, time.Now())); err != nil {
+		if err := w.print(cmd.OutOrStdout(), view.LockOf(lock, time.Now())); err != nil {
 			return err
 		}
 	}
 	if ctx.Err() != nil {
-		return code(exitInterrupted)
+		return exit.Silent(exit.Interrupted)
 	}
-	return explain(failure)
+	return connect.Explain(failure)
 }
 
 // reach finds out whether there is a cluster. Watch cannot tell: it yields nothing while
 // no lock matches.
 func reach(ctx context.Context, locks client.RaftLockClient, pattern string) error {
 	_, err := locks.GetLocks(ctx, &client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: pattern}, Limit: 1})
-	return explain(err)
+	return connect.Explain(err)
 }
 
-func (w *watching) print(out io.Writer, v lockView) error {
+func (w *watching) print(out io.Writer, v view.Lock) error {
 	if w.json {
 		e := json.NewEncoder(out)
 		e.SetEscapeHTML(false)
 		return e.Encode(v)
 	}
-	line := harmless(v.Lock) + " is free"
+	line := view.Harmless(v.Lock) + " is free"
 	if v.Held {
-		line = fmt.Sprintf("%s is held by %s, token %d", harmless(v.Lock), harmless(v.holder()), v.Token)
+		line = fmt.Sprintf("%s is held by %s, token %d", view.Harmless(v.Lock), view.Harmless(v.Holder()), v.Token)
 	}
 	if len(v.Metadata) > 0 {
-		line += ", " + pairs(v.Metadata)
+		line += ", " + view.Pairs(v.Metadata)
 	}
 	now := time.Now()
-	_, err := fmt.Fprintln(out, clockTime(&now), line)
+	_, err := fmt.Fprintln(out, view.ClockTime(&now), line)
 	return err
 }

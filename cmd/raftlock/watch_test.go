@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 )
 
 // follow runs raftlock watch. expect reads its next line, and interrupt ends it.
@@ -35,7 +36,7 @@ func follow(t *testing.T, f *fleet, args ...string) (expect func(text string), i
 		t.Helper()
 		cancel()
 		rest, _ := io.ReadAll(lines) // it ends with the pipe
-		if code := <-ended; code != exitInterrupted || len(rest)+errOut.Len() > 0 {
+		if code := <-ended; code != exit.Interrupted || len(rest)+errOut.Len() > 0 {
 			t.Errorf("%v ends with code %d: %s%s", args, code, rest, &errOut)
 		}
 	}
@@ -72,7 +73,7 @@ func TestWatchCommandWithoutACluster(t *testing.T) {
 	defer silent.Close()
 	for _, endpoint := range []string{"127.0.0.1:1", silent.Addr().String()} {
 		var out bytes.Buffer
-		if code := run(t.Context(), []string{"watch", "--endpoints", endpoint, "--timeout", "100ms"}, &out, &out); code != exitNoCluster {
+		if code := run(t.Context(), []string{"watch", "--endpoints", endpoint, "--timeout", "100ms"}, &out, &out); code != exit.NoCluster {
 			t.Errorf("%s: exit code %d: %s", endpoint, code, &out)
 		}
 	}

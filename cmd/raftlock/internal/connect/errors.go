@@ -1,0 +1,84 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+)
+
+// Explain says what the user can do about an error of a client.
+func Explain(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.Canceled):
+		return err
+	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
+		return exit.Misuse("the cluster refuses this: %s", Reason(err))
+	case NotAdmitted(err): // an unknown outcome makes it ErrUnavailable, too
+	case errors.Is(err, client.ErrUnavailable):
+		return exit.New(exit.NoCluster, fmt.Errorf("no member can be reached: %s; see --endpoints, and `raftlock serve` starts a member", Reason(err)))
+	case errors.Is(err, client.ErrLeaderUnavailable):
+		return exit.New(exit.NoCluster, fmt.Errorf("the cluster has no leader: %s; a majority must be up, and `raftlock status` shows who is", Reason(err)))
+	case errors.Is(err, client.ErrTimeout):
+		return noAnswer(Reason(err))
+	}
+	return errors.New(Reason(err))
+}
+
+// noAnswer is the error of a call that has run out of time. A member may hang, or wait for a leader.
+func noAnswer(why string) error {
+	return exit.New(exit.NoCluster, fmt.Errorf("no answer from the cluster: %s; a majority must be up, and `raftlock status` shows who is", why))
+}
+
+// NotAdmitted reports whether a member has answered, and has not admitted the caller.
+func NotAdmitted(err error) bool {
+	return errors.Is(err, client.ErrPermissionDenied) || errors.Is(err, client.ErrRateLimit)
+}
+
+// dialling is how gRPC tells that a connection could not be made; the address
+// stands before it already.
+var dialling = regexp.MustCompile(`connection error: desc = "transport: Error while dialing: (?:dial tcp \S+: )?(?:connect: )?([^"]*)"`)
+
+// hungUp is what gRPC says when a member closes a connection that does not begin as it
+// expects.
+var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"`)
+
+// unconnected is how gRPC wraps any other reason why it has no connection.
+var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
+
+// statusPrefix is what gRPC puts before the text of a status.
+var statusPrefix = regexp.MustCompile(`rpc error: code = \S+ desc = `)
+
+// withoutGRPC takes gRPC's wrappings off a text.
+func withoutGRPC(text string) string {
+	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls")
+	text = dialling.ReplaceAllString(text, "$1")
+	text = unconnected.ReplaceAllStringFunc(text, func(wrapped string) string {
+		why, err := strconv.Unquote(unconnected.FindStringSubmatch(wrapped)[1])
+		if err != nil {
+			return wrapped
+		}
+		return view.Harmless(strings.TrimPrefix(why, "transport: ")) // it may have names from a stranger's certificate
+	})
+	return statusPrefix.ReplaceAllString(text, "")
+}
+
+// Reason is what a client's error says, without what is for programs.
+func Reason(err error) string {
+	if e, ok := errors.AsType[*client.ClientError](err); ok {
+		return Reason(e.Err) // a timeout may wrap the error of its last attempt
+	}
+	text := err.Error()
+	for _, known := range []error{client.ErrUnavailable, client.ErrLeaderUnavailable} { // which the caller has said
+		text = strings.TrimPrefix(text, known.Error()+": ")
+	}
+	return withoutGRPC(text)
+}

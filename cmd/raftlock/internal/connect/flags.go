@@ -1,0 +1,118 @@
+package connect
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+)
+
+// SilentAfter is how long a cluster may take to show that it is there, after a call has timed out.
+const SilentAfter = 3 * time.Second
+
+// Flags is how a command finds its cluster.
+type Flags struct {
+	endpoints             []string // each is a list; pflag's StringSlice would read only its first line
+	secure, insecure      bool
+	ca, cert, key, server string
+	timeout               time.Duration // of each call; 0 is the client's own
+}
+
+// Register adds the flags; each can come from the environment too.
+func (c *Flags) Register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "client `addresses` of all members: host:port,host:port,...")
+	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
+	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")
+	f.StringVar(&c.cert, "cert", "", "PEM `file` with your client certificate")
+	f.StringVar(&c.key, "key", "", "PEM `file` with the key of --cert")
+	f.StringVar(&c.server, "server-name", "", "`name` that members' certificates must have; default: the endpoint's host")
+	f.BoolVar(&c.insecure, "insecure", false, "allow connections without TLS to other machines")
+	flags.FromEnvironment(cmd, "endpoints", "tls", "ca", "cert", "key", "server-name", "insecure")
+}
+
+// RegisterTimeout adds the bound of a command that makes a call or two.
+func (c *Flags) RegisterTimeout(cmd *cobra.Command) {
+	cmd.Flags().DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for an answer of the cluster")
+	flags.FromEnvironment(cmd, "timeout")
+}
+
+// Config is a client's configuration for all endpoints.
+func (c *Flags) Config() (client.Config, error) {
+	cfg := client.DefaultClientConfig()
+	if c.timeout < 0 {
+		return client.Config{}, exit.Misuse("--timeout %v must not be negative", c.timeout)
+	} else if c.timeout > 0 {
+		cfg.RequestTimeout = c.timeout
+	}
+	separates := func(r rune) bool { return r == ',' || r == '\n' || r == '"' } // Docker's --env-file keeps quotes
+	for endpoint := range strings.FieldsFuncSeq(strings.Join(c.endpoints, ","), separates) {
+		if endpoint = strings.TrimSpace(endpoint); endpoint != "" {
+			cfg.Endpoints = append(cfg.Endpoints, endpoint)
+		}
+	}
+	if len(cfg.Endpoints) == 0 {
+		return client.Config{}, exit.Misuse("--endpoints names no member: give host:port, or several, separated by commas")
+	}
+	if c.secure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
+		err := c.setTLS(&cfg)
+		return cfg, err
+	}
+	for _, endpoint := range cfg.Endpoints {
+		if !c.insecure && !IsLoopback(endpoint) {
+			return client.Config{}, exit.Misuse("%s is on another machine, and the connection would not be encrypted: use --tls or --ca, or --insecure if the network can be trusted", endpoint)
+		}
+	}
+	return cfg, nil
+}
+
+// setTLS puts the flags of TLS into a client's configuration.
+func (c *Flags) setTLS(cfg *client.Config) error {
+	if c.insecure {
+		return exit.Misuse("--insecure means no TLS, but other flags ask for it")
+	}
+	if (c.cert == "") != (c.key == "") {
+		return exit.Misuse("--cert and --key belong together")
+	}
+	cfg.TLS = &tls.Config{ServerName: c.server, MinVersion: tls.VersionTLS12}
+	cfg.TLSFiles = client.TLSFiles{Cert: c.cert, Key: c.key, CA: c.ca}
+	return CheckFiles("--", cfg.TLSFiles)
+}
+
+// Dial makes a client, which connects when it is used.
+func (c *Flags) Dial() (client.Client, error) {
+	cfg, err := c.Config()
+	if err != nil {
+		return nil, err
+	}
+	return Dial(cfg)
+}
+
+// Dial makes a client. It reports a bad configuration as a wrong command line.
+func Dial(cfg client.Config) (client.Client, error) {
+	locks, err := client.Dial(cfg)
+	if fault, ok := errors.AsType[*client.ValidationError](err); ok {
+		return nil, exit.Misuse("--endpoints: %v %s", fault.Value, fault.Message)
+	}
+	if err != nil {
+		return nil, exit.Misuse("%w", err)
+	}
+	return locks, nil
+}
+
+// IsLoopback reports whether host:port is on this machine.
+func IsLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return true // which is refused elsewhere
+	}
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}

@@ -1,0 +1,31 @@
+package connect
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// A client that knows only the first member loses its lock when that member is down.
+func TestNoEndpointIsDropped(t *testing.T) {
+	want := []string{"localhost:1", "localhost:2", "[::1]:3"}
+	for _, lists := range [][]string{
+		{"localhost:1, localhost:2,[::1]:3,"},
+		{"localhost:1,localhost:2", "[::1]:3"},
+		{`"localhost:1",localhost:2`, `"[::1]:3"`},
+		{"localhost:1,\n  localhost:2,\n  [::1]:3\n"},
+		{"localhost:1\r\nlocalhost:2\n[::1]:3"},
+	} {
+		c, cmd := &Flags{}, &cobra.Command{}
+		c.Register(cmd)
+		for _, list := range lists {
+			if err := cmd.Flags().Set("endpoints", list); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if cfg, err := c.Config(); err != nil || !slices.Equal(cfg.Endpoints, want) {
+			t.Errorf("--endpoints %q gives %q, with the error %v; want %q", lists, cfg.Endpoints, err, want)
+		}
+	}
+}

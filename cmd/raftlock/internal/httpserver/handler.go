@@ -1,0 +1,58 @@
+package httpserver
+
+import (
+	"net"
+	"net/http"
+	"net/url"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/prommetrics"
+)
+
+// Handler serves the status page, /metrics and /health of a member. With localOnly,
+// it answers only requests that name this machine.
+func Handler(m *embed.Member, localOnly bool) http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(
+		prommetrics.NewMember(m), prommetrics.NewGRPC(m),
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+	var handler http.Handler = paths{
+		"/":        m.StatusHandler(),
+		"/metrics": metricsHandler(registry, m.ProtectMetrics),
+		"/health":  m.HealthHandler(),
+	}
+	if localOnly {
+		handler = onlyLocalNames(handler)
+	}
+	return handler
+}
+
+// paths serves exact paths. A ServeMux would answer "//x" with a redirect that repeats
+// the path. Strangers who do not read such answers could fill the memory.
+type paths map[string]http.Handler
+
+func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if handler, ok := p[r.URL.Path]; ok {
+		handler.ServeHTTP(w, r)
+		return
+	}
+	http.NotFound(w, r)
+}
+
+// onlyLocalNames refuses requests for other host names than the loopback's. Otherwise
+// a web site could point its own name at 127.0.0.1, and use the page through the
+// operator's browser.
+func onlyLocalNames(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		host := (&url.URL{Host: r.Host}).Hostname()
+		if host != "localhost" && !net.ParseIP(host).IsLoopback() {
+			http.Error(w, "without TLS, this port answers only for localhost: use that name, or start the member with --insecure", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}

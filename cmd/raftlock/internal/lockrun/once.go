@@ -1,0 +1,147 @@
+package lockrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+)
+
+// Once is the once command.
+type Once struct {
+	Lock
+	every time.Duration
+}
+
+// Register adds the flags of once to cmd.
+func (o *Once) Register(cmd *cobra.Command) {
+	cmd.Flags().DurationVar(&o.every, "every", 0, "the `period` in which the job does not run again; at most the cluster's longest TTL")
+	o.registerFlags(cmd)
+}
+
+// Run runs the program, unless the job is done.
+func (o *Once) Run(cmd *cobra.Command, _ []string) error {
+	switch {
+	case !cmd.Flags().Changed("every"):
+		return exit.Misuse("--every is missing: give 20h for a nightly job, 50m for an hourly one")
+	case o.every < time.Second:
+		return exit.Misuse("--every %v is too short: give at least 1s", o.every)
+	}
+	return o.run(cmd, o.runJob)
+}
+
+// jobRun is a call of client.Once's function: this machine runs the job.
+type jobRun struct {
+	ctx    context.Context
+	token  int64
+	result chan error // what the function is to return
+}
+
+func (t *jobRun) Token() int64          { return t.token }
+func (t *jobRun) Done() <-chan struct{} { return t.ctx.Done() }
+func (t *jobRun) Err() error            { return context.Cause(t.ctx) }
+
+var errNotDone = errors.New("the job is not done")
+
+func (o *Once) runJob(s *invocation) error {
+	told := make(chan os.Signal, 1)
+	signal.Notify(told, exit.Heeded(endings()...)...)
+	defer signal.Stop(told)
+	ctx, cancel := context.WithCancel(context.Background()) // not of cmd: a signal may be the command's
+	defer cancel()
+	var t *jobRun
+	turns, finished := make(chan *jobRun), make(chan error, 1)
+	err := o.acquire(s, func(wait context.Context) error {
+		defer context.AfterFunc(wait, cancel)()
+		go func() { finished <- o.call(ctx, s.witness, turns) }()
+		select {
+		case t = <-turns:
+			s.undo = func() { t.result <- errNotDone; <-finished }
+			return nil
+		case err := <-finished:
+			return err
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if t == nil {
+		o.releaseRest(s) // the job is done; at the end of --wait, Once releases in the background
+		return nil
+	}
+	return o.runTurn(s, t, told, finished, cancel)
+}
+
+// call calls client.Once, and hands its turn to the goroutine that runs commands.
+func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) error {
+	ran, err := client.Once(ctx, locks, o.name, o.every, func(ctx context.Context, token int64) error {
+		t := &jobRun{ctx, token, make(chan error)}
+		turns <- t
+		return <-t.result
+	}, o.options()...)
+	if ran {
+		ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), locks.firstRelease().Add(o.releaseTime()))
+		defer cancel()
+		locks.awaitReleases(ctx)
+		o.warnIfKept(locks)
+	}
+	return err
+}
+
+// runTurn runs the command, and has its success recorded. A command that was told to end
+// may exit with 0 although it has stopped halfway. That is no success.
+func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error, giveUp func()) error {
+	result, err := o.supervise(s, t)
+	// During an outage, Once tries to record until the hold expires. A signal ends that
+	// after the present attempt.
+	later, stop := signal.NotifyContext(context.Background(), exit.Heeded(endings()...)...)
+	defer stop()
+	signal.Stop(told) // now it has every signal that has come
+	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
+	lost := grantIsOver(t.Err()) // if the hold has only expired, that was after the command's end
+	if exited && !lost && len(told) == 0 {
+		t.result <- nil
+		defer context.AfterFunc(later, giveUp)()
+		return o.succeeded(s.witness, <-finished)
+	}
+	t.result <- errNotDone
+	<-finished
+	if err != nil {
+		return s.notRun(err)
+	}
+	end := o.ended(s, result, t)
+	switch {
+	case result.Reason == supervise.ByItself && (lost || s.witness.takenAway()):
+		end = exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what()))
+	case exited:
+		sig := <-told
+		end = exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name))
+	}
+	return s.withInterrupt(result, end)
+}
+
+// succeeded is the end of a job whose command has succeeded. unrecorded is the error of Once.
+// A lock that was forced after its last renewal shows only at the release, after the record.
+func (o *Once) succeeded(w *witness, unrecorded error) error {
+	counts := ", but the job counts as done"
+	if unrecorded != nil {
+		const outcome = "succeeded, but that could not be recorded, so it may run again: "
+		why := strings.TrimPrefix(connect.Reason(unrecorded), fmt.Sprintf("job %q %s", o.name, outcome)) // Once says it, too
+		o.warn("the job %s has %s%s", o.name, outcome, why)
+		counts = ""
+	}
+	if w.takenAway() {
+		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before its release: another may have had it meanwhile%s", o.what(), counts))
+	}
+	return nil
+}

@@ -1,0 +1,2 @@
+// Package poll waits for a condition that has no channel.
+package poll

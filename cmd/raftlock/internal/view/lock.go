@@ -1,0 +1,102 @@
+package view
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// PermitsText shows a weight and a limit as the flags take them.
+func PermitsText(weight, limit int32) string {
+	switch {
+	case weight == limit:
+		return "alone"
+	case weight == 1 && limit == client.Unlimited:
+		return "shared"
+	}
+	return strconv.Itoa(int(weight)) + "/" + strconv.Itoa(int(limit))
+}
+
+// Lock is a lock as --json shows it. Instants are those of the leader's wall
+// clock, what is left is counted here and now.
+type Lock struct {
+	Lock       string            `json:"lock"`
+	Held       bool              `json:"held"`
+	Owner      string            `json:"owner,omitempty"`
+	Token      int64             `json:"token"` // of the last grant, if it is not held
+	AcquiredAt *time.Time        `json:"acquired_at,omitempty"`
+	ModifiedAt *time.Time        `json:"modified_at,omitempty"`
+	HeldFor    float64           `json:"held_seconds"`
+	Left       float64           `json:"left_seconds"`
+	Waiters    int32             `json:"waiters"`
+	Queue      []Waiter          `json:"queue,omitempty"`
+	Metadata   map[string]string `json:"metadata,omitempty"`
+	Holders    int32             `json:"holders,omitempty"` // if there are several
+	Shares     []Share           `json:"shares,omitempty"`
+}
+
+// Share is one holder of a shared lock.
+type Share struct {
+	Owner      string            `json:"owner"`
+	Token      int64             `json:"token"`
+	Weight     int32             `json:"weight"`
+	Limit      int32             `json:"limit"`
+	AcquiredAt *time.Time        `json:"acquired_at,omitempty"`
+	Left       float64           `json:"left_seconds"`
+	Metadata   map[string]string `json:"metadata,omitempty"`
+}
+
+// Waiter is one place in a lock's queue.
+type Waiter struct {
+	Position int32      `json:"position"` // from 1
+	Client   string     `json:"client"`
+	Priority int32      `json:"priority"`
+	Since    *time.Time `json:"since,omitempty"`
+	TimesOut float64    `json:"times_out_seconds"`
+	Weight   int32      `json:"weight,omitempty"` // with Limit, if it waits for a share
+	Limit    int32      `json:"limit,omitempty"`
+}
+
+// LockOf is the view of a lock at the time now.
+func LockOf(info *client.LockInfo, now time.Time) Lock {
+	v := Lock{
+		Lock: info.LockID, Held: info.OwnerID != "", Owner: info.OwnerID, Token: info.Version,
+		ModifiedAt: instant(info.LastModifiedAt), Waiters: info.WaiterCount, Metadata: info.Metadata,
+	}
+	if v.Held {
+		v.AcquiredAt, v.Left = instant(info.AcquiredAt), seconds(info.ExpiresAt, now)
+		v.HeldFor = seconds(now, info.AcquiredAt)
+	}
+	for _, w := range info.WaitersInfo {
+		waiter := Waiter{
+			Position: w.Position + 1, Client: w.ClientID, Priority: w.Priority,
+			Since: instant(w.EnqueuedAt), TimesOut: seconds(w.TimeoutAt, now),
+		}
+		if w.Limit > w.Weight {
+			waiter.Weight, waiter.Limit = w.Weight, w.Limit
+		}
+		v.Queue = append(v.Queue, waiter)
+	}
+	if info.HolderCount > 1 {
+		v.Holders = info.HolderCount
+	}
+	for _, h := range info.Holders {
+		if h.Limit > h.Weight {
+			v.Shares = append(v.Shares, Share{
+				Owner: h.ClientID, Token: h.Version, Weight: h.Weight, Limit: h.Limit,
+				AcquiredAt: instant(h.AcquiredAt), Left: seconds(h.ExpiresAt, now), Metadata: h.Metadata,
+			})
+		}
+	}
+	return v
+}
+
+// Holder names the first holder, and says how many others there are.
+func (v *Lock) Holder() string {
+	if v.Holders > 1 {
+		return fmt.Sprintf("%s and %d more", v.Owner, v.Holders-1)
+	}
+	return v.Owner
+}

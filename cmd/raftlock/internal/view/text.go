@@ -1,0 +1,99 @@
+package view
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode"
+)
+
+func instant(t time.Time) *time.Time {
+	if t.IsZero() {
+		return nil
+	}
+	utc := t.UTC()
+	return &utc
+}
+
+// seconds are what is left until then, to the millisecond.
+func seconds(then, now time.Time) float64 {
+	if then.IsZero() {
+		return 0
+	}
+	return max(0, then.Sub(now)).Round(time.Millisecond).Seconds()
+}
+
+// Span shows seconds to people.
+func Span(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second))
+	if d >= 10*time.Second {
+		return d.Round(time.Second).String()
+	}
+	return d.Round(100 * time.Millisecond).String()
+}
+
+// ClockTime shows an instant in local time, or a dash for nil.
+func ClockTime(t *time.Time) string {
+	if t == nil {
+		return "-"
+	}
+	return t.Local().Format("2006-01-02 15:04:05")
+}
+
+// Pairs shows a map in the order of its keys.
+func Pairs(m map[string]string) string {
+	var list []string
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		list = append(list, Harmless(key)+"="+Harmless(m[key]))
+	}
+	return strings.Join(list, " ")
+}
+
+// IsHarmful reports whether a character could forge a line, reverse one, or steer the terminal.
+func IsHarmful(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) }
+
+// Harmless quotes a text that has harmful characters.
+func Harmless(text string) string {
+	if strings.ContainsFunc(text, IsHarmful) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// OrDash is what stands in a column that has nothing to say.
+func OrDash(text string) string {
+	if text == "" {
+		return "-"
+	}
+	return text
+}
+
+// Table writes rows in columns, the first row being their names. It makes each cell harmless.
+func Table(out io.Writer, rows [][]string) error {
+	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
+	for _, row := range rows {
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = Harmless(cell)
+		}
+		// A cell that ends its line has no tab: nothing is padded behind it.
+		if _, err := fmt.Fprintln(w, strings.Join(cells, "\t")); err != nil {
+			return err
+		}
+	}
+	return w.Flush()
+}
+
+// PrintJSON writes a value as people can read it, too.
+func PrintJSON(out io.Writer, value any) error {
+	e := json.NewEncoder(out)
+	e.SetIndent("", "  ")
+	e.SetEscapeHTML(false)
+	return e.Encode(value)
+}

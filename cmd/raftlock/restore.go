@@ -1,0 +1,74 @@
+package main
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/adapter/recovery"
+)
+
+func restoreCommand() *cobra.Command {
+	r, to := &recovering{}, recovery.Target{}
+	var file, members string
+	var empty bool
+	cmd := &cobra.Command{
+		Use:   "restore (--from FILE | --empty) --name NAME --data-dir DIR",
+		Short: "Make a new cluster from a backup, after all disks are lost",
+		Long: `Makes the data directory of the first member of a new cluster. Stop ALL members first,
+and run it on ONE of them. Then start all as usual, the others with empty directories.
+
+The new cluster grants nothing for --pause, and its tokens are greater than all
+before. docs/disasters.md has the steps.
+
+If the command is interrupted, run it again before you start any member.`,
+		Example: "  raftlock restore --from locks.backup --name n1 --data-dir /var/lib/raftlock --pause 30s",
+		Args:    flags.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if err := r.complete(cmd); err != nil {
+				return err
+			}
+			if to.Members, err = restoredMembers(members, to.Name, file, empty); err != nil {
+				return err
+			}
+			to.Dir = r.dir
+			report, err := recovery.Restore(cmd.Context(), file, to, r.options)
+			if err != nil {
+				return err
+			}
+			return r.print(cmd.OutOrStdout(), &report)
+		},
+	}
+	r.register(cmd, "data `directory` to make; it must be empty or missing")
+	f := cmd.Flags()
+	f.StringVar(&file, "from", "", "`file` that raftlock backup has written")
+	f.BoolVar(&empty, "empty", false, "there is no backup: begin without locks")
+	f.StringVar(&to.Name, "name", "", "`name` of the member that gets the directory")
+	f.StringVar(&to.ClusterName, "cluster-name", "", "`name` of the cluster, as for serve; default: raftlock")
+	f.StringVar(&members, "initial-cluster", "", "all members, as for serve: `name=host:port,...`; default: those in the backup")
+	flags.FromEnvironment(cmd, "name", "cluster-name", "initial-cluster")
+	return cmd
+}
+
+// restoredMembers checks the flags of restore, and returns the names in --initial-cluster.
+func restoredMembers(members, name, file string, empty bool) ([]string, error) {
+	switch {
+	case name == "":
+		return nil, exit.Misuse("--name is required")
+	case empty == (file != ""):
+		return nil, exit.Misuse("give either --from or --empty")
+	case members == "" && empty:
+		return nil, exit.Misuse("--empty needs --initial-cluster")
+	case members == "":
+		return nil, nil
+	}
+	cluster, err := embed.ParseCluster(members)
+	if err != nil {
+		return nil, exit.Misuse("--initial-cluster: %w", err)
+	}
+	return slices.Collect(maps.Keys(cluster)), nil
+}

@@ -1,0 +1,497 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+)
+
+// browser is a headless Chromium with one tab. It speaks the DevTools protocol over a
+// pipe: JSON messages, each ended by a zero byte.
+type browser struct {
+	t        *testing.T
+	commands *os.File
+	pipe     *os.File
+	answers  *bufio.Reader
+	lastID   int
+	session  string
+	events   []string // that came between the answers
+}
+
+type object = map[string]any
+
+// needProgram returns the path of a program, or skips the test.
+func needProgram(t *testing.T, names ...string) string {
+	t.Helper()
+	for _, name := range names {
+		if path, err := exec.LookPath(name); err == nil {
+			return path
+		}
+	}
+	t.Skipf("%s is not installed", names[0])
+	return ""
+}
+
+func newBrowser(t *testing.T, chromium string) *browser {
+	t.Helper()
+	profile, err := os.MkdirTemp("", "chromium") // not t.TempDir: helper processes write to it until they notice the end
+	noError(t, err)
+	args := []string{
+		"--headless", "--remote-debugging-pipe", "--user-data-dir=" + profile, "--disable-gpu", "--disable-quic", "--no-first-run",
+		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
+		"--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+	}
+	if os.Geteuid() == 0 {
+		args = append(args, "--no-sandbox")
+	}
+	theirIn, commands, err := os.Pipe()
+	noError(t, err)
+	answers, theirOut, err := os.Pipe()
+	noError(t, err)
+	process := exec.Command(chromium, args...)
+	process.ExtraFiles = []*os.File{theirIn, theirOut}
+	noError(t, process.Start())
+	noError(t, theirIn.Close())
+	noError(t, theirOut.Close())
+	t.Cleanup(func() {
+		_ = commands.Close() // Chromium ends with its pipe
+		limit := time.AfterFunc(10*time.Second, func() { _ = process.Process.Kill() })
+		defer limit.Stop()
+		_ = process.Wait()
+		_ = answers.Close()
+		_ = os.RemoveAll(profile)
+	})
+	b := &browser{t: t, commands: commands, pipe: answers, answers: bufio.NewReader(answers)}
+	var tab struct{ TargetID, SessionID string }
+	b.call("Target.createTarget", object{"url": "about:blank"}, &tab)
+	b.call("Target.attachToTarget", object{"targetId": tab.TargetID, "flatten": true}, &tab)
+	b.session = tab.SessionID
+	for _, domain := range []string{"Page", "Runtime", "Log", "Network"} {
+		b.call(domain+".enable", object{}, nil)
+	}
+	return b
+}
+
+func (b *browser) call(method string, params object, result any) {
+	b.t.Helper()
+	b.lastID++
+	command := object{"id": b.lastID, "method": method, "params": params}
+	if b.session != "" {
+		command["sessionId"] = b.session
+	}
+	text, err := json.Marshal(command)
+	noError(b.t, err)
+	_, err = b.commands.Write(append(text, 0))
+	noError(b.t, err)
+	noError(b.t, b.pipe.SetReadDeadline(time.Now().Add(patience)))
+	for {
+		text, err := b.answers.ReadBytes(0)
+		noError(b.t, err)
+		var answer struct {
+			ID            int
+			Result, Error json.RawMessage
+		}
+		noError(b.t, json.Unmarshal(text[:len(text)-1], &answer))
+		switch {
+		case answer.ID != b.lastID:
+			b.events = append(b.events, string(text))
+			continue
+		case answer.Error != nil:
+			b.t.Fatalf("%s: %s", method, answer.Error)
+		case result != nil:
+			noError(b.t, json.Unmarshal(answer.Result, result))
+		}
+		return
+	}
+}
+
+// eval returns the value of a JavaScript expression, as a string.
+func (b *browser) eval(expression string) string {
+	b.t.Helper()
+	var answer struct{ Result struct{ Value string } }
+	b.call("Runtime.evaluate", object{"expression": "String(" + expression + ")", "returnByValue": true}, &answer)
+	return answer.Result.Value
+}
+
+// text is what a person reads in an element, with single blanks.
+func (b *browser) text(selector string) string {
+	b.t.Helper()
+	return strings.Join(strings.Fields(b.eval("document.querySelector('"+selector+"')?.innerText")), " ")
+}
+
+// await waits until an element shows a text, and returns how long that took.
+func (b *browser) await(selector, want string) time.Duration {
+	b.t.Helper()
+	begun := time.Now()
+	ticker := time.NewTicker(25 * time.Millisecond)
+	defer ticker.Stop()
+	for !strings.Contains(b.text(selector), want) {
+		if <-ticker.C; time.Since(begun) > patience {
+			b.t.Fatalf("%s does not show %q. The page is: %.2000s", selector, want, b.text("body"))
+		}
+	}
+	return time.Since(begun)
+}
+
+func (b *browser) press(key string, code int, text string) {
+	b.t.Helper()
+	b.call("Input.dispatchKeyEvent", object{"type": "keyDown", "key": key, "windowsVirtualKeyCode": code, "text": text}, nil)
+	b.call("Input.dispatchKeyEvent", object{"type": "keyUp", "key": key, "windowsVirtualKeyCode": code}, nil)
+}
+
+// emulate sets the size of the screen, and "light" or "dark".
+func (b *browser) emulate(width, height int, scheme string) {
+	b.t.Helper()
+	b.call("Emulation.setDeviceMetricsOverride", object{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}, nil)
+	b.call("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
+}
+
+func (b *browser) screenshot(file string) {
+	b.t.Helper()
+	var picture struct{ Data []byte }
+	b.call("Page.captureScreenshot", object{}, &picture)
+	noError(b.t, os.WriteFile(file, picture.Data, 0o644))
+}
+
+func TestEveryAlertIsTestedAndExplained(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile("../../" + name)
+		noError(t, err)
+		return string(text)
+	}
+	rules, tests, page := read("contrib/alerts.yml"), read("contrib/alerts_test.yml"), read("docs/monitoring.md")
+	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
+	if explained := strings.Count(page, "\n| `Raftlock"); len(alerts) == 0 || len(alerts) != explained {
+		t.Errorf("%d alerts, and %d are explained", len(alerts), explained)
+	}
+	for _, m := range alerts {
+		if !strings.Contains(tests, "alertname: "+m[1]+"\n") || !regexp.MustCompile("\n\\| `"+m[1]+"` \\| [^|]").MatchString(page) {
+			t.Errorf("%s lacks a test, or a row in docs/monitoring.md", m[1])
+		}
+	}
+	for _, name := range regexp.MustCompile(`raftlock_\w+`).FindAllString(rules, -1) {
+		if !regexp.MustCompile("`" + strings.TrimSuffix(name, "_bucket") + "[`{]").MatchString(page) {
+			t.Errorf("an alert uses %s, which is no documented metric", name)
+		}
+	}
+}
+
+var (
+	pageWithin  = flag.Duration("page.within", patience, "how long the page may take to show a change; 2s on an idle machine")
+	screenshots = flag.String("page.screenshots", "", "`directory` for screenshots of the page")
+)
+
+// watchedCrew is three processes of serve with --listen-http, and a client of them.
+type watchedCrew struct {
+	*crew
+	http  map[string]string
+	locks client.Client
+}
+
+func newWatchedCrew(t *testing.T, flags ...string) *watchedCrew {
+	t.Helper()
+	c := &watchedCrew{crew: newCrew(t, 3), http: map[string]string{}}
+	cfg := client.DefaultClientConfig()
+	for name, addr := range c.clients {
+		c.http[name] = testport.Reserve(t)
+		c.flags = append([]string{"--listen-http", c.http[name], "--tick-interval", "50ms"}, flags...)
+		c.start(name)
+		cfg.Endpoints = append(cfg.Endpoints, addr)
+	}
+	for name := range c.clients {
+		c.ready(name)
+	}
+	var err error
+	c.locks, err = client.Dial(cfg)
+	noError(t, err)
+	t.Cleanup(func() { noError(t, c.locks.Close()) })
+	return c
+}
+
+// hold takes a lock, and puts waiters into its queue.
+func (c *watchedCrew) hold(lock, holder string, ttl time.Duration, waiters ...string) *client.ReleaseRequest {
+	c.t.Helper()
+	res, err := c.locks.Acquire(c.t.Context(), &client.AcquireRequest{LockID: lock, ClientID: holder, TTL: ttl})
+	noError(c.t, err)
+	for _, waiter := range waiters {
+		_, err := c.locks.EnqueueWaiter(c.t.Context(), &client.EnqueueWaiterRequest{LockID: lock, ClientID: waiter, Timeout: time.Hour})
+		noError(c.t, err)
+	}
+	return &client.ReleaseRequest{LockID: lock, ClientID: holder, Version: res.Lock.Version}
+}
+
+func (c *watchedCrew) holdMany(count int) {
+	const workers = 100
+	var all sync.WaitGroup
+	for worker := range workers {
+		all.Go(func() {
+			for i := worker; i < count; i += workers {
+				req := &client.AcquireRequest{LockID: fmt.Sprintf("device-%05d", i), ClientID: "fleet", TTL: time.Hour}
+				if _, err := c.locks.Acquire(c.t.Context(), req); err != nil {
+					c.t.Error(err)
+					return
+				}
+			}
+		})
+	}
+	all.Wait()
+}
+
+func TestLongPageInABrowser(t *testing.T) {
+	testsize.LongOnly(t)
+	b := newBrowser(t, needProgram(t, "chromium", "chromium-browser"))
+	c := newWatchedCrew(t, "--allow-page-release")
+	shows := func(selector, want string) {
+		t.Helper()
+		took := b.await(selector, want)
+		t.Logf("%q after %v", want, took.Round(time.Millisecond))
+		if took > *pageWithin {
+			t.Errorf("that is more than %v", *pageWithin)
+		}
+	}
+	b.emulate(1200, 800, "light")
+	b.call("Page.navigate", object{"url": "http://" + c.http["n2"]}, nil)
+	b.await("#empty", "No lock is held")
+	b.await("#members", "n3")
+
+	t.Log("a lock appears, and its queue moves")
+	first := c.hold("invoices", "web-1", time.Hour, "web-2", "<b>web-3</b>")
+	shows("#locks .holder", "web-1")
+	shows("#locks .queue", "<b>web-3</b>") // as text
+	_, err := c.locks.Release(t.Context(), first)
+	noError(t, err)
+	shows("#locks .holder", "web-2")
+	if queue := b.text("#locks .queue"); strings.Contains(queue, "web-2") {
+		t.Errorf("the holder is still in the queue: %s", queue)
+	}
+
+	t.Log("10 000 locks, and a search by keyboard")
+	c.hold("payroll", "cron-1", time.Hour)
+	c.holdMany(10_000)
+	shows("#shown", "100 of 10,00")
+	for range 3 { // JSON, Pause, search
+		b.press("Tab", 9, "")
+	}
+	b.call("Input.insertText", object{"text": "ayrol"}, nil)
+	shows("#locks .name", "payroll")
+	checkAccessibility(t, b)
+
+	t.Log("a release by keyboard")
+	b.eval(`window.prompt = () => "it hangs"`)
+	b.press("Tab", 9, "")
+	b.press("Enter", 13, "\r")
+	shows("#outcome", `Released "payroll"`)
+	shows("#empty", "No held lock matches")
+	checkNoErrorAndNoOtherOrigin(t, b, "http://"+c.http["n2"]+"/")
+
+	t.Log("a member dies, then the page's own")
+	noError(t, c.runs["n1"].Process.Kill())
+	shows("#findings", "n1 does not answer")
+	noError(t, c.runs["n2"].Process.Kill())
+	shows("#summary", "This member does not answer")
+}
+
+// checkAccessibility looks at what a screen reader is told, and at the width on a phone.
+func checkAccessibility(t *testing.T, b *browser) {
+	t.Helper()
+	b.emulate(320, 640, "dark")
+	if width := b.eval("document.documentElement.scrollWidth"); width != "320" {
+		t.Errorf("on a screen of 320 pixels, the page is %s wide", width)
+	}
+	var tree struct {
+		Nodes []struct{ Role, Name struct{ Value string } }
+	}
+	b.call("Accessibility.getFullAXTree", object{}, &tree)
+	told := map[string]bool{}
+	for _, node := range tree.Nodes {
+		told[node.Role.Value+" "+node.Name.Value] = true
+	}
+	for _, want := range []string{
+		"main ", "status ", "heading Members", "table Locks", "columnheader Holder", "searchbox Search locks by name", "button Release payroll",
+	} {
+		if !told[want] {
+			t.Errorf("a screen reader finds no %q", want)
+		}
+	}
+}
+
+func checkNoErrorAndNoOtherOrigin(t *testing.T, b *browser, origin string) {
+	t.Helper()
+	requests := 0
+	for _, text := range b.events {
+		var event struct {
+			Method string
+			Params struct{ Request struct{ URL string } }
+		}
+		noError(t, json.Unmarshal([]byte(strings.TrimSuffix(text, "\x00")), &event))
+		url := event.Params.Request.URL
+		switch {
+		case event.Method == "Runtime.exceptionThrown", event.Method == "Log.entryAdded" && strings.Contains(text, `"security"`):
+			t.Errorf("the browser reports: %s", text)
+		case strings.HasPrefix(url, origin):
+			requests++
+		case url != "" && url != "data:,":
+			t.Errorf("the page asks for %s", url)
+		}
+	}
+	if requests == 0 {
+		t.Error("the test has seen no request at all")
+	}
+}
+
+// TestLongScreenshots makes the pictures in docs. It takes a minute, so that a holder seems to hang.
+func TestLongScreenshots(t *testing.T) {
+	if *screenshots == "" {
+		t.Skip("runs with -page.screenshots=DIRECTORY")
+	}
+	b := newBrowser(t, needProgram(t, "chromium", "chromium-browser"))
+	c := newWatchedCrew(t)
+	c.hold("invoices", "billing-2", 2*time.Minute, "billing-1", "billing-3", "export")
+	c.hold("scheduler", "web-1", 90*time.Second)
+	b.emulate(1200, 780, "light")
+	b.call("Page.navigate", object{"url": "http://" + c.http["n2"]}, nil)
+	b.await("#locks .held", "9s")
+	c.hold("account/4711", "web-3", time.Minute, "web-2")
+	c.hold("nightly-report", "cron-1", time.Hour)
+	b.await("#locks .held", "12s")
+	b.screenshot(filepath.Join(*screenshots, "page.png"))
+
+	c.stop("n3")
+	b.await("#findings", "billing-2")
+	b.emulate(1200, 820, "dark")
+	b.screenshot(filepath.Join(*screenshots, "page-trouble.png"))
+	b.emulate(390, 1180, "light")
+	b.screenshot(filepath.Join(*screenshots, "page-phone.png"))
+}
+
+func TestLongAlertRules(t *testing.T) {
+	testsize.LongOnly(t)
+	out, err := exec.Command(needProgram(t, "promtool"), "test", "rules", "../../contrib/alerts_test.yml").CombinedOutput()
+	if err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+// A real Prometheus scrapes a real cluster under load. Each query of the dashboard must
+// return a number.
+func TestLongDashboardQueries(t *testing.T) {
+	testsize.LongOnly(t)
+	prometheus, promtool := needProgram(t, "prometheus"), needProgram(t, "promtool")
+	own := newPapers(t, "localhost")
+	c := newWatchedCrew(t)
+	// The certificates' metrics need a member with TLS. It is a cluster of its own.
+	secure, secureHTTP := newCrew(t, 1, "--peer-cert", own.cert, "--peer-key", own.key, "--peer-ca", own.ca), testport.Reserve(t)
+	secure.flags = append(secure.flags, "--listen-http", secureHTTP)
+	secure.start("n1")
+	api := startPrometheus(t, prometheus, c.http["n1"], c.http["n2"], c.http["n3"], secureHTTP)
+
+	ctx, stop := context.WithTimeout(t.Context(), 5*patience)
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer stop()
+	for range 3 {
+		load.Go(func() {
+			for ctx.Err() == nil {
+				_ = client.Do(ctx, c.locks, "busy", func(context.Context, int64) error { return nil }) // any outcome is load
+			}
+		})
+	}
+	queries := dashboardQueries(t)
+	for _, query := range queries {
+		eventually(t, "a number for "+query, func() bool { return hasNumber(t, api, query) })
+	}
+	t.Logf("%d queries", len(queries))
+
+	lint := exec.Command(promtool, "check", "metrics")
+	lint.Stdin = strings.NewReader(get(t, "http://"+c.http["n1"]+"/metrics"))
+	if out, err := lint.CombinedOutput(); err != nil {
+		t.Errorf("the names do not follow Prometheus' conventions: %v: %s", err, out)
+	}
+}
+
+func dashboardQueries(t *testing.T) (queries []string) {
+	text, err := os.ReadFile("../../contrib/dashboard.json")
+	noError(t, err)
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	noError(t, json.Unmarshal(text, &dashboard))
+	variables := strings.NewReplacer("$job", "raftlock", "$__rate_interval", "1m")
+	for _, panel := range dashboard.Panels {
+		for _, target := range panel.Targets {
+			queries = append(queries, variables.Replace(target.Expr))
+		}
+	}
+	if len(queries) != strings.Count(string(text), `"expr"`) {
+		t.Fatalf("found only %d queries", len(queries))
+	}
+	return queries
+}
+
+// startPrometheus returns the address of a Prometheus that has loaded the alerts.
+func startPrometheus(t *testing.T, program string, targets ...string) string {
+	dir, addr := t.TempDir(), testport.Reserve(t)
+	rules, err := filepath.Abs("../../contrib/alerts.yml")
+	noError(t, err)
+	config := fmt.Sprintf("{global: {scrape_interval: 1s}, rule_files: [%q], scrape_configs: [{job_name: raftlock, static_configs: [{targets: ['%s']}]}]}",
+		rules, strings.Join(targets, "', '"))
+	noError(t, os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600))
+	process := exec.Command(program, "--config.file", filepath.Join(dir, "config.yml"), "--storage.tsdb.path", dir, "--web.listen-address", addr)
+	log := &lines{}
+	process.Stderr = log
+	noError(t, process.Start())
+	t.Cleanup(func() {
+		_ = process.Process.Kill()
+		_ = process.Wait()
+		if t.Failed() {
+			t.Log(log)
+		}
+	})
+	eventually(t, "Prometheus is ready", func() bool { return strings.Contains(log.String(), "Server is ready") })
+	return addr
+}
+
+func hasNumber(t *testing.T, api, query string) bool {
+	t.Helper()
+	var answer struct {
+		Data struct{ Result []struct{ Value [2]any } }
+	}
+	noError(t, json.Unmarshal([]byte(get(t, "http://"+api+"/api/v1/query?query="+url.QueryEscape(query))), &answer))
+	for _, series := range answer.Data.Result {
+		if series.Value[1] != "NaN" {
+			return true
+		}
+	}
+	<-time.After(100 * time.Millisecond) // nothing changes until the next scrape
+	return false
+}
+
+func get(t *testing.T, url string) string {
+	t.Helper()
+	answer, err := http.Get(url)
+	noError(t, err)
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	noError(t, err)
+	if answer.StatusCode != http.StatusOK {
+		t.Fatalf("%s: status %d: %s", url, answer.StatusCode, text)
+	}
+	return string(text)
+}

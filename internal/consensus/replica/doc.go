@@ -16,23 +16,7 @@
 //	Submit -> route -> a part -> raft -> apply -> answer
 //
 // A part owns its state, and knows neither the replica nor another part. It returns the
-// calls that it is done with. Beside each part stands the file that connects it to raft:
+// calls that it is done with. The replica connects the parts to raft.
 //
-//	what                    the part         connected in
-//	admission, overload     intake.go        route.go
-//	commands, group commit  proposals.go     apply.go
-//	calls in a lock's queue waiters.go       apply.go
-//	linearizable reads      reads.go         readindex.go
-//	calls at the leader     forwards.go      forwarding.go
-//	membership changes      changes.go       reconfigure.go, plan.go
-//	who leads               leadership.go    election.go, votes.go
-//	a disk that hangs       diskwatch.go     election.go
-//	snapshots               snapshots.go     snapshotting.go, compaction.go
-//	commit notices          notices.go       output.go
-//	streams to peers        links.go
-//	long turns              pulse.go
-//
-// ticker.go says how often a leader sends heartbeats. clustertime.go explains why no lock
-// expires early. limits.go checks what callers ask. formats.go makes upgrades safe.
-// rest.go is for test clusters alone.
+// clustertime.go explains why no lock expires early.
 package replica

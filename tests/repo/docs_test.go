@@ -56,11 +56,8 @@ func TestReadmeCommands(t *testing.T) {
 	if first < 0 || second < first {
 		t.Error("README.md does not begin with its two commands")
 	}
-	if !regexp.MustCompile(`(?m)^for target in .*\btest\b.*; do$`).MatchString(readText(t, ".ci/run")) {
-		t.Error(".ci/run does not call the target test")
-	}
-	if !strings.Contains(readText(t, "Makefile"), "\n\t$(GO) test ./...\n") {
-		t.Error("the Makefile does not run go test ./...")
+	if !strings.Contains(readText(t, ".ci/run"), " go test ./...") {
+		t.Error(".ci/run does not run go test ./...")
 	}
 }
 

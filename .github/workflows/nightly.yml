@@ -1,0 +1,36 @@
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # checks of compatibility build older commits
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26.x"
+          cache-dependency-path: "**/go.sum"
+      - name: Let strace attach to the members that the tests start
+        run: sudo sysctl kernel.yama.ptrace_scope=0
+      - run: .ci/run tools
+      - run: make nightly
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: failures
+          if-no-files-found: ignore
+          path: |
+            bin/_artifacts
+            bin/*.log
+            **/testdata/fuzz

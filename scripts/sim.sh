@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# Usage: sim.sh SEEDS [FIRST]
+# Simulates SEEDS clusters of replicas, in two halves at once, and a tenth as many of the whole
+# stack. The replicas' seeds begin at FIRST, or are random.
+# With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour: two hours in all.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+: "${GO:=go}"
+
+seeds=$1 first=${2:-}
+half=$(((seeds + 1) / 2))
+timeout=$((10 + seeds / 100))m # ends a run that hangs, and shows its seed
+[[ -z ${RAFTLOCK_SIM_FOR:-} ]] || timeout=0
+
+# simulate NAME BINARY SEEDS REGEXP prints a summary, or what has failed.
+simulate() {
+	local log=bin/sim-$1.log
+	if GOMAXPROCS=1 RAFTLOCK_SIM_SEEDS=$3 "$2" -test.run "$4" -test.v -test.timeout "$timeout" \
+		-test.artifacts -test.outputdir "$PWD/bin" >"$log" 2>&1; then
+		grep -E '^ +(sim[a-z_]*\.go:|faults|changes)|^--- ' "$log" | grep -v /
+	else
+		grep -vE '^=== RUN|^ +--- PASS' "$log"
+		return 1
+	fi
+}
+
+mkdir -p bin
+rm -f bin/sim-*.log
+"$GO" test -c -o bin/replicas.test ./internal/consensus/simulation
+"$GO" test -c -o bin/stack.test ./tests/integration
+
+status=0
+RAFTLOCK_SIM_SEED=${first:+$((first + half))} simulate 2 bin/replicas.test "$half" '^TestSimulation' &
+simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
+RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
+wait $! || status=1
+exit "$status"

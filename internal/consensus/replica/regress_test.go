@@ -11,10 +11,8 @@ import (
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
-// Bugs that were found once, each with the interleaving that showed it.
-
-// A follower's calls and its rounds of reads had numbers of their own, which met
-// at the leader: the answer to round k made it forget the waiting call k.
+// A follower's calls and its rounds of reads never share a number, so the answer to
+// a round makes the leader forget no waiting call.
 func TestReadsDoNotMakeTheLeaderForgetWaits(t *testing.T) {
 	l := newHarness(t, 3)
 	leader, follower := l.nodes[0], l.nodes[1]
@@ -42,7 +40,7 @@ func TestReadsDoNotMakeTheLeaderForgetWaits(t *testing.T) {
 }
 
 // A leader that dies before its first entry is applied has not led: the span up
-// to it was charged to holders.
+// to it is not charged to holders.
 func TestSignOfALeaderCountsFromItsFirstEntryOn(t *testing.T) {
 	l := newHarness(t, 3)
 	l.elect(l.nodes[0])
@@ -68,7 +66,7 @@ func TestSignOfALeaderCountsFromItsFirstEntryOn(t *testing.T) {
 	}
 }
 
-// An alarm that was due while nothing could be proposed made the loop spin.
+// No alarm is due while nothing can be proposed, or the loop would spin.
 func TestAlarmIsSilentWhileNothingCanBeProposed(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.nodes[0]
@@ -82,8 +80,8 @@ func TestAlarmIsSilentWhileNothingCanBeProposed(t *testing.T) {
 	}
 }
 
-// The call of another member was proposed again, for nobody, by a leader that
-// was deposed and came back before it knew what had become of its entry.
+// A leader does not propose another member's call again when its entry is overwritten,
+// even if it leads again by then. That member decides whether to repeat the call.
 func TestOverwrittenCallGoesBackToItsMember(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.nodes[0]

@@ -274,3 +274,89 @@ func TestAddMemberNeedsTLSAsTheConfigurationDoes(t *testing.T) {
 		}
 	}
 }
+
+func TestClientConfigFaults(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for fault, change := range map[string]func(*embed.Config){
+		"config: ClientTLS: is required to listen at 10.1.2.3:7001": func(c *embed.Config) { c.ListenClient = "10.1.2.3:7001" },
+		"config: ClientTLS: is required to listen at :7001":         func(c *embed.Config) { c.ListenClient = ":7001" },
+		"config: ClientTLS: has no certificate":                     func(c *embed.Config) { c.ClientTLS = new(tls.Config) },
+		"config: ListenClient: address nowhere: missing port":       func(c *embed.Config) { c.ListenClient = "nowhere" },
+		"config: ListenClient: is set, and so is ClientListener": func(c *embed.Config) {
+			c.ListenClient, c.ClientListener = "127.0.0.1:0", l
+		},
+		"config: AdvertiseClient: clients cannot connect to 0.0.0.0:7001": func(c *embed.Config) { c.AdvertiseClient = "0.0.0.0:7001" },
+		"config: AdvertiseClient: address a: missing port":                func(c *embed.Config) { c.AdvertiseClient = "a" },
+	} {
+		cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), TickInterval: 1} // one fault more
+		change(&cfg)
+		m, err := embed.Open(cfg)
+		if err == nil {
+			_ = m.Close()
+			t.Errorf("opened, want %q", fault)
+			continue
+		}
+		for _, want := range []string{fault, "config: TickInterval: "} {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("error %q does not say %q", err, want)
+			}
+		}
+	}
+	if _, err := l.Accept(); err == nil {
+		t.Error("the listener that was given is still open")
+	}
+}
+
+// Three instances that name no other member would be three clusters, and each would
+// grant the same locks.
+func TestClusterOfOneMustBeAskedFor(t *testing.T) {
+	t.Parallel()
+	for name, cluster := range map[string]map[string]string{
+		"no members": nil, "itself only": {"n1": "127.0.0.1:0"},
+	} {
+		cfg := embed.Config{Name: "n1", DataDir: filepath.Join(t.TempDir(), "data"), InitialCluster: cluster, TickInterval: tick}
+		m, err := embed.Open(cfg)
+		if err == nil {
+			_ = m.Close()
+			t.Fatalf("%s: opened", name)
+		}
+		for _, says := range []string{"config: InitialCluster: ", "name all of them", "set Standalone"} {
+			if !strings.Contains(err.Error(), says) {
+				t.Errorf("%s: the error does not say %q: %v", name, says, err)
+			}
+		}
+		if _, err := os.Stat(cfg.DataDir); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s: the data directory is there: %v", name, err)
+		}
+
+		cfg.Standalone = true
+		m = openMember(t, cfg)
+		awaitReady(t, "n1", m)
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+		cfg.Standalone = false // the directory says it now
+		awaitReady(t, "n1", openMember(t, cfg))
+	}
+}
+
+// What an attempt with other members has left does not become a cluster of one.
+func TestLeftoverOfAFirstStartIsNoClusterOfOne(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	if err := s.open("n1").Close(); err != nil { // n2 never came
+		t.Fatal(err)
+	}
+	cfg := s.config("n1")
+	cfg.InitialCluster = nil
+	if m, err := embed.Open(cfg); err == nil {
+		_ = m.Close()
+		t.Fatal("opened")
+	} else if !strings.Contains(err.Error(), "set Standalone") {
+		t.Error(err)
+	}
+}

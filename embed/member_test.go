@@ -4,15 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -509,4 +515,251 @@ func TestWaitersOutliveTheirLeader(t *testing.T) {
 		}
 		holder, token = g.id, g.version
 	}
+}
+
+func TestListenersAreClosedOnce(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, name := range []string{"n1", "n2"} { // Open refuses n2: the directory is that of n1
+		peers, clients := newCountedListener(t), newCountedListener(t)
+		m, err := embed.Start(t.Context(), embed.Config{
+			Name: name, DataDir: dir, Standalone: true, TickInterval: tick, PeerListener: peers, ClientListener: clients,
+		})
+		if err == nil {
+			err = m.Close()
+		}
+		if (err != nil) != (name == "n2") {
+			t.Fatalf("%s: error %v", name, err)
+		}
+		if p, c := peers.closes.Load(), clients.closes.Load(); p != 1 || c != 1 {
+			t.Errorf("%s has closed PeerListener %d times, and ClientListener %d times", name, p, c)
+		}
+	}
+}
+
+// The first start needs all members. While one is missing, everything that an operator
+// looks at names it, with its address and the reason.
+func TestFirstStartNamesWhoIsMissing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2", "n3")
+	_ = s.held["n3"].Close() // nobody listens there
+	delete(s.held, "n3")
+	m := s.open("n1")
+	s.open("n2")
+	want := "waits for n3 (" + s.addrs["n3"] + ": connection refused)"
+	ctx := t.Context()
+
+	var health *client.HealthStatus
+	eventually(t, "health says "+want, func() bool {
+		var err error
+		health, err = m.Client().Health(ctx, &client.HealthRequest{})
+		return errors.Is(err, client.ErrUnavailable) && strings.HasSuffix(health.Message, want)
+	})
+	status, err := m.Client().GetStatus(ctx, &client.GetStatusRequest{})
+	if err != nil || status.RaftStatus.NodeID != "n1" || status.Health.Message != health.Message {
+		t.Errorf("status: %+v, %v", status, err)
+	}
+	answer := httptest.NewRecorder()
+	m.HealthHandler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/", nil))
+	if got := answer.Body.String(); answer.Code != http.StatusServiceUnavailable || !strings.Contains(got, want) {
+		t.Errorf("health over HTTP: %d %q", answer.Code, got)
+	}
+	eventually(t, "a call says "+want, func() bool {
+		brief, cancel := context.WithTimeout(ctx, 10*time.Millisecond) // may be over before the call begins
+		defer cancel()
+		_, err := m.Client().Acquire(brief, &client.AcquireRequest{LockID: "a", ClientID: "c"})
+		return err != nil && strings.Contains(err.Error(), want)
+	})
+	eventually(t, "the log says for whom n1 waits", func() bool {
+		return s.log.says("waits for another member", "peer=n3", "address="+s.addrs["n3"], "connection refused")
+	})
+}
+
+func TestStartNamesWhoIsMissing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	_ = s.held["n2"].Close() // nobody listens there
+	delete(s.held, "n2")
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer cancel()
+		eventually(t, "the member waits", func() bool { return s.log.says("waits for another member") })
+	}()
+	m, err := embed.Start(ctx, s.config("n1"))
+	if err == nil {
+		_ = m.Close()
+		t.Fatal("started")
+	}
+	if want := "waits for n2 (" + s.addrs["n2"] + ": connection refused)"; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), want) {
+		t.Errorf("the error does not say %q: %v", want, err)
+	}
+}
+
+// A child process that the host is starting keeps the ports of a closed member for a moment.
+func TestOpenWaitsForAPortThatLingers(t *testing.T) {
+	peers, clients := testport.Reserve(t), testport.Reserve(t)
+	for _, addr := range []string{peers, clients} {
+		synctest.Test(t, func(t *testing.T) {
+			lingering, err := net.Listen("tcp", addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer lingering.Close()
+			time.AfterFunc(100*time.Millisecond, func() { _ = lingering.Close() })
+			m := openMember(t, embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenPeer: peers, ListenClient: clients})
+			if err := m.Close(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// wire passes connections on to a member until it is cut: one direction between
+// two members, as every member dials its own streams.
+type wire struct {
+	listener net.Listener
+	target   string
+	work     sync.WaitGroup
+
+	mu    sync.Mutex
+	isCut bool
+	conns map[net.Conn]bool
+}
+
+func newWire(tb testing.TB, target string) *wire {
+	tb.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	w := &wire{listener: l, target: target, conns: map[net.Conn]bool{}}
+	w.work.Go(w.accept)
+	tb.Cleanup(func() {
+		_ = l.Close()
+		w.cut()
+		w.work.Wait()
+	})
+	return w
+}
+
+// cut breaks the connections; new ones are closed at once until mend.
+func (w *wire) cut() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isCut = true
+	for c := range w.conns {
+		_ = c.Close()
+	}
+	clear(w.conns)
+}
+
+func (w *wire) mend() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isCut = false
+}
+
+func (w *wire) accept() {
+	for {
+		near, err := w.listener.Accept()
+		if err != nil {
+			return
+		}
+		far, err := net.Dial("tcp", w.target)
+		if err != nil || !w.keep(near, far) {
+			_ = near.Close()
+			if far != nil {
+				_ = far.Close()
+			}
+		}
+	}
+}
+
+func (w *wire) keep(near, far net.Conn) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isCut {
+		return false
+	}
+	w.conns[near], w.conns[far] = true, true
+	w.work.Go(func() { w.pass(near, far) })
+	w.work.Go(func() { w.pass(far, near) })
+	return true
+}
+
+func (w *wire) pass(from, to net.Conn) {
+	_, _ = io.Copy(to, from) // its end is all that matters
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, _ = from.Close(), to.Close()
+	delete(w.conns, from)
+	delete(w.conns, to)
+}
+
+// wired is a started cluster of three whose streams all go over wires.
+type wired struct {
+	*site
+	members map[string]*embed.Member
+	wires   map[string]*wire // by "from to"
+}
+
+func newWired(t *testing.T, adjust func(*embed.Config)) *wired {
+	t.Helper()
+	w := &wired{site: newSite(t, names(3)...), wires: map[string]*wire{}}
+	w.adjust = func(cfg *embed.Config) {
+		for to, addr := range cfg.InitialCluster {
+			if key := cfg.Name + " " + to; to != cfg.Name {
+				if w.wires[key] == nil {
+					w.wires[key] = newWire(t, addr)
+				}
+				cfg.InitialCluster[to] = w.wires[key].listener.Addr().String()
+			}
+		}
+		cfg.ListenPeer = ""
+		if cfg.PeerListener == nil {
+			cfg.ListenPeer = w.addrs[cfg.Name]
+		}
+		adjust(cfg)
+	}
+	w.members = w.start(names(3)...)
+	return w
+}
+
+// Streams break all the time, and nobody loses a call by it.
+func TestCallsWhileStreamsBreak(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("short")
+	}
+	w := newWired(t, func(cfg *embed.Config) { cfg.RequestTimeout = patience })
+	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	defer cancel()
+	var load sync.WaitGroup
+	begun, stop := make(chan struct{}, 64), make(chan struct{})
+	for name, m := range w.members {
+		for i := range 4 {
+			load.Go(func() {
+				// The streams break more often than the default allows for.
+				c, policy := m.Client(), client.DefaultRetryPolicy()
+				policy.MaxRetries = 1000
+				c.SetRetryPolicy(policy)
+				id := fmt.Sprintf("%s-%d", name, i)
+				if err := pairsUntil(ctx, c, id, begun, stop); err != nil {
+					t.Errorf("%s: %v", id, err)
+				}
+			})
+		}
+	}
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
+	for range 5 {
+		for _, wire := range w.wires {
+			wire.cut()
+			<-ticker.C
+			wire.mend()
+			<-ticker.C
+		}
+	}
+	close(stop)
+	load.Wait()
 }

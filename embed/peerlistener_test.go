@@ -2,11 +2,13 @@ package embed_test
 
 import (
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -84,5 +86,53 @@ func TestTemporaryErrorAndCloseOfThePeerListenerAreNoWarning(t *testing.T) {
 	}
 	if _, text := health(m); strings.Contains(text, listenerWarning) {
 		t.Errorf("health says %q", text)
+	}
+}
+
+func TestPeersAreHeardAfterAFailedAccept(t *testing.T) {
+	t.Parallel()
+	m := startListening(t, embed.Config{PeerListener: newStarvedListener(t)})
+	conn, err := net.Dial("tcp", m.PeerAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadFull(conn, make([]byte, 1)); err != nil { // a server of HTTP/2 speaks first
+		t.Errorf("the member does not answer at its peer port: %v", err)
+	}
+}
+
+func TestPeersWithoutAnAddressAreServed(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	s.adjust = func(cfg *embed.Config) { cfg.PeerListener = anonymousListener{cfg.PeerListener} }
+	s.start("n1", "n2")
+}
+
+func TestPeerWithoutAnAddressKeepsNobodyOut(t *testing.T) {
+	t.Parallel()
+	tcp, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := startListening(t, embed.Config{PeerListener: proxied{tcp}})
+	var last net.Conn
+	for range 2 { // the first stays silent
+		conn, err := net.Dial("tcp", m.PeerAddr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		last = conn
+	}
+	_ = last.SetDeadline(time.Now().Add(30 * time.Second))
+	if _, err := last.Write([]byte{0}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := last.Read(make([]byte, 1)); err != nil { // a server of HTTP/2 speaks first
+		t.Errorf("the member does not answer the second peer: %v", err)
 	}
 }

@@ -155,3 +155,19 @@ func TestManyLongWaits(t *testing.T) {
 		t.Errorf("no line %q in\n%s", line, got)
 	}
 }
+
+type oddNames struct{ client.Metrics }
+
+func (oddNames) Snapshot() client.MetricsSnapshot {
+	s := client.MetricsSnapshot{}
+	s.Operations = map[string]client.OperationMetrics{"a\xff": {}}
+	return s
+}
+
+func TestANameThatIsNoUTF8(t *testing.T) {
+	r := prometheus.NewPedanticRegistry()
+	r.MustRegister(prommetrics.New(oddNames{}))
+	if _, err := r.Gather(); err != nil {
+		t.Error(err)
+	}
+}

@@ -2,6 +2,7 @@ package hostile
 
 import (
 	"context"
+	"net"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -11,10 +12,12 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/pb"
@@ -118,5 +121,58 @@ func TestWatchOfAStrangerClaimsNoConnection(t *testing.T) {
 	}
 	if claimed.Load() {
 		t.Error("the stranger has claimed its connection")
+	}
+}
+
+// panicsAtRequest and panicsAtReply are streams of a host's interceptor that has a bug.
+type (
+	panicsAtRequest struct{ grpc.ServerStream }
+	panicsAtReply   struct{ grpc.ServerStream }
+)
+
+func (panicsAtRequest) RecvMsg(any) error { panic("a bug of the host") }
+func (panicsAtReply) SendMsg(any) error   { panic("a bug of the host") }
+
+// A stream is read and written on goroutines of its own. No interceptor can recover their panics.
+func TestPanicOfAnInterceptorEndsOnlyItsStream(t *testing.T) {
+	for name, wrap := range map[string]func(grpc.ServerStream) grpc.ServerStream{
+		"request": func(s grpc.ServerStream) grpc.ServerStream { return panicsAtRequest{s} },
+		"reply":   func(s grpc.ServerStream) grpc.ServerStream { return panicsAtReply{s} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			faulty := func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+				defer func() { _ = recover() }()
+				return next(srv, wrap(s))
+			}
+			m := openMemberWith(t, embed.Config{
+				ListenClient: "127.0.0.1:0", Stream: client.StreamOn, ServerOptions: []grpc.ServerOption{grpc.StreamInterceptor(faulty)},
+			})
+			stream, err := pb.NewCallsClient(dialGRPC(t, m, insecure.NewCredentials())).Open(t.Context())
+			for err == nil {
+				_, err = stream.Recv()
+			}
+			if status.Code(err) != codes.Internal {
+				t.Errorf("the stream has ended with %v, want Internal", err)
+			}
+			mustServe(t, m.ClientAddr())
+		})
+	}
+}
+
+// Behind a proxy, an interceptor may tell the gate the client's real address.
+func TestConnectionsCountIfAnInterceptorReplacesThePeer(t *testing.T) {
+	replace := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		return handle(peer.NewContext(ctx, &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}), req)
+	}
+	m := openMemberWith(t, embed.Config{
+		ListenClient: "127.0.0.1:0", ServerOptions: []grpc.ServerOption{grpc.UnaryInterceptor(replace)},
+		Authorize: func(context.Context, access.Call) (access.Rights, error) {
+			return access.Rights{Identity: "billing", Limits: access.Limits{Connections: 2}}, nil
+		},
+	})
+	for i, want := range []codes.Code{codes.OK, codes.OK, codes.ResourceExhausted} {
+		if _, err := pb.NewRaftLockClient(dialGRPC(t, m, insecure.NewCredentials())).Ping(t.Context(), &pb.PingRequest{}); status.Code(err) != want {
+			t.Errorf("a call on connection %d ends with %v, want %v", i+1, err, want)
+		}
 	}
 }

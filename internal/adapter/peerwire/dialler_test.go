@@ -2,10 +2,13 @@ package peerwire
 
 import (
 	"context"
+	"crypto"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"net"
+	"net/url"
 	"strings"
 	"syscall"
 	"testing"
@@ -284,4 +287,39 @@ func TestOtherProtocolsAreNotOffered(t *testing.T) {
 	server, addr := open(t, "", Config{TLS: sourceOf(t, config)}, defaultLimits)
 	serve(t, server, echoAll)
 	echoes(t, server, addr)
+}
+
+func TestBadAddressRefusesHostsThatCannotExist(t *testing.T) {
+	label := strings.Repeat("a", 63)
+	for bad, hosts := range map[bool][]string{
+		false: {"", "10.0.0.1", "::1", "fe80::1%eth0", "n1", "N-1.example.com.", "app_db_1", "1.example", "3f2a", label + ".com"},
+		true:  {" n1", "n 1", "n1\n", "a..b", ".", ".a", "a/b", "n2=host", "*.example", "10.0.0.256", "10.0.1", "::g", label + "a", strings.Repeat(label+".", 4)},
+	} {
+		for _, host := range hosts {
+			if why := new(Transport).BadAddress(net.JoinHostPort(host, "7101")); (why != "") != bad {
+				t.Errorf("host %q: the refusal is %q", host, why)
+			}
+		}
+	}
+}
+
+// A stranger listens at the address of a member that is down. The error of TLS repeats
+// what is wrong in its certificate, and each member logs that error once a second.
+func TestStrangerCannotMakeADialErrorLong(t *testing.T) {
+	ca := certtest.NewCA(t, "test CA")
+	shown := certtest.NewCA(t, "its own CA").Certificate(t, certtest.Leaf{Name: "stranger"})
+	key := shown.PrivateKey.(crypto.Signer)
+	broken := &x509.Certificate{URIs: []*url.URL{{Opaque: strings.Repeat("\x01", 100_000)}}}
+	var err error
+	if shown.Certificate[0], err = x509.CreateCertificate(rand.Reader, broken, broken, key.Public(), key); err != nil {
+		t.Fatal(err)
+	}
+	stranger, addr := open(t, "", Config{TLS: sourceOf(t, &tls.Config{Certificates: []tls.Certificate{shown}})}, defaultLimits)
+	serve(t, stranger, echoAll)
+	member, _ := open(t, "", Config{TLS: sourceOf(t, ca.Mutual(t, "member"))}, defaultLimits)
+	for err := refused(t, member, addr, "TLS handshake"); err != nil; err = errors.Unwrap(err) { // the log has the innermost
+		if n := len(err.Error()); n > 4<<10 {
+			t.Fatalf("the error has %d bytes: %.200v", n, err)
+		}
+	}
 }

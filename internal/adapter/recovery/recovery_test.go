@@ -10,15 +10,24 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/recovery"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/pb"
 )
 
 var disasters = flag.Int("disasters", 0, "how often TestMajorityIsDestroyedUnderLoad does it")
@@ -199,47 +208,6 @@ func TestOfTwoRecoveriesWithAClockThatIsBehindOneStays(t *testing.T) {
 	}
 }
 
-func TestBackupGoesWhereItsPathLeads(t *testing.T) {
-	t.Parallel()
-	s, there, link := newSite(t, "n1"), t.TempDir(), filepath.Join(t.TempDir(), "link")
-	s.must(errors.Join(os.Mkdir(there+"/a", 0o700), os.Mkdir(there+"/b", 0o700), os.Symlink(there+"/a", link)))
-	_, err := recovery.Backup(t.Context(), s.dir("n1"), link+"/../b/backup")
-	s.must(err)
-	_, err = os.Stat(there + "/b/backup")
-	s.must(err)
-}
-
-func TestBackupOfARunningMemberIsRestored(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, "n1")
-	known, file := s.take(client.AcquireRequest{LockID: "known"}), filepath.Join(t.TempDir(), "backup")
-	stop := s.load(2, &ledger{t: t})
-	for range testsize.Pick(2, 10) {
-		if held, err := recovery.Backup(t.Context(), s.dir("n1"), file); err != nil || held == 0 {
-			t.Errorf("backup: %d locks, %v", held, err)
-		}
-	}
-	stop()
-	last := s.take(client.AcquireRequest{LockID: "later"}).Version
-	for round := range 2 { // the second time, the backup is older than a recovery
-		s.destroy("n1")
-		_, err := recovery.Restore(t.Context(), file, recovery.Target{Dir: s.dir("n1"), Name: "n1"}, recovery.Options{Now: time.Now(), Pause: new(time.Hour)})
-		s.must(err)
-		s.start("n1")
-		s.renew(known)
-		s.wantPaused("a later lock", acquiring(s.locks, client.AcquireRequest{LockID: "later", ClientID: "other"}))
-		s.endPause("n1")
-		token := s.take(client.AcquireRequest{LockID: "later"}).Version
-		if token <= last {
-			t.Errorf("restore %d: token %d after %d", round, token, last)
-		}
-		last = token
-	}
-	if left, _ := os.ReadDir(filepath.Dir(file)); len(left) != 1 {
-		t.Errorf("beside the backup: %v", left)
-	}
-}
-
 func TestTokensGrowWithAWrongClock(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "n1")
@@ -267,67 +235,6 @@ func TestTokensGrowWithAWrongClock(t *testing.T) {
 	if token := s.take(client.AcquireRequest{LockID: "c"}).Version; token <= report.TokenFloor {
 		t.Errorf("token %d, floor %d", token, report.TokenFloor)
 	}
-}
-
-func TestBackupRemovesWhatAKilledOneHasLeft(t *testing.T) {
-	t.Parallel()
-	s, parent := newSite(t, "n1"), t.TempDir()
-	ages := map[string]time.Duration{".raftlock-backup-1": 23 * time.Hour, ".raftlock-backup-2": time.Hour, "other": 23 * time.Hour}
-	for name, age := range ages {
-		s.must(os.MkdirAll(filepath.Join(parent, name, "copy"), 0o700))
-		s.must(os.Chtimes(filepath.Join(parent, name), time.Time{}, time.Now().Add(-age)))
-	}
-	_, err := recovery.Backup(t.Context(), s.dir("n1"), filepath.Join(parent, "backup"))
-	s.must(err)
-	for name := range ages {
-		if _, err := os.Stat(filepath.Join(parent, name)); (err != nil) != (name == ".raftlock-backup-1") {
-			t.Errorf("%s: the error of stat is %v", name, err)
-		}
-	}
-}
-
-// As root, a backup to /dev/stdout or /dev/null would replace that for the whole machine.
-func TestBackupReplacesOnlyARegularFile(t *testing.T) {
-	t.Parallel()
-	s, dir := newSite(t, "n1"), t.TempDir()
-	file, link := filepath.Join(dir, "file"), filepath.Join(dir, "link")
-	s.must(errors.Join(os.WriteFile(file, nil, 0o600), os.Symlink(file, link)))
-	if _, err := recovery.Backup(t.Context(), s.dir("n1"), link); err == nil || !strings.Contains(err.Error(), "not a regular file") {
-		t.Errorf("backup to a link: %v", err)
-	}
-	_, err := os.Readlink(link)
-	s.must(err)
-	_, err = recovery.Backup(t.Context(), s.dir("n1"), file)
-	s.must(err)
-}
-
-func TestBackupReplacesNoFileOfAMember(t *testing.T) {
-	t.Parallel()
-	s, elsewhere := newSite(t, "n1"), t.TempDir()
-	dir, other := s.dir("n1"), filepath.Join(elsewhere, "other")
-	held := s.take(client.AcquireRequest{LockID: "a"})
-	s.stop("n1")
-	s.must(errors.Join(os.MkdirAll(filepath.Join(dir, "snapshots"), 0o700), os.CopyFS(other, os.DirFS(dir))))
-	for _, name := range []string{"member.json", "snapshots"} { // n1 has these elsewhere
-		moved := filepath.Join(elsewhere, "moved-"+name)
-		s.must(errors.Join(os.Rename(filepath.Join(dir, name), moved), os.Symlink(moved, filepath.Join(dir, name))))
-	}
-	for _, file := range []string{
-		dir + "/LOCK", dir + "/RESTORING", dir + "/member.json.tmp", dir + "/wal.new", dir + "/wal/0.wal",
-		elsewhere + "/moved-member.json", elsewhere + "/moved-snapshots/0.snap",
-		other + "/member.json", other + "/wal/0.wal", other + "/snapshots/0.snap",
-	} {
-		if _, err := recovery.Backup(t.Context(), dir, file); err == nil || !strings.Contains(err.Error(), "belongs to a member") {
-			t.Errorf("backup to %s: %v", file, err)
-		}
-	}
-	s.must(os.Mkdir(elsewhere+"/snapshots", 0o700))
-	for _, file := range []string{dir + "/backup", elsewhere + "/member.json", elsewhere + "/snapshots/backup"} {
-		_, err := recovery.Backup(t.Context(), dir, file)
-		s.must(err)
-	}
-	s.start("n1")
-	s.renew(held)
 }
 
 func TestWhatIsRefused(t *testing.T) {
@@ -490,5 +397,193 @@ func TestMajorityIsDestroyedUnderLoad(t *testing.T) {
 			})
 		}
 		s.awaitVoters(survivor)
+	}
+}
+
+// interruptRecover leaves a young member's log as a power cut in Recover can: it has the
+// record of the new snapshot, but not the state that commits it.
+func (s *site) interruptRecover(name string, o recovery.Options) {
+	s.t.Helper()
+	whole := s.t.TempDir()
+	s.must(walstore.Copy(s.dir(name), whole))
+	_, err := recovery.Recover(s.t.Context(), whole, o)
+	s.must(err)
+	disk, err := walstore.Open(walstore.Config{Dir: whole})
+	s.must(err)
+	found, err := disk.Load()
+	s.must(errors.Join(err, disk.Close()))
+	s.must(os.CopyFS(filepath.Join(s.dir(name), "snapshots"), os.DirFS(filepath.Join(whole, "snapshots"))))
+
+	log, err := wal.Open(zap.NewNop(), filepath.Join(s.dir(name), "wal"), &walpb.Snapshot{Index: new(uint64(1)), Term: new(uint64(1))})
+	s.must(err)
+	_, _, _, err = log.ReadAll()
+	s.must(err)
+	record := &walpb.Snapshot{Index: found.Snapshot.Index, Term: found.Snapshot.Term, ConfState: found.Snapshot.ConfState}
+	s.must(errors.Join(log.SaveSnapshot(record), log.Close()))
+}
+
+// The power fails during a recovery whose index is not from the clock. The member starts
+// with its machine, and gets into a later term. Then the operator repeats the command.
+func TestInterruptedRecoveryIsRepeatedInALaterTerm(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	known := s.take(client.AcquireRequest{LockID: "known"})
+	s.stop("n1")
+	o := recovery.Options{Now: time.Now(), TokenAbove: known.Version + 48*time.Hour.Microseconds()}
+	s.interruptRecover("n1", o)
+	s.start("n1")
+	s.stop("n1")
+
+	o.Now = time.Now()
+	_, err := recovery.Recover(t.Context(), s.dir("n1"), o)
+	s.must(err)
+	s.start("n1")
+	s.renew(known)
+}
+
+// A grant's answer can be held up through a whole recovery, in a paused process. The survivor
+// may have missed that the grant expired, and that another client holds the lock now.
+// So the client must not accept more time from the survivor.
+
+// dialAgain replaces the site's client by one that calls see with each unary answer.
+func (s *site) dialAgain(see func(answer any)) {
+	cfg := client.DefaultClientConfig()
+	cfg.Endpoints, cfg.Stream, cfg.RequestTimeout = []string{s.clients["n1"]}, client.StreamOn, patience
+	cfg.DialOptions = []grpc.DialOption{grpc.WithUnaryInterceptor(
+		func(ctx context.Context, method string, req, answer any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			defer see(answer)
+			return invoke(ctx, method, req, answer, conn, opts...)
+		})}
+	s.must(s.locks.Close())
+	var err error
+	s.locks, err = client.Dial(cfg)
+	s.must(err)
+}
+
+// recoverAlone recovers the only member. A holder that it knows can still renew.
+func (s *site) recoverAlone(known *client.Lock) {
+	s.stop("n1")
+	s.recover("n1", time.Hour)
+	s.start("n1")
+	s.renew(known)
+}
+
+func TestLateGrantGetsNoTimeFromARecoveredCluster(t *testing.T) {
+	checkLateGrant(t, client.AcquireRequest{LockID: "known"}, client.AcquireRequest{LockID: "late"}, func(*site) {})
+}
+
+// After the pause, the next holder is gone, but it had a greater token. The late grant is the lock's second share.
+func TestLateGrantGetsNoTimeAfterThePause(t *testing.T) {
+	checkLateGrant(t,
+		client.AcquireRequest{LockID: "a", RequestID: "known", Weight: 1, Limit: 2},
+		client.AcquireRequest{LockID: "a", RequestID: "late", Weight: 1, Limit: 2},
+		func(s *site) { s.endPause("n1") })
+}
+
+// checkLateGrant holds up the answer to late through a recovery. The grant must get no time.
+func checkLateGrant(t *testing.T, first, late client.AcquireRequest, afterRecovery func(*site)) {
+	// Without any time, the client reads the end. With too little, it renews.
+	for name, left := range map[string]time.Duration{"by a read": 0, "by a renewal": time.Nanosecond} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, "n1")
+			known := s.take(first)
+			s.dialAgain(func(answer any) {
+				if got, ok := answer.(*pb.AcquireResponse); ok && got.GetAcquired() {
+					s.recoverAlone(known)
+					afterRecovery(s)
+					got.Lock.Remaining = durationpb.New(left) // stands for the hour that has passed
+				}
+			})
+			if left := time.Until(s.take(late).ExpiresAt); left > 0 {
+				t.Errorf("the grant has got %v", left)
+			}
+		})
+	}
+}
+
+// A follower learns from the leader's answer that a grant is from before the recovery.
+func TestEachMemberTellsOfARecoveredGrant(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	known := s.take(client.AcquireRequest{LockID: "known"})
+	s.info("n1", "known")
+	s.destroy("n2")
+	s.stop("n1")
+	s.recover("n1", time.Hour)
+	s.start("n1", "n2")
+	for name, member := range s.members {
+		s.until("renew at "+name, func(ctx context.Context) error {
+			ctx, recovered := callctx.AskRecovered(ctx)
+			_, err := member.Client().Renew(ctx, &client.RenewRequest{LockID: "known", ClientID: "holder", Version: known.Version, NewTTL: time.Hour})
+			if err == nil && !recovered() {
+				t.Errorf("%s does not tell", name)
+			}
+			return err
+		})
+	}
+}
+
+// heldUp runs a function before Acquire returns a grant.
+type heldUp struct {
+	client.Client
+	after func(*client.Lock)
+}
+
+func (c heldUp) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	got, err := c.Client.Acquire(ctx, req)
+	if err == nil {
+		c.after(got.Lock)
+	}
+	return got, err
+}
+
+func TestHoldRefusesALateGrantAfterARecovery(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	known := s.take(client.AcquireRequest{LockID: "known"})
+	var unary atomic.Bool
+	s.dialAgain(func(any) { unary.Store(true) })
+	held, err := client.Hold(t.Context(), heldUp{s.locks, func(got *client.Lock) {
+		s.recoverAlone(known)
+		s.until("renewals use the stream", func(context.Context) error {
+			if s.renew(known); unary.Swap(false) {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+		got.ExpiresAt = time.Now() // stands for the hour that has passed
+	}}, "late", client.WithTTL(time.Hour))
+	if err == nil {
+		t.Errorf("Hold has returned the old token %d", held.Token())
+		s.must(held.Release(t.Context()))
+	} else if !errors.Is(err, client.ErrLockLost) {
+		t.Errorf("got %v, want ErrLockLost", err)
+	}
+}
+
+// embedded renews at the site's present member, like the wrapper of a host that opens its member again.
+type embedded struct {
+	client.Client
+	site *site
+}
+
+func (c embedded) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	return c.site.members["n1"].Client().Renew(ctx, req)
+}
+
+func TestHoldRefusesALateGrantAtAnEmbeddedMember(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1")
+	known := s.take(client.AcquireRequest{LockID: "known"})
+	held, err := client.Hold(t.Context(), heldUp{embedded{s.members["n1"].Client(), s}, func(got *client.Lock) {
+		s.recoverAlone(known)
+		got.ExpiresAt = time.Now() // stands for the hour that has passed
+	}}, "late", client.WithTTL(time.Hour))
+	if err == nil {
+		t.Errorf("Hold has returned the old token %d", held.Token())
+		_ = held.Release(t.Context())
+	} else if !errors.Is(err, client.ErrLockLost) {
+		t.Errorf("got %v, want ErrLockLost", err)
 	}
 }

@@ -150,3 +150,20 @@ func FuzzDecodeIdentity(f *testing.F) {
 		}
 	})
 }
+
+// Whoever changes Identity changes the disk format: an older build refuses a
+// field that it does not know.
+func TestGoldenIdentity(t *testing.T) {
+	file, err := os.ReadFile(filepath.Join(goldenDir, identityName))
+	must(t, err)
+	id, err := decodeIdentity(file)
+	must(t, err)
+	want := storagetest.ID()
+	want.Started = true
+	if !sameIdentity(id, want) {
+		t.Errorf("read %+v, want %+v", id, want)
+	}
+	if again, err := encodeIdentity(id); err != nil || string(again) != string(file) {
+		t.Errorf("written as %s, %v, want %s", again, err, file)
+	}
+}

@@ -3,19 +3,30 @@ package peers
 import (
 	"context"
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"io"
+	"log/slog"
 	"maps"
+	"runtime"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -265,4 +276,315 @@ func peerFrames() (frames []frame.Frame) {
 	}
 	app := &raftpb.Message{Type: raftpb.MsgApp.Enum(), Term: new(uint64(1)), Entries: []*raftpb.Entry{{Index: new(uint64(1)), Data: []byte("x")}}}
 	return append(frames, frame.Frame{Messages: []*raftpb.Message{app}})
+}
+
+// A stranger can send hundreds of hellos at once. If each takes long, the member starves. The
+// test counts bytes, since they do not depend on the machine.
+func TestHelloOfAStrangerCostsLittle(t *testing.T) {
+	const size = 120 << 10 // embed lets that much pass
+	var keys strings.Builder
+	for i := 0; keys.Len() < size; i++ {
+		fmt.Fprintf(&keys, `"%x":{},`, i)
+	}
+	long := strings.Repeat("\x7f", size)
+	n := startMember(t, storage.NewMemoryStorage(), nil)
+	for what, fields := range map[string]string{
+		"a long name":         `"name":"` + long + `"`,
+		"a long cluster name": `"cluster_name":"` + long + `"`,
+		"a long target":       `"target":"` + long + `"`,
+		"no UTF-8":            `"client_address":"` + strings.Repeat("\xff", size) + `"`,
+		"many names":          `"initial":[` + strings.Repeat(`"",`, size/3) + `""]`,
+		"many wrong values":   `"client_address":"\\","initial":[` + strings.Repeat(`1,`, size/2) + `1]`,
+		"many members":        `"members":{` + keys.String() + `"":{}}`,
+	} {
+		said := []byte(`{"protocol":2,"entries":2,"cluster_name":"c",` + fields + `}`)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		n.peers.Accept(&recited{frames: [][]byte{said}})
+		runtime.ReadMemStats(&after)
+		if took := after.TotalAlloc - before.TotalAlloc; took > 4*size {
+			t.Errorf("a hello of %d bytes with %s takes %d bytes", len(said), what, took)
+		}
+	}
+}
+
+func TestHelloOfALargeClusterIsNotTooCostly(t *testing.T) {
+	h := bootstrap.Hello{Addresses: map[string]string{}}
+	h.Members = map[string]storage.MemberID{}
+	for i := range 100 {
+		h.Name = fmt.Sprintf("%s%02d", strings.Repeat("<", 62), i)
+		h.Initial, h.Configured = append(h.Initial, h.Name), append(h.Configured, h.Name)
+		h.Members[h.Name] = storage.MemberID{NodeID: 1, Incarnation: 1}
+		h.Addresses[h.Name] = strings.Repeat(`",[{\`, 100) + "\xff"
+	}
+	h.Target, h.ClusterName = h.Name, h.Name
+	said, err := h.Encode()
+	if err == nil {
+		_, err = bootstrap.DecodeHello(said)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLargeHellosTakeTurns(t *testing.T) {
+	b := newBesieged(t)
+	large := append(b.says(bootstrap.Asks)[0], strings.Repeat(" ", smallHello)...)
+	answers := func(hello []byte) int {
+		stream := &wrongCertificate{recited: recited{frames: [][]byte{hello}}}
+		b.node.peers.Accept(stream)
+		return len(stream.heard)
+	}
+	turns := &b.node.peers.hellos
+	turns.large.turn <- struct{}{}
+	var waiting sync.WaitGroup
+	for range maxLargeHellos {
+		waiting.Go(func() {
+			if answers(large) != 1 {
+				t.Error("a large hello gets no answer after its turn")
+			}
+		})
+	}
+	for turns.large.waiting.Load() < maxLargeHellos {
+		runtime.Gosched()
+	}
+	if answers(large) != 0 {
+		t.Error("large hellos pile up")
+	}
+	if answers(b.says(bootstrap.Asks)[0]) != 1 {
+		t.Error("a small hello gets no answer")
+	}
+	<-turns.large.turn
+	waiting.Wait()
+}
+
+// A small hello can take over half a millisecond. With 240 at once, followers gave up their leader.
+func TestSmallHellosTakeTurns(t *testing.T) {
+	turns := newHelloTurns()
+	results := make(chan error, maxSmallHellos+1)
+	turns.small.turn <- struct{}{}
+	for range cap(results) {
+		go func() {
+			_, err := turns.decode(&recited{}, []byte("{}"))
+			results <- err
+		}()
+	}
+	if <-results == nil { // only the one that is too many may return
+		t.Error("a small hello needs no turn")
+	}
+	<-turns.small.turn
+	for range maxSmallHellos {
+		if err := <-results; err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// leaving is a stream whose connection is closed with gone.
+type leaving struct {
+	recited
+	gone chan struct{}
+}
+
+func (l *leaving) Gone() <-chan struct{} { return l.gone }
+
+// A stranger can say hello and hang up faster than hellos are decoded. If those stayed, they
+// would fill the queue, and no member could open a stream.
+func TestHellosOfClosedConnectionsKeepNoMemberOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBesieged(t)
+		hello := b.says(bootstrap.Asks)[0]
+		queue, gone := b.node.peers.hellos.small, make(chan struct{})
+		queue.turn <- struct{}{}
+		for range queue.most {
+			go b.node.peers.Accept(&leaving{recited{frames: [][]byte{hello}}, gone})
+		}
+		synctest.Wait()
+		close(gone)
+		synctest.Wait()
+		member := &wrongCertificate{recited: recited{frames: [][]byte{hello}}} // it keeps the answer
+		go b.node.peers.Accept(member)
+		synctest.Wait()
+		<-queue.turn
+		if synctest.Wait(); len(member.heard) != 1 {
+			t.Errorf("a hello of %d bytes gets no answer", len(hello))
+		}
+	})
+}
+
+// Whoever can open a connection to a member can say that the cluster knows it with
+// another disk, or has removed it. A member that holds data asks the others itself, and
+// believes what they answer at the addresses that it knows.
+func TestNoHelloEndsAMemberThatHoldsData(t *testing.T) {
+	b := newBesieged(t)
+	mine := b.node.bootstrap.Hello("n2", bootstrap.Asks)
+	for name, forge := range map[string]func(*bootstrap.Hello){
+		"another disk": func(h *bootstrap.Hello) { h.Members["n1"] = storage.MemberID{NodeID: 5, Incarnation: 5} },
+		"replaced": func(h *bootstrap.Hello) {
+			h.Members["n1"], h.MembersAt = storage.MemberID{NodeID: 5, Incarnation: 5}, h.MembersAt+1
+		},
+		"removed": func(h *bootstrap.Hello) { delete(h.Members, "n1"); h.MembersAt++ },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := b.n2
+			h.Members, h.MembersAt = maps.Clone(mine.Members), mine.MembersAt
+			forge(&h)
+			said, err := h.Encode()
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.node.peers.Accept(&recited{frames: [][]byte{said}})
+			b.requireService(t)
+		})
+	}
+}
+
+// wrongCertificate is a stream of somebody whose certificate is good for another host.
+type wrongCertificate struct {
+	recited
+	asked string
+	heard [][]byte
+}
+
+func (w *wrongCertificate) SpeaksFor(_, addr string) error {
+	w.asked = addr
+	return errors.New("certificate is valid for web-1, not somewhere")
+}
+
+func (w *wrongCertificate) Send(frame []byte) error {
+	w.heard = append(w.heard, frame)
+	return nil
+}
+
+// Clients may have certificates of the same authority. With one of these nobody is a
+// member, nor learns the numbers by which members know each other.
+func TestCertificateMustBeThatOfTheMember(t *testing.T) {
+	b := newBesieged(t)
+	stream := &wrongCertificate{recited: recited{frames: b.says(bootstrap.SendsRaft)}}
+	b.node.peers.Accept(stream)
+	if stream.asked != "somewhere" || len(stream.heard) != 1 {
+		t.Fatalf("asked for %q, %d answers", stream.asked, len(stream.heard))
+	}
+	answer, err := bootstrap.DecodeHello(stream.heard[0])
+	if err != nil || answer.Refusal == nil || answer.ClusterID != 0 || answer.Members != nil {
+		t.Errorf("the answer is %+v, %v", answer, err)
+	}
+	mine := b.node.bootstrap.Hello("n2", bootstrap.Asks)
+	if err := mine.CheckAnswer(&answer, "n2"); !errors.Is(err, bootstrap.ErrRefused) {
+		t.Errorf("the peer takes it for %v", err)
+	}
+}
+
+// Nor does it help a client to say that it is somebody unknown, with or without an address.
+func TestCertificateOfAStrangerOpensNothing(t *testing.T) {
+	b := newBesieged(t)
+	n := startMember(t, storage.NewMemoryStorage(), nil)
+	for name, address := range map[string]string{"nowhere": "", "at its own host": "web-1:7101"} {
+		h := b.n2
+		h.Name, h.Incarnation, h.ClusterID, h.MembersAt = "n9", 9, 5, 1<<40
+		h.Members = map[string]storage.MemberID{"n1": {NodeID: 8, Incarnation: 8}, "n9": {NodeID: 9, Incarnation: 9}}
+		h.Addresses = map[string]string{"n9": address}
+		said, err := h.Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		stream := &wrongCertificate{recited: recited{frames: [][]byte{said}}}
+		n.peers.Accept(stream)
+		answer, err := bootstrap.DecodeHello(stream.heard[0])
+		if err != nil || answer.Refusal == nil || answer.Members != nil {
+			t.Errorf("%s: the answer is %+v, %v", name, answer, err)
+		}
+		if err := n.life.Ctx.Err(); err != nil {
+			t.Fatalf("%s: the member has ended: %v", name, context.Cause(n.life.Ctx))
+		}
+	}
+}
+
+// A starting member has the members of its snapshot just before its loop runs. Its log may
+// have a replacement that it has not applied yet. So it must not end the newcomer.
+func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+		start := bootstrap.New(boot, storage.Identity{
+			Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
+			Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, "n2": {NodeID: 2, Incarnation: 2}},
+		})
+		life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
+		defer life.Wait()
+		defer life.End(lifetime.ErrClosed)
+		idle := loop.New(loop.Config{Life: life, Tick: 50 * time.Millisecond, RequestTimeout: time.Minute})
+		p := New(Config{Life: life, Loop: idle, Bootstrap: start, Boot: boot})
+		p.AddPeers(&membership.Roster{Index: snapshot.FirstIndex, Members: []membership.Member{ // as Loop.Run does first
+			{Name: "n1", Node: 1, Incarnation: 1, Voter: true}, {Name: "n2", Node: 2, Incarnation: 2, Voter: true},
+		}})
+
+		hello := bootstrap.New(boot, storage.Identity{Name: "n2", ClusterName: "c", Incarnation: 3}).Hello("n1", bootstrap.Asks)
+		answer, _ := p.reply(&hello)
+		if r := answer.Refusal; r == nil || r.DiskLost && !r.Unsure {
+			t.Errorf("the refusal is %+v, although no majority was asked", r)
+		}
+	})
+}
+
+// The founder of a grown cluster restarts, and another cluster dials it by mistake. Until the
+// founder has read its members, its hello says that it is alone. That hello must not end it,
+// even if the members are read while it answers.
+func TestStartingFounderIsNoSecondCluster(t *testing.T) {
+	boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+	founder := storage.Identity{
+		Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
+		Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
+	}
+	grown := &membership.Roster{Index: 9, Members: []membership.Member{
+		{Name: "n1", Node: 1, Incarnation: 1, Voter: true}, {Name: "n2", Node: 2, Incarnation: 2, Voter: true},
+	}}
+	foreign := bootstrap.New(boot, storage.Identity{
+		Name: "n2", ClusterName: "c", ClusterID: 8, Incarnation: 4, Started: true, Joined: true, JoinedAt: 5,
+		Members: map[string]storage.MemberID{"n1": {NodeID: 3, Incarnation: 3}, "n2": {NodeID: 4, Incarnation: 4}},
+	}).Hello("n1", bootstrap.SendsRaft)
+	life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
+	defer life.End(lifetime.ErrClosed)
+	idle := loop.New(loop.Config{Life: life})
+	for range 200 {
+		start := bootstrap.New(boot, founder)
+		p := New(Config{Life: life, Loop: idle, Bootstrap: start, Boot: boot})
+		var reading sync.WaitGroup
+		reading.Go(func() { start.SetMembers(grown) })
+		for i := 0; i < 50 && start.Loading(); i++ {
+			if _, err := p.reply(&foreign); errors.Is(err, bootstrap.ErrSplit) {
+				t.Fatalf("the founder ends: %v", err)
+			}
+		}
+		reading.Wait()
+	}
+}
+
+// The founder of a grown cluster applies its log again, and has come to where n2 was added.
+// It dials n2, whose address now leads to another cluster. That answer must not end it.
+func TestFounderThatDialsFromItsOldLogIsNoSecondCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n1 := membership.Member{Name: "n1", Node: 1, Incarnation: 1, Voter: true}
+		alone := &membership.Roster{Index: 5, Members: []membership.Member{n1, {Name: "n2", Since: 5, Address: "n2"}}}
+		grown := &membership.Roster{Index: 9, Members: []membership.Member{n1, {Name: "n2", Node: 2, Incarnation: 2, Voter: true}}}
+		refusal, err := (&bootstrap.Hello{Refusal: &bootstrap.Refusal{DiskLost: true}}).Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		dial := func(context.Context, string) (Stream, error) { return &recited{frames: [][]byte{refusal}}, nil }
+		for stored, ends := range map[*membership.Roster]bool{grown: false, alone: true} {
+			boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+			start := bootstrap.New(boot, storage.Identity{
+				Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
+				Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
+			})
+			life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
+			New(Config{Life: life, Loop: loop.New(loop.Config{Life: life}), Bootstrap: start, Boot: boot, Stored: stored, Dial: dial}).AddPeers(alone)
+			time.Sleep(3 * maxRedial)
+			if why := context.Cause(life.Ctx); errors.Is(why, bootstrap.ErrSplit) != ends {
+				t.Errorf("with the members of entry %d on its disk, the founder's error is %v", stored.Index, why)
+			}
+			life.End(lifetime.ErrClosed)
+			life.Wait()
+		}
+	})
 }

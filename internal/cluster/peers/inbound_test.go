@@ -1,6 +1,7 @@
 package peers_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
@@ -225,4 +228,240 @@ func TestRemovedPeerIsNotDialedAgain(t *testing.T) {
 			t.Errorf("%d streams were opened to a member that was replaced", n)
 		}
 	})
+}
+
+// callsTap is a transport whose streams for calls a test can break and hold up.
+type callsTap struct {
+	raftlock.Transport
+	cut    atomic.Bool               // nothing can be dialed
+	opened atomic.Pointer[callsEnd]  // the last stream for calls that it has opened to n1
+	hold   atomic.Pointer[chan bool] // the next receiver waits for it, after its answer has left
+}
+
+type callsEnd struct {
+	raftlock.PeerStream
+	tap  *callsTap
+	addr string // empty at the accepting end
+}
+
+func (t *callsTap) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	if t.cut.Load() {
+		return nil, errors.New("cut")
+	}
+	s, err := t.Transport.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &callsEnd{s, t, addr}, nil
+}
+
+func (t *callsTap) Serve(accept func(raftlock.PeerStream)) error {
+	return t.Transport.Serve(func(s raftlock.PeerStream) { accept(&callsEnd{s, t, ""}) })
+}
+
+func (s *callsEnd) Send(b []byte) error {
+	isHello := bytes.Contains(b, []byte(`"calls":true`))
+	err := s.PeerStream.Send(b)
+	if isHello && s.addr == "n1" {
+		s.tap.opened.Store(s)
+	}
+	if isHello && s.addr == "" {
+		if hold := s.tap.hold.Swap(nil); hold != nil {
+			<-*hold
+		}
+	}
+	return err
+}
+
+// A CancelWait lies in a stream whose receiver does not get to run. It is repeated over the next
+// stream, and its caller joins the queue again. That stream breaks, too. Then the receiver runs.
+func TestStreamThatWasReplacedDoesNotCountAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		network, taps, nodes := memnet.New(), map[string]*callsTap{}, map[string]*raftlock.Node{}
+		must := func(_ any, err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		for name := range inMemory() {
+			taps[name] = &callsTap{Transport: network.Transport(name)}
+			n, err := raftlock.Open(raftlock.Config{
+				Name: name, InitialCluster: inMemory(), Storage: raftlock.NewMemoryStorage(), Transport: taps[name], Logger: slog.New(slog.DiscardHandler),
+			})
+			must(n, err)
+			defer n.Close()
+			nodes[name] = n
+		}
+		time.Sleep(3 * time.Second) // all streams come up
+		must(nil, nodes["n1"].TransferLeadership(t.Context(), "n1"))
+		breakStream := func() {
+			_ = taps["n2"].opened.Load().Close()
+			time.Sleep(100 * time.Millisecond)
+		}
+		cl, enqueue := nodes["n2"].Client(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "me", Timeout: time.Minute}
+		must(cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: time.Minute}))
+		must(cl.EnqueueWaiter(t.Context(), enqueue))
+
+		hold := make(chan bool)
+		taps["n1"].hold.Store(&hold)
+		breakStream()
+		time.AfterFunc(10*time.Millisecond, breakStream)
+		must(cl.CancelWait(t.Context(), &client.CancelWaitRequest{LockID: "a", ClientID: "me"}))
+		must(cl.EnqueueWaiter(t.Context(), enqueue))
+		taps["n2"].cut.Store(true)
+		breakStream()
+		close(hold)
+		time.Sleep(time.Second)
+
+		info, err := nodes["n1"].Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
+		if must(info, err); info.WaiterCount != 1 {
+			t.Errorf("%d wait, although EnqueueWaiter was acknowledged last", info.WaiterCount)
+		}
+	})
+}
+
+// latecomer is a transport whose first stream for calls from each peer breaks as soon as
+// the two have met. Its receiver does not get to run for a second.
+type latecomer struct {
+	raftlock.Transport
+	mu   sync.Mutex
+	seen map[string]bool
+}
+
+func (t *latecomer) Serve(accept func(raftlock.PeerStream)) error {
+	return t.Transport.Serve(func(s raftlock.PeerStream) { accept(&lateStream{PeerStream: s, t: t}) })
+}
+
+type lateStream struct {
+	raftlock.PeerStream
+	t     *latecomer
+	heard bool
+	late  bool
+}
+
+func (s *lateStream) Recv() ([]byte, error) {
+	b, err := s.PeerStream.Recv()
+	if err != nil || s.heard {
+		return b, err
+	}
+	s.heard = true
+	var hello struct {
+		Name  string
+		Calls bool
+	}
+	if err := json.Unmarshal(b, &hello); err == nil && hello.Calls {
+		s.t.mu.Lock()
+		defer s.t.mu.Unlock()
+		s.late = !s.t.seen[hello.Name]
+		s.t.seen[hello.Name] = true
+	}
+	return b, nil
+}
+
+func (s *lateStream) Send(b []byte) error {
+	err := s.PeerStream.Send(b)
+	if s.late {
+		s.late = false
+		<-time.After(10 * time.Millisecond)
+		_ = s.PeerStream.Close()
+		<-time.After(time.Second)
+	}
+	return err
+}
+
+// The receiver of a stream that is broken may get to run when the next one is up already.
+func TestStreamsThatComeUpInTheWrongOrder(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		network := memnet.New()
+		var members []*raftlock.Node
+		for _, name := range []string{"n1", "n2", "n3"} {
+			n, err := raftlock.Open(raftlock.Config{
+				Name: name, InitialCluster: inMemory(), Storage: raftlock.NewMemoryStorage(), Logger: slog.New(slog.DiscardHandler),
+				Transport: &latecomer{Transport: network.Transport(name), seen: map[string]bool{}},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			members = append(members, n)
+			defer n.Close()
+		}
+		time.Sleep(5 * time.Second)
+		for i, n := range members {
+			pair(t, &member{name: []string{"n1", "n2", "n3"}[i], node: n}, "a")
+		}
+	})
+}
+
+// A follower opens a stream to the leader, and is restarted with a newer build and another
+// client address. The hello on that stream arrives after those of the new process.
+func TestHelloFromBeforeARestartChangesNothing(t *testing.T) {
+	for name, p := range map[string]purpose{"raft": {Frames: true}, "calls": {Calls: true}} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newTrio(t)
+				leader, follower := c.roles()
+				p.Target = leader
+				hello := c.outdatedHello(follower, p)
+				wire := c.network.Transport("old")
+				defer func() { _ = wire.Close() }()
+				stream, err := wire.Dial(t.Context(), leader)
+				if err != nil {
+					t.Fatal(err)
+				}
+				<-time.After(time.Millisecond) // the leader accepts it
+				c.restartServing(follower, "new:7001")
+				<-time.After(2 * time.Second) // all streams come up
+				if err := stream.Send(hello); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := stream.Recv(); err != nil {
+					t.Fatalf("no answer: %v", err)
+				}
+				_ = stream.Close()
+				<-time.After(3 * time.Second)
+
+				if got := clientAddressAt(t, c.nodes[leader], follower); got != "new:7001" {
+					t.Errorf("the leader says that %s serves clients at %q", follower, got)
+				}
+				share := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Weight: 1, Limit: 2}
+				if _, err := c.nodes[leader].Client().Acquire(t.Context(), share); err != nil {
+					t.Errorf("all members are upgraded: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// outdatedHello is a member's hello as the oldest build says it, with another client address.
+func (c *trio) outdatedHello(name string, p purpose) []byte {
+	c.t.Helper()
+	said, _ := c.wires[name].hellos.Load(p)
+	hello, err := bootstrap.DecodeHello(said.([]byte))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	hello.Entries, hello.ClientAddress = int(command.OldestFormat), "old:7001"
+	b, err := hello.Encode()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return b
+}
+
+// restartServing restarts a member. It tells its peers that it serves clients at serves.
+func (c *trio) restartServing(name, serves string) {
+	c.t.Helper()
+	if err := c.nodes[name].Close(); err != nil {
+		c.t.Fatal(err)
+	}
+	n, err := raftlock.Open(raftlock.Config{
+		Name: name, InitialCluster: inMemory(), ClientAddress: serves, Logger: slog.New(slog.DiscardHandler),
+		Storage: c.wires[name].disk.(*raftlock.MemoryStorage).Reopen(), Transport: c.network.Transport(name),
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { _ = n.Close() })
+	c.nodes[name] = n
 }

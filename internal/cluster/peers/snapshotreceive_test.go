@@ -6,11 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync"
 	"testing"
+	"testing/synctest"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -102,5 +108,99 @@ func TestRefusedSnapshotsLeaveNoFile(t *testing.T) {
 		if _, err := disk.OpenSnapshot(index); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the refused snapshot %d is kept: %v", index, err)
 		}
+	}
+}
+
+// lateClose is a stream whose first Close returns only when the test says so.
+type lateClose struct {
+	silentStream
+	next chan chan struct{} // the next Close takes one, and returns when that is closed
+}
+
+func (s *lateClose) Close() error {
+	select {
+	case until := <-s.next:
+		<-until
+	default:
+	}
+	return s.silentStream.Close()
+}
+
+// A disk hangs in one snapshot. The leader offers another one, and then the next leader does.
+// When the disk goes on, the last offer gets to run first.
+func TestSnapshotThatWasOfferedLastIsNotBrokenOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var in incoming
+		until := make(chan struct{})
+		hanging := &lateClose{silentStream{closed: make(chan struct{})}, make(chan chan struct{}, 1)}
+		hanging.next <- until
+		if err := in.take(t.Context(), hanging); err != nil {
+			t.Fatal(err)
+		}
+		var offers sync.WaitGroup
+		defer offers.Wait()
+		offer := func() *silentStream {
+			s := &silentStream{closed: make(chan struct{})}
+			offers.Go(func() {
+				if in.take(t.Context(), s) == nil {
+					<-s.closed
+					in.release()
+				}
+			})
+			synctest.Wait()
+			return s
+		}
+		earlier, last := offer(), offer()
+		in.release()
+		synctest.Wait()
+		close(until)
+		synctest.Wait()
+		select {
+		case <-last.closed:
+			t.Error("an earlier offer has broken off the last one")
+		default:
+		}
+		_, _ = earlier.Close(), last.Close() // they cannot fail
+	})
+}
+
+// raft panics on a configuration that it could not have made.
+func TestSnapshotWithAnImpossibleConfigurationIsRefused(t *testing.T) {
+	for name, confOf := range map[string]func(self uint64) snapshot.Conf{
+		"a voter that is a learner": func(self uint64) snapshot.Conf {
+			return snapshot.Conf{Voters: []uint64{7, self}, Learners: []uint64{self}}
+		},
+		"next learners without a change": func(self uint64) snapshot.Conf {
+			return snapshot.Conf{Voters: []uint64{self}, Next: []uint64{7}}
+		},
+		"leaving no change": func(self uint64) snapshot.Conf { return snapshot.Conf{Voters: []uint64{self}, AutoLeave: true} },
+		"a reserved id": func(self uint64) snapshot.Conf {
+			return snapshot.Conf{Voters: []uint64{self}, Learners: []uint64{raft.LocalAppendThread}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBesieged(t)
+			id := b.node.bootstrap.Identity()
+			header := snapshot.Header{
+				Format: command.NewestFormat, Cluster: id.ClusterID, Index: 77, Term: 5,
+				Conf: confOf(id.NodeID()), Members: *b.node.peers.directory.Load().roster,
+			}
+			var file bytes.Buffer
+			if err := NewTable().View().WriteSnapshot(&file, header); err != nil {
+				t.Fatal(err)
+			}
+			offer, err := (&frame.Offer{Size: uint64(file.Len()), Message: &raftpb.Message{
+				Type: raftpb.MsgSnap.Enum(), From: new(b.id), To: new(id.NodeID()), Term: new(header.Term),
+				Snapshot: &raftpb.Snapshot{Metadata: header.Meta()},
+			}}).Encode()
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.node.peers.Accept(&recited{frames: b.says(bootstrap.SendsSnapshot, offer, file.Bytes())})
+			if st, err := loop.LookInOrder(b.node.loop, (*replica.Replica).Status); err != nil || st.Commit >= header.Index {
+				t.Fatalf("the snapshot was taken: %v %.200s", err, b.node.log.panics())
+			}
+			b.requireService(t)
+		})
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -366,4 +368,96 @@ func TestLeaderThatCannotCommitHandsOverAlthoughItIsNeeded(t *testing.T) {
 	l.submit(old, acquireOf("a", "me"))
 	next, _ := otherLeader(l, old, (stallTimeouts+1)*testElection)
 	l.acquire(next, "b", "me", time.Second)
+}
+
+// A second entry is proposed during a hand-over, and another member writes it first. If that one
+// was asked too, the two would split the votes.
+func TestHandOverAsksOneMemberAtATime(t *testing.T) {
+	l := newHarness(t, 5)
+	old := l.leader()
+	turns := func(ids ...uint64) {
+		for _, id := range ids {
+			l.turn(l.node(id), 0)
+		}
+	}
+	old.r.HandOver()
+	turns(old.id, 4, 5)
+	old.r.leader.wantStamp() // as after a change of the members
+	turns(old.id, 2, 4, old.id)
+
+	var asked []uint64
+	for _, n := range l.nodes {
+		for _, m := range n.inbox {
+			if m.GetType() == raftpb.MsgTimeoutNow {
+				asked = append(asked, n.id)
+			}
+		}
+	}
+	if len(asked) != 1 {
+		t.Errorf("members %v are asked to take over", asked)
+	}
+}
+
+// The successor's disk answers the leader first. So the request to take over comes before the
+// successor has applied a change of the members, and raft ignores it.
+func TestTransferRightAfterAChange(t *testing.T) {
+	l := newHarness(t, 3)
+	old, next := l.nodes[0], l.nodes[1]
+	l.elect(old)
+	l.pass(2 * testElection)
+	next.diskHung = true
+	add := &membership.Request{Change: membership.Change{Kind: membership.Add, Name: "n4", Address: "there"}}
+	old.r.Submit(&Call{Change: add, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now})
+	askForTransfer(l, old, "n2")
+	next.diskHung = false
+	l.flush(next)
+	l.turn(old, 0)
+	l.settle()
+	if !next.r.leads() {
+		t.Error("n2 has not taken over")
+	}
+}
+
+// A leader ends while a promotion is under way, and chooses the new voter. That one must hear
+// that it votes before it is asked to take over.
+func TestHandOverToAMemberThatIsJustPromoted(t *testing.T) {
+	l := newHarness(t, 3)
+	old, next := l.nodes[0], l.nodes[1]
+	l.elect(old)
+	l.pass(2 * testElection)
+	old.r.proposeChange(&membership.Change{Kind: membership.Demote, Name: "n2", Since: snapshot.FirstIndex, Node: next.id}, nil)
+	for i := 0; old.r.roster.Voters() == 3 || old.r.changes.flight == nil; i++ { // until it proposes the promotion
+		if i == 100 {
+			t.Fatalf("the members stay %+v", old.r.roster)
+		}
+		l.turn(l.nodes[i%3], 0)
+	}
+	old.r.PrepareToEnd()
+	l.turn(old, 0)
+	l.pass(2 * testTick)
+	if !next.r.leads() {
+		t.Errorf("n2 has not taken over; n1 has asked node %d", old.r.leader.transferee)
+	}
+}
+
+// A member finds out only at a tick that its disk answers again. It keeps a request to take over
+// until then, but no longer: the leader gives up, and a late successor would depose it.
+func TestTakeOverJustAfterADiskHasRecovered(t *testing.T) {
+	for hangsOn, leads := range map[time.Duration]bool{0: true, testTick: false} {
+		l := newHarness(t, 3)
+		old, next := l.leader(), l.node(2)
+		next.diskHung = true
+		l.acquire(old, "a", "me", time.Hour)
+		l.pass(3 * testElection)
+		next.inbox = append(next.inbox, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: &old.id, To: &next.id, Term: new(old.r.term)})
+		l.settle()
+		l.pass(hangsOn)
+		next.diskHung = false
+		l.flush(next)
+		l.settle()
+		l.pass(2 * testTick)
+		if next.r.leads() != leads {
+			t.Errorf("the disk hangs for another %v: n2 leads: %t", hangsOn, next.r.leads())
+		}
+	}
 }

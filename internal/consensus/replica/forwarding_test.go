@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -245,5 +246,192 @@ func TestRefusedPlainAcquireIsNotGrantedLater(t *testing.T) {
 	l.settle()
 	if owner := first.owner("a"); owner != "" {
 		t.Errorf("%s holds the lock, although the call was refused", owner)
+	}
+}
+
+// handOverBehind lets node 3 forward a command that is proposed, or held back, in a hand-over. It
+// returns when node 3 has heard of the next term, and the old leader has not.
+func handOverBehind(l *harness, cmd command.Command, proposed bool) *Call {
+	old, next, from := l.node(1), l.node(2), l.node(3)
+	c := l.submit(from, cmd)
+	if proposed {
+		l.turn(from, 0)
+	}
+	old.r.leader.target = next.id
+	old.r.HandOver()
+	for old.r.leader.transferee == 0 {
+		l.turn(next, 0)
+		l.turn(old, 0)
+	}
+	answers := from.calls // they come over another stream than raft's messages
+	from.calls, old.stopped = nil, true
+	l.turn(from, 0)
+	l.settle()
+	from.calls = answers
+	if from.r.lead != next.id {
+		l.t.Fatal("node 2 has not taken over")
+	}
+	return c
+}
+
+// The next leader is known already, so a call that is given back must not wait for a tick.
+func TestForwardedCallSurvivesAHandOver(t *testing.T) {
+	for _, proposed := range []bool{true, false} {
+		l := newHarness(t, 3)
+		old := l.leader()
+		c := handOverBehind(l, acquireOf("a", "me"), proposed)
+		old.stopped = false
+		l.settle()
+		if rep, ok := repliedTo(c); !ok || rep.Failure != nil || rep.Result.Code != pb.ErrorCode_OK || l.node(3).r.intake.pending() != 0 {
+			t.Errorf("proposed %t: answered %t, %+v", proposed, ok, rep.Failure)
+		}
+	}
+}
+
+// The old leader is paused. A renewal does not wait for it at all, because its TTL runs.
+func TestForwardedCallWaitsOnlyBrieflyForADeposedLeader(t *testing.T) {
+	for kind, wait := range map[command.Kind]time.Duration{command.Renew: 0, command.Release: 2 * testTick} {
+		l := newHarness(t, 3)
+		cmd := renewalOf(l, l.leader(), time.Hour)
+		cmd.Kind = kind
+		c := handOverBehind(l, cmd, false)
+		if room := l.node(3).r.forwards.sent; room != ([lanes]load{}) {
+			t.Errorf("%v takes room at the next leader: %+v", kind, room)
+		}
+		l.pass(wait)
+		if rep, ok := repliedTo(c); !ok || rep.Failure != failure.LeaderLost || l.node(3).r.intake.pending() != 0 {
+			t.Errorf("%v: answered %t, %+v", kind, ok, rep.Failure)
+		}
+	}
+}
+
+// The deposed leader has the call, so it must hear that the caller has gone.
+func TestDeposedLeaderHearsThatACallerHasLeft(t *testing.T) {
+	l := newHarness(t, 3)
+	old, from := l.leader(), l.node(3)
+	c := handOverBehind(l, acquireOf("a", "me"), false)
+	from.r.Leave(c, frame.Cancelled)
+	l.turn(from, 0)
+	if last := old.calls[len(old.calls)-1].msg; last.Kind != frame.Leave || from.r.Status().AtLeader != 0 {
+		t.Errorf("its last message is %+v", last)
+	}
+}
+
+// A waiter's turn is kept for 2 s, and two ticks may be longer.
+func TestClaimDoesNotWaitForADeposedLeader(t *testing.T) {
+	l := newHarness(t, 3)
+	old, from := l.leader(), l.node(3)
+	old.stopped = true
+	c := l.submit(from, labWait("a", "me"))
+	c.Resumes = true
+	l.settle()
+	l.elect(l.node(2))
+	if rep, ok := repliedTo(c); !ok || rep.Failure != failure.LeaderLost {
+		t.Errorf("answered %t, %+v", ok, rep.Failure)
+	}
+}
+
+// Without the time, the caller must ask the next leader. If it cannot, its grant seems to be over.
+func TestGrantOfADeposedLeaderKeepsItsTime(t *testing.T) {
+	l := newHarness(t, 3)
+	l.leader()
+	c := handOverBehind(l, labWait("a", "me"), true)
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || !rep.Timed || rep.Remaining <= 0 {
+		t.Errorf("answered %t, timed %t, with %v left", ok, rep.Timed, rep.Remaining)
+	}
+}
+
+// The time of a grant after a wait would not count from when the call was sent.
+func TestWaitAtADeposedLeaderComesBack(t *testing.T) {
+	l := newHarness(t, 3)
+	l.acquire(l.leader(), "a", "other", time.Hour)
+	c := handOverBehind(l, labWait("a", "me"), true)
+	l.settle()
+	if rep, ok := repliedTo(c); !ok || rep.Failure != failure.WaitInterrupted || l.node(3).r.Status().AtLeader != 0 {
+		t.Errorf("answered %t, %+v", ok, rep.Failure)
+	}
+}
+
+// An entry that is too large for a frame reaches no follower, and nothing behind it is committed.
+// So a peer must not choose how large a command is.
+func TestPeerGetsNoLargeCommandIntoTheLog(t *testing.T) {
+	large := strings.Repeat("x", 1<<20)
+	pairs := slices.Repeat(command.Metadata{{Key: "k", Value: large[:256]}}, 4096)
+	for name, m := range map[string]frame.Forward{
+		"a release with metadata":  {Kind: frame.Call, Cmd: command.Command{Kind: command.Release, Lock: "a", Client: "me", Version: 1, Metadata: pairs}},
+		"a grant that nobody took": {Kind: frame.Result, Result: command.Result{Code: pb.ErrorCode_OK, Claim: 1, Lock: command.Lock{ID: large, Owner: "me", Version: 1}}},
+	} {
+		l := newHarness(t, 3)
+		leader := l.leader()
+		before := leader.r.snapshots.policy.total
+		leader.calls = append(leader.calls, testForward{leader.id%3 + 1, m})
+		l.settle()
+		if grown := leader.r.snapshots.policy.total - before; grown > maxBatchBytes {
+			t.Errorf("%s: the log has grown by %d bytes", name, grown)
+		}
+	}
+}
+
+// A follower's calls and its rounds of reads never share a number, so the answer to
+// a round makes the leader forget no waiting call.
+func TestReadsDoNotMakeTheLeaderForgetWaits(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, follower := l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	l.acquire(leader, "a", "holder", time.Minute)
+	var waits []*Call
+	for _, name := range []string{"w1", "w2", "w3"} {
+		waits = append(waits, l.submit(follower, command.Command{Kind: command.Acquire, Lock: "a", Client: name, Attempt: 1, Wait: true}))
+	}
+	l.settle()
+	for range 5 {
+		read := &Call{Read: ReadLock, Cmd: command.Command{Lock: "a"}, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now}
+		follower.r.Submit(read)
+		l.settle()
+		<-read.Done
+	}
+	for _, c := range waits {
+		follower.r.Leave(c, frame.Cancelled)
+	}
+	l.settle()
+	l.pass(testTick)
+	if got := leader.r.table.WaiterCount(); got != 0 {
+		t.Errorf("%d waits are left of callers that have gone", got)
+	}
+}
+
+// A leader does not propose another member's call again when its entry is overwritten,
+// even if it leads again by then. That member decides whether to repeat the call.
+func TestOverwrittenCallGoesBackToItsMember(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	l.elect(n)
+	c := &Call{Cmd: command.Command{Kind: command.Acquire, Lock: "a", Client: "me", Attempt: 1}, from: 2, session: 1, id: 77, lane: laneNormal, stage: stageProposed}
+	c.state.Store(callTaken)
+	n.r.intake.load[laneNormal].add(c, 1)
+	n.r.out.Forwards = nil
+	n.r.dispatch((&batch{calls: []*Call{c}}).overwritten(nil, l.now))
+	out := n.r.out.Forwards
+	if len(out) != 1 || out[0].To != 2 || out[0].Msg.Kind != frame.Failed || !out[0].Msg.Failure.Again {
+		t.Errorf("sent %+v", out)
+	}
+	if n.r.proposals.waiting() != 0 || n.r.intake.load[laneNormal] != (load{}) {
+		t.Error("it waits to be proposed again")
+	}
+}
+
+// The same is true of a call at a leader that cannot be asked any more.
+func TestCallAtALostLeaderIsUnknown(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	from := l.nodes[n.id%3]
+	n.stopped = true
+	c := l.submit(from, acquireOf("a", "me"))
+	l.turn(from, 0)
+	from.r.Begin(l.now)
+	from.r.OutboundDown(n.id, Cargo{Calls: true})
+	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+		t.Errorf("%+v, %t", rep, ok)
 	}
 }

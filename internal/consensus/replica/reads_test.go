@@ -1,6 +1,10 @@
 package replica
 
 import (
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -8,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
 // submitRead hands a read of one lock to a node, which does not act on it yet.
@@ -287,5 +292,174 @@ func TestReadOfAnEndDoesNotWaitForACatchUp(t *testing.T) {
 	l.pass(testElection)
 	if rep, ok := repliedTo(other); !ok || rep.Result.Lock.Owner != "me" {
 		t.Errorf("the other read: answered %t, %+v", ok, rep)
+	}
+}
+
+// walkCounter counts the holders that reads visit. A read visits them while an end is overdue.
+type walkCounter struct {
+	fsm.Machine
+	walked int
+}
+
+func (w *walkCounter) overdue() bool {
+	end, ok := w.NoEndBefore()
+	return ok && end <= w.Now()
+}
+
+func (w *walkCounter) count(l command.Lock, known bool) (command.Lock, bool) {
+	if w.overdue() && l.Holders > 1 {
+		w.walked += int(l.Holders) - 1
+	}
+	return l, known
+}
+
+func (w *walkCounter) Info(id string) (command.Lock, bool) { return w.count(w.Machine.Info(id)) }
+
+func (w *walkCounter) Grant(id string, token int64) (command.Lock, bool) {
+	return w.count(w.Machine.Grant(id, token))
+}
+
+const manyHolders = 2000
+
+// largeLock gives lock "a" many holders, and lets more other locks run out than one entry
+// ends. It hangs the disks, so the rest stays overdue. It returns the leader or a follower.
+func largeLock(t *testing.T, leads bool) (*harness, *testNode, *walkCounter) {
+	l := newHarness(t, 3)
+	n := l.leader()
+	for i := range manyHolders {
+		l.submit(n, command.Command{
+			Kind: command.Acquire, Lock: "a", Client: "reader", Request: fmt.Sprint(i), Attempt: 1,
+			TTL: command.Span(time.Hour), Share: command.Share{Weight: 1, Limit: math.MaxInt32},
+		})
+	}
+	for i := range 3500 {
+		l.submit(n, command.Command{Kind: command.Acquire, Lock: fmt.Sprint(i), Client: "gone", Attempt: 1, TTL: command.Span(testElection)})
+	}
+	l.settle()
+	l.pass(testElection - testTick)
+	l.jump(2 * testTick)
+	if !leads {
+		n = l.node(n.id%3 + 1)
+	}
+	table := &walkCounter{Machine: n.r.table}
+	n.r.table = table
+	for i := 0; i < 100 && !table.overdue(); i++ {
+		l.turn(l.nodes[i%3], 0)
+	}
+	for _, each := range l.nodes {
+		each.diskHung = true
+	}
+	l.settle()
+	if !table.overdue() {
+		t.Fatal("no end is overdue")
+	}
+	return l, n, table
+}
+
+// However many read a lock with many holders, a turn stays short. Other reads do not wait for them.
+func TestReadsOfALargeLockAreSpreadOverTurns(t *testing.T) {
+	for name, leads := range map[string]bool{"leader": true, "follower": false} {
+		t.Run(name, func(t *testing.T) {
+			l, n, table := largeLock(t, leads)
+			var reads []*Call
+			for range 300 {
+				reads = append(reads, submitRead(l, n))
+			}
+			small, last := submitRead(l, n), reads[len(reads)-1]
+			small.Cmd.Lock = "b"
+			passed := false
+			for i := 0; i < 300 && l.busy(); i++ {
+				table.walked = 0
+				l.turn(l.nodes[i%3], 0)
+				if table.walked > maxVisits {
+					t.Fatalf("one turn has visited %d holders", table.walked)
+				}
+				passed = passed || len(small.Done) > len(last.Done)
+			}
+			if !passed || l.busy() {
+				t.Errorf("the small read has passed the others: %t; still busy: %t", passed, l.busy())
+			}
+			for i, c := range reads {
+				if rep, ok := repliedTo(c); !ok || rep.Result.Lock.Holders != manyHolders {
+					t.Fatalf("read %d: %t, %+v", i, ok, rep)
+				}
+			}
+		})
+	}
+}
+
+// A read that waits for a later turn is not forgotten when the member ends.
+func TestPostponedReadsEndWithTheMember(t *testing.T) {
+	l, n, _ := largeLock(t, true)
+	var reads []*Call
+	for range 100 {
+		reads = append(reads, submitRead(l, n))
+	}
+	for i := 0; i < 100 && len(reads[0].Done) == 0; i++ {
+		l.turn(l.nodes[i%3], 0)
+	}
+	n.r.Close()
+	if rep, ok := repliedTo(reads[len(reads)-1]); !ok || rep.Failure == nil {
+		t.Errorf("%t, %+v", ok, rep)
+	}
+}
+
+func TestReadsAreServedWhenConfirmedAndApplied(t *testing.T) {
+	var rd reads
+	rd.add(arrived(0, ""))
+	round, _ := rd.start(at(0))
+	round.id = 7
+	rd.confirm(8, 1, 0)
+	if rd.next(100) != nil {
+		t.Error("the answer to another round counts")
+	}
+	rd.confirm(7, 10, 0)
+	if rd.next(9) != nil || rd.next(10) != round || rd.next(10) != nil {
+		t.Error("the round is not served once, at its index")
+	}
+}
+
+func TestReadsWithoutAnAnswerAreAskedAgain(t *testing.T) {
+	var rd reads
+	c, later := arrived(0, ""), at(time.Second)
+	rd.add(c)
+	round, _ := rd.start(at(0))
+	round.id, later.ticks = 7, 11
+	repeat, exits := rd.expire(later, 10, true)
+	if requireExits(t, exits); !slices.Equal(repeat, []uint64{7}) {
+		t.Errorf("a follower repeats %v", repeat)
+	}
+	later.ticks = 22
+	_, exits = rd.expire(later, 10, false)
+	requireExits(t, exits, exit{call: c})
+}
+
+// Long queues are not listed by the loop, which has to see to renewals.
+func TestQueuesAreListedOutsideTheLoop(t *testing.T) {
+	l := newHarness(t, 1)
+	n := l.leader()
+	l.acquire(n, "a", "me", time.Minute)
+	for i := range 2000 {
+		l.submit(n, command.Command{Kind: command.Enqueue, Lock: "a", Client: fmt.Sprint(i), Timeout: command.Span(time.Minute)})
+	}
+	l.settle()
+	var looks []*Call
+	for range 100 {
+		look := &Call{Cmd: command.Command{Lock: "a"}, Read: ReadLock, WithWaiters: true, Done: make(chan struct{}, 1), Patience: HoldLimit, arrived: l.now, since: l.now}
+		look.lane = laneOf(look)
+		n.r.Submit(look)
+		looks = append(looks, look)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	l.settle()
+	runtime.ReadMemStats(&after)
+	if grown := after.TotalAlloc - before.TotalAlloc; grown > 8<<20 {
+		t.Errorf("the loop has made %d kB for the answers", grown>>10)
+	}
+	for _, look := range looks {
+		if rep, ok := repliedTo(look); !ok || rep.Failure != nil || rep.Result.Lock.Waiters != 2000 || len(rep.Table.Waiters("a")) != 2000 {
+			t.Fatalf("the answer is %+v", rep)
+		}
 	}
 }

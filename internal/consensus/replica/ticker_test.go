@@ -194,3 +194,17 @@ func TestWorkEndsTheRest(t *testing.T) {
 	l.settle()
 	rests(false, "calls that are not answered")
 }
+
+// No alarm is due while nothing can be proposed, or the loop would spin.
+func TestAlarmIsSilentWhileNothingCanBeProposed(t *testing.T) {
+	l := newHarness(t, 3)
+	n := l.nodes[0]
+	l.elect(n)
+	l.acquire(n, "a", "me", 200*time.Millisecond)
+	n.r.leader.handingOver = true
+	l.now = l.now.Add(time.Second / 4)
+	n.r.Begin(l.now)
+	if wait, ok := n.r.nextEnd(); ok {
+		t.Errorf("the alarm is due in %v, and nothing may be proposed", wait)
+	}
+}

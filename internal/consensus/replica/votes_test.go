@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/consensus/raftlog"
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -233,4 +234,74 @@ func TestElectionOutlastsSlowWrites(t *testing.T) {
 	if !candidate.r.leader.serving() || candidate.r.term != term+1 {
 		t.Errorf("the candidate is a %v, %d terms later", candidate.r.role, candidate.r.term-term)
 	}
+}
+
+// Of the two that are left, only one knows that the third member votes. The other one has
+// the longer log, so it must lead, and must be told.
+func TestLongerLogLearnsOfAPromotion(t *testing.T) {
+	for name, c := range map[string]struct {
+		unaware   int
+		heartbeat bool // of the leader, after the power cut; its commit index is too old
+	}{
+		"an old voter":  {1, false},
+		"the new voter": {2, false},
+		"the new voter, which still believes in the leader": {2, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := beginPromotion(t)
+			leader, unaware, aware := l.nodes[0], l.nodes[c.unaware], l.nodes[3-c.unaware]
+			l.mendDisks(leader, aware)
+			aware.cut = true
+			l.submit(leader, acquireOf("b", "me"))
+			l.settle()
+			aware.cut = false
+			l.loseDiskAndPower(leader)
+			if c.heartbeat {
+				unaware.inbox = append(unaware.inbox, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader.id, To: &unaware.id, Term: new(leader.r.term)})
+			}
+			if unaware.r.roster.Find("n3").Voter || !aware.r.roster.Find("n3").Voter {
+				t.Fatal("the power cut has not left one member that knows of the promotion, and one that does not")
+			}
+			if owner := l.leader().owner("a"); owner != "me" {
+				t.Errorf("the lock is held by %q", owner)
+			}
+		})
+	}
+}
+
+// The same, but the one that knows is the old leader, which has lost a write. The new voter still
+// believes in it, and hears it ask for pre-votes. raft may ask once in every election timeout, for ever.
+func TestNewVoterTakesNoPreVoteForASignOfItsLeader(t *testing.T) {
+	l := newHarness(t, 3)
+	old, other, unaware := l.leader(), l.node(2), l.node(3)
+	l.pass(testElection)
+	old.r.proposeChange(&membership.Change{Kind: membership.Demote, Name: "n3", Since: snapshot.FirstIndex, Node: 3}, nil)
+	for range 20 { // the leader promotes it again by itself
+		l.turn(old, 0)
+		unaware.diskHung = unaware.diskHung || !old.r.roster.Find("n3").Voter && old.r.changes.flight != nil
+		l.turn(other, 0)
+		l.turn(unaware, 0)
+	}
+	other.cut, old.diskHung = true, true
+	l.submit(old, acquireOf("a", "me"))
+	l.settle()
+	unaware.refuses = raftpb.MsgApp
+	l.cutPower(unaware)
+	l.pass(testElection / 2)
+	unaware.refuses = 0
+	l.loseWrites(old)
+	unaware.r.InboundUp(old.id, 2, Cargo{Raft: true}, old.newest())
+	if unaware.r.lead != old.id || unaware.r.roster.Find("n3").Voter || !old.r.roster.Find("n3").Voter {
+		t.Fatal("the new voter does not believe in the old leader, or both know the same")
+	}
+	for range 10 {
+		if old.r.lead == 0 {
+			l.campaign(old)
+		}
+		l.pass(testElection)
+	}
+	if !unaware.r.roster.Find("n3").Voter {
+		t.Fatal("the new voter has not learned of its promotion")
+	}
+	l.acquire(l.leader(), "b", "me", time.Hour)
 }

@@ -1,0 +1,79 @@
+package overview_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/overview"
+)
+
+// expect plays a fault, which returns the finding that must name it.
+func expect(t *testing.T, fault string, state overview.Level, play func(s scene) string) {
+	t.Run(fault, func(t *testing.T) {
+		inScene(t, func(s scene) {
+			want := play(s)
+			if v := s.read(""); v.State != state || !finds(v, want) {
+				s.Errorf("%s: %v; want %s: %s", v.State, v.Findings, state, want)
+			}
+		})
+	})
+}
+
+func TestViewNamesTheCause(t *testing.T) {
+	expect(t, "a slow disk of another member", overview.Warning, func(s scene) string {
+		s.DelayDisk(s.third, 200*time.Millisecond, 0)
+		for i := range 5 {
+			s.hold(fmt.Sprint(i), "web-1", time.Hour, 0)
+			time.Sleep(time.Second)
+		}
+		return name(s.third) + ": the disk is slow: a write takes 200ms"
+	})
+	expect(t, "another member is cut off", overview.Warning, func(s scene) string {
+		s.Isolate(s.third)
+		return name(s.third) + " does not answer"
+	})
+	expect(t, "this member is cut off", overview.Down, func(s scene) string {
+		s.Isolate(s.viewer)
+		time.Sleep(2 * time.Second)
+		return name(s.viewer) + " reaches no other member"
+	})
+	expect(t, "a holder hangs", overview.Warning, func(s scene) string {
+		s.hold("invoices", "web-1", time.Hour, 2)
+		time.Sleep(31 * time.Second)
+		return `web-1 has held "invoices" for 31s, and blocks 2 waiters`
+	})
+	expect(t, "a queue grows", overview.Warning, func(s scene) string {
+		s.hold("invoices", "web-1", time.Hour, 20)
+		return `The queue of "invoices" has 20 waiters`
+	})
+	expect(t, "a lock expired", overview.Warning, func(s scene) string {
+		s.hold("invoices", "web-1", time.Second, 0)
+		time.Sleep(2 * time.Second)
+		return "1 lock expired"
+	})
+}
+
+func TestCandidatesOfLeadAreNoFinding(t *testing.T) {
+	inScene(t, func(s scene) {
+		ctx, cancel := context.WithCancel(s.Context())
+		var instances sync.WaitGroup
+		defer instances.Wait()
+		defer cancel()
+		for range 2 {
+			instances.Go(func() {
+				_ = client.Lead(ctx, s.Node(s.leader).Client(), "scheduler", func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil })
+			})
+		}
+		time.Sleep(time.Minute)
+		if v := s.read(""); v.State != overview.OK || v.Waiters != 1 {
+			s.Errorf("%s with %d waiters: %v", v.State, v.Waiters, v.Findings)
+		}
+		if oldest := s.Node(s.leader).Metrics(ctx).Locks.OldestWait; oldest != 0 {
+			s.Errorf("the oldest waiter has waited for %v", oldest)
+		}
+	})
+}

@@ -1,0 +1,77 @@
+package overview_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+func TestFollowShowsAMemberThatIsGoneWithinTwoSeconds(t *testing.T) {
+	for title, fault := range map[string]func(*testcluster.Cluster, int){
+		"crash": (*testcluster.Cluster).Crash, "cut off": (*testcluster.Cluster).Isolate, "pause": (*testcluster.Cluster).Pause,
+	} {
+		t.Run(title, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				took := s.took(func() { fault(s.Cluster, s.leader) }, func(v overview.View) bool { return finds(v, name(s.leader)+" does not answer") })
+				if took < 0 || took > 2*time.Second {
+					s.Errorf("took %v", took)
+				}
+			})
+		})
+	}
+}
+
+func TestFollowShowsAGrantBeforeTheNextRefresh(t *testing.T) {
+	inScene(t, func(s scene) {
+		took := s.took(func() { s.hold("a", "web-1", time.Hour, 0) }, func(v overview.View) bool { return len(v.Locks) == 1 })
+		if took > 150*time.Millisecond {
+			s.Errorf("took %v", took)
+		}
+	})
+}
+
+// counting notes the size of the largest listing.
+type counting struct {
+	overview.Source
+	mu      sync.Mutex
+	largest int
+}
+
+func (c *counting) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	result, err := c.Source.GetLocks(ctx, req)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.largest = max(c.largest, len(result.Locks))
+	return result, err
+}
+
+// A table lists up to 100 000 free locks, and a member may have 32 viewers.
+func TestFollowDoesNotReadTheLocksThatItDoesNotShow(t *testing.T) {
+	inScene(t, func(s scene) {
+		for i := range 50 {
+			s.hold(fmt.Sprint("freed", i), "web-1", time.Second, 0)
+		}
+		time.Sleep(2 * time.Second)
+		from := &counting{Source: s.Node(s.viewer).Client()}
+		ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
+		defer cancel()
+		for range overview.Follow(ctx, from, "") {
+		}
+		if from.largest > 1 {
+			s.Errorf("no lock is held, but a listing had %d", from.largest)
+		}
+	})
+}
+
+func TestFollowKeepsTheLastLocksWithoutALeader(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.hold("a", "web-1", time.Hour, 0)
+		s.took(func() { s.Isolate(s.viewer) }, func(v overview.View) bool { return v.LocksError != "" && len(v.Locks) == 1 })
+	})
+}

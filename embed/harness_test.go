@@ -1,7 +1,6 @@
 package embed_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +21,9 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 )
 
 const (
@@ -154,17 +155,7 @@ func awaitDone(tb testing.TB, m *embed.Member) {
 // eventually waits until holds does.
 func eventually(tb testing.TB, what string, holds func() bool) {
 	tb.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	ticker := time.NewTicker(2 * time.Millisecond)
-	defer ticker.Stop()
-	for !holds() {
-		select {
-		case <-ticker.C:
-		case <-limit.C:
-			tb.Fatalf("not within %v: %s", patience, what)
-		}
-	}
+	testwait.Until(tb, patience, 2*time.Millisecond, what, holds)
 }
 
 // leaderOf waits for a leader among members and returns its name.
@@ -259,22 +250,7 @@ func refusesOpen(t *testing.T, cfg func() embed.Config, want error, words ...str
 }
 
 // logBook keeps what members log.
-type logBook struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBook) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *logBook) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
+type logBook struct{ testlog.Buffer }
 
 // says reports whether one line has all the words.
 func (b *logBook) says(words ...string) bool {

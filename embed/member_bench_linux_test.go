@@ -31,6 +31,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -331,10 +332,10 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 		b.Fatal(err)
 	}
 
-	var log lockedBuffer
+	var log testlog.Buffer
 	m = openMillion(b, dir, 64<<10, &log)
-	busy := longestCall(b, m, func() bool { return bytes.Contains(log.bytes(), []byte("snapshot taken")) })
-	took := regexp.MustCompile(`snapshot taken.* took=(\S+)`).FindSubmatch(log.bytes())
+	busy := longestCall(b, m, func() bool { return bytes.Contains([]byte(log.String()), []byte("snapshot taken")) })
+	took := regexp.MustCompile(`snapshot taken.* took=(\S+)`).FindSubmatch([]byte(log.String()))
 	b.Logf("snapshot taken in %s", took[1])
 	if err := m.Close(); err != nil {
 		b.Fatal(err)
@@ -356,7 +357,7 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 	b.Logf("files: %s", sizes(b, dir))
 }
 
-func openMillion(b *testing.B, dir string, log int, to *lockedBuffer) *embed.Member {
+func openMillion(b *testing.B, dir string, log int, to *testlog.Buffer) *embed.Member {
 	b.Helper()
 	cfg := embed.Config{
 		Name: "n1", DataDir: dir, Standalone: true,
@@ -460,24 +461,6 @@ func sizes(b *testing.B, dir string) string {
 		b.Fatal(err)
 	}
 	return text
-}
-
-// lockedBuffer is where a logger writes while others read.
-type lockedBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.buf.Write(p)
-}
-
-func (l *lockedBuffer) bytes() []byte {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return bytes.Clone(l.buf.Bytes())
 }
 
 // load is what a healthy client asks for. Each caller makes one pair in each period, or as many as

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,7 +14,9 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 )
 
 const (
@@ -167,17 +168,7 @@ func (f *fleet) sameTables() {
 
 func (f *fleet) eventually(what string, holds func() bool) {
 	f.tb.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	ticker := time.NewTicker(5 * time.Millisecond)
-	defer ticker.Stop()
-	for !holds() {
-		select {
-		case <-ticker.C:
-		case <-limit.C:
-			f.tb.Fatalf("not within %v: %s", patience, what)
-		}
-	}
+	testwait.Until(f.tb, patience, 5*time.Millisecond, what, holds)
 }
 
 // process is a child, seen from the test.
@@ -354,23 +345,12 @@ func (p *process) end() {
 }
 
 // logBook keeps what the children log.
-type logBook struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *logBook) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
+type logBook struct{ testlog.Buffer }
 
 // String is the log without what the write-ahead log reports of its files.
 func (b *logBook) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	var kept strings.Builder
-	for line := range strings.Lines(b.buf.String()) {
+	for line := range strings.Lines(b.Buffer.String()) {
 		if !strings.Contains(line, "level=INFO") || strings.Contains(line, "leader") {
 			kept.WriteString(line)
 		}
@@ -380,9 +360,5 @@ func (b *logBook) String() string {
 
 // forget drops what was logged so far, and says in how many lines the text was.
 func (b *logBook) forget(text string) (lines int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	lines = bytes.Count(b.buf.Bytes(), []byte(text))
-	b.buf.Reset()
-	return lines
+	return strings.Count(b.Drain(), text)
 }

@@ -237,3 +237,17 @@ func mutualTLS(t *testing.T) (server, client *tls.Config) {
 	}
 	return p.server, p.client
 }
+
+// until waits until holds does.
+func until(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for range 6000 {
+		if holds() {
+			return
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	t.Fatalf("never: %s", what)
+}
+
+func name(i int) string { return "n" + string(rune('1'+i)) }

@@ -36,8 +36,6 @@ func memberList(t *testing.T, n *raftlock.Node) (names []string, voters int) {
 	return names, voters
 }
 
-func name(i int) string { return "n" + string(rune('1'+i)) }
-
 func TestRemoveMember(t *testing.T) {
 	for _, which := range []string{"follower", "leader"} {
 		for _, asked := range []string{"leader", "follower"} {

@@ -40,18 +40,6 @@ func raftStatus(t *testing.T, c *testcluster.Cluster, i int) *client.RaftStatus 
 	return status.RaftStatus
 }
 
-// until waits until holds does.
-func until(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for range 6000 {
-		if holds() {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatalf("never: %s", what)
-}
-
 // A member that starts from its snapshot goes on as if it had never stopped.
 func TestAllStartFromSnapshots(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 )
 
 // knock connects to addr, sends data, and reads until the other side closes.
@@ -151,27 +152,9 @@ func TestLinger(t *testing.T) {
 	waitUntil(t, "the acceptor has closed the connection", func() bool { return connections(server) == 0 })
 }
 
-// lockedBuffer is a bytes.Buffer for concurrent use.
-type lockedBuffer struct {
-	mu sync.Mutex
-	bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.Buffer.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.Buffer.String()
-}
-
 // The acceptor's log says why a peer does not get in, and once is enough.
 func TestRefusalIsLogged(t *testing.T) {
-	var log lockedBuffer
+	var log testlog.Buffer
 	ours, theirs := certtest.NewCA(t, "test CA"), certtest.NewCA(t, "test CA")
 	server, addr := open(t, "", Config{TLS: sourceOf(t, ours.Mutual(t, "member")), Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
 	serve(t, server, echoAll)
@@ -189,7 +172,7 @@ func TestRefusalIsLogged(t *testing.T) {
 
 // The error of a TLS handshake repeats the protocols that a stranger has offered.
 func TestStrangerCannotMakeALogLineLong(t *testing.T) {
-	var log lockedBuffer
+	var log testlog.Buffer
 	source := sourceOf(t, certtest.NewCA(t, "test CA").Mutual(t, "member"))
 	server, addr := open(t, "", Config{TLS: source, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
 	serve(t, server, echoAll)
@@ -206,7 +189,7 @@ func TestStrangerCannotMakeALogLineLong(t *testing.T) {
 
 // TLS parses a chain before it checks it, and that can take 80 times its size.
 func TestLargeHandshakeIsRefused(t *testing.T) {
-	var log lockedBuffer
+	var log testlog.Buffer
 	config := certtest.NewCA(t, "test CA").Mutual(t, "member")
 	server, addr := open(t, "", Config{
 		TLS: sourceOf(t, config), UntrustedBytes: 128 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil)),

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 )
 
 // Types of HTTP/2 frames, and the flag that ends a list of headers.
@@ -126,7 +127,7 @@ func TestStrangerThatSendsTooMuchBeforeItsCallIsLogged(t *testing.T) {
 		"sent more than": bytes.Repeat(h2Frame(dataFrame, 0, 1, make([]byte, 16<<10)), 12),
 		"sent too many":  bytes.Repeat(h2Frame(settingsFrame, 0, 0, nil), 2*maxPieces),
 	} {
-		var log lockedBuffer
+		var log testlog.Buffer
 		server, addr := open(t, "", Config{UntrustedBytes: 128 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
 		serve(t, server, echoAll)
 		sendRaw(t, addr, excess)
@@ -147,7 +148,7 @@ func sendRaw(t *testing.T, addr string, frames []byte) {
 
 // gRPC refuses it by its length alone, before the limit on bytes is reached.
 func TestOversizedFirstFrameIsLogged(t *testing.T) {
-	var log lockedBuffer
+	var log testlog.Buffer
 	server, addr := open(t, "", Config{UntrustedBytes: 128 << 10, Logger: slog.New(slog.NewTextHandler(&log, nil))}, defaultLimits)
 	serve(t, server, echoAll)
 	call := callWithFrame()

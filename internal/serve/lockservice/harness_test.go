@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -139,17 +140,7 @@ func must[Q, A any](tb testing.TB, method func(context.Context, Q, ...grpc.CallO
 // eventually waits until holds does.
 func eventually(tb testing.TB, what string, holds func() bool) {
 	tb.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	ticker := time.NewTicker(2 * time.Millisecond)
-	defer ticker.Stop()
-	for !holds() {
-		select {
-		case <-ticker.C:
-		case <-limit.C:
-			tb.Fatalf("not within %v: %s", patience, what)
-		}
-	}
+	testwait.Until(tb, patience, 2*time.Millisecond, what, holds)
 }
 
 // fake is a client that answers every call alike.

@@ -142,13 +142,7 @@ func TestCallDuringAnElection(t *testing.T) {
 			cl.SetRetryPolicy(noRetries())
 			c.CrashLeader()
 			time.Sleep(after)
-			var calls sync.WaitGroup
-			for i := range 20 {
-				calls.Go(func() {
-					lock := take(t, cl, &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me", RequestID: "r", Wait: i%2 == 0})
-					give(t, cl, lock)
-				})
-			}
+			calls := startPairs(t, cl)
 			calls.Wait()
 		})
 	}
@@ -160,13 +154,7 @@ func TestCallOverALossOfLeadership(t *testing.T) {
 		eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			apart(c)
 			time.Sleep(after)
-			var calls sync.WaitGroup
-			for i := range 20 {
-				calls.Go(func() {
-					lock := take(t, cl, &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me", RequestID: "r", Wait: i%2 == 0})
-					give(t, cl, lock)
-				})
-			}
+			calls := startPairs(t, cl)
 			synctest.Wait()
 			time.Sleep(300 * time.Millisecond)
 			c.Heal()
@@ -175,6 +163,18 @@ func TestCallOverALossOfLeadership(t *testing.T) {
 			within(t, "the calls after the mending", time.Since(begun), 0, 3*time.Second)
 		})
 	}
+}
+
+// startPairs acquires and releases twenty locks beside the test.
+func startPairs(t *testing.T, cl client.Client) *sync.WaitGroup {
+	var calls sync.WaitGroup
+	for i := range 20 {
+		calls.Go(func() {
+			lock := take(t, cl, &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me", RequestID: "r", Wait: i%2 == 0})
+			give(t, cl, lock)
+		})
+	}
+	return &calls
 }
 
 // A follower that is cut off for less than it takes to notice loses no answer

@@ -321,26 +321,11 @@ func TestNewcomerOutlivesASnapshotFromBeforeItsAdmission(t *testing.T) {
 		c.Crash(fresh)
 		c.Heal()
 
-		c.Pause(0)
-		for _, other := range []int{1, 2} {
-			c.Cut(0, other)
-			c.Cut(other, 0)
-		}
-		c.TransferLeadership(1)
-		replace(t, c, 1, fresh)
-		c.Cut(1, fresh) // it does not hear of the new term
+		replaceBehindTheLeader(t, c, fresh)
 		c.Restart(fresh)
 		until(t, "the second admission", admitted)
 		time.Sleep(10 * tick)
-		c.Resume(0)
-		time.Sleep(time.Second)
-		c.Heal()
-		until(t, "that it votes", func() bool {
-			lives(t, c, fresh)
-			return memberOf(t, c, fresh).Voter
-		})
-		time.Sleep(10 * tick)
-		lives(t, c, fresh)
+		outlivesTheOldLeader(t, c, fresh)
 	})
 }
 
@@ -362,27 +347,39 @@ func TestNewcomerJoinsNoMemberThatKnowsAnOldAdmission(t *testing.T) {
 		}
 		missAdmission()
 
-		c.Pause(0)
-		for _, other := range []int{1, 2} {
-			c.Cut(0, other)
-			c.Cut(other, 0)
-		}
-		c.TransferLeadership(1)
-		replace(t, c, 1, fresh)
-		c.Cut(1, fresh) // it does not hear of the new term
+		replaceBehindTheLeader(t, c, fresh)
 		missAdmission()
 		clusterhooks.Of(c).Configure(fresh, 0, 1, 2)
 		c.Restart(fresh)
-		c.Resume(0)
-		time.Sleep(time.Second)
-		c.Heal()
-		until(t, "that it votes", func() bool {
-			lives(t, c, fresh)
-			return memberOf(t, c, fresh).Voter
-		})
-		time.Sleep(10 * tick)
-		lives(t, c, fresh)
+		outlivesTheOldLeader(t, c, fresh)
 	})
+}
+
+// outlivesTheOldLeader resumes member 0. The newcomer must become a voter, and go on running.
+func outlivesTheOldLeader(t *testing.T, c *testcluster.Cluster, fresh int) {
+	t.Helper()
+	c.Resume(0)
+	time.Sleep(time.Second)
+	c.Heal()
+	until(t, "that it votes", func() bool {
+		lives(t, c, fresh)
+		return memberOf(t, c, fresh).Voter
+	})
+	time.Sleep(10 * tick)
+	lives(t, c, fresh)
+}
+
+// replaceBehindTheLeader pauses and cuts off leader 0. Its successor replaces the newcomer.
+func replaceBehindTheLeader(t *testing.T, c *testcluster.Cluster, fresh int) {
+	t.Helper()
+	c.Pause(0)
+	for _, other := range []int{1, 2} {
+		c.Cut(0, other)
+		c.Cut(other, 0)
+	}
+	c.TransferLeadership(1)
+	replace(t, c, 1, fresh)
+	c.Cut(1, fresh) // it does not hear of the new term
 }
 
 // A newcomer takes its place again with the same id. A member that is behind meets it, and

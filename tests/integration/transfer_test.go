@@ -213,27 +213,18 @@ func TestOpposedTransfersBehindOtherChangesEnd(t *testing.T) {
 
 // The followers count on while the leader waits for its disk, and holds the renewal back.
 func TestRenewalInTimeSurvivesASlowHandOver(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		from := c.Leader()
-		cl := c.ClientOn(from)
-		held := take(t, cl, &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
-		time.Sleep(time.Second - 2*tick)
-		c.DelayDisk(from, 7*tick, 0)
-		done := make(chan error, 1)
-		go func() { done <- c.Node(from).TransferLeadership(limit(t, time.Minute), name((from+1)%3)) }()
-		time.Sleep(tick)
-		_, err := cl.Renew(limit(t, time.Minute), &client.RenewRequest{LockID: "lock", ClientID: "owner", Version: held.Version, NewTTL: longTTL})
-		if err := errors.Join(err, <-done); err != nil {
-			t.Error(err)
-		}
-	})
+	renewDuringASlowHandOver(t, (*testcluster.Cluster).Leader)
 }
 
 // The same for a renewal that a follower has forwarded. It must not pause before its repeat.
 func TestForwardedRenewalInTimeSurvivesASlowHandOver(t *testing.T) {
+	renewDuringASlowHandOver(t, follower)
+}
+
+func renewDuringASlowHandOver(t *testing.T, at func(*testcluster.Cluster) int) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		from, to := c.Leader(), follower(c)
-		cl := c.ClientOn(to)
+		cl := c.ClientOn(at(c))
 		held := take(t, cl, &client.AcquireRequest{LockID: "lock", ClientID: "owner", TTL: time.Second})
 		time.Sleep(time.Second - 2*tick)
 		c.DelayDisk(from, 7*tick, 0)

@@ -179,10 +179,14 @@ func TestLeaderWithoutASnapshotHandsOver(t *testing.T) {
 
 // The same, but the leader has a snapshot, and reads it for ever.
 func TestLeaderThatCannotReadItsSnapshotHandsOver(t *testing.T) {
+	handsOverWithBadReads(t, func(d *badFiles) { d.readsHang.Store(true) })
+}
+
+func handsOverWithBadReads(t *testing.T, fault func(*badFiles)) {
 	inBubble(t, func(t *testing.T) {
 		c := newFiveMembers(t)
 		leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
-		c.disks[leader].readsHang.Store(true)
+		fault(c.disks[leader])
 		c.leaveBehind(t, behind...)
 		c.network.Isolate(lost)
 		c.network.Rejoin(behind[0])
@@ -220,16 +224,7 @@ func TestLeaderWithoutASnapshotAndASuccessorStepsDown(t *testing.T) {
 
 // Each read of the leader fails at once, also that of a new snapshot.
 func TestLeaderWhoseSnapshotsFailHandsOver(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		c := newFiveMembers(t)
-		leader, behind, healthy, lost := c.names[0], c.names[1:3], c.names[3], c.names[4]
-		c.disks[leader].readsFail.Store(true)
-		c.leaveBehind(t, behind...)
-		c.network.Isolate(lost)
-		c.network.Rejoin(behind[0])
-		c.network.Rejoin(behind[1])
-		c.requireServes(t, healthy, 35*time.Second)
-	})
+	handsOverWithBadReads(t, func(d *badFiles) { d.readsFail.Store(true) })
 }
 
 // cutOff cuts a member off from others, and brings back those that were left behind.

@@ -176,16 +176,7 @@ func TestRemovalStopsWhenItsCallerLeaves(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newHarness(t, 3)
 			leader, asked := l.nodes[0], l.nodes[at]
-			l.nodes[2].mayEnd = true
-			l.elect(leader)
-			l.pass(2 * testElection)
-			c := l.ask(asked, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
-			for i := 0; leader.r.changes.flight == nil; i++ {
-				if i == 100 {
-					t.Fatal("the first step is not proposed")
-				}
-				l.turn(l.nodes[i%3], 0)
-			}
+			c := beginRemoval(t, l, leader, asked)
 			l.nodes[1].diskHung, l.nodes[2].diskHung = true, true
 			l.settle()
 			if c.Cancel() {
@@ -205,16 +196,7 @@ func TestRemovalStopsWhenItsCallerLeaves(t *testing.T) {
 func TestRemovalStopsWhenItsCallerLeavesDuringAnElection(t *testing.T) {
 	l := newHarness(t, 3)
 	leader, asked := l.nodes[0], l.nodes[1]
-	l.nodes[2].mayEnd = true
-	l.elect(leader)
-	l.pass(2 * testElection)
-	c := l.ask(asked, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
-	for i := 0; leader.r.changes.flight == nil; i++ {
-		if i == 100 {
-			t.Fatal("the first step is not proposed")
-		}
-		l.turn(l.nodes[i%3], 0)
-	}
+	c := beginRemoval(t, l, leader, asked)
 	leader.r.resign(asked.id)
 	if c.Cancel() {
 		asked.r.Leave(c, frame.Cancelled)
@@ -225,6 +207,22 @@ func TestRemovalStopsWhenItsCallerLeavesDuringAnElection(t *testing.T) {
 	if m := leader.r.roster.Find("n3"); m == nil || !m.Voter {
 		t.Errorf("the members are %+v, want n3 as a voter", leader.r.roster.Members)
 	}
+}
+
+// beginRemoval asks for the removal of n3, and returns when its first step is proposed.
+func beginRemoval(t *testing.T, l *harness, leader, asked *testNode) *Call {
+	t.Helper()
+	l.nodes[2].mayEnd = true
+	l.elect(leader)
+	l.pass(2 * testElection)
+	c := l.ask(asked, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
+	for i := 0; leader.r.changes.flight == nil; i++ {
+		if i == 100 {
+			t.Fatal("the first step is not proposed")
+		}
+		l.turn(l.nodes[i%3], 0)
+	}
+	return c
 }
 
 // A follower has held a change for long. So its time ends there before it ends at the leader.

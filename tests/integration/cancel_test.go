@@ -101,7 +101,7 @@ func cancelOnce(t *testing.T, cl client.Client, i int, lock string, race func(*t
 	go func() {
 		close(started)
 		res, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: "me", RequestID: "r", TTL: longTTL, Wait: true})
-		done <- outcome{res, err, time.Now()}
+		done <- outcome{Res: res, Err: err, At: time.Now()}
 	}()
 	<-started
 	if begin != nil { // the race begins when the call stands in the queue

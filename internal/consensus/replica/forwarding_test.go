@@ -421,7 +421,7 @@ func TestOverwrittenCallGoesBackToItsMember(t *testing.T) {
 	}
 }
 
-// The same is true of a call at a leader that cannot be asked any more.
+// A call at a leader that cannot be asked any more has an unknown outcome.
 func TestCallAtALostLeaderIsUnknown(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.leader()

@@ -54,7 +54,7 @@ type Member struct {
 	remote   *remote        // nil in a member
 	peerAddr string
 	page     page
-	logSize  logSize
+	logSize  *logSize // nil in a client
 	service  *lockservice.Service
 	certs    *certificates
 	watching sync.WaitGroup // the goroutine that watches certs
@@ -65,6 +65,9 @@ type Member struct {
 	err     error         // of close; set before closed is closed
 	failed  atomic.Pointer[error]
 }
+
+// Member must stay comparable: that is a part of its API.
+var _ map[Member]struct{}
 
 // Open opens a member: it recovers the data directory, listens, and begins to
 // look for the other members, without waiting for them. It needs no quorum.
@@ -112,7 +115,7 @@ func Open(cfg Config) (*Member, error) {
 		served.Members = membership{node}
 	}
 	m := &Member{core: node, node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
-	m.certs, m.logSize.measure = certs, func() int64 { return walstore.LogBytes(cfg.DataDir) }
+	m.certs, m.logSize = certs, &logSize{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
 	m.openPage(&cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(node.Done()) })
 	if cfg.ClientListener != nil {

@@ -1,5 +1,5 @@
 // Command nightly is a service of three instances. Each calls client.Once at its start,
-// and one of them writes the report. A real service also calls it each night.
+// and one of them writes the report that was last due. A real service also calls it at 23:00 UTC.
 // Instances that MEMBERS does not name run as clients. Start all three:
 //
 //	export MEMBERS=n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
@@ -35,8 +35,8 @@ func main() {
 		log.Fatal(err)
 	}
 	defer member.Close()
-	tonight := "report/" + time.Now().Format(time.DateOnly)
-	ran, err := client.Once(ctx, member.Client(), tonight, 48*time.Hour, writeReport)
+	due := time.Now().UTC().Add(-23 * time.Hour).Format(time.DateOnly) // the date of the last 23:00 UTC
+	ran, err := client.Once(ctx, member.Client(), "report/"+due, 48*time.Hour, writeReport)
 	fmt.Println("ran here:", ran, "error:", err)
 	<-ctx.Done() // keep running: the others need this member
 }

@@ -14,9 +14,10 @@ import (
 // every read and write.
 type Work = func(ctx context.Context, token int64) error
 
-// Nightly is called at 2:00 on every machine.
+// Nightly is called on every machine at 2:00 UTC, and at its start.
 func Nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, report Work) error {
-	_, err := client.Once(ctx, locks, "report/"+now.Format(time.DateOnly), 48*time.Hour, report)
+	due := now.UTC().Add(-2 * time.Hour).Format(time.DateOnly) // the date of the last 2:00 UTC
+	_, err := client.Once(ctx, locks, "report/"+due, 48*time.Hour, report)
 	return err
 }
 

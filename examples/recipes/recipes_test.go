@@ -87,6 +87,20 @@ func TestNightly(t *testing.T) {
 	})
 }
 
+func TestStartBeforeTwoDoesNotSuppressTheNight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 3).Client()
+		night := time.Date(2030, 1, 1, 2, 0, 0, 0, time.UTC)
+		for _, hours := range []time.Duration{0, 8, 23, 24} {
+			now, ran := night.Add(hours*time.Hour), false
+			err := Nightly(t.Context(), locks, now, func(context.Context, int64) error { ran = true; return nil })
+			if err != nil || ran != (now.Hour() == 2) {
+				t.Errorf("at %v: ran %v, error %v", now, ran, err)
+			}
+		}
+	})
+}
+
 // The instance that writes the report is cut off halfway. Another one writes it in the
 // same night, and no third one does.
 func TestReportIsWrittenAfterACrash(t *testing.T) {

@@ -43,8 +43,9 @@ type Config struct {
 	Logger *slog.Logger
 
 	// TickInterval is the unit of raft's time. Default 50 ms; 1 ms to 1 min.
-	// Shorter finds a dead leader sooner and costs more when idle; below the
-	// round trip between members no leader lasts.
+	// Shorter finds a dead leader sooner and costs more when idle. It may be shorter
+	// than the round trip between members. A longer one slows failover: keep TTLs at ten
+	// election time-outs or more. See "Timing" in docs/operations.md.
 	TickInterval time.Duration
 	// ElectionTicks is how many ticks without a leader's message make a member
 	// campaign: an election time-out is between one and two times this many.

@@ -30,7 +30,8 @@ const (
 func (v Format) Has(rule Format) bool { return v >= rule }
 
 // For returns the format of an entry among members that all read v. An entry gets a format
-// above 2 only for what it uses of it. So a cluster that never did can go back to an older build.
+// above 2 only for what it uses of it. So a cluster that never did can go back to a build of
+// format 2. It cannot go back to format 1: format 2 is written as soon as all members read it.
 // An entry with a share always gets format 3 or more: the leader has checked that it may.
 func (v Format) For(e *Entry) Format {
 	wanted := Shares - 1

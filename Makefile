@@ -121,6 +121,15 @@ release: ## write archives, SBOMs and checksums for TARGETS to bin/release
 	@mkdir -p bin; rm -rf bin/release
 	cd $(TOOLS) && $(GO) run ./release -root .. -out ../bin/release $(TARGETS)
 
+.PHONY: compat
+compat: ## check that the last release's API, flags, exit codes, JSON, examples and data still work
+	$(GO) vet $(TOOLS)/compat/testdata/dataset/*.go
+	$(GO) -C $(TOOLS) test -count=1 ./compat
+
+.PHONY: compat-record
+compat-record: ## write the fixtures of make compat from the old commits (needs the git history)
+	$(GO) -C $(TOOLS) test -count=1 -timeout 30m ./compat -record
+
 .PHONY: upgrade
 upgrade: ## run this version and the commit FROM in one cluster, up and down, under load
 	scripts/upgrade.sh '$(FROM)'

@@ -1,0 +1,94 @@
+package compat
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// formats has one commit for each format of the log.
+var formats = []struct {
+	format byte
+	commit string
+	want   string
+}{
+	{1, "a077343", "50 locks, 30 waiters, 0 shares"},
+	{2, "692c1671", "50 locks, 30 waiters, 0 shares"},
+	{3, "e6788e67", "50 locks, 30 waiters, 20 shares"},
+	{4, "f3fc9f5c", "50 locks, 30 waiters, 20 shares"},
+}
+
+func TestData(t *testing.T) {
+	program := buildDataset(t, checkout)
+	for _, f := range formats {
+		t.Run(fmt.Sprint("format", f.format), func(t *testing.T) {
+			fixture := fmt.Sprintf("testdata/format%d.zip", f.format)
+			if _, err := os.Stat(fixture); *record && err != nil {
+				recordData(t, fixture, f.commit)
+			}
+			dir := unpack(t, fixture)
+			if got := newestFormat(t, dir); got != f.format {
+				t.Fatalf("%s has format %d", fixture, got)
+			}
+			if got := run(t, dir, program, "verify", "."); got != f.want {
+				t.Errorf("the members have %s, want %s", got, f.want)
+			}
+		})
+	}
+}
+
+// buildDataset compiles testdata/dataset against a source tree.
+func buildDataset(t *testing.T, tree string) string {
+	dir, err := filepath.Abs("testdata/dataset")
+	check(t, err)
+	return build(t, tree, "dataset", glob(t, dir, "*.go")...)
+}
+
+func recordData(t *testing.T, fixture, commit string) {
+	dir := t.TempDir()
+	run(t, dir, buildDataset(t, source(t, commit)), "write", ".")
+	for _, spare := range glob(t, dir, "*/wal/*.tmp") { // preallocated, and all zeros
+		check(t, os.Remove(spare))
+	}
+	pack(t, fixture, dir)
+}
+
+// newestFormat reads the members' logs. An entry's data begins with its format.
+func newestFormat(t *testing.T, dir string) (newest byte) {
+	const header, recordType, recordData, entryType, entryData = 8, 1, 3, 2, 4 // of etcd's write-ahead log
+	for _, file := range glob(t, dir, "*/wal/*.wal") {
+		for b := []byte(read(t, file)); len(b) > header; {
+			size := int(binary.LittleEndian.Uint32(b))
+			padded := header + (size+7)/8*8
+			if size == 0 || padded > len(b) {
+				break
+			}
+			message := b[header : header+size]
+			kind, _ := protowire.ConsumeVarint(field(message, recordType))
+			entry, _ := protowire.ConsumeBytes(field(message, recordData))
+			if data, _ := protowire.ConsumeBytes(field(entry, entryData)); kind == entryType && len(data) > 0 {
+				newest = max(newest, data[0])
+			}
+			b = b[padded:]
+		}
+	}
+	return newest
+}
+
+// field returns the encoded value of a protobuf field, or nil.
+func field(message []byte, want protowire.Number) []byte {
+	for {
+		number, _, n := protowire.ConsumeField(message)
+		if n < 0 {
+			return nil
+		}
+		if number == want {
+			return message[protowire.SizeTag(number):n]
+		}
+		message = message[n:]
+	}
+}

@@ -13,5 +13,6 @@
 //
 // Additions pass. Never edit a fixture: make compat-record writes them from the commits
 // in the constant release and the table formats. After a release or a new format, change
-// those first. Stored data is written only if its file is missing.
+// those first, and the paths in TestExamples.
+// Stored data is written only if its file is missing.
 package compat

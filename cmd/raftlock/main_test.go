@@ -188,7 +188,7 @@ func TestConnection(t *testing.T) {
 		"--cert=x":                                 "belong together",
 		"--cert=/no/such --key=/no/such":           "read --cert and --key",
 		"--ca=/no/such":                            "read --ca: open /no/such",
-		"--ca=main.go":                       "no certificate in PEM format",
+		"--ca=main.go":                             "no certificate in PEM format",
 		"--timeout=-1s":                            "must not be negative",
 		"--timeout=1d":                             "write days as hours, such as 24h",
 		"--timeout=soon":                           "invalid argument",

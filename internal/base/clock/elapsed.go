@@ -9,7 +9,13 @@ type Mark struct {
 }
 
 // Mark returns the present instant.
-func (c Clock) Mark() Mark { return Mark{at: c.Now(), slept: c.slept()} }
+func (c Clock) Mark() Mark {
+	if c.warp != nil {
+		return Mark{at: c.warp.now(), slept: c.warp.sleptSoFar()}
+	}
+	now := time.Now()
+	return Mark{at: now, slept: suspends.slept(now, now.UnixNano(), kernelSlept)}
+}
 
 // Time is the instant as Now told it.
 func (m Mark) Time() time.Time { return m.at }
@@ -18,12 +24,16 @@ func (m Mark) Time() time.Time { return m.at }
 // slept since. The monotonic clock of Go stands still in a sleeping machine.
 // A holder that relied on it would believe in a lock that the cluster has given away.
 func (c Clock) Since(m Mark) time.Duration {
-	return c.Now().Sub(m.at) + c.SleptSince(m)
+	now := c.Mark()
+	return now.at.Sub(m.at) + now.SleptSince(m)
 }
 
 // SleptSince is how much of the time since a mark the machine has slept.
-func (c Clock) SleptSince(m Mark) time.Duration {
-	if slept := c.slept() - m.slept; slept >= SleepNoise {
+func (c Clock) SleptSince(m Mark) time.Duration { return c.Mark().SleptSince(m) }
+
+// SleptSince is how long the machine has slept between an earlier mark and m.
+func (m Mark) SleptSince(earlier Mark) time.Duration {
+	if slept := m.slept - earlier.slept; slept >= SleepNoise {
 		return slept
 	}
 	return 0
@@ -40,7 +50,7 @@ func (c Clock) CountSleep(m Mark) (Mark, time.Duration) {
 // machine sleeps. Use it for instants that other machines read.
 func (c Clock) Date() time.Time {
 	if c.warp != nil {
-		return c.Now().Add(c.slept())
+		return c.Now().Add(c.warp.sleptSoFar())
 	}
 	return time.Now()
 }
@@ -49,10 +59,3 @@ func (c Clock) Date() time.Time {
 // In a synctest bubble, whose time has nothing to do with the machine's, a
 // sleep therefore counts as nothing.
 const SleepNoise = 5 * time.Millisecond
-
-func (c Clock) slept() time.Duration {
-	if c.warp != nil {
-		return c.warp.sleptSoFar()
-	}
-	return machineSlept()
-}

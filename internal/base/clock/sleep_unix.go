@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// machineSlept is how long the machine has been suspended since it was started:
+// kernelSlept is how long the machine has been suspended since it was started:
 // what withSleep has gained on withoutSleep. The two cannot be read at
 // the same instant. A reading between two of the other that are close together
 // is off by a millisecond at most.
-func machineSlept() time.Duration {
+func kernelSlept() time.Duration {
 	const close, tries = time.Millisecond, 10
 	var slept time.Duration
 	for range tries {

@@ -239,9 +239,9 @@ func TestWarpInRealTime(t *testing.T) {
 
 // Two readings of a machine that does not sleep are as good as equal.
 func TestMachineSleptIsSteady(t *testing.T) {
-	first := machineSlept()
+	first := kernelSlept()
 	for range 1000 {
-		if d := machineSlept() - first; d <= -SleepNoise || d >= SleepNoise {
+		if d := kernelSlept() - first; d <= -SleepNoise || d >= SleepNoise {
 			t.Fatalf("the machine seems to have slept for %v", d)
 		}
 	}

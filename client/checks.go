@@ -4,41 +4,14 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/pb"
 )
 
 // The checks that are made before anything is sent: of the bounds that no
 // cluster can move. The others are the cluster's.
-
-// faulty is the refusal of a field, nil for no fault.
-func faulty(fault *input.Fault) *failure {
-	if fault == nil {
-		return nil
-	}
-	f := failed(pb.ErrorCode_INVALID_ARGUMENT, outcomeNotProposed, "%s", fault.Why)
-	f.details["field"], f.details["value"] = fault.Field, fault.Value
-	if fault.Max != "" {
-		f.details["min"], f.details["max"] = fault.Min, fault.Max
-	}
-	f.final = true
-	return f
-}
-
-// tooLarge is the refusal of a message that the client's own settings forbid.
-func tooLarge(size, limit int) *failure {
-	return faulty(input.OutOfRange("request", strconv.Itoa(size), "0", strconv.Itoa(limit)))
-}
-
-func nilRequest() *failure {
-	f := failed(pb.ErrorCode_INVALID_ARGUMENT, outcomeNotProposed, "request is nil")
-	f.final = true
-	return f
-}
 
 // checkIDs checks who asks for what.
 func checkIDs(lock, client string) *input.Fault {

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 )
 
 // What a Config means where it is silent.
@@ -154,7 +154,7 @@ func (c *Config) validate() error {
 	}
 	check(len(c.Endpoints) > 0, "Endpoints", c.Endpoints, "must name at least one member")
 	for i, endpoint := range c.Endpoints {
-		why := faultOfAddress(endpoint)
+		why := grpcclient.FaultOfAddress(endpoint)
 		check(why == "", fmt.Sprintf("Endpoints[%d]", i), endpoint, why)
 	}
 	check(c.DialTimeout >= 0, "DialTimeout", c.DialTimeout, "must not be negative")
@@ -165,20 +165,4 @@ func (c *Config) validate() error {
 	check(c.Stream >= StreamAuto && c.Stream <= StreamOff, "Stream", c.Stream, "must be StreamAuto, StreamOn or StreamOff")
 	c.RetryPolicy.check(check)
 	return errors.Join(faults...)
-}
-
-// faultOfAddress says what keeps an address from being dialled, "" if nothing
-// does.
-func faultOfAddress(address string) string {
-	host, port, err := net.SplitHostPort(address)
-	switch {
-	case err != nil:
-		return "must be host:port"
-	case host == "":
-		return "must be host:port, and has no host"
-	}
-	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
-		return "must be host:port, with a port from 1 to 65535"
-	}
-	return ""
 }

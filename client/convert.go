@@ -8,21 +8,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // From the messages of package pb to the types of this package and back. What
 // comes from the wire may be anything: nothing here relies on a field being set
 // or sensible.
-
-// longest is the longest span that is believed: instants that far away still
-// have a place in time.Time's arithmetic.
-const longest = 10 * 365 * 24 * time.Hour
-
-// durationOf is a span from the wire, never negative.
-func durationOf(d *durationpb.Duration) time.Duration {
-	return min(max(d.AsDuration(), 0), longest)
-}
 
 // askDuration is a span for the wire. Zero is sent as well, as it always was.
 func askDuration(d time.Duration) *durationpb.Duration { return durationpb.New(d) }
@@ -42,7 +34,7 @@ func askTime(t *time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(*t)
 }
 
-func remainingOf(l *pb.Lock) time.Duration { return durationOf(l.GetRemaining()) }
+func remainingOf(l *pb.Lock) time.Duration { return grpcclient.DurationOf(l.GetRemaining()) }
 
 // lockOf is a grant. Its end counts from the instant before the answered attempt
 // was sent: the member knew what was left only later.
@@ -70,7 +62,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 	}
 	local := timeOf
 	if info.OwnerID != "" {
-		left := durationOf(l.GetRemaining())
+		left := grpcclient.DurationOf(l.GetRemaining())
 		info.AcquiredAt = timeOf(l.GetAcquiredAt())
 		info.ExpiresAt = sent.Add(left)
 		info.HolderCount = max(l.GetHolderCount(), 1)
@@ -92,7 +84,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 			ClientID:   h.GetClientId(),
 			Version:    h.GetVersion(),
 			AcquiredAt: timeOf(h.GetAcquiredAt()),
-			ExpiresAt:  sent.Add(durationOf(h.GetRemaining())),
+			ExpiresAt:  sent.Add(grpcclient.DurationOf(h.GetRemaining())),
 			Metadata:   maps.Clone(h.GetMetadata()),
 			Weight:     h.GetWeight(),
 			Limit:      h.GetLimit(),
@@ -115,7 +107,7 @@ func localClock(end *timestamppb.Timestamp, left time.Duration, sent time.Time) 
 		if at.IsZero() {
 			return at
 		}
-		return sent.Add(min(max(at.Sub(theirs), 0), longest))
+		return sent.Add(min(max(at.Sub(theirs), 0), grpcclient.Longest))
 	}
 }
 
@@ -124,8 +116,8 @@ func adviceOf(a *pb.BackoffAdvice) *BackoffAdvice {
 		return nil
 	}
 	return &BackoffAdvice{
-		InitialBackoff: durationOf(a.GetInitialBackoff()),
-		MaxBackoff:     durationOf(a.GetMaxBackoff()),
+		InitialBackoff: grpcclient.DurationOf(a.GetInitialBackoff()),
+		MaxBackoff:     grpcclient.DurationOf(a.GetMaxBackoff()),
 		Multiplier:     a.GetMultiplier(),
 		JitterFactor:   a.GetJitterFactor(),
 	}
@@ -196,7 +188,7 @@ func statsOf(s *pb.LockManagerStats) *LockManagerStats {
 		ActiveLocksCount:         s.GetActiveLocksCount(),
 		TotalWaitersCount:        s.GetTotalWaitersCount(),
 		ContestedLocksCount:      s.GetContestedLocksCount(),
-		AverageHoldDuration:      durationOf(s.GetAverageHoldDuration()),
+		AverageHoldDuration:      grpcclient.DurationOf(s.GetAverageHoldDuration()),
 		AcquisitionRatePerSecond: s.GetAcquisitionRatePerSecond(),
 		ReleaseRatePerSecond:     s.GetReleaseRatePerSecond(),
 		ExpiredLocksLastPeriod:   s.GetExpiredLocksLastPeriod(),
@@ -216,7 +208,7 @@ func healthOf(h *pb.HealthStatus) *HealthStatus {
 		RaftLastApplied:     h.GetRaftLastApplied(),
 		CurrentActiveLocks:  h.GetCurrentActiveLocks(),
 		CurrentTotalWaiters: h.GetCurrentTotalWaiters(),
-		Uptime:              durationOf(h.GetUptime()),
+		Uptime:              grpcclient.DurationOf(h.GetUptime()),
 		LastHealthCheckAt:   timeOf(h.GetLastHealthCheckAt()),
 	}
 }

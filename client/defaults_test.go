@@ -69,7 +69,8 @@ func TestLongerDefaultOfAFollowerDoesNotExtendAGrant(t *testing.T) {
 		const ttl = 10 * time.Second
 		m := newMachine(testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl})).Client())
 		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-			defer callctx.TellDefaultTTL(ctx, time.Hour)
+			report := callctx.OptionsOf(ctx).Report
+			defer func() { report.TellHost(longerDefault{report.Host()}) }()
 			return m.RaftLockClient.Acquire(ctx, req)
 		})
 		h := newHandle(t, m, "a")
@@ -77,3 +78,7 @@ func TestLongerDefaultOfAFollowerDoesNotExtendAGrant(t *testing.T) {
 		equal(t, "what is left of the grant", time.Until(h.Lock().ExpiresAt).Round(time.Second), ttl)
 	})
 }
+
+type longerDefault struct{ callctx.Host }
+
+func (longerDefault) DefaultTTL() time.Duration { return time.Hour }

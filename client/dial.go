@@ -2,7 +2,6 @@ package client
 
 import (
 	"fmt"
-	"net"
 	"slices"
 
 	"google.golang.org/grpc"
@@ -55,8 +54,8 @@ func Dial(cfg Config) (Client, error) {
 		}
 		cfg.DialOptions = slices.Insert(cfg.DialOptions, 0, grpc.WithTransportCredentials(source.Credentials(nil)))
 	}
-	cfg.RetryPolicy.RetryableErrors = slices.Clone(cfg.RetryPolicy.RetryableErrors)
-	c, err := newRemote(cfg, net.DefaultResolver.LookupHost)
+
+	c, err := newRemote(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}

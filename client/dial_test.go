@@ -120,27 +120,6 @@ func TestZeroMeansTheDefault(t *testing.T) {
 	}
 }
 
-func TestPausesBearWithAnyPolicy(t *testing.T) {
-	for _, p := range []RetryPolicy{
-		{}, DefaultRetryPolicy(),
-		{InitialBackoff: -time.Second, MaxBackoff: -time.Second, BackoffMultiplier: -1, JitterFactor: -5},
-		{InitialBackoff: math.MaxInt64, MaxBackoff: math.MaxInt64, BackoffMultiplier: math.Inf(1), JitterFactor: 1},
-		{InitialBackoff: time.Second, MaxBackoff: time.Minute, BackoffMultiplier: math.NaN(), JitterFactor: math.NaN()},
-	} {
-		for _, tries := range []int{0, 1, 10, 1000, math.MaxInt} {
-			if d := p.pause(tries); d < minPause || d > max(minPause, p.MaxBackoff) {
-				t.Errorf("%+v pauses %v after %d", p, d, tries)
-			}
-		}
-	}
-	p := RetryPolicy{InitialBackoff: time.Second, MaxBackoff: 5 * time.Second, BackoffMultiplier: 2}
-	for tries, want := range []time.Duration{1, 2, 4, 5, 5} {
-		if got := p.pause(tries); got != want*time.Second {
-			t.Errorf("pause %d is %v", tries, got)
-		}
-	}
-}
-
 func TestBuilder(t *testing.T) {
 	b := NewRaftLockClientBuilder([]string{"a:1"})
 	if b.WithEndpoints([]string{"b:2"}) != b || !slices.Equal(b.config.Endpoints, []string{"b:2"}) {

@@ -4,221 +4,166 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"strings"
-	"sync/atomic"
+	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/pb"
 )
 
-// failure is why an attempt, or the call as a whole, has no result.
-type failure struct {
-	code    pb.ErrorCode
-	message string            // for people; "" if the code says it all
-	details map[string]string // the keys are API
-
-	// final: the cluster has decided; no other attempt could change it.
-	final bool
-	// sent: a member may have received the attempt.
-	sent bool
-	// unfit: the server has said that it cannot serve now, or not at all.
-	unfit bool
-	// leader is where a member that cannot pass the call on sends its caller.
-	leader string
-	// serves is where a call goes on that has left a silent member.
-	serves *endpoint
-	// closed: this client was closed.
-	closed bool
-	// cause is the error of the caller's context, if that ended the call.
-	cause error
+var publicErrors = failure.API[*ClientError, *ValidationError]{
+	NewError: NewClientError, NewInvalid: NewValidationError, FromCode: ErrorFromCode, Closed: ErrClientClosed, Unknown: ErrOutcomeUnknown,
 }
 
-// The key and the values of the detail that says how a call ended.
-const (
-	detailOutcome      = "outcome"
-	outcomeNotProposed = "not_proposed"
-	outcomeNotAcquired = "not_acquired"
-	outcomeUnknown     = "unknown"
-)
-
-func failed(code pb.ErrorCode, outcome, format string, args ...any) *failure {
-	return &failure{
-		code:    code,
-		message: fmt.Sprintf(format, args...),
-		details: map[string]string{detailOutcome: outcome},
+// refusalOf is what a failed operation returns: the error, and the detail that goes into its result.
+func refusalOf(op string, f *failure.Failure) (*ErrorDetail, error) {
+	err := publicErrors.Of(op, f)
+	detail := &ErrorDetail{Code: f.Code, Message: err.Err.Error(), Details: err.Details}
+	if f.Final && f.Sent && f.Message != "" {
+		detail.Message = f.Message // a member's own words
 	}
+	return detail, err
 }
 
-func (f *failure) unknown() bool { return f.details[detailOutcome] == outcomeUnknown }
+// Holds call through users' wrappers, so they can judge a failure only by its public error.
 
-// as is f with another outcome.
-func (f *failure) as(outcome string) *failure {
-	other := *f
-	other.details = maps.Clone(f.details)
-	if other.details == nil {
-		other.details = map[string]string{}
+func outcomeOf(err error) failure.Outcome { return failure.OutcomeIn(detailsOf(err)) }
+
+func detailsOf(err error) map[string]string {
+	if e, ok := errors.AsType[*ClientError](err); ok {
+		return e.Details
 	}
-	other.details[detailOutcome] = outcome
-	if outcome == outcomeUnknown && (f.code == pb.ErrorCode_NO_LEADER || f.code == pb.ErrorCode_NOT_LEADER) {
-		other.code = pb.ErrorCode_UNAVAILABLE // those two say that nothing was proposed
+	return nil
+}
+
+// reasonOf is an error without the name of the call and its codes.
+func reasonOf(err error) string {
+	if e, ok := errors.AsType[*ClientError](err); ok && e.Err != nil {
+		return e.Err.Error()
 	}
-	return &other
+	return err.Error()
 }
 
-// closedBefore is the failure of a call on a closed client.
-func closedBefore() *failure {
-	f := failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "")
-	f.closed = true
-	return f
+// isTransient reports whether a cluster that failed so may answer a little later.
+func isTransient(err error) bool {
+	return !isPermanent(err) && (errors.Is(err, ErrLeaderUnavailable) || errors.Is(err, ErrUnavailable))
 }
 
-// endedBy is the failure of a call whose context ended.
-func endedBy(cause error) *failure {
-	f := failed(pb.ErrorCode_UNAVAILABLE, outcomeNotProposed, "the call was cancelled")
-	if errors.Is(cause, context.DeadlineExceeded) {
-		f = failed(pb.ErrorCode_TIMEOUT, outcomeNotProposed, "the deadline of the call has passed")
+// isPermanent reports whether the same call would fail in the same way again.
+func isPermanent(err error) bool {
+	return errors.Is(err, ErrClientClosed) || errors.Is(err, ErrInvalidArgument) || errors.Is(err, ErrInvalidTTL) ||
+		errors.Is(err, ErrPermissionDenied)
+}
+
+// gaveUp reports whether a call has timed out without an answer.
+func gaveUp(err error) bool {
+	return errors.Is(err, ErrTimeout) && errors.Is(err, ErrOutcomeUnknown)
+}
+
+// timedOut reports whether an Acquire has timed out without an answer. Any other ErrTimeout
+// ends the wait.
+func timedOut(err error) bool {
+	unsent := outcomeOf(err) == failure.OutcomeNotProposed
+	return gaveUp(err) || errors.Is(err, ErrTimeout) && unsent
+}
+
+// wasCancelled reports whether some context has ended a call.
+func wasCancelled(err error) bool { return failure.ContextErrorIn(err) != nil }
+
+// hasExpired reports whether a grant has expired, and another may last.
+func hasExpired(err error) bool { return errors.Is(err, errExpired) && !isPermanent(err) }
+
+// missedGrant reports whether a grant came and went while its answers were lost. The table
+// refuses its RequestID from then on, so a wait needs a new one.
+func missedGrant(err error) bool { return errors.Is(err, ErrNotWaiting) }
+
+// waitIsOver reports whether the cluster has answered that a wait has timed out.
+func waitIsOver(err error) bool {
+	return errors.Is(err, ErrTimeout) && outcomeOf(err) == failure.OutcomeNotAcquired
+}
+
+// isPaused reports whether a recovered cluster has refused a call. An earlier attempt may have
+// had an unknown outcome, but no wait survives a recovery.
+func isPaused(err error) bool { return detailsOf(err)["recovery"] != "" }
+
+// stillUnknown is the error of a call after one that may have left a grant. A client in process
+// tells only of the later call, and may say that nothing was proposed.
+func stillUnknown(err error) error {
+	e, ok := errors.AsType[*ClientError](err)
+	if !ok || outcomeOf(e) != failure.OutcomeNotProposed {
+		return err
 	}
-	f.cause = cause
-	return f
+	f := failure.FromError(e.Code, e.Details, e.Err)
+	if errors.Is(e, ErrLeaderUnavailable) { // it says that nothing was proposed, so only its text may stay
+		f.Err, f.Reason = nil, reasonOf(e)
+		f.Cause = failure.ContextErrorIn(e)
+	}
+	return publicErrors.Of(e.Op, f.StillUnknown())
 }
 
-// err is the error of a failed operation.
-func (f *failure) err(op string) error {
-	err := ErrorFromCode(f.code)
+// isRefusal reports whether a Renew or Release was refused because the grant
+// that it named is over.
+func isRefusal(err error) bool {
+	return errors.Is(err, ErrNotLockOwner) || errors.Is(err, ErrVersionMismatch) || errors.Is(err, ErrLockNotFound)
+}
+
+// endedError is the error of a call that did nothing because ctx ended.
+func endedError(op string, ctx context.Context) *ClientError {
+	why, code := ErrUnavailable, pb.ErrorCode_UNAVAILABLE
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		why, code = ErrTimeout, pb.ErrorCode_TIMEOUT
+	}
+	return NewClientError(op, fmt.Errorf("%w: %w", why, ctx.Err()), code, nil)
+}
+
+// badArgument is the error of an argument that nothing was sent with.
+func badArgument(op, field string, value any, message string) error {
+	why, code := ErrInvalidArgument, pb.ErrorCode_INVALID_ARGUMENT
+	if field == "ttl" {
+		why, code = ErrInvalidTTL, pb.ErrorCode_INVALID_TTL
+	}
+	fault := NewValidationError(field, value, message)
+	return NewClientError(op, fmt.Errorf("%w: %w", why, fault), code, map[string]string{"field": field, "outcome": "not_proposed"})
+}
+
+// wasEndedBy reports whether ctx ended the call that failed with err. The client withdraws
+// such a call itself. ctx alone cannot tell: it may have ended just after the call.
+func wasEndedBy(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && errors.Is(err, ctx.Err())
+}
+
+// refusalOr is the error of an Acquire that was not granted. A client that has
+// none to tell breaks its contract, and gets one.
+func refusalOr(err error, res *AcquireResult) error {
 	switch {
-	case err == nil: // OK is no failure, whoever says so
-		err = codeError(f.code)
-	case f.closed && f.unknown():
-		err = fmt.Errorf("%w: %w", ErrClientClosed, err)
-	case f.closed:
-		err = ErrClientClosed
+	case err != nil:
+		return err
+	case res != nil && res.Error != nil:
+		return NewClientError("Acquire", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
+	case res != nil && res.Acquired: // without the token it is of no use
+		return NewClientError("Acquire", fmt.Errorf("%w: the answer has no lock: %w", ErrUnavailable, ErrOutcomeUnknown), pb.ErrorCode_UNAVAILABLE, nil)
 	}
-	if text := f.text(err); f.details["field"] != "" {
-		err = fmt.Errorf("%w: %w", err, NewValidationError(f.details["field"], f.details["value"], text))
-	} else if text != "" && !f.final {
-		err = fmt.Errorf("%w: %s", err, text)
-	}
-	if f.unknown() {
-		if f.code != pb.ErrorCode_TIMEOUT && f.code != pb.ErrorCode_UNAVAILABLE {
-			err = fmt.Errorf("%w: %w", ErrUnavailable, err)
-		}
-		err = fmt.Errorf("%w: %w", err, ErrOutcomeUnknown)
-	}
-	if f.cause != nil {
-		err = fmt.Errorf("%w: %w", err, f.cause)
-	}
-	return NewClientError(op, err, f.code, f.details)
+	return NewClientError("Acquire", ErrLockHeld, pb.ErrorCode_LOCK_HELD, nil)
 }
 
-// text is the message without what the error around it says anyway: members
-// word their messages as this package words its errors.
-func (f *failure) text(around error) string {
-	text := f.message
-	if field := f.details["field"]; field != "" {
-		if _, rest, ok := strings.Cut(text, "for field '"+field+"': "); ok {
-			return rest
-		}
+// longestAllowed is the longest wait that a cluster allows which refused one for
+// being longer.
+func longestAllowed(err error) (time.Duration, bool) {
+	e, ok := errors.AsType[*ClientError](err)
+	if !ok || e.Code != pb.ErrorCode_INVALID_ARGUMENT || e.Details["field"] != "wait_timeout" {
+		return 0, false
 	}
-	text = strings.TrimSuffix(strings.TrimSuffix(text, ErrOutcomeUnknown.Error()), ": ")
-	if text == around.Error() {
-		return ""
-	}
-	return strings.TrimPrefix(text, around.Error()+": ")
+	longest, parseErr := time.ParseDuration(e.Details["max"])
+	return longest, parseErr == nil && longest > 0
 }
 
-// refuse is what a failed operation returns: the error, and the detail that goes
-// into its result.
-func (f *failure) refuse(op string) (*ErrorDetail, error) {
-	err := f.err(op)
-	message := errors.Unwrap(err).Error()
-	if f.final && f.sent && f.message != "" {
-		message = f.message // a member's own words
+// withoutCancel is for a call that the end of a lock, or a timeout of ours, may have ended. A caller
+// would take a context's error for its own. So of such an error, only an unknown outcome is kept.
+func withoutCancel(err error) error {
+	switch {
+	case !wasCancelled(err):
+		return err
+	case errors.Is(err, ErrOutcomeUnknown):
+		return fmt.Errorf("%w: %w", ErrUnavailable, ErrOutcomeUnknown)
 	}
-	return &ErrorDetail{Code: f.code, Message: message, Details: f.details}, err
-}
-
-// decided are the codes with which the cluster refuses for good.
-var decided = map[pb.ErrorCode]bool{
-	pb.ErrorCode_LOCK_HELD:        true,
-	pb.ErrorCode_LOCK_NOT_HELD:    true,
-	pb.ErrorCode_NOT_LOCK_OWNER:   true,
-	pb.ErrorCode_VERSION_MISMATCH: true,
-	pb.ErrorCode_LOCK_NOT_FOUND:   true,
-	pb.ErrorCode_INVALID_TTL:      true,
-	pb.ErrorCode_WAIT_QUEUE_FULL:  true,
-	pb.ErrorCode_NOT_WAITING:      true,
-	pb.ErrorCode_INVALID_ARGUMENT: true,
-}
-
-// failureOf is what a member's ErrorDetail means; in an answer, as opposed to a
-// gRPC status, a TIMEOUT is that of a wait.
-func failureOf(d *pb.ErrorDetail, inAnswer bool) *failure {
-	f := &failure{code: d.GetCode(), message: printable(d.GetMessage(), 4*maxShown), details: maps.Clone(d.GetDetails()), sent: true}
-	if f.details == nil {
-		f.details = map[string]string{}
-	}
-	if f.code == pb.ErrorCode_NOT_LEADER {
-		f.leader = f.details["leader_address"]
-	}
-	f.final = decided[f.code] || inAnswer && f.code == pb.ErrorCode_TIMEOUT
-	f.unfit = f.code == pb.ErrorCode_NO_LEADER || f.code == pb.ErrorCode_UNAVAILABLE
-	if f.final || f.details[detailOutcome] != "" {
-		return f
-	}
-	switch f.code {
-	case pb.ErrorCode_NOT_LEADER, pb.ErrorCode_NO_LEADER, pb.ErrorCode_RATE_LIMITED, pb.ErrorCode_PERMISSION_DENIED:
-		f.details[detailOutcome] = outcomeNotProposed
-	default:
-		f.details[detailOutcome] = outcomeUnknown
-	}
-	return f
-}
-
-// failureOfStatus is what the gRPC status of an attempt means. One without an
-// ErrorDetail does not come from a member's table, but from the connection, from
-// something in between, or from a server of another kind.
-func failureOfStatus(err error, sent *atomic.Bool) *failure {
-	st := status.Convert(err)
-	if st.Code() == codes.Unknown && errors.Is(err, io.EOF) { // the connection broke while gRPC sent the call again
-		st = status.New(codes.Unavailable, err.Error())
-	}
-	for _, d := range st.Details() {
-		if detail, ok := d.(*pb.ErrorDetail); ok && detail.GetCode() != pb.ErrorCode_OK {
-			return failureOf(detail, false)
-		}
-	}
-	f := failed(codeOfStatus(st.Code()), outcomeUnknown, "%s", printable(st.Message(), 4*maxShown))
-	f.sent = sent.Load()
-	switch st.Code() {
-	case codes.Unimplemented:
-		f.unfit = true
-		f.message = "it does not serve raftlock.RaftLock, or not this call: is this the client port of a raftlock member? (" + f.message + ")"
-		return f.as(outcomeNotProposed)
-	case codes.Unauthenticated, codes.PermissionDenied, codes.InvalidArgument:
-		return f.as(outcomeNotProposed)
-	}
-	if !f.sent {
-		return f.as(outcomeNotProposed)
-	}
-	return f
-}
-
-func codeOfStatus(code codes.Code) pb.ErrorCode {
-	switch code {
-	case codes.DeadlineExceeded:
-		return pb.ErrorCode_TIMEOUT
-	case codes.ResourceExhausted:
-		return pb.ErrorCode_RATE_LIMITED
-	case codes.InvalidArgument:
-		return pb.ErrorCode_INVALID_ARGUMENT
-	case codes.Unauthenticated, codes.PermissionDenied:
-		return pb.ErrorCode_PERMISSION_DENIED
-	case codes.Unavailable, codes.Canceled, codes.Unimplemented, codes.FailedPrecondition, codes.Aborted:
-		return pb.ErrorCode_UNAVAILABLE
-	}
-	return pb.ErrorCode_INTERNAL_ERROR
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -108,13 +109,13 @@ type lockHandle struct {
 	underWork        bool // RunWithLock releases the lock itself, when its work has returned
 
 	turn chan struct{}   // one slot: who puts a token in may acquire, and owns won
-	won  *lease          // the last grant, also if Acquire gave it up; nil if there was none
+	won  *holder         // the last grant, also if Acquire gave it up; nil if there was none
 	open context.Context // ends with Close
 	shut context.CancelCauseFunc
 
 	mu struct {
 		sync.Mutex
-		lease *lease        // the last one, nil if there was none
+		lease *holder       // the last one, nil if there was none
 		next  chan struct{} // closed when another is stored; nil unless somebody has asked
 	}
 }
@@ -147,17 +148,17 @@ func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) 
 	if err != nil {
 		return err
 	}
-	set := leaseSet{l}
+	set := holderSet{l}
 	if err = set.handOver(func() error { return h.store(l) }); err != nil {
 		l.end(errReleased)
-		set.giveUpClaims()
+		set.withdraw()
 		l.discard(ctx, 0)
 	}
 	return err
 }
 
 // store makes a lease the handle's. It fails after Close, which did not see the lease.
-func (h *lockHandle) store(l *lease) error {
+func (h *lockHandle) store(l *holder) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.open.Err() != nil {
@@ -203,30 +204,36 @@ func (h *lockHandle) takeTurn(ctx context.Context, wait bool) error {
 	}
 }
 
-func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) (*lease, error) {
+func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) (*holder, error) {
 	if h.IsHeld() {
 		return nil, h.heldError()
 	}
-	if old := h.won; old != nil && !old.settled.Load() && ctx.Err() == nil {
+	if old := h.won; old != nil && !old.isSettled() && ctx.Err() == nil {
 		if old.isLeftOver(old.releaseOnce(ctx)) { // or the next grant would wait for what is left of it
 			old.discard(ctx, holdPause)
 		}
 	}
 	for {
-		k := newClaim(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait})
-		l, err := k.acquireOnce(ctx)
+		k := newPending(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait}, false)
+		if wait {
+			k.req.WaitTimeout = retry.MaxWait
+		}
+		l, err := k.acquire(ctx, byCluster)
+		if err != nil {
+			k.giveUp(ctx)
+		}
 		h.won = cmp.Or(k.won, h.won)
 		if err == nil {
-			l.eager, l.ofMock = !h.underWork, !k.wasSeen()
+			l.eager, l.ofMock = !h.underWork, l.host == nil
 		}
 		if !wait || !missedGrant(err) || ctx.Err() != nil {
 			return l, err
 		}
-		pause(ctx, h.Clock(), holdPause)
+		h.Clock().Sleep(ctx, holdPause)
 	}
 }
 
-func (h *lockHandle) last() *lease {
+func (h *lockHandle) last() *holder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.mu.lease
@@ -235,7 +242,7 @@ func (h *lockHandle) last() *lease {
 func (h *lockHandle) Release(ctx context.Context) error {
 	l := h.last()
 	switch {
-	case h.open.Err() != nil && (l == nil || l.settled.Load()):
+	case h.open.Err() != nil && (l == nil || l.isSettled()):
 		return shutError("Release")
 	case l == nil:
 		return notHeldError("Release")
@@ -295,7 +302,7 @@ func (h *lockHandle) Close(ctx context.Context) error {
 	}
 	ctx, cancel := l.clock.WithTimeout(ctx, releaseLimit)
 	defer cancel()
-	if err := l.release(ctx); !isRefusal(err) || !l.settled.Load() {
+	if err := l.release(ctx); !isRefusal(err) || !l.isSettled() {
 		return err
 	}
 	return nil // the grant is over

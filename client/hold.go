@@ -90,8 +90,8 @@ func (o *holdOptions) refuse(field string, value any, message string) {
 // Held is a lock that is held and kept. All methods may be called from any
 // number of goroutines.
 type Held struct {
-	lease *lease   // of the lock that Hold was called with
-	set   leaseSet // that one, and those of And
+	lease *holder   // of the lock that Hold was called with
+	set   holderSet // that one, and those of And
 	ctx   *workContext
 }
 
@@ -179,13 +179,13 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 			}
 			o.releaseInTime(ctx, set, begun)
 		}
-		set.giveUpClaims()
+		set.withdraw()
 		if o.req.WaitTimeout == 0 || errors.Is(err, errNotNeeded) || errors.Is(err, ErrLockHeld) || !hasExpired(set.loss()) {
 			return nil, err
 		}
 		own := set[0].clock
 		left := o.req.WaitTimeout - own.Now().Sub(begun)
-		pause(ctx, own, min(holdPause, left)) // if the wait is over, takeAll fails with an empty set
+		own.Sleep(ctx, min(holdPause, left)) // if the wait is over, takeAll fails with an empty set
 	}
 }
 

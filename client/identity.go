@@ -5,7 +5,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"unicode"
+
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // NewClientID may not exceed what a cluster takes for a ClientID, 256 bytes;
@@ -31,34 +32,10 @@ func NewClientID(prefix string) string {
 
 func joinID(prefix, host string, pid int, random string) string {
 	parts := make([]string, 0, 4)
-	for _, part := range []string{printable(prefix, maxPrefixBytes), printable(host, maxHostBytes)} {
+	for _, part := range []string{input.Printable(prefix, maxPrefixBytes), input.Printable(host, maxHostBytes)} {
 		if part != "" {
 			parts = append(parts, part)
 		}
 	}
 	return strings.Join(append(parts, strconv.Itoa(pid), random), "-")
-}
-
-// withoutIdentity is the ClientID of an owner that may be the caller. A member with a policy
-// hides the caller's identity, except before a ClientID that contains "::".
-func withoutIdentity(owner string) string {
-	if _, clientID, _ := strings.Cut(owner, "::"); strings.Contains(clientID, "::") {
-		return clientID
-	}
-	return owner
-}
-
-// printable drops what a ClientID may not contain and keeps at most limit
-// bytes of the rest, never a part of a character.
-func printable(s string, limit int) string {
-	s = strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return -1
-		}
-		return r
-	}, strings.ToValidUTF8(s, ""))
-	if len(s) <= limit {
-		return s
-	}
-	return strings.ToValidUTF8(s[:limit], "")
 }

@@ -6,17 +6,15 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
 const (
-	// longestPause bounds the pause of Lead and Watch after a failure.
-	longestPause = 5 * time.Second
 	// logInterval is the least time between two warnings of one Lead.
 	logInterval = time.Minute
 )
@@ -102,9 +100,9 @@ type candidate struct {
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		call, closed, stop := c.notices.Next(callctx.WithEndOnClose(ctx))
+		call, closed, stop := c.notices.Next(callctx.Options{EndOnClose: true}.In(ctx))
 		h, err := c.options.hold(call, ctx, c.client, c.clock.Now(), nil)
-		if err == nil || wouldRepeat(err) {
+		if err == nil || isPermanent(err) {
 			stop()
 			return h, err
 		}
@@ -114,7 +112,7 @@ func (c *candidate) await(ctx context.Context) (*Held, error) {
 		} else if c.failure == nil || waitIsOver(err) {
 			c.failure = err
 		}
-		pause(closed, c.clock, pauseAfter(failures))
+		c.clock.Sleep(closed, retry.Backoff(failures))
 		stop()
 	}
 	switch {
@@ -133,7 +131,7 @@ func (c *candidate) warn(ctx context.Context, err error) {
 	}
 	c.warned = now
 	message := "the cluster did not grant the lock; this instance does not lead, and tries again"
-	if mayPass(err) || errors.Is(err, ErrTimeout) {
+	if isTransient(err) || errors.Is(err, ErrTimeout) {
 		message = "cannot reach the cluster; this instance does not lead, and tries again"
 	}
 	logger.WarnContext(ctx, message, "lock", c.options.req.LockID, "error", err)
@@ -146,11 +144,4 @@ func loggerOf(c RaftLockClient) *slog.Logger {
 		return logs.Logger()
 	}
 	return nil
-}
-
-// pauseAfter is the pause after so many earlier failures in a row. Half of it is random,
-// so that instances do not all come back at the same time.
-func pauseAfter(failures int) time.Duration {
-	d := min(holdPause<<min(failures, 10), longestPause)
-	return d - rand.N(d/2)
 }

@@ -60,7 +60,7 @@ func turnPage(ctx context.Context, c RaftLockClient, req *GetLocksRequest) (page
 	case len(page) > 0:
 		req.StartAfter = page[len(page)-1].LockID
 	case res.HasMore && len(res.Locks) > 0:
-		return nil, false, pagesRepeat().err("GetLocks")
+		return nil, false, publicErrors.Of("GetLocks", pagesRepeat())
 	}
 	return page, res.HasMore && len(page) > 0, nil
 }

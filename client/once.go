@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -222,7 +223,7 @@ func (j *job) release(ctx context.Context, record *LockInfo) error {
 func asOwner(record *LockInfo, call func(clientID string) error) error {
 	tooLong := func(err error) bool { return detailsOf(err)["field"] == "client_id" }
 	err := call(record.OwnerID)
-	if own := withoutIdentity(record.OwnerID); own != record.OwnerID && (errors.Is(err, ErrNotLockOwner) || tooLong(err)) {
+	if own := input.WithoutIdentity(record.OwnerID); own != record.OwnerID && (errors.Is(err, ErrNotLockOwner) || tooLong(err)) {
 		err = call(own)
 	}
 	if tooLong(err) {
@@ -243,10 +244,10 @@ func (j *job) record(h *Held, start clock.Mark) error {
 		case errors.Is(err, ErrInvalidTTL) && least > j.shortest:
 			j.shortest = least
 			continue
-		case wouldRepeat(err), detailsOf(err)[detailOutcome] == outcomeNotAcquired:
+		case isPermanent(err), outcomeOf(err) == failure.OutcomeNotAcquired:
 			return err
 		}
-		if pause(h.ctx, j.clock, holdPause); h.Err() != nil {
+		if j.clock.Sleep(h.ctx, holdPause); h.Err() != nil {
 			return withLoss(withoutCancel(err), h.ctx.ended())
 		}
 	}

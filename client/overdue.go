@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
 // acquireInTime is Acquire with a copy of want. If the caller wants its answer before the deadline
@@ -14,20 +16,20 @@ import (
 //
 // The cluster does not count time without a leader. After an election, it ends the wait
 // too late for the caller, who must still be able to tell a held lock from an outage.
-func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest) (*AcquireResult, error) {
+func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, inTime bool) (*AcquireResult, error) {
 	own := clock.Of(c)
 	left, ok := own.Left(ctx)
-	if !ok || ctx.Value(inTimeKey{}) == nil {
+	if !ok || !inTime {
 		return c.Acquire(ctx, copyOf(want))
 	}
-	short := left < 4*early && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
+	short := left < 4*retry.AnswerTime && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
 	if short || ctx.Err() != nil {
 		return c.Acquire(ctx, copyOf(want))
 	}
 	read, stop := context.WithCancel(ctx)
 	defer stop()
 	holder := make(chan string, 1)
-	overdue := own.AfterFunc((shortOf(left)+left)/2, func() { holder <- otherHolder(read, c, want) })
+	overdue := own.AfterFunc((retry.WaitWithin(left)+left)/2, func() { holder <- otherHolder(read, c, want) })
 	res, err := c.Acquire(ctx, copyOf(want))
 	if overdue.Stop() {
 		return res, err
@@ -77,7 +79,7 @@ func isQueued(info *LockInfo, want *AcquireRequest) bool {
 
 // isOwn reports whether a holder or waiter has the ClientID of the call.
 func isOwn(shown string, want *AcquireRequest) bool {
-	return shown == want.ClientID || withoutIdentity(shown) == want.ClientID
+	return shown == want.ClientID || input.WithoutIdentity(shown) == want.ClientID
 }
 
 // naming adds a holder to the error of a call that its deadline has ended.

@@ -10,6 +10,7 @@ import (
 	"github.com/jonboulle/clockwork"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/lease"
 )
 
 // AutoRenewer renews the lock of a handle in the background, until it is told
@@ -83,7 +84,7 @@ func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...Auto
 			opt(&o)
 		}
 	}
-	interval = renewalDue(ttl-margin(ttl), interval, ttl) // a grant for ttl may come unseen
+	interval = lease.RenewalDue(ttl-lease.Margin(ttl), interval, ttl) // a grant for ttl may come unseen
 	return &autoRenewer{
 		handle: handle, interval: interval, ttl: ttl,
 		pace: o.Clock, clock: clock.Of(handle), done: make(chan struct{}),
@@ -98,7 +99,7 @@ type autoRenewer struct {
 	horizon       horizon         // for run alone
 	held          bool            // likewise: the lock was held at the last look
 	nextGrant     <-chan struct{} // likewise; nil if the handle does not tell
-	patient       patientRenewals
+	hedges        hedgedRenewals
 
 	done chan struct{} // closed after run, or by a Stop that comes before Start
 
@@ -119,7 +120,7 @@ func (r *autoRenewer) Start(ctx context.Context) {
 	r.mu.cancel = cancel
 	go func() {
 		defer close(r.done)
-		defer r.patient.running.Wait()
+		defer r.hedges.running.Wait()
 		defer cancel()
 		r.run(ctx)
 	}()
@@ -168,7 +169,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 		err := r.renew(ctx, interval, held)
 		switch {
 		case err == nil:
-			r.patient.end()
+			r.hedges.end()
 			r.horizon = horizon{} // the margin is a new one, even if ExpiresAt is the same
 			interval, wait = r.due(r.clock.Now().Sub(begun))
 		case errors.Is(err, errReleased), wasEndedBy(ctx, err) && !errors.Is(err, ErrLockLost):
@@ -179,7 +180,7 @@ func (r *autoRenewer) run(ctx context.Context) {
 			r.mu.Unlock()
 			return
 		default: // an attempt that timed out has paused enough
-			wait = spread(r.pause(interval), err) - r.clock.Now().Sub(begun)
+			wait = lease.Spread(r.pause(interval), errors.Is(err, ErrRateLimit)) - r.clock.Now().Sub(begun)
 		}
 	}
 }
@@ -206,16 +207,16 @@ func (r *autoRenewer) due(took time.Duration) (interval, wait time.Duration) {
 	if !tells {
 		return r.interval, r.interval - took
 	}
-	interval = renewalDue(left, r.interval, r.ttl)
-	return interval, min(interval, r.interval-lostToCall(r.horizon.expires.Sub(now), r.ttl, took))
+	interval = lease.RenewalDue(left, r.interval, r.ttl)
+	return interval, min(interval, r.interval-lease.LostToCall(r.horizon.expires.Sub(now), r.ttl, took))
 }
 
 // pause is how long to wait after a renewal that failed.
 func (r *autoRenewer) pause(interval time.Duration) time.Duration {
 	if left, tells := r.horizon.left(r.handle, r.clock.Now()); tells {
-		return pauseWithin(left, interval)
+		return lease.PauseWithin(left, interval)
 	}
-	return retryPause(interval)
+	return lease.RetryPause(interval)
 }
 
 // asLoss is the error of a renewer whose last renewal has failed with err. Of a context's error
@@ -238,13 +239,13 @@ func (r *autoRenewer) renew(ctx context.Context, interval time.Duration, held bo
 	if tells || !held {
 		limit := interval // the lock is over, and a renewal can only tell why
 		if tells {
-			limit = attemptLimit(left, interval, r.ttl)
+			limit = lease.AttemptLimit(left, interval, r.ttl)
 		}
 		limited, cancel := r.clock.WithTimeout(ctx, limit)
 		defer cancel()
 		ctx = limited
 	}
-	return r.patient.attempt(ctx, life, renew)
+	return r.hedges.attempt(ctx, life, renew)
 }
 
 // sleep waits for the next renewal, or until the lock's end if that is earlier,
@@ -299,7 +300,7 @@ func (h *horizon) left(handle LockHandle, now time.Time) (left time.Duration, ok
 	}
 	if !lock.ExpiresAt.Equal(h.expires) {
 		h.expires = lock.ExpiresAt
-		h.end = lock.ExpiresAt.Add(-margin(lock.ExpiresAt.Sub(now)))
+		h.end = lock.ExpiresAt.Add(-lease.Margin(lock.ExpiresAt.Sub(now)))
 	}
 	if own, ok := handle.(*lockHandle); ok {
 		return own.last().left(), true

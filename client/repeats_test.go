@@ -346,7 +346,7 @@ func TestCallThatEndsWithCloseIsWithdrawn(t *testing.T) {
 					s.DelayDisk(i, 20*time.Millisecond, 0)
 				}
 				time.AfterFunc(10*time.Millisecond, func() { _ = c.Close() })
-				_, err := c.Acquire(callctx.WithEndOnClose(t.Context()), req)
+				_, err := c.Acquire(callctx.Options{EndOnClose: true}.In(t.Context()), req)
 				is(t, "the error", err, client.ErrOutcomeUnknown)
 				time.Sleep(time.Second) // after 2 s, the leader would end the grant itself
 				equal(t, "the holder", info(t, s.Client(), "l").OwnerID, holder)

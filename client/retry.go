@@ -2,10 +2,9 @@ package client
 
 import (
 	"math"
-	"math/rand/v2"
-	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -42,21 +41,7 @@ type RetryPolicy struct {
 // DefaultRetryPolicy returns the policy of a client that was given none: it
 // bears with a change of the leader and with a member that is gone. The caller
 // may change every part of it.
-func DefaultRetryPolicy() RetryPolicy {
-	return RetryPolicy{
-		MaxRetries:        3,
-		InitialBackoff:    100 * time.Millisecond,
-		MaxBackoff:        5 * time.Second,
-		BackoffMultiplier: 2.0,
-		JitterFactor:      0.1,
-		RetryableErrors: []pb.ErrorCode{
-			pb.ErrorCode_NO_LEADER,
-			pb.ErrorCode_NOT_LEADER,
-			pb.ErrorCode_UNAVAILABLE,
-			pb.ErrorCode_TIMEOUT,
-		},
-	}
-}
+func DefaultRetryPolicy() RetryPolicy { return RetryPolicy(retry.DefaultPolicy()) }
 
 // isZero reports whether nothing of the policy was written.
 func (p *RetryPolicy) isZero() bool {
@@ -71,24 +56,4 @@ func (p *RetryPolicy) check(field func(ok bool, name string, value any, message 
 	field(p.MaxBackoff >= 0, "RetryPolicy.MaxBackoff", p.MaxBackoff, "must not be negative")
 	field(p.BackoffMultiplier >= 0 && !math.IsInf(p.BackoffMultiplier, 1), "RetryPolicy.BackoffMultiplier", p.BackoffMultiplier, "must be a number that is not negative")
 	field(p.JitterFactor >= 0 && p.JitterFactor <= 1, "RetryPolicy.JitterFactor", p.JitterFactor, "must be within 0 and 1")
-}
-
-// repeats reports whether a call that failed with the code may be repeated.
-func (p *RetryPolicy) repeats(code pb.ErrorCode) bool {
-	return slices.Contains(p.RetryableErrors, code)
-}
-
-// minPause keeps repeats apart whatever a policy says: nobody is helped by a
-// client that spins.
-const minPause = time.Millisecond
-
-// pause is how long to wait before the repeat that follows on tries others. It
-// bears with any policy, since SetRetryPolicy takes every one.
-func (p *RetryPolicy) pause(tries int) time.Duration {
-	d := float64(p.InitialBackoff) * math.Pow(p.BackoffMultiplier, float64(tries))
-	d *= 1 + p.JitterFactor*(2*rand.Float64()-1)
-	if !(d > float64(minPause)) { // also when it is not a number
-		return minPause
-	}
-	return max(minPause, time.Duration(min(d, float64(p.MaxBackoff))))
 }

@@ -28,12 +28,12 @@ func And(lockIDs ...string) HoldOption {
 	return func(o *holdOptions) { o.and = append(o.and, lockIDs...) }
 }
 
-// leaseSet has the leases of one hold, in the order in which they were granted.
-type leaseSet []*lease
+// holderSet has the leases of one hold, in the order in which they were granted.
+type holderSet []*holder
 
 // takeAll takes the locks of a hold and starts their renewals. After an error it has
 // released those that it got, and returns their leases.
-func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.Time) (leaseSet, error) {
+func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.Time) (holderSet, error) {
 	if len(o.and) > 0 {
 		return o.takeSet(ctx, c, begun)
 	}
@@ -41,31 +41,29 @@ func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.
 	if err != nil {
 		return nil, err
 	}
-	l.keep(o.ttl)
-	return leaseSet{l}, nil
+	return holderSet{l}, nil
 }
 
-func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (leaseSet, error) {
+func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (holderSet, error) {
 	names := append(slices.Clone(o.and), o.req.LockID)
 	slices.Sort(names)
 	wait, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	var set leaseSet
+	var set holderSet
 	var err error
 	for _, name := range slices.Compact(names) {
-		var l *lease
+		var l *holder
 		set.guard(func() { l, err = o.about(name).take(wait, c, begun) })
 		if err != nil {
 			return set, o.giveUp(ctx, set, begun, err)
 		}
 		l.onEnd(stop) // without this lock, the next one is of no use
-		l.keep(o.ttl)
 		set = append(set, l)
 	}
 	// The set uses the last token for all its locks. That is safe only if nobody else was
 	// granted one of them before that token. This process cannot know: it may have been
 	// paused without noticing. A renewal asks the cluster.
-	renew := func(l *lease) error {
+	renew := func(l *holder) error {
 		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
 	}
 	set.guard(func() { err = set[:len(set)-1].each(renew) })
@@ -77,12 +75,12 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 
 // guard makes calls before a set is handed over. If a wrapper panics in them, guard gives the
 // set up. Otherwise it would be renewed for ever, and nobody could release it.
-func (s leaseSet) guard(calls func()) {
+func (s holderSet) guard(calls func()) {
 	defer func() {
 		for _, l := range s {
 			l.end(errReleased)
 		}
-		s.giveUpClaims()
+		s.withdraw()
 	}()
 	calls()
 	s = nil
@@ -99,12 +97,12 @@ func (o *holdOptions) about(lockID string) *holdOptions {
 const releaseGrace = 500 * time.Millisecond
 
 // giveUp releases a set that is not complete, and returns why it is not.
-func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, begun time.Time, err error) error {
+func (o *holdOptions) giveUp(ctx context.Context, set holderSet, begun time.Time, err error) error {
 	if len(set) == 0 {
 		return err
 	}
 	answered := errors.Is(err, ErrLockHeld) // the cluster has ended the wait, or has just named the holder
-	late := !errors.Is(err, context.Canceled) && (mayPass(err) || errors.Is(err, ErrTimeout))
+	late := !errors.Is(err, context.Canceled) && (isTransient(err) || errors.Is(err, ErrTimeout))
 	// At the end of WithWait, an expiry changes nothing: no time is left to start over.
 	isOver := answered && o.req.WaitTimeout != 0 && !errors.Is(err, context.Canceled)
 	for _, l := range set {
@@ -119,7 +117,7 @@ func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, begun time.Time,
 	case !late:
 		o.releaseInTime(ctx, set, begun)
 	case answered:
-		pause(set.startRelease(ctx), set[0].clock, releaseGrace)
+		set[0].clock.Sleep(set.startRelease(ctx), releaseGrace)
 	default:
 		set.startRelease(ctx)
 	}
@@ -128,17 +126,17 @@ func (o *holdOptions) giveUp(ctx context.Context, set leaseSet, begun time.Time,
 
 // releaseInTime releases locks under which no work has run. With WithWait it returns at most
 // releaseGrace after that time.
-func (o *holdOptions) releaseInTime(ctx context.Context, set leaseSet, begun time.Time) {
+func (o *holdOptions) releaseInTime(ctx context.Context, set holderSet, begun time.Time) {
 	releasing := set.startRelease(ctx)
 	if own, within := set[0].clock, o.req.WaitTimeout; within != 0 {
-		pause(releasing, own, within-own.Now().Sub(begun)+releaseGrace)
+		own.Sleep(releasing, within-own.Now().Sub(begun)+releaseGrace)
 		return
 	}
 	<-releasing.Done()
 }
 
 // startRelease releases in the background. The context that it returns ends with that.
-func (s leaseSet) startRelease(ctx context.Context) context.Context {
+func (s holderSet) startRelease(ctx context.Context) context.Context {
 	releasing, done := context.WithCancel(context.Background())
 	go func() {
 		defer done()
@@ -148,22 +146,22 @@ func (s leaseSet) startRelease(ctx context.Context) context.Context {
 }
 
 // of returns the lease of a lock of the set.
-func (s leaseSet) of(lockID string) *lease {
-	return s[slices.IndexFunc(s, func(l *lease) bool { return l.lockID == lockID })]
+func (s holderSet) of(lockID string) *holder {
+	return s[slices.IndexFunc(s, func(l *holder) bool { return l.lockID == lockID })]
 }
 
 // token is the greatest token of the set: tokens grow over all locks.
-func (s leaseSet) token() int64 { return s[len(s)-1].version }
+func (s holderSet) token() int64 { return s[len(s)-1].version }
 
 // look ends the leases whose time is over.
-func (s leaseSet) look() {
+func (s holderSet) look() {
 	for _, l := range s {
 		_ = l.look() // those who asked for it with onEnd are told why
 	}
 }
 
 // loss returns how a lock of the set was lost, nil if none was.
-func (s leaseSet) loss() error {
+func (s holderSet) loss() error {
 	for _, l := range s {
 		if loss := l.loss(); loss != nil {
 			return loss
@@ -172,12 +170,12 @@ func (s leaseSet) loss() error {
 	return nil
 }
 
-func (s leaseSet) release(ctx context.Context) error {
-	return s.each(func(l *lease) error { return l.release(ctx) })
+func (s holderSet) release(ctx context.Context) error {
+	return s.each(func(l *holder) error { return l.release(ctx) })
 }
 
 // each makes one call for each lease, all at the same time. It returns the first error.
-func (s leaseSet) each(call func(*lease) error) error {
+func (s holderSet) each(call func(*holder) error) error {
 	if len(s) == 1 {
 		return call(s[0])
 	}
@@ -191,7 +189,7 @@ func (s leaseSet) each(call func(*lease) error) error {
 }
 
 // onEnd has end called when any lock of the set ends.
-func (s leaseSet) onEnd(end context.CancelCauseFunc) {
+func (s holderSet) onEnd(end context.CancelCauseFunc) {
 	for _, l := range s {
 		l.onEnd(end)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
 const (
@@ -105,11 +106,11 @@ func (w *watcher) round(ctx context.Context, yield func(*LockInfo, error) bool) 
 	asked := w.clock.Now()
 	locks, err := w.next(call)
 	if err != nil {
-		if ctx.Err() != nil || !yield(nil, err) || wouldRepeat(err) {
+		if ctx.Err() != nil || !yield(nil, err) || isPermanent(err) {
 			return false
 		}
 		w.revision, w.stale = 0, true
-		pause(closed, w.clock, pauseAfter(w.failures))
+		w.clock.Sleep(closed, retry.Backoff(w.failures))
 		w.failures++
 		return true
 	}
@@ -134,7 +135,7 @@ func (w *watcher) interval() time.Duration {
 // rest keeps the calls apart.
 func (w *watcher) rest(ctx context.Context, asked time.Time) {
 	if left := w.interval() - w.clock.Now().Sub(asked); left > 0 {
-		pause(ctx, w.clock, left)
+		w.clock.Sleep(ctx, left)
 	}
 }
 

@@ -1,21 +1,17 @@
 package testcluster
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
-	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -37,18 +33,27 @@ type Client struct {
 	remote  client.Client // nil unless it goes over gRPC
 	seen    client.Client // this one, watched
 
-	withdrawals withdrawal.Tracker
+	withdrawals *withdrawal.Tracker
 	logger      *slog.Logger
 
-	mu struct {
-		sync.Mutex
-		member int
-		local  client.Client
-		node   *raftlock.Node // the one that local is of
-		closed bool
-		policy *client.RetryPolicy
-		left   []*raftlock.Node // they are closing, and may take long to end
-	}
+	mu *clientState
+}
+
+// clientState stands behind a pointer, as the tracker does, so that a Client stays comparable.
+type clientState struct {
+	sync.Mutex
+	member int
+	local  client.Client
+	node   *raftlock.Node // the one that local is of
+	closed bool
+	policy *client.RetryPolicy
+	left   []*raftlock.Node // they are closing, and may take long to end
+}
+
+func (c *Cluster) newClient(m *machine) *Client {
+	cl := &Client{cluster: c, machine: m, mu: new(clientState)}
+	cl.withdrawals = &withdrawal.Tracker{Withdraw: cl.withdraw}
+	return cl
 }
 
 var _ client.Client = (*Client)(nil)
@@ -65,7 +70,7 @@ func (c *Cluster) Client() *Client {
 // ClientOn returns a client that begins at member i, and stays there as long as
 // that runs.
 func (c *Cluster) ClientOn(i int) *Client {
-	cl := &Client{cluster: c, machine: newMachine()}
+	cl := c.newClient(newMachine())
 	cl.mu.member = i
 	cl.seen = c.watch.client(cl)
 	c.adopt(cl)
@@ -151,246 +156,26 @@ func (c *Client) isClosed() bool {
 	return c.mu.closed
 }
 
-func (c *Client) retryPolicy() client.RetryPolicy {
+// retryPolicy has no jitter: a test shall take the same course each time.
+func (c *Client) retryPolicy() *retry.Policy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	policy := retry.DefaultPolicy()
 	if c.mu.policy != nil {
-		return *c.mu.policy
+		policy = retry.Policy(*c.mu.policy)
 	}
-	return client.DefaultRetryPolicy()
-}
-
-// detailOf is what a result says beside the error of a call without an answer. It also replaces
-// the answer's own detail after a lost attempt: that tells only of the last one.
-func detailOf(err error) *client.ErrorDetail {
-	e, ok := errors.AsType[*client.ClientError](err)
-	if !ok {
-		return nil
-	}
-	return &client.ErrorDetail{Code: e.Code, Message: e.Err.Error(), Details: e.Details}
-}
-
-func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	if req == nil || req.RequestID == "" || c.remote != nil {
-		return c.acquire(ctx, req)
-	}
-	key := withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID}
-	if !c.withdrawals.Begin(key) {
-		err := client.NewClientError("Acquire", client.ErrNotWaiting, pb.ErrorCode_NOT_WAITING, nil)
-		return &client.AcquireResult{Error: detailOf(err)}, err
-	}
-	relayed := withdrawal.Relayed(callctx.WithAsker(ctx, c.withdrawals.Asker(ctx, key)))
-	result, err := c.acquire(relayed, req) // a withdrawal must not get past a cut line
-	outcome := withdrawal.Failed
-	if err == nil {
-		outcome = withdrawal.Granted
-		c.withdrawals.Told(ctx, key, result.Lock.Version)
-	} else if ctx.Err() != nil && !errors.Is(context.Cause(ctx), callctx.ErrConnectionLost) || wasEndedByClose(ctx, err) {
-		outcome = c.withdrawals.Spare(ctx, key, req.Attempt, withdrawal.Cancelled)
-	} else if errors.Is(err, client.ErrOutcomeUnknown) {
-		outcome = withdrawal.Unsure
-	}
-	c.withdrawals.Finish(ctx, key, outcome, c.withdraw)
-	return result, err
-}
-
-// wasEndedByClose reports whether Close has cancelled an Acquire that may have won something.
-func wasEndedByClose(ctx context.Context, err error) bool {
-	return callctx.EndsOnClose(ctx) && errors.Is(err, client.ErrClientClosed) && errors.Is(err, client.ErrOutcomeUnknown)
-}
-
-func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	p := &passage{client: c.Client, op: "Acquire", waits: req != nil && req.Wait, plain: req != nil && req.RequestID == ""}
-	begun := c.Clock().Now()
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.AcquireResult, error) {
-		if repeats == 0 || req == nil {
-			return cl.Acquire(ctx, req)
-		}
-		repeat := *req
-		repeat.Attempt = max(req.Attempt, 1) + int32(repeats)
-		repeat.WaitTimeout = restOf(req.WaitTimeout, begun, c.Clock().Now())
-		return cl.Acquire(ctx, &repeat)
-	})
-	if result == nil {
-		result = &client.AcquireResult{Error: detailOf(err)}
-	} else if p.unsure {
-		result.Error = detailOf(err)
-	}
-	c.here(result.Lock)
-	return result, err
-}
-
-// withdraw takes a call back behind its caller's back. As a client over the network does, it
-// repeats that whatever the retry policy says, and goes on after Close.
-func (c *Client) withdraw(key withdrawal.Key, asker uint64) {
-	c.cluster.behind(func() {
-		defer c.withdrawals.Done(key)
-		req := &client.CancelWaitRequest{LockID: key.Lock, ClientID: key.Client, RequestID: key.Request}
-		sender, until := c.sibling(), c.Clock().Now().Add(withdrawLimit)
-		for {
-			_, err := sender.CancelWait(callctx.WithAsker(context.Background(), asker), req)
-			if err == nil || errors.Is(err, client.ErrInvalidArgument) || !c.Clock().Now().Before(until) || !c.rest(withdrawPause) {
-				return
-			}
-		}
-	})
+	policy.JitterFactor = 0
+	return &policy
 }
 
 // sibling returns a new client on the same machine, which begins at the same member.
 func (c *Client) sibling() *Client {
-	other := &Client{cluster: c.cluster, machine: c.machine}
+	other := c.cluster.newClient(c.machine)
 	other.seen = c.cluster.watch.client(other)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	other.mu.member = c.mu.member
 	return other
-}
-
-// rest waits for d. It returns false if the test ends first.
-func (c *Client) rest(d time.Duration) bool {
-	timer := c.Clock().NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-c.cluster.over:
-		return false
-	}
-}
-
-func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	if req != nil {
-		c.withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
-	}
-	p := &passage{client: c.Client, op: "Release"}
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.ReleaseResult, error) {
-		result, err := cl.Release(ctx, req)
-		if repeats > 0 && showsNoGrant(err, req) {
-			return &client.ReleaseResult{Released: true}, nil
-		}
-		return result, err
-	})
-	if result == nil {
-		result = &client.ReleaseResult{Error: detailOf(err)}
-	} else if p.unsure {
-		result.Error = detailOf(err)
-	}
-	return result, err
-}
-
-// showsNoGrant reports whether err is a refusal which shows that the grant of req is over.
-func showsNoGrant(err error, req *client.ReleaseRequest) bool {
-	e, ok := errors.AsType[*client.ClientError](err)
-	if !ok || req == nil {
-		return false
-	}
-	shown, _ := strconv.ParseInt(e.Details["version"], 10, 64) // 0 if the lock is free
-	refusal := command.Result{Code: e.Code, Lock: command.Lock{Version: shown}}
-	return refusal.ShowsNoGrant(&command.Command{Version: req.Version})
-}
-
-func (c inside) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-	p := &passage{client: c.Client, op: "Renew"}
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.RenewResult, error) {
-		return cl.Renew(ctx, req)
-	})
-	if result == nil {
-		result = &client.RenewResult{Error: detailOf(err)}
-	} else if p.unsure {
-		result.Error = detailOf(err)
-	}
-	c.here(result.Lock)
-	return result, err
-}
-
-func (c inside) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	p := &passage{client: c.Client, op: "GetLockInfo", reads: true}
-	info, err := goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.LockInfo, error) {
-		return cl.GetLockInfo(ctx, req)
-	})
-	if info != nil {
-		c.hereInfo(info)
-	}
-	return info, err
-}
-
-func (c inside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	p := &passage{client: c.Client, op: "GetLocks", reads: true, waits: req != nil && req.After != 0 && req.Wait > 0}
-	begun := c.Clock().Now()
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.GetLocksResult, error) {
-		ask := withInstants(req, c.machine.warp.There)
-		if p.waits && c.remote == nil {
-			ask = new(*ask)
-			ask.Wait = restOf(req.Wait, begun, c.Clock().Now())
-		}
-		return cl.GetLocks(ctx, ask)
-	})
-	if result == nil {
-		result = &client.GetLocksResult{}
-	}
-	for _, info := range result.Locks {
-		c.hereInfo(info)
-	}
-	return result, err
-}
-
-func (c inside) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
-	p := &passage{client: c.Client, op: "EnqueueWaiter"}
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.EnqueueResult, error) {
-		result, err := cl.EnqueueWaiter(ctx, req)
-		if repeats > 0 && errors.Is(err, client.ErrLockHeld) && result.Error.Details["owner_id"] == req.ClientID {
-			return &client.EnqueueResult{Enqueued: true}, nil
-		}
-		return result, err
-	})
-	if result == nil {
-		result = &client.EnqueueResult{Error: detailOf(err)}
-	} else if p.unsure {
-		result.Error = detailOf(err)
-	}
-	return result, err
-}
-
-func (c inside) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
-	p := &passage{client: c.Client, op: "CancelWait"}
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, repeats int) (*client.CancelWaitResult, error) {
-		result, err := cl.CancelWait(ctx, req)
-		if repeats > 0 && errors.Is(err, client.ErrNotWaiting) && result.Error.Details["owner_id"] == "" {
-			return &client.CancelWaitResult{Cancelled: true}, nil
-		}
-		return result, err
-	})
-	if result == nil {
-		result = &client.CancelWaitResult{Error: detailOf(err)}
-	} else if p.unsure {
-		result.Error = detailOf(err)
-	}
-	return result, err
-}
-
-func (c *Client) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
-	p := &passage{client: c, op: "GetBackoffAdvice", reads: true}
-	return goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.BackoffAdvice, error) {
-		return cl.GetBackoffAdvice(ctx, req)
-	})
-}
-
-func (c *Client) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
-	p := &passage{client: c, op: "GetStatus", reads: true}
-	return goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.ClusterStatus, error) {
-		return cl.GetStatus(ctx, req)
-	})
-}
-
-func (c *Client) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
-	p := &passage{client: c, op: "Health", reads: true}
-	result, err := goes(ctx, p, func(ctx context.Context, cl client.Client, _ int) (*client.HealthStatus, error) {
-		return cl.Health(ctx, req)
-	})
-	if result == nil {
-		result = &client.HealthStatus{Status: client.HealthStatusNotServing, Message: err.Error()}
-	}
-	return result, err
 }
 
 // GetLeaderAddress returns what the present member knows: nothing in a cluster

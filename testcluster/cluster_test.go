@@ -145,3 +145,6 @@ func depsOf(t *testing.T, dirs ...string) []string {
 	}
 	return strings.Fields(string(out))
 }
+
+// Programs may compare clients, and use them as keys.
+var _ map[testcluster.Client]bool

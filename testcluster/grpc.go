@@ -52,12 +52,12 @@ func (c *Cluster) ClientConfig() client.Config {
 func (c *Cluster) Dial(cfg client.Config) *Client {
 	c.tb.Helper()
 	if !c.isAlive("Dial") {
-		return &Client{cluster: c, machine: newMachine()}
+		return c.newClient(newMachine())
 	}
 	if c.front == nil {
 		c.tb.Fatal("testcluster: Dial needs a cluster made WithGRPC")
 	}
-	cl := &Client{cluster: c, machine: newMachine()}
+	cl := c.newClient(newMachine())
 	cl.seen = c.watch.client(cl)
 	w := &wire{machine: cl.machine, front: c.front}
 	cfg.DialOptions = append(slices.Clone(cfg.DialOptions), grpc.WithContextDialer(w.dial),

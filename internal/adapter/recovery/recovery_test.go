@@ -514,9 +514,9 @@ func TestEachMemberTellsOfARecoveredGrant(t *testing.T) {
 	s.start("n1", "n2")
 	for name, member := range s.members {
 		s.until("renew at "+name, func(ctx context.Context) error {
-			ctx, recovered := callctx.AskRecovered(ctx)
+			ctx, report := callctx.WithReport(ctx)
 			_, err := member.Client().Renew(ctx, &client.RenewRequest{LockID: "known", ClientID: "holder", Version: known.Version, NewTTL: time.Hour})
-			if err == nil && !recovered() {
+			if err == nil && !report.Recovered() {
 				t.Errorf("%s does not tell", name)
 			}
 			return err

@@ -54,6 +54,14 @@ func (c Clock) Shared() Clock {
 	return c
 }
 
+// SharedWith is Shared, but takes the agenda of other if that tells the same time.
+func (c Clock) SharedWith(other Clock) Clock {
+	if c.agenda == nil && c.warp == other.warp {
+		c = other
+	}
+	return c.Shared()
+}
+
 // Agenda returns the agenda of a shared clock, and a new one for any other.
 func (c Clock) Agenda() *Agenda { return c.Shared().agenda }
 
@@ -83,18 +91,6 @@ func (e *Entry) Set(d time.Duration) {
 		heap.Fix(e.queue, e.index)
 	}
 	a.arm()
-}
-
-// Hasten makes the entry run d earlier. It does nothing if the entry is not set.
-func (e *Entry) Hasten(d time.Duration) {
-	a := e.agenda
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if e.index >= 0 {
-		e.at = e.at.Add(-d)
-		heap.Fix(e.queue, e.index)
-		a.arm()
-	}
 }
 
 // Stop keeps the entry from running, unless it has been started.

@@ -54,6 +54,16 @@ func (c Clock) NewTimer(d time.Duration) Timer {
 	return Timer{C: t.C, real: t}
 }
 
+// Sleep waits for d, or until ctx ends.
+func (c Clock) Sleep(ctx context.Context, d time.Duration) {
+	timer := c.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
 // NewTicker returns a ticker that fires every d, which must be positive.
 func (c Clock) NewTicker(d time.Duration) Ticker {
 	if c.warp != nil {

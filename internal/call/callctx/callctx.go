@@ -4,8 +4,16 @@
 // call's wait keeps its place for a while, to be claimed over another connection.
 package callctx
 
-import "errors"
+import (
+	"context"
+	"errors"
+)
 
 // ErrConnectionLost is the cause (context.Cause) of a call's context that
 // ended with the connection of its caller.
 var ErrConnectionLost = errors.New("connection of the caller is lost")
+
+// IsCancelled reports whether the caller has ended a call, and has not just lost its connection.
+func IsCancelled(ctx context.Context) bool {
+	return ctx.Err() != nil && !errors.Is(context.Cause(ctx), ErrConnectionLost)
+}

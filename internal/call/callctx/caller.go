@@ -100,3 +100,11 @@ func AskerOf(ctx context.Context) uint64 {
 	asker, _ := ctx.Value(askerKey{}).(uint64)
 	return asker
 }
+
+type relayKey struct{}
+
+// WithRelay marks the calls of a client that passes them on, and withdraws them itself.
+func WithRelay(ctx context.Context) context.Context { return context.WithValue(ctx, relayKey{}, true) }
+
+// IsRelayed reports whether the context comes from WithRelay.
+func IsRelayed(ctx context.Context) bool { return ctx.Value(relayKey{}) != nil }

@@ -5,19 +5,6 @@ import (
 	"sync"
 )
 
-type endOnCloseKey struct{}
-
-// WithEndOnClose asks that an Acquire ends when its client is closed. Otherwise a client in
-// a member's process lets it run on. A context gets through any wrapper of that client.
-func WithEndOnClose(ctx context.Context) context.Context {
-	return context.WithValue(ctx, endOnCloseKey{}, true)
-}
-
-// EndsOnClose reports whether the context comes from WithEndOnClose.
-func EndsOnClose(ctx context.Context) bool { return ctx.Value(endOnCloseKey{}) != nil }
-
-type closeNoticeKey struct{}
-
 type closeNotice struct {
 	closed context.Context
 	tell   context.CancelFunc
@@ -42,7 +29,9 @@ func (c *CloseNotices) Next(ctx context.Context) (call, closed context.Context, 
 	}
 	n := new(closeNotice)
 	n.closed, n.tell = context.WithCancel(ctx)
-	return context.WithValue(ctx, closeNoticeKey{}, n), n.closed, func() {
+	opts := OptionsOf(ctx)
+	opts.notice = n
+	return opts.In(ctx), n.closed, func() {
 		c.told = n.closed.Err() != nil
 		n.tell()
 		n.watch(nil)
@@ -52,7 +41,7 @@ func (c *CloseNotices) Next(ctx context.Context) (call, closed context.Context, 
 // NotifyOfClose tells the caller of a call when one of open ends, if it has asked for that. A client
 // that is closed already tells nothing: behind a wrapper that hides its error, the caller would spin.
 func NotifyOfClose(call context.Context, open ...context.Context) {
-	if n, ok := call.Value(closeNoticeKey{}).(*closeNotice); ok {
+	if n := OptionsOf(call).notice; n != nil {
 		n.watch(open)
 	}
 }

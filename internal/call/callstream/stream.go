@@ -211,6 +211,9 @@ func (c *Call) WaitBriefly(ctx context.Context) bool {
 	}
 }
 
+// IsOver reports whether a wait has returned true.
+func (c *Call) IsOver() bool { return c.over }
+
 func (c *Call) take(over bool) bool {
 	if c.over = over; over {
 		c.stream.pacer.back(c.batch)

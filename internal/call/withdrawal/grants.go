@@ -1,7 +1,5 @@
 package withdrawal
 
-import "context"
-
 // keptGrants is how many unreleased grants a Tracker remembers at least. It needs a bound,
 // because it does not see a grant expire, or a release through another client.
 const keptGrants = 4096
@@ -36,12 +34,8 @@ func (g *grants) remove(released grant) {
 	}
 }
 
-// Told notes that a call returns a grant. Call it before End. A Claim protects its grant itself,
-// unless a wrapper has changed its RequestID.
-func (t *Tracker) Told(ctx context.Context, key Key, token int64) {
-	if key.Request == "" || IsDecided(ctx, key) {
-		return
-	}
+// told notes that a call returns a grant.
+func (t *Tracker) told(key Key, token int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if max(len(t.newer.tokens), len(t.newer.requests)) >= keptGrants {
@@ -73,20 +67,14 @@ func (t *Tracker) Releasing(lock, client string, token int64) {
 	t.older.remove(grant{lock, client, token})
 }
 
-// Spare returns the outcome for End. A cancelled call needs no withdrawal if an earlier call
-// has the grant of its key. But an attempt above 1 repeats that call: its caller has dropped the grant.
-// A Claim knows that better: a wrapper's late copy can have any attempt.
-func (t *Tracker) Spare(ctx context.Context, key Key, attempt int32, outcome Outcome) Outcome {
-	if outcome != Cancelled {
-		return outcome
-	}
-	if claim, ok := ctx.Value(ClaimKey{}).(Claim); attempt > 1 && (!ok || claim.IsGivenUp()) {
-		return outcome
+// spares reports whether a cancelled call needs no withdrawal, because an earlier call has the grant
+// of its key. But an attempt above 1 repeats that call: its caller has dropped the grant.
+// A Request knows that better: a wrapper's late copy can have any attempt.
+func (t *Tracker) spares(c *Call) bool {
+	if c.Attempt > 1 && (c.Request == nil || c.Request.dropped.Load()) {
+		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.newer.tokens[key] != 0 || t.older.tokens[key] != 0 {
-		return Failed
-	}
-	return outcome
+	return t.newer.tokens[c.Key] != 0 || t.older.tokens[c.Key] != 0
 }

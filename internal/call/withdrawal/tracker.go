@@ -3,19 +3,21 @@
 // A withdrawal ends whatever its RequestID has: a wait, or a grant. Calls with the same
 // RequestID share both. So a client withdraws only when the last of these calls has
 // ended, and only if none of them was granted the lock. While it withdraws, it refuses
-// new calls with that RequestID. It also spares a grant that an earlier call has returned: see Spare.
-// The lock table spares the grants of other clients: see Asker.
+// new calls with that RequestID. It also spares a grant that an earlier call has returned.
+// The lock table spares the grants of other clients: see askerOf.
 //
-//	if !tracker.Begin(key) {
+//	call := withdrawal.Call{Key: key, Context: ctx}
+//	if !tracker.Start(&call) {
 //		return refused
 //	}
-//	outcome := acquire()
-//	if tracker.End(key, outcome) {
-//		go func() { withdraw(key); tracker.Done(key) }()
-//	}
+//	defer tracker.Finish(&call)
+//	call.Outcome = acquire(call.Asker)
 package withdrawal
 
-import "sync"
+import (
+	"context"
+	"sync"
+)
 
 // Key is what calls with one RequestID have in common.
 type Key struct{ Lock, Client, Request string }
@@ -32,13 +34,19 @@ const (
 	Cancelled
 	// Granted means that its caller is told of a grant.
 	Granted
-	// givenUp means that a Claim has given its request up. Nobody uses a grant that a call was told of.
+	// givenUp means that a Request was abandoned. Nobody uses a grant that a call was told of.
 	givenUp
 )
 
-// Tracker knows the calls and withdrawals of one client that are under way. The zero
-// value is ready. Its methods may be called concurrently, and do not block.
+// Tracker knows the calls and withdrawals of one client that are under way.
+// Its methods may be called concurrently, and do not block.
 type Tracker struct {
+	// Withdraw starts a withdrawal with the values of a call's context. It must not block, and
+	// must have Done called at its end.
+	Withdraw func(caller context.Context, key Key, asker uint64)
+	// Client is nil unless the client's Close withdraws what it has not delivered.
+	Client Client
+
 	mu          sync.Mutex
 	calls       map[Key]overlap
 	withdrawals map[Key]underWay
@@ -60,9 +68,9 @@ type underWay struct {
 	next  func() // starts another withdrawal of the key, or is nil
 }
 
-// Begin counts a call in. It returns false while the key is being withdrawn: the
-// caller must refuse the call then, and must not call End.
-func (t *Tracker) Begin(key Key) bool {
+// begin counts a call in. It returns false while the key is being withdrawn: the
+// caller must refuse the call then, and must not call end.
+func (t *Tracker) begin(key Key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, underWay := t.withdrawals[key]; underWay {
@@ -79,9 +87,9 @@ func (t *Tracker) Begin(key Key) bool {
 	return true
 }
 
-// End counts a call out. If it returns true, the caller must withdraw the key, and
+// end counts a call out. If it returns true, the caller must withdraw the key, and
 // call Done afterwards.
-func (t *Tracker) End(key Key, outcome Outcome) (withdraw bool) {
+func (t *Tracker) end(key Key, outcome Outcome) (withdraw bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	o := t.calls[key]

@@ -9,8 +9,8 @@ import (
 	"weak"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/pb"
@@ -160,7 +160,7 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 			_ = l.FinishTurn(ctx) // the change is made, whatever ends this wait
 			return nil, nil
 		}
-		unsure = unsure || f.Outcome() == failure.OutcomeUnknown
+		unsure = unsure || f.Outcome == failure.OutcomeUnknown
 		if err == nil && mayRepeatChange(f) {
 			if err = l.life.Pause(ctx, l.cfg.Tick); err == nil {
 				continue

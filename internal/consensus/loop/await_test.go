@@ -9,8 +9,8 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -32,8 +32,8 @@ func TestChangeStaysUnknownWhenCancelledInAPause(t *testing.T) {
 			synctest.Wait()
 		}()
 		f, err := l.ChangeMembers(ctx, &membership.Request{Transfer: "n2"})
-		if err == nil || f.Outcome() != failure.OutcomeUnknown {
-			t.Errorf("outcome %q, error %v", f.Outcome(), err)
+		if err == nil || f.Outcome != failure.OutcomeUnknown {
+			t.Errorf("outcome %q, error %v", f.Outcome, err)
 		}
 	})
 }

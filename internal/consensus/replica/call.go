@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -163,7 +163,6 @@ func (c *Call) returnsGrant(code pb.ErrorCode) bool {
 type Reply struct {
 	Failure *failure.Failure
 	Result  command.Result // of a command
-	Unsure  bool           // an earlier attempt of the same call has an unknown outcome
 
 	// Remaining is what a grant in result still had at the instant at, by the
 	// leader's clock. timed is false if no leader could say so. Then the caller

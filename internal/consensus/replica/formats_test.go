@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -184,7 +184,7 @@ func TestSharesDuringAnUpgrade(t *testing.T) {
 			l.elect(leader)
 			for _, n := range l.nodes[:i+1] {
 				f := l.do(n, shareFor("early")).Failure
-				if f == nil || f.Code != pb.ErrorCode_UNAVAILABLE || f.Details[failure.DetailUpgrade] != waitsFor || f.Outcome() != failure.OutcomeNotProposed {
+				if f == nil || f.Code != pb.ErrorCode_UNAVAILABLE || f.Details[failure.DetailUpgrade] != waitsFor || f.Outcome != failure.OutcomeNotProposed {
 					t.Fatalf("at member %d under leader %d: %+v", n.id, leader.id, f)
 				}
 			}

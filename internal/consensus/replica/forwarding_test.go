@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -431,7 +431,7 @@ func TestCallAtALostLeaderIsUnknown(t *testing.T) {
 	l.turn(from, 0)
 	from.r.Begin(l.now)
 	from.r.OutboundDown(n.id, Cargo{Calls: true})
-	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome != failure.OutcomeUnknown {
 		t.Errorf("%+v, %t", rep, ok)
 	}
 }

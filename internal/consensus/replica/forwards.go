@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 )
 

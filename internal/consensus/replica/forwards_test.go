@@ -3,8 +3,8 @@ package replica
 import (
 	"testing"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 )
 
 func TestForwardsThatAreLost(t *testing.T) {

@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"github.com/raftlock/raftlock/internal/model/failure"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/pb"
 )

@@ -7,8 +7,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 )
 
 // Group commit: all calls that wait become one raft entry. That costs one write, one

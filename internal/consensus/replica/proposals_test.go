@@ -9,8 +9,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/pb"
@@ -109,7 +109,7 @@ func TestProposedCallThatRunsOutOfTimeIsUnknown(t *testing.T) {
 	c := l.submit(n, acquireOf("a", "me"))
 	l.settle()
 	l.pass(31 * time.Second)
-	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome != failure.OutcomeUnknown {
 		t.Errorf("%+v, %t", rep, ok)
 	}
 }

@@ -3,8 +3,8 @@ package replica
 import (
 	"slices"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 )
 
 // ReadKind says what a read answers with.

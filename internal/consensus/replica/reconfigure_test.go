@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -34,7 +34,7 @@ func TestChangeWhoseAnswerIsLostIsUnknown(t *testing.T) {
 	asked.r.Begin(l.now)
 	asked.r.OutboundDown(leader.id, Cargo{Raft: true})
 	l.pass(HoldLimit + testElection)
-	if rep := waitFor(c); rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+	if rep := waitFor(c); rep.Failure == nil || rep.Failure.Outcome != failure.OutcomeUnknown {
 		t.Errorf("the caller is told: %+v", rep.Failure)
 	}
 }

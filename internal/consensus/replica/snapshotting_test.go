@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -95,7 +95,7 @@ func TestCallsThatASnapshotPassesOver(t *testing.T) {
 		t.Fatal("nothing is in flight")
 	}
 	n.r.dispatch(n.r.proposals.skipTo(n.r.proposals.flight[0].index))
-	if rep := waitFor(c); rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+	if rep := waitFor(c); rep.Failure == nil || rep.Failure.Outcome != failure.OutcomeUnknown {
 		t.Errorf("the call ended with %+v", rep.Failure)
 	}
 	if later.stage == stageAnswered {

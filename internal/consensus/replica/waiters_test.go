@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -315,7 +315,7 @@ func TestWaitOfAnAnsweredCallIsDetached(t *testing.T) {
 	c := l.submit(n, wait)
 	l.settle()
 	l.pass(31 * time.Second)
-	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome() != failure.OutcomeUnknown {
+	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome != failure.OutcomeUnknown {
 		t.Fatalf("its time is up: %+v, %t", rep, ok)
 	}
 	other.diskHung = false

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
@@ -140,7 +140,7 @@ func (w *simWish) ask() {
 			w.then()
 			return
 		}
-		w.unsure = w.unsure || f.Outcome() == failure.OutcomeUnknown
+		w.unsure = w.unsure || f.Outcome == failure.OutcomeUnknown
 		pause := s.draw(200 * time.Millisecond)
 		if s.one(3) {
 			pause += time.Second

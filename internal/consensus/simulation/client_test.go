@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -458,7 +458,7 @@ func (r *simRun) failed(f *failure.Failure) {
 	if f.Code == pb.ErrorCode_RATE_LIMITED {
 		r.c.s.tally.Limited++
 	}
-	if f.Outcome() == failure.OutcomeUnknown {
+	if f.Outcome == failure.OutcomeUnknown {
 		r.unsure = true
 		r.cmd.Attempt++
 	}

@@ -5,9 +5,9 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -187,7 +187,7 @@ func (m *Forward) check() error {
 func appendFailure(b []byte, f *failure.Failure) []byte {
 	b = codec.PutUint(b, 1, uint64(f.Code))
 	b = codec.PutBytes(b, 2, []byte(f.Message))
-	for _, p := range command.MetadataOf(f.Details) {
+	for _, p := range command.MetadataOf(f.PublicDetails()) {
 		detail := codec.PutBytes(nil, 1, []byte(p.Key))
 		b = codec.PutBytes(b, 3, codec.PutBytes(detail, 2, []byte(p.Value)))
 	}
@@ -217,6 +217,7 @@ func decodeFailure(b []byte) (*failure.Failure, error) {
 		}
 		return nil
 	})
+	f.SetPublicDetails(f.Details)
 	return f, err
 }
 

@@ -3,19 +3,16 @@ package localclient
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"strconv"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -23,77 +20,26 @@ import (
 // What the loop replies, in the types of package client. A refused call returns
 // its result, with Error set, and a *client.ClientError.
 
-// refuse makes the answer to a call that did not reach the table.
-func (c *localClient) refuse(op string, f *failure.Failure) (*client.ErrorDetail, error) {
-	err := ErrorOf(op, f, nil)
-	return detailOf(err), err
-}
-
-// ErrorOf is the error of a failure; cause is the error of the call's context,
-// if that ended it, or what causeIn returns.
+// ErrorOf is the error of a failure; cause is the error of the call's context, if that ended it.
 func ErrorOf(op string, f *failure.Failure, cause error) error {
-	err := client.ErrorFromCode(f.Code)
-	switch {
-	case f == clientClosed:
-		err = client.ErrClientClosed
-	case f.Closed:
-		err = fmt.Errorf("%w: %w", err, closedMember{})
-	}
-	if field := f.Details["field"]; field != "" {
-		err = fmt.Errorf("%w: %w", err, client.NewValidationError(field, f.Details["value"], f.Message))
-	}
-	if f.Outcome() == failure.OutcomeUnknown {
-		if f.Code != pb.ErrorCode_TIMEOUT && f.Code != pb.ErrorCode_UNAVAILABLE { // it comes with one of these
-			err = fmt.Errorf("%w: %w", err, client.ErrUnavailable)
-		}
-		err = fmt.Errorf("%w: %w", err, client.ErrOutcomeUnknown)
-	}
-	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Details[failure.DetailUpgrade] != "" || f.Details["recovery"] != "" {
-		err = fmt.Errorf("%w: %s", err, f.Message)
-	}
-	if f.Reason != "" {
-		err = fmt.Errorf("%w: %s", err, f.Reason)
-	}
-	if cause != nil {
-		err = fmt.Errorf("%w: %w", err, cause)
-	}
-	return client.NewClientError(op, err, f.Code, maps.Clone(f.Details)) // many calls share f
+	return publicErrors.Of(op, f.CausedBy(cause))
 }
 
-// closedMember is why a call fails at a member that has ended. Its clients are closed with
-// it: they cannot go to another member, so a retry cannot help.
-type closedMember struct{}
-
-func (closedMember) Error() string   { return lifetime.ErrClosed.Error() }
-func (closedMember) Unwrap() []error { return []error{lifetime.ErrClosed, client.ErrClientClosed} }
-
-// detailOf is the ErrorDetail that goes with an error of ErrorOf.
-func detailOf(err error) *client.ErrorDetail {
-	var ce *client.ClientError
-	if !errors.As(err, &ce) {
-		return nil
-	}
-	return &client.ErrorDetail{Code: ce.Code, Message: ce.Err.Error(), Details: ce.Details}
+var publicErrors = failure.API[*client.ClientError, *client.ValidationError]{
+	NewError: client.NewClientError, NewInvalid: client.NewValidationError, FromCode: client.ErrorFromCode,
+	Closed: client.ErrClientClosed, Unknown: client.ErrOutcomeUnknown,
 }
 
-// refusalOf is the answer to a command that the table refused.
-func refusalOf(op string, rep *replica.Reply) (*client.ErrorDetail, error) {
-	err := ErrorOf(op, failureIn(rep), causeIn(&rep.Result))
-	return detailOf(err), err
+// refuse returns the error of a failed call, and the detail that goes into its result.
+func refuse(op retry.Op, f *failure.Failure) (*client.ErrorDetail, error) {
+	err := publicErrors.Of(string(op), f)
+	return &client.ErrorDetail{Code: err.Code, Message: err.Err.Error(), Details: err.Details}, err
 }
 
-// causeIn is what the leader has added to the table's refusal, or nil.
-func causeIn(res *command.Result) error {
-	if res.Code == pb.ErrorCode_RATE_LIMITED && res.Position == command.TableFull {
-		return callctx.ErrTableFull
-	}
-	return nil
-}
-
-// failureIn is the table's refusal in a reply, with its details.
-func failureIn(rep *replica.Reply) *failure.Failure {
+// refusalIn is the table's refusal in a reply, with its details.
+func refusalIn(rep *replica.Reply, cmd *command.Command) *failure.Failure {
 	res := &rep.Result
-	f := &failure.Failure{Code: res.Code, Details: map[string]string{}}
+	f := &failure.Failure{Code: res.Code, Final: true, Details: map[string]string{}}
 	version := strconv.FormatInt(res.Lock.Version, 10)
 	switch res.Code {
 	case pb.ErrorCode_LOCK_HELD:
@@ -108,50 +54,23 @@ func failureIn(rep *replica.Reply) *failure.Failure {
 		f.Details["depth"] = strconv.Itoa(int(res.Lock.Waiters))
 		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
 	case pb.ErrorCode_TIMEOUT:
-		f.Details[failure.DetailOutcome] = failure.OutcomeNotAcquired
+		f.Outcome = failure.OutcomeNotAcquired
 		if res.Lock.Held() {
 			f.Details["owner_id"], f.Details["version"] = res.Lock.Owner, version
 		}
+	case pb.ErrorCode_NOT_WAITING:
+		if cmd.Kind == command.Cancel && !res.ShowsCancelled(cmd) { // a retry could not tell that from its own success
+			f.Details["owner_id"] = cmd.Client
+		}
 	case pb.ErrorCode_RATE_LIMITED:
+		if res.Position == command.TableFull {
+			f.Cause = callctx.ErrTableFull
+		}
 		f.Message = "no room for another lock or waiter"
-		f.Details[failure.DetailOutcome] = failure.OutcomeNotAcquired
+		f.Outcome = failure.OutcomeNotAcquired
 		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
 	}
 	return f
-}
-
-func refusedAcquire(op string, rep *replica.Reply) (*client.AcquireResult, error) {
-	detail, err := refusalOf(op, rep)
-	result := &client.AcquireResult{Error: detail}
-	if rep.Result.Code == pb.ErrorCode_LOCK_HELD {
-		result.BackoffAdvice = adviceFor(&rep.Result.Lock, rep)
-	}
-	return result, err
-}
-
-// refusedEnqueue says if an earlier attempt may have been applied. That one may have changed
-// a wait, and so ended it.
-func refusedEnqueue(op string, rep *replica.Reply) (*client.EnqueueResult, error) {
-	f := failureIn(rep)
-	if rep.Unsure {
-		f = f.StillUnknown()
-	}
-	err := ErrorOf(op, f, causeIn(&rep.Result))
-	return &client.EnqueueResult{Error: detailOf(err)}, err
-}
-
-// refusedCancel names the owner if the waiter's turn came first. A remote client that repeats
-// the call could not tell that from the work of its earlier attempt.
-func refusedCancel(op string, rep *replica.Reply, cmd *command.Command) (*client.CancelWaitResult, error) {
-	f := failureIn(rep)
-	switch {
-	case f.Code == pb.ErrorCode_NOT_WAITING && !rep.Result.ShowsCancelled(cmd):
-		f.Details["owner_id"] = cmd.Client
-	case f.Code == pb.ErrorCode_VERSION_MISMATCH && rep.Unsure:
-		f = f.StillUnknown() // an earlier attempt may have ended the wait that it names
-	}
-	err := ErrorOf(op, f, nil)
-	return &client.CancelWaitResult{Error: detailOf(err)}, err
 }
 
 // lockOf is the grant in a reply. Its end counts from an instant before the
@@ -331,15 +250,6 @@ func clusterTime(rep *replica.Reply, t time.Time) command.Time {
 	}
 	return max(0, rep.Now+command.Time(max(ahead, -longest)))
 }
-
-// The failures of calls that do not reach the member.
-var (
-	clientClosed = failure.New(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "the client is closed")
-	nilRequest   = failure.New(pb.ErrorCode_INVALID_ARGUMENT, failure.OutcomeNotProposed, "request is nil")
-)
-
-// closedMeanwhile is the failure of a call that Close has ended.
-var closedMeanwhile = failure.New(pb.ErrorCode_UNAVAILABLE, failure.OutcomeUnknown, "the client was closed during the call")
 
 // longest bounds durations that are computed, far below an overflow.
 const longest = 10 * 365 * 24 * time.Hour

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
-	"github.com/raftlock/raftlock/internal/model/failure"
 )
 
 // maxListings is how many listings a member makes at a time. Each takes the processor and

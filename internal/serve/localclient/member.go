@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
@@ -62,10 +63,12 @@ const withdrawLimit = 30 * time.Second
 
 // New prepares a member for clients.
 func New(cfg Config) *Member {
-	return &Member{
+	m := &Member{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, started: cfg.Life.Clock.Now(),
 		listings: make(chan struct{}, maxListings),
 	}
+	m.withdrawals.Withdraw = m.withdraw
+	return m
 }
 
 // NewClient returns a client of its own. Its Close closes only itself.
@@ -79,13 +82,21 @@ func (m *Member) CatchUp(ctx context.Context, op string) error {
 }
 
 // withdraw takes cancelled calls back in the background: their wait, or the grant that won the race.
-func (m *Member) withdraw(key withdrawal.Key, asker uint64) {
+func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request, Asker: asker}
 	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
 	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {
 		defer m.withdrawals.Done(key)
-		m.repeatWithdrawal(&cmd)
+		retry.Persist(m.life.Clock, m.life.Ctx.Done(), withdrawLimit, m.cfg.Tick, func() bool {
+			c := m.loop.NewCall(m.loop.Patience())
+			c.Cmd = cmd
+			f, _ := m.loop.Await(m.life.Ctx, c)
+			if f == nil {
+				m.loop.Recycle(c)
+			}
+			return f == nil
+		})
 	})
 	if !started {
 		m.withdrawals.Done(key)
@@ -125,20 +136,6 @@ func (m *Member) awaitUnheard(ctx context.Context) {
 	_ = m.CatchUp(ctx, "Close") // it only lets the answers arrive that are on their way
 	for ctx.Err() == nil {
 		if open, err := loop.Look(ctx, m.loop, (*replica.Replica).HasUnheard); err != nil || !open {
-			return
-		}
-		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition
-	}
-}
-
-func (m *Member) repeatWithdrawal(cmd *command.Command) {
-	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, withdrawLimit)
-	defer cancel()
-	for ctx.Err() == nil {
-		c := m.loop.NewCall(m.loop.Patience())
-		c.Cmd = *cmd
-		if f, _ := m.loop.Await(ctx, c); f == nil {
-			m.loop.Recycle(c)
 			return
 		}
 		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition

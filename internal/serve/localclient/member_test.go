@@ -77,8 +77,10 @@ func TestWithdrawalsAreBounded(t *testing.T) {
 		bound := m.cfg.Limits.Withdrawals()
 		for i := range bound + 7 {
 			key := withdrawal.Key{Lock: "a", Client: "me", Request: fmt.Sprint(i)}
-			m.withdrawals.Begin(key)
-			m.withdrawals.Finish(t.Context(), key, withdrawal.Cancelled, m.withdraw)
+			call := withdrawal.Call{Key: key}
+			m.withdrawals.Start(&call)
+			call.Outcome = withdrawal.Cancelled
+			m.withdrawals.Finish(&call)
 		}
 		if n := underWay(); n != bound {
 			t.Errorf("%d are under way", n)
@@ -236,20 +238,5 @@ func TestAdviceGrows(t *testing.T) {
 	grows("the queue", func(i int) *client.BackoffAdvice { return advise(time.Minute, time.Second, int32(i)) })
 	if short, long := advise(time.Minute, 10*time.Millisecond, 0), advise(time.Minute, 0, 0); short.InitialBackoff >= long.InitialBackoff {
 		t.Error("that the lock is usually held for a moment does not help")
-	}
-}
-
-func TestJitterKeepsPausesWithinMaxBackoff(t *testing.T) {
-	policy := client.DefaultRetryPolicy()
-	seen := map[time.Duration]bool{}
-	for range 200 {
-		pause := backoff(&policy, 20)
-		if pause > policy.MaxBackoff {
-			t.Fatalf("a pause takes %v, the longest is %v", pause, policy.MaxBackoff)
-		}
-		seen[pause] = true
-	}
-	if len(seen) == 1 {
-		t.Error("all pauses are equal, so callers come back together")
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/failure"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -25,7 +25,7 @@ import (
 func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	const op = "GetBackoffAdvice"
 	if req == nil {
-		return nil, ErrorOf(op, nilRequest, nil)
+		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
 		return nil, ErrorOf(op, f, nil)
@@ -42,7 +42,7 @@ func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffA
 func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	const op = "GetStatus"
 	if req == nil {
-		return nil, ErrorOf(op, nilRequest, nil)
+		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
 	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
 		return &client.ClusterStatus{
@@ -77,7 +77,7 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	const op = "Health"
 	if req == nil {
-		return nil, ErrorOf(op, nilRequest, nil)
+		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
 	var health *client.HealthStatus
 	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
@@ -99,7 +99,7 @@ func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*c
 func lookFor[T any](ctx context.Context, c *localClient, op string, see func(*replica.Replica) T) (T, error) {
 	var none T
 	if c.closed.Load() {
-		return none, ErrorOf(op, clientClosed, nil)
+		return none, ErrorOf(op, failure.ClientClosed, nil)
 	}
 	if f, err := c.member.loop.AwaitRunning(ctx); f != nil {
 		return none, ErrorOf(op, f, err)

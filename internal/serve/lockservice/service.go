@@ -239,9 +239,9 @@ func (s *Service) sign(ctx context.Context) {
 
 // carryAboutGrant is carry for a call whose answer tells the end of a grant.
 func (s *Service) carryAboutGrant(ctx context.Context, run func(context.Context) error) error {
-	ctx, recovered := callctx.AskRecovered(ctx)
+	ctx, report := callctx.WithReport(ctx)
 	err := s.carry(ctx, false, run)
-	if recovered() {
+	if report.Recovered() {
 		_ = grpc.SetTrailer(ctx, metadata.Pairs(recoveredTrailer, "1")) // it fails when the caller is gone
 	}
 	return err

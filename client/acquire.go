@@ -1,0 +1,177 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// holdPause is the pause after a failure of the cluster, while there is time.
+const holdPause = 100 * time.Millisecond
+
+// acquisition is how Hold and Do get one lock. It keeps its request while that may have a wait or a grant.
+type acquisition struct {
+	*holdOptions
+	clock   clock.Clock
+	begun   time.Time // WithWait counts from then
+	pending *pendingAcquire
+
+	patient bool   // it goes on through an outage
+	unknown bool   // a call may have left a grant
+	holder  string // as a late answer has named it
+}
+
+// take takes one lock, and starts its renewals.
+func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*holder, error) {
+	within := o.req.WaitTimeout
+	a := acquisition{holdOptions: o, clock: clock.Of(c), begun: begun, pending: newPending(c, &o.req, true), patient: within != 0}
+	call := ctx
+	if within != 0 {
+		var cancel context.CancelFunc
+		call, cancel = a.clock.WithTimeout(ctx, within-a.clock.Now().Sub(begun))
+		defer cancel()
+		left, _ := a.clock.Left(call) // the caller's deadline may be earlier
+		within = min(within, a.clock.Now().Add(left).Sub(begun))
+	}
+	l, err := a.run(ctx, call)
+	if err == nil {
+		return l, nil
+	}
+	a.pending.giveUp(call)
+	if err = asTimeout(call, err); a.unknown {
+		err = stillUnknown(err)
+	}
+	deadline, _ := call.Deadline()
+	if callers, ok := ctx.Deadline(); ok && deadline.Equal(callers) {
+		err = atDeadline(call, a.clock, err)
+	}
+	if passed := a.clock.Now().Sub(begun); within == 0 || passed < within && !waitIsOver(err) { // the cluster ends a wait a little early, on purpose
+		within = passed
+	}
+	return nil, o.explain(naming(a.holder, err), within)
+}
+
+// run is the one loop around Acquire. ctx is caller, bounded by WithWait.
+func (a *acquisition) run(caller, ctx context.Context) (*holder, error) {
+	for asked := a.begun; ; asked = a.clock.Now() {
+		l, err := a.pending.acquire(ctx, a.setWait(caller))
+		if err == nil || !a.req.Wait || !a.goesOn(ctx, err, asked) {
+			return l, err
+		}
+		if a.clock.Sleep(ctx, holdPause); ctx.Err() != nil {
+			return nil, endedAfter(ctx, err)
+		}
+	}
+}
+
+// setWait sets the wait of the next call.
+func (a *acquisition) setWait(caller context.Context) waitLimit {
+	if !a.req.Wait {
+		return byCluster
+	}
+	wait, limit := retry.MaxWait, byCluster
+	if a.req.WaitTimeout != 0 {
+		wait, limit = a.req.WaitTimeout-a.clock.Now().Sub(a.begun), byOption
+	}
+	if left, _ := a.clock.Left(caller); left > 0 && left < wait {
+		wait, limit = left, max(limit, byDeadline)
+	}
+	if limit != byCluster {
+		wait = retry.WaitWithin(wait)
+	}
+	a.pending.req.WaitTimeout = wait
+	return limit
+}
+
+// goesOn takes in the failure of a call that was made at asked, and reports whether another follows.
+func (a *acquisition) goesOn(ctx context.Context, err error, asked time.Time) bool {
+	k := a.pending
+	// A request leaves the queue too soon if the cluster limits its wait, or a wrapper gives each call a timeout.
+	left, limited := a.clock.Left(ctx)
+	spent := missedGrant(err) || waitIsOver(err) && (!limited || left > retry.AnswerTime)
+	if spent && limited && endsSoon(ctx, a.clock) { // the answer to so short a repeat may come too late
+		a.holder = detailsOf(err)["owner_id"]
+	}
+	// The cluster does not count time without a leader, so the client may give a wait up first.
+	outlasted := gaveUp(err) && (errors.Is(err, context.DeadlineExceeded) || a.clock.Now().Sub(asked) >= k.req.WaitTimeout)
+	a.unknown = !spent && (a.unknown || errors.Is(err, ErrOutcomeUnknown))
+	// A client may withdraw a call that a wrapper has cancelled. That could end the grant of a repeat.
+	if k.noteFailure(err); spent || wasCancelled(err) || k.IsOver() {
+		k.giveUp(ctx)
+		a.pending = newPending(k.client, &a.req, true)
+	}
+	if a.patient && (hasExpired(err) || isTransient(err) || timedOut(err) && !wasEndedBy(ctx, err)) {
+		return true
+	}
+	return spent || isPaused(err) || outlasted && ctx.Err() == nil
+}
+
+// atDeadline is for a wait that the cluster has ended just before the caller's deadline. It waits
+// for that deadline, and adds it to the error.
+func atDeadline(ctx context.Context, own clock.Clock, err error) error {
+	// The deadline stands still while the machine sleeps. If it is still far, take waits again.
+	e, ok := errors.AsType[*ClientError](err)
+	if !ok || !waitIsOver(err) || !endsSoon(ctx, own) || wasEndedBy(ctx, err) {
+		return err
+	}
+	<-ctx.Done() // in a moment
+	return NewClientError(e.Op, fmt.Errorf("%w: %w", e.Err, ctx.Err()), e.Code, e.Details)
+}
+
+// endsSoon reports whether the deadline of ctx is too near for another wait.
+func endsSoon(ctx context.Context, own clock.Clock) bool {
+	left, _ := own.Left(ctx)
+	return left <= 2*retry.AnswerTime
+}
+
+// prepare is persist for a call without which there is no lock. Its error says that.
+func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
+	err := o.persist(ctx, c, begun, call)
+	passed := clock.Of(c).Now().Sub(begun)
+	return o.explain(err, min(passed, cmp.Or(o.req.WaitTimeout, passed)))
+}
+
+// persist makes a call that must succeed before the work can start. With WithWait it
+// repeats the call, as take does, until that time has passed since begun.
+func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
+	own := clock.Of(c)
+	within := o.req.WaitTimeout
+	if within == 0 {
+		return call(ctx)
+	}
+	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
+	defer cancel()
+	for {
+		err := call(ctx)
+		broke := errors.Is(err, codeError(pb.ErrorCode_INTERNAL_ERROR)) // only of a write is that ErrUnavailable, too
+		if errors.Is(err, ErrLockLost) || !isTransient(err) && !errors.Is(err, ErrTimeout) && !broke {
+			return asTimeout(ctx, err)
+		}
+		if own.Sleep(ctx, holdPause); ctx.Err() != nil {
+			return endedAfter(ctx, err)
+		}
+	}
+}
+
+// endedAfter is the error of attempts that went on until ctx ended. The last one failed
+// with err.
+func endedAfter(ctx context.Context, err error) error {
+	ended := endedError("Acquire", ctx)
+	ended.Err, ended.Details = fmt.Errorf("%w: %w", ended.Err, err), detailsOf(err)
+	return ended
+}
+
+// asTimeout adds ErrTimeout if the deadline of ctx has passed between two retries of a
+// rate-limited call. The client then tells only why the last attempt failed.
+func asTimeout(ctx context.Context, err error) error {
+	if errors.Is(err, ErrRateLimit) && wasEndedBy(ctx, err) && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrTimeout) {
+		return endedAfter(ctx, err)
+	}
+	return err
+}

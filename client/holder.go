@@ -1,0 +1,251 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/lease"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+const (
+	// defaultTTL is what Hold asks for, and what a grant without a word about
+	// its end is taken to last.
+	defaultTTL = 30 * time.Second
+	// releaseLimit bounds a release that no caller's context bounds.
+	releaseLimit = 5 * time.Second
+)
+
+var (
+	errExpired  = fmt.Errorf("%w: its time was over before it was renewed", ErrLockLost)
+	errReleased = fmt.Errorf("%w: it has released the lock", ErrNotLockOwner)
+	errNoEnd    = fmt.Errorf("%w: the answer does not tell the new end: %w", ErrUnavailable, ErrOutcomeUnknown)
+)
+
+// holder drives the lease.State of one grant, for everything here that holds a lock. It makes the
+// calls, and keeps timers and contexts in step with the state.
+type holder struct {
+	client   RaftLockClient
+	host     callctx.Host // the client of ours behind any wrappers; nil at a mock
+	clock    clock.Clock
+	lockID   string
+	clientID string
+	version  int64
+
+	pending *pendingAcquire // that won the grant, until it is handed over
+	took    time.Duration   // by the call that told the first end
+
+	// eager says that what a late renewal may have won is released at the known end
+	// of the grant: no work has to be waited for. Until then, the holder has time to stop.
+	eager  bool
+	ofMock bool // a handle has got it, and no client of ours has seen the request
+
+	caller  context.Context                 // of the Acquire; only its values count, which may be credentials
+	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager
+
+	discards discards
+	hedges   hedgedRenewals // of keep
+
+	mu struct {
+		sync.Mutex
+		state   lease.State
+		lock    Lock         // as last granted; the state has its end
+		alarm   *clock.Entry // nil until it is needed
+		renewal *clock.Entry // nil unless the holder renews by itself
+
+		over    error // why it is not held any more
+		failure error // of the last renewal; nil if it succeeded
+		outcome error // of the release that settled it
+		unheard bool  // if eager: a renewal had an unknown outcome
+
+		cancels []context.CancelCauseFunc
+		life    context.Context // nil unless life was called
+		slept   chan struct{}   // one slot, never closed; nil unless sleeps was called
+
+		releasing bool          // a caller's release is under way
+		released  chan struct{} // closed after it; nil unless another caller waits
+	}
+}
+
+// step brings the state up to the present, and applies an event unless that is nil. It returns why
+// the lease is over, nil while it is held.
+func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s, now := &l.mu.state, l.clock.Mark()
+	stopAt, renewAt := s.StopAt, s.RenewAt
+	if s.Advance(now) {
+		select {
+		case l.mu.slept <- struct{}{}:
+		default:
+		}
+	}
+	l.noteExpiry()
+	if event != nil {
+		event(s, now)
+		l.noteExpiry()
+	}
+	if s.Phase == lease.Held && (s.StopAt != stopAt || s.RenewAt != renewAt) {
+		l.setTimers(now)
+	}
+	return l.mu.over
+}
+
+func (l *holder) noteExpiry() {
+	if l.mu.state.Phase > lease.Held && l.mu.over == nil {
+		l.endLocked(expiredAfter(l.mu.failure))
+	}
+}
+
+// setTimers needs no alarm while a renewal is due first: that sets one when it starts.
+func (l *holder) setTimers(now clock.Mark) {
+	s := &l.mu.state
+	if !s.RenewAt.IsZero() {
+		if l.mu.renewal == nil {
+			l.mu.renewal = l.clock.Agenda().Job(l.renewWhenDue)
+		}
+		l.mu.renewal.Set(s.RenewAt.Sub(now.Time()))
+		if l.mu.alarm == nil && s.RenewAt.Before(s.StopAt) {
+			return
+		}
+	}
+	if l.mu.alarm == nil {
+		l.mu.alarm = l.clock.Agenda().Alarm(l.expire)
+	}
+	l.mu.alarm.Set(s.Left(now))
+}
+
+// expire ends a lease whose time is over, and sets the alarm of any other.
+func (l *holder) expire() {
+	_ = l.step(func(s *lease.State, now clock.Mark) {
+		if s.Phase == lease.Held {
+			l.mu.alarm.Set(s.Left(now))
+		}
+	})
+}
+
+// begin starts the lease, and reports whether it has any time. With keep, it renews by itself.
+func (l *holder) begin(o *offer, keep bool) bool {
+	return nil == l.step(func(s *lease.State, now clock.Mark) {
+		l.mu.lock, l.took = o.lock, now.Time().Sub(o.Asked.Time())+now.SleptSince(o.Asked)
+		if s.Grant(now, o.Offer); keep {
+			s.Keep(now, o.ttl)
+		}
+	})
+}
+
+// onEnd has cancel called with the cause when the lease ends, before anybody can
+// see that it has.
+func (l *holder) onEnd(cancel context.CancelCauseFunc) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.over != nil {
+		cancel(l.mu.over)
+		return
+	}
+	l.mu.cancels = append(l.mu.cancels, cancel)
+}
+
+// expiredAfter adds the last renewal's failure to errExpired. It adds only the text:
+// errors.Is must not take a lost lock for a failure that may pass.
+func expiredAfter(failure error) error {
+	if failure == nil {
+		return errExpired
+	}
+	return fmt.Errorf("%w; the last renewal failed: %v", errExpired, failure)
+}
+
+// sleeps gets a token when a look finds that the machine has slept. It is for a renewer
+// that has a timer of its own.
+func (l *holder) sleeps() <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.slept == nil {
+		l.mu.slept = make(chan struct{}, 1)
+	}
+	return l.mu.slept
+}
+
+// life returns a context that ends with the lease, and has the values of the Acquire.
+func (l *holder) life() context.Context {
+	l.mu.Lock()
+	life := l.mu.life
+	if life == nil {
+		var cancel context.CancelCauseFunc
+		life, cancel = context.WithCancelCause(context.WithoutCancel(l.caller))
+		l.mu.life = life
+		defer l.onEnd(cancel)
+	}
+	l.mu.Unlock()
+	return life
+}
+
+// look returns why the lease is over, nil while it is held. It reads the clock.
+func (l *holder) look() error { return l.step(nil) }
+
+// loss returns nil unless the lease was lost.
+func (l *holder) loss() error {
+	if over := l.look(); errors.Is(over, ErrLockLost) {
+		return over
+	}
+	return nil
+}
+
+// left is how long the lease lasts unless it is renewed.
+func (l *holder) left() (left time.Duration) {
+	_ = l.step(func(s *lease.State, now clock.Mark) { left = s.Left(now) })
+	return left
+}
+
+// grant is a copy of the grant as it was last heard of.
+func (l *holder) grant() *Lock {
+	var own Lock
+	_ = l.step(func(s *lease.State, _ clock.Mark) {
+		own = l.mu.lock
+		own.ExpiresAt, own.Metadata = s.ExpiresAt, maps.Clone(own.Metadata)
+	})
+	return &own
+}
+
+// end ends the lease, if it is not over yet.
+func (l *holder) end(cause error) {
+	_ = l.step(func(*lease.State, clock.Mark) {
+		if l.mu.over == nil {
+			l.endLocked(cause)
+		}
+	})
+}
+
+// endLocked cancels under the mutex, so that no context outlives for a moment
+// what look says. Contexts call nobody back when they are cancelled.
+func (l *holder) endLocked(cause error) {
+	l.mu.state.End()
+	l.mu.over = cause
+	for _, timer := range [...]*clock.Entry{l.mu.alarm, l.mu.renewal} {
+		if timer != nil {
+			timer.Stop()
+		}
+	}
+	for _, cancel := range l.mu.cancels {
+		cancel(cause)
+	}
+	l.mu.cancels = nil
+	if cause == errReleased {
+		return
+	}
+	if l.mu.unheard && errors.Is(cause, errExpired) {
+		l.discardAt(l.mu.state.ExpiresAt)
+	}
+	if counter, ok := l.client.(metrics.LossCounter); ok {
+		counter.CountLostLock()
+	} else if l.host != nil {
+		l.host.CountLostLock()
+	}
+}

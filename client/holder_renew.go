@@ -1,0 +1,115 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/lease"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// How a lease is renewed: once, or in the background.
+
+// renew lets the grant last for ttl from now. It returns at the lease's end, too.
+// A refusal is the end, and so is a client that was closed: nothing can be
+// renewed through it any more. Of anything else that fails the outcome is not
+// known, and the lease goes on to its local end.
+func (l *holder) renew(ctx context.Context, ttl time.Duration) error {
+	if over := l.look(); over != nil {
+		return over
+	}
+	if l.eager {
+		l.renewer.Store(new(ctx))
+	}
+	call, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	life := l.life()
+	defer context.AfterFunc(life, func() { cancel(context.Cause(life)) })()
+	from := l.clock.Mark()
+	lock, err := l.askToRenew(call, ttl)
+	if l.eager && l.hasEnded(lock) { // a member that has lost its leader cannot tell the new end
+		err = NewClientError("Renew", errNoEnd, pb.ErrorCode_UNAVAILABLE, map[string]string{failure.DetailOutcome: failure.OutcomeUnknown.String()})
+	}
+	if isRefusal(err) || errors.Is(err, ErrClientClosed) {
+		l.end(fmt.Errorf("%w: %w", ErrLockLost, err))
+	}
+	l.noteRenewal(err)
+	over := l.step(func(s *lease.State, now clock.Mark) {
+		if err != nil {
+			return
+		}
+		if o := renewedOffer(&l.mu.lock, lock, from, ttl); s.Extend(now, o.Offer) {
+			l.mu.lock = o.lock
+		}
+	})
+	if l.eager && errors.Is(over, errExpired) {
+		l.discardAt(l.grant().ExpiresAt) // the renewal may have come through
+	}
+	if over == nil {
+		return err
+	}
+	if err = withoutCancel(err); err == nil || errors.Is(over, err) {
+		return over
+	}
+	return fmt.Errorf("%w: %w", over, err)
+}
+
+// askToRenew makes the call. An answer that neither renews nor says why breaks
+// the client's contract, and is an error.
+func (l *holder) askToRenew(ctx context.Context, ttl time.Duration) (*Lock, error) {
+	res, err := l.client.Renew(ctx, &RenewRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version, NewTTL: ttl})
+	switch {
+	case err != nil:
+		return nil, err
+	case res == nil || !res.Renewed && res.Error == nil:
+		return nil, NewClientError("Renew", ErrUnavailable, pb.ErrorCode_ERROR_CODE_UNSPECIFIED, nil)
+	case !res.Renewed:
+		return nil, NewClientError("Renew", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
+	}
+	return res.Lock, nil
+}
+
+// hasEnded reports whether an answer tells an end that has passed.
+func (l *holder) hasEnded(lock *Lock) bool {
+	return lock != nil && !lock.ExpiresAt.IsZero() && !lock.ExpiresAt.After(l.clock.Now())
+}
+
+// renewWhenDue makes a renewal of the background, and plans the next. Between
+// renewals, a holder has no goroutine and no timer of its own.
+func (l *holder) renewWhenDue() {
+	var ttl, limit time.Duration
+	if l.step(func(s *lease.State, now clock.Mark) {
+		if !s.RenewAt.IsZero() { // otherwise a sleep has set the timer again while it fired
+			ttl, limit = s.StartRenewal(now)
+		}
+	}) != nil || ttl == 0 {
+		return
+	}
+	begun, life := l.clock.Mark(), l.life()
+	ctx, cancel := l.clock.WithTimeout(life, limit)
+	defer cancel()
+	err := l.hedges.attempt(ctx, life, func(ctx context.Context) error { return l.renew(ctx, ttl) })
+	took := l.clock.Since(begun)
+	_ = l.step(func(s *lease.State, now clock.Mark) {
+		if err != nil {
+			s.RenewalFailed(now, took, errors.Is(err, ErrRateLimit))
+			return
+		}
+		l.hedges.end()
+		s.Renewed(now, took)
+	})
+}
+
+// noteRenewal keeps what the lease's end needs to know of a renewal. So it comes before the next step.
+func (l *holder) noteRenewal(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !errors.Is(err, context.Canceled) { // that would not explain a loss
+		l.mu.failure = err
+	}
+	l.mu.unheard = l.mu.unheard || l.eager && errors.Is(err, ErrOutcomeUnknown)
+}

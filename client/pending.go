@@ -1,0 +1,153 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"maps"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+)
+
+// pendingAcquire is one request of Hold or of a handle, with a RequestID of its own. It lasts from the
+// first Acquire until handOver gives the caller the grant, or giveUp withdraws whatever it may have won.
+type pendingAcquire struct {
+	withdrawal.Request
+	report callctx.Report
+	client RaftLockClient
+	req    AcquireRequest // each call gets a copy
+
+	keep     bool    // the grant renews by itself
+	unsure   bool    // the answers say that the request may have a wait or a grant
+	repeated bool    // by giveUp
+	won      *holder // nil unless an answer had a grant; it may have been given up
+}
+
+func newPending(c RaftLockClient, req *AcquireRequest, keep bool) *pendingAcquire {
+	k := &pendingAcquire{client: c, req: *req, keep: keep}
+	k.req.RequestID = rand.Text()
+	k.Lock, k.ID = req.LockID, k.req.RequestID
+	return k
+}
+
+// copyOf is the request for one call. A wrapper may change or keep it.
+func copyOf(req *AcquireRequest) *AcquireRequest {
+	own := *req
+	own.Metadata = maps.Clone(req.Metadata)
+	return &own
+}
+
+// waitLimit says what ends the wait of a call.
+type waitLimit uint8
+
+const (
+	byCluster  waitLimit = iota // it is as long as the cluster allows
+	byDeadline                  // likewise, but its answer must come before the context's deadline
+	byOption                    // as byDeadline, but a wait that the cluster does not allow is an error
+)
+
+// acquire makes a call of the request.
+//
+// A grant that is of no use ends the request: a repeat could get that grant. It is also released
+// in the background. Our clients withdraw it, but other implementations may not.
+func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holder, err error) {
+	defer func() {
+		if l == nil && err == nil { // a wrapper has panicked, and nobody else will end the request
+			k.Abandon()
+		}
+	}()
+	own := clock.Of(k.client)
+	asked := own.Mark()
+	res, failed := k.call(ctx, limit)
+	if res == nil || !res.Acquired || res.Lock == nil {
+		failed = refusalOr(failed, res)
+		k.unsure = k.unsure || errors.Is(failed, ErrOutcomeUnknown) && !wasEndedBy(ctx, failed)
+		return nil, failed
+	}
+	k.unsure = k.unsure || failed == nil
+	host := k.report.Host()
+	won := &holder{
+		client: k.client, host: host, clock: own.SharedWith(clock.Of(host)), pending: k, caller: ctx,
+		lockID: k.req.LockID, clientID: k.req.ClientID, version: res.Lock.Version,
+	}
+	if k.won = won; failed == nil {
+		failed = won.accept(ctx, won.offerOf(res, asked, k.req.TTL), k.keep)
+	}
+	if failed != nil {
+		won.end(errReleased)
+		k.giveUp(ctx)
+		won.discard(ctx, 0)
+		return nil, failed
+	}
+	return won, nil
+}
+
+func (k *pendingAcquire) call(ctx context.Context, limit waitLimit) (*AcquireResult, error) {
+	opts := callctx.OptionsOf(ctx)
+	opts.Request, opts.Report, opts.InTime = &k.Request, &k.report, limit != byCluster
+	ctx = opts.In(ctx)
+	res, err := acquireInTime(ctx, k.client, &k.req, opts.InTime)
+	if longest, ok := longestAllowed(err); ok && limit != byOption {
+		k.req.WaitTimeout = longest
+		k.noteFailure(err)
+		return k.client.Acquire(ctx, copyOf(&k.req))
+	}
+	return res, err
+}
+
+// noteFailure makes the next call a retry if this one may have been applied. The table then
+// refuses an earlier attempt that arrives after the release.
+func (k *pendingAcquire) noteFailure(err error) {
+	if errors.Is(err, ErrOutcomeUnknown) {
+		k.req.Attempt = 2 // or more: what matters is that there was another
+	}
+}
+
+// giveUp withdraws, in the background, what the request may have won. It first sends a repeat whose
+// context has ended. That is how any other client withdraws. And a wrapper that records a history
+// learns from it that the grant may end.
+func (k *pendingAcquire) giveUp(ctx context.Context) {
+	k.Drop()
+	if k.unsure && !k.repeated {
+		k.repeated, k.req.Attempt = true, 2
+		ended, end := context.WithCancel(ctx)
+		end()
+		_, _ = k.acquire(ended, byOption)
+	}
+	k.Abandon()
+}
+
+// handOver ends the requests of a set, all or none. It fails if a client was closed, or if accept
+// does. The caller must call withdraw then.
+func (s holderSet) handOver(accept func() error) error {
+	for _, l := range s {
+		if !l.pending.Reserve() {
+			return publicErrors.Of("Acquire", failure.ClientClosed.StillUnknown())
+		}
+	}
+	if accept != nil {
+		if err := accept(); err != nil {
+			return err
+		}
+	}
+	for _, l := range s {
+		l.pending.Deliver()
+		l.pending = nil
+	}
+	return nil
+}
+
+// withdraw withdraws the grants that are not released yet. Close waits for a withdrawal,
+// but ends a release. The calls are deferred, so that a wrapper's panic in one does not skip the others.
+func (s holderSet) withdraw() {
+	for _, l := range s {
+		if l.isSettled() {
+			l.pending.Deliver()
+		} else {
+			defer l.pending.giveUp(l.caller)
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// The calls of the remote client that change the table.
+
+func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
+	answer, result := new(pb.AcquireResponse), new(AcquireResult)
+	var err error
+	if f := c.acquire(ctx, req, answer, result); f != nil {
+		*result = AcquireResult{BackoffAdvice: adviceOf(answer.GetBackoffAdvice())}
+		result.Error, err = refusalOf("Acquire", f)
+	}
+	result.QueuePosition, result.EstimatedWaitDuration = answer.GetQueuePosition(), grpcclient.DurationOf(answer.GetEstimatedWaitDuration())
+	return result, err
+}
+
+// acquire withdraws a grant if the call or its client has ended meanwhile. Close waits for that,
+// but not for a release that the caller has yet to begin.
+func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *pb.AcquireResponse, result *AcquireResult) *failure.Failure {
+	const op = "Acquire"
+	if req == nil {
+		return c.count(op, failure.NilRequest)
+	}
+	if !c.Begin() {
+		return c.count(op, failure.ClientClosed)
+	}
+	defer c.End()
+	opts := callctx.OptionsOf(ctx)
+	opts.Report.TellHost(c)
+	call := withdrawal.Call{
+		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},
+		Attempt: req.Attempt, Context: ctx, Request: opts.Request,
+	}
+	if !c.Withdrawals.Start(&call) {
+		return c.count(op, failure.Withdrawn)
+	}
+	defer c.Withdrawals.Finish(&call)
+	timing, f := c.call(ctx, op, checkAcquire(req), &pb.AcquireRequest{
+		LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID, Asker: call.Asker, Attempt: req.Attempt,
+		Ttl: askDuration(req.TTL), Wait: req.Wait, WaitTimeout: askDuration(req.WaitTimeout),
+		Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
+	}, answer)
+	if f == nil {
+		result.Acquired, result.Lock = true, lockOf(answer.GetLock(), timing.Sent)
+		result.Remaining = c.confirm(ctx, result.Lock, answer, req.Wait, timing)
+		switch {
+		case req.RequestID != "" && c.IsClosed():
+			f = failure.ClientClosed.StillUnknown()
+		case req.RequestID != "" && ctx.Err() != nil:
+			f = failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)
+		default:
+			call.Outcome, call.Token = withdrawal.Granted, result.Lock.Version
+			return nil
+		}
+	}
+	call.Fail(f.Outcome == failure.OutcomeUnknown, callctx.IsCancelled(ctx) || f.ClientClosed)
+	return f
+}
+
+// confirm corrects the end of a new grant, and returns AcquireResult.Remaining.
+//
+// A caller might leave a grant held if it seems to be over. So a renewal asks for its end: a
+// member that cannot read still passes that on. A hold renews by itself. If the renewal
+// fails, the call still succeeds, because its caller needs the token for a release.
+// The renewal gets the rest of the RequestTimeout, but always time for one attempt.
+func (c *remote) confirm(ctx context.Context, lock *Lock, answer *pb.AcquireResponse, waited bool, t grpcclient.Timing) time.Duration {
+	end := c.ExpiryOf(ctx, answer, waited, t)
+	lock.ExpiresAt = end.At
+	if end.Over || callctx.OptionsOf(ctx).Request != nil || end.At.After(c.Clock().Now()) {
+		return end.Remaining
+	}
+	if waited {
+		t.Begun = t.Sent.Add(t.Took)
+	}
+	spent := c.Clock().Now().Sub(t.Begun)
+	ctx, cancel := c.Clock().WithTimeout(ctx, max(c.requestTimeout-spent, time.Second))
+	defer cancel()
+	l := &holder{client: c, clock: c.Clock(), lockID: lock.LockID, clientID: lock.OwnerID, version: lock.Version}
+	if o := newOffer(*lock, c.Clock().Mark(), end.Remaining); l.confirm(ctx, &o) == nil {
+		lock.ExpiresAt = o.lock.ExpiresAt
+	}
+	return end.Remaining
+}
+
+// maxReason is how many bytes of a reason are sent.
+const maxReason = 2048
+
+func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
+	const op = "Release"
+	if req == nil {
+		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
+		return &ReleaseResult{Error: detail}, err
+	}
+	answer := new(pb.ReleaseResponse)
+	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
+	_, f := c.call(ctx, op, checkRelease(req), &pb.ReleaseRequest{
+		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: input.Printable(req.Reason, maxReason),
+	}, answer)
+	if f != nil {
+		detail, err := refusalOf(op, f)
+		return &ReleaseResult{Error: detail}, err
+	}
+	return &ReleaseResult{Released: true, WaiterPromoted: answer.GetWaiterPromoted()}, nil
+}
+
+func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {
+	const op = "Renew"
+	if req == nil {
+		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
+		return &RenewResult{Error: detail}, err
+	}
+	answer := new(pb.RenewResponse)
+	timing, f := c.call(ctx, op, checkIDs(req.LockID, req.ClientID), &pb.RenewRequest{
+		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: askDuration(req.NewTTL),
+	}, answer)
+	if f != nil {
+		detail, err := refusalOf(op, f)
+		return &RenewResult{Error: detail}, err
+	}
+	return &RenewResult{Renewed: true, Lock: lockOf(answer.GetLock(), timing.Sent)}, nil
+}
+
+func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {
+	const op = "EnqueueWaiter"
+	if req == nil {
+		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
+		return &EnqueueResult{Error: detail}, err
+	}
+	answer := new(pb.EnqueueWaiterResponse)
+	_, f := c.call(ctx, op, cmp.Or(checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority)), &pb.EnqueueWaiterRequest{
+		LockId: req.LockID, ClientId: req.ClientID, Timeout: askDuration(req.Timeout), Priority: req.Priority, Version: req.Version,
+	}, answer)
+	if f != nil {
+		detail, err := refusalOf(op, f)
+		return &EnqueueResult{Error: detail}, err
+	}
+	return &EnqueueResult{Enqueued: true, Position: answer.GetPosition(), EstimatedWaitDuration: grpcclient.DurationOf(answer.GetEstimatedWaitDuration())}, nil
+}
+
+func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*CancelWaitResult, error) {
+	const op = "CancelWait"
+	if req == nil {
+		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
+		return &CancelWaitResult{Error: detail}, err
+	}
+	answer := new(pb.CancelWaitResponse)
+	_, f := c.call(ctx, op, cmp.Or(checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID)), &pb.CancelWaitRequest{
+		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,
+	}, answer)
+	if f != nil {
+		detail, err := refusalOf(op, f)
+		return &CancelWaitResult{Error: detail}, err
+	}
+	return &CancelWaitResult{Cancelled: true}, nil
+}

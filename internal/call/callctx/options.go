@@ -1,0 +1,119 @@
+package callctx
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+)
+
+// Options is what Hold and its relatives ask of a client beyond the public request. It travels in
+// the context, because only that gets through a user's wrapper. The zero value is a raw call.
+type Options struct {
+	Request *withdrawal.Request // decides about the withdrawal of an Acquire
+	Report  *Report             // gets what the public result cannot say
+
+	// InTime asks for the answer to a wait before the context's deadline.
+	InTime bool
+	// EndOnClose ends an Acquire when its client is closed. Otherwise a client in process lets it run on.
+	EndOnClose bool
+
+	// OnTimeout hears of each endpoint at which an attempt of a Renew has timed out. It must not block.
+	OnTimeout func(Endpoint)
+	// Only sends a Renew to that endpoint alone.
+	Only Endpoint
+
+	notice *closeNotice
+}
+
+// Endpoint is one member as a client over the network knows it. It is comparable.
+type Endpoint interface{ String() string }
+
+type optionsKey struct{}
+
+type optionsContext struct {
+	context.Context
+	options Options
+}
+
+func (c *optionsContext) Value(key any) any {
+	if key == (optionsKey{}) {
+		return &c.options
+	}
+	return c.Context.Value(key)
+}
+
+// OptionsOf returns a copy of the options of a call.
+func OptionsOf(ctx context.Context) Options {
+	if o, ok := ctx.Value(optionsKey{}).(*Options); ok {
+		return *o
+	}
+	return Options{}
+}
+
+// In returns a context for calls with these options.
+func (o Options) In(ctx context.Context) context.Context { return &optionsContext{ctx, o} }
+
+// Host is what a client offers to the holds that are made through it.
+type Host interface {
+	Clock() clock.Clock
+	Logger() *slog.Logger      // may return nil
+	DefaultTTL() time.Duration // 0 if it is not known
+	CountLostLock()
+}
+
+// Report is what a client tells about a call. A wrapper may leave a call running, so its methods
+// may be called concurrently. Those that tell do nothing on nil.
+type Report struct {
+	mu   sync.Mutex
+	host Host
+
+	queued, recovered atomic.Bool
+}
+
+// WithReport returns a context for a call, and the report on it.
+func WithReport(ctx context.Context) (context.Context, *Report) {
+	opts := OptionsOf(ctx)
+	opts.Report = new(Report)
+	return opts.In(ctx), opts.Report
+}
+
+// TellHost names the client that makes an Acquire.
+func (r *Report) TellHost(host Host) {
+	if r != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.host = host
+	}
+}
+
+// Host is nil if no client of this module has seen the call.
+func (r *Report) Host() Host {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.host
+}
+
+// TellQueued says that an Acquire was interrupted in its queue, and that its user has not limited retries.
+func (r *Report) TellQueued() {
+	if r != nil {
+		r.queued.Store(true)
+	}
+}
+
+// Queued reports whether TellQueued was called.
+func (r *Report) Queued() bool { return r.queued.Load() }
+
+// TellRecovered says that a Renew or GetLockInfo describes a grant from before a recovery.
+func (r *Report) TellRecovered() {
+	if r != nil {
+		r.recovered.Store(true)
+	}
+}
+
+// Recovered reports whether TellRecovered was called.
+func (r *Report) Recovered() bool { return r.recovered.Load() }

@@ -1,0 +1,195 @@
+package failure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Outcome is what is known about the command of a failed call.
+type Outcome uint8
+
+const (
+	// OutcomeRefused means that the table has refused the command. The code says why.
+	OutcomeRefused Outcome = iota
+	// OutcomeNotProposed means that the command has not reached the log, and never will.
+	OutcomeNotProposed
+	// OutcomeNotAcquired means that a wait has timed out in the table, or has met a limit there.
+	OutcomeNotAcquired
+	// OutcomeUnknown means that the command may have been applied, or may still be.
+	OutcomeUnknown
+)
+
+// DetailOutcome is the key under which the wire and the public errors have the outcome.
+const DetailOutcome = "outcome"
+
+var outcomeNames = [...]string{"", "not_proposed", "not_acquired", "unknown"}
+
+// String is the value of DetailOutcome.
+func (o Outcome) String() string { return outcomeNames[o] }
+
+// OutcomeIn reads the outcome from public details. One that this build does not know is unknown.
+func OutcomeIn(details map[string]string) Outcome {
+	if i := slices.Index(outcomeNames[:], details[DetailOutcome]); i >= 0 {
+		return Outcome(i)
+	}
+	return OutcomeUnknown
+}
+
+// Failure is why an attempt, or a whole call, has no result. Calls may share one, so its
+// methods return copies.
+type Failure struct {
+	Code    pb.ErrorCode
+	Outcome Outcome
+	Message string
+	Details map[string]string // the keys are API
+
+	// Again tells a forwarding member that another member may propose the call.
+	Again bool
+	// Interrupted says that the call stood in a queue when it lost its leader or its
+	// connection. It keeps its place for a while, and a retry claims it.
+	Interrupted bool
+
+	// The fields below do not travel between members.
+
+	Final        bool   // the cluster has decided, and no retry could change that
+	Sent         bool   // a member may have received the attempt
+	Closed       bool   // the member in this process is closed
+	ClientClosed bool   // the client is closed
+	Reason       string // what the caller's error says beside the code
+	Err          error  // replaces the code's error, if the failure was made from an error
+	Cause        error  // is added to the error; usually that of the caller's context
+}
+
+// New returns a failure whose Details may be added to.
+func New(code pb.ErrorCode, outcome Outcome, format string, args ...any) *Failure {
+	return &Failure{Code: code, Outcome: outcome, Message: fmt.Sprintf(format, args...), Details: map[string]string{}}
+}
+
+// Explained is New for a failure whose message is part of the caller's error.
+func Explained(code pb.ErrorCode, outcome Outcome, format string, args ...any) *Failure {
+	f := New(code, outcome, format, args...)
+	f.Reason = f.Message
+	return f
+}
+
+// FromError returns the failure behind the fields of a public error.
+func FromError(code pb.ErrorCode, details map[string]string, err error) *Failure {
+	f := &Failure{Code: code, Err: err}
+	f.SetPublicDetails(details)
+	return f
+}
+
+// PublicDetails returns a copy of the details that includes the outcome.
+func (f *Failure) PublicDetails() map[string]string {
+	if f.Outcome == OutcomeRefused {
+		return maps.Clone(f.Details)
+	}
+	details := map[string]string{DetailOutcome: f.Outcome.String()}
+	maps.Copy(details, f.Details)
+	return details
+}
+
+// SetPublicDetails is the inverse of PublicDetails, for a failure that is not shared yet.
+func (f *Failure) SetPublicDetails(details map[string]string) {
+	f.Outcome, f.Details = OutcomeIn(details), make(map[string]string, len(details))
+	maps.Copy(f.Details, details)
+	delete(f.Details, DetailOutcome)
+}
+
+// IsRefusal reports whether the lock table refuses calls with this code.
+func IsRefusal(code pb.ErrorCode) bool {
+	switch code {
+	case pb.ErrorCode_LOCK_HELD, pb.ErrorCode_LOCK_NOT_HELD, pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH,
+		pb.ErrorCode_LOCK_NOT_FOUND, pb.ErrorCode_INVALID_TTL, pb.ErrorCode_WAIT_QUEUE_FULL, pb.ErrorCode_NOT_WAITING:
+		return true
+	}
+	return false
+}
+
+// The failures of calls that no client sends.
+var (
+	ClientClosed = &Failure{Code: pb.ErrorCode_UNAVAILABLE, Outcome: OutcomeNotProposed, ClientClosed: true}
+	NilRequest   = New(pb.ErrorCode_INVALID_ARGUMENT, OutcomeNotProposed, "request is nil")
+	// Withdrawn refuses an Acquire while an earlier one with its RequestID is being withdrawn.
+	Withdrawn = &Failure{Code: pb.ErrorCode_NOT_WAITING, Final: true}
+)
+
+// StillUnknown is f for a call of which an earlier attempt may have been applied.
+func (f *Failure) StillUnknown() *Failure {
+	unknown := *f
+	unknown.Outcome = OutcomeUnknown
+	if f.Code != pb.ErrorCode_NO_LEADER && f.Code != pb.ErrorCode_NOT_LEADER {
+		return &unknown
+	}
+	// These two codes, and their error, would say that nothing was proposed.
+	unknown.Code = pb.ErrorCode_UNAVAILABLE
+	if f.Err != nil {
+		unknown.Err, unknown.Reason, unknown.Cause = nil, f.Err.Error(), ContextErrorIn(f.Err)
+	}
+	return &unknown
+}
+
+// CausedBy is f with a cause, unless that is nil.
+func (f *Failure) CausedBy(cause error) *Failure {
+	if cause == nil {
+		return f
+	}
+	caused := *f
+	caused.Cause = cause
+	return &caused
+}
+
+// EndedBy is the failure of a call whose context ended.
+func EndedBy(err error, outcome Outcome) *Failure {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return New(pb.ErrorCode_TIMEOUT, outcome, "the deadline of the call has passed").CausedBy(err)
+	}
+	return New(pb.ErrorCode_UNAVAILABLE, outcome, "the call was cancelled").CausedBy(err)
+}
+
+// Because is f with a reason for the caller to read.
+func (f *Failure) Because(why string) *Failure {
+	told := *f
+	told.Reason = why
+	return &told
+}
+
+// AtClosing is f from a member that is about to end: when its streams break
+// first, a call seems to have lost its leader.
+func (f *Failure) AtClosing() *Failure {
+	if f.Code != pb.ErrorCode_UNAVAILABLE && f.Code != pb.ErrorCode_NO_LEADER {
+		return f
+	}
+	closing := *f
+	closing.Closed = true
+	return &closing
+}
+
+// Faulty is the refusal of a request's field.
+func Faulty(code pb.ErrorCode, fault *input.Fault) *Failure {
+	if fault == nil {
+		return nil
+	}
+	f := New(code, OutcomeNotProposed, "%s", fault.Why)
+	f.Details["field"], f.Details["value"] = fault.Field, fault.Value
+	if fault.Max != "" {
+		f.Details["min"], f.Details["max"] = fault.Min, fault.Max
+	}
+	return f
+}
+
+// ContextErrorIn returns the error of the context that has ended a call, or nil.
+func ContextErrorIn(err error) error {
+	for _, ended := range [...]error{context.DeadlineExceeded, context.Canceled} {
+		if errors.Is(err, ended) {
+			return ended
+		}
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package failure
+
+import (
+	"time"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// ended is the failure of a call to a member that is closed.
+func ended(outcome Outcome, message string) *Failure {
+	f := New(pb.ErrorCode_UNAVAILABLE, outcome, "%s", message)
+	f.Closed = true
+	return f
+}
+
+const diskHangs = "the disk of this member does not answer: ask another member"
+
+// The failures that do not depend on the call. They are shared, and never changed.
+var (
+	NoLeader     = New(pb.ErrorCode_NO_LEADER, OutcomeNotProposed, "no leader is known")
+	NotProposed  = New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the leader did not propose the call in time")
+	Overloaded   = New(pb.ErrorCode_RATE_LIMITED, OutcomeNotProposed, "too many calls are under way")
+	TimedOut     = New(pb.ErrorCode_TIMEOUT, OutcomeUnknown, "no answer within the request time-out")
+	ReadTimedOut = New(pb.ErrorCode_TIMEOUT, OutcomeNotProposed, "no answer within the request time-out")
+	LeaderLost   = New(pb.ErrorCode_UNAVAILABLE, OutcomeUnknown, "the leader was lost before it answered")
+	AskerRemoved = New(pb.ErrorCode_UNAVAILABLE, OutcomeUnknown, "this member was removed from the cluster during the call")
+	DiskHangs    = New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, diskHangs).Because(diskHangs)
+	MemberClosed = ended(OutcomeUnknown, "the member was closed before the call was answered")
+	MemberGone   = ended(OutcomeNotProposed, "the member is closed")
+
+	Elsewhere = &Failure{
+		Code: pb.ErrorCode_NOT_LEADER, Message: "not the leader", Again: true,
+		Outcome: OutcomeNotProposed,
+	}
+	WaitInterrupted = &Failure{
+		Code: pb.ErrorCode_UNAVAILABLE, Message: "the leader was lost during the wait", Interrupted: true,
+		Outcome: OutcomeUnknown,
+	}
+)
+
+// DetailUpgrade is the key of the detail that names the members in NeedsUpgrade.
+const DetailUpgrade = "upgrade"
+
+// NeedsUpgrade is the refusal of a share while members are older, or have not been met.
+func NeedsUpgrade(members string) *Failure {
+	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "shared locks need a newer build on all members; upgrade or start %s", members)
+	f.Details[DetailUpgrade] = members
+	return f
+}
+
+// DetailRecovery is the key of the detail that says how long Paused lasts.
+const DetailRecovery = "recovery"
+
+// Paused is the refusal of a new grant by a cluster that was recovered.
+func Paused(left time.Duration) *Failure {
+	left = (left + time.Second - 1).Truncate(time.Second)
+	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the cluster was recovered, and grants nothing for another %v", left)
+	f.Details[DetailRecovery] = left.String()
+	return f
+}
+
+// Why a membership request is refused. It stands in the details, under DetailChange.
+const (
+	DetailChange = "change"
+
+	ChangeExists  = "exists"
+	ChangeUnknown = "unknown_member"
+	ChangeTaken   = "taken"
+	ChangeRefused = "refused"
+	ChangeRenewed = "renewed"
+	ChangeGone    = "gone"
+)
+
+// RefusedChange refuses a membership request.
+func RefusedChange(why string, code pb.ErrorCode, format string, args ...any) *Failure {
+	f := New(code, OutcomeNotProposed, format, args...)
+	f.Details[DetailChange] = why
+	return f
+}
+
+// PlaceRenewed ends a removal whose member is gone, while its name has a newer place. A
+// replacement may have come first. Or the removal was made, and the name was added again.
+func PlaceRenewed(name string) *Failure {
+	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q was replaced or added again meanwhile, and has a place", name).StillUnknown()
+}
+
+// PlaceGone ends a replacement whose name has no place any more. A removal may have come
+// first. Or the replacement was made, and the new place was removed.
+func PlaceGone(name string) *Failure {
+	return RefusedChange(ChangeGone, pb.ErrorCode_UNAVAILABLE, "member %q was removed meanwhile, and has no place", name).StillUnknown()
+}
+
+// AdditionOvertaken ends an addition that must not be repeated, or whose repeat was refused.
+// An earlier attempt may have made the place, and it was removed since.
+func AdditionOvertaken(name, advice string) *Failure {
+	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q may have been added and removed meanwhile; %s", name, advice).StillUnknown()
+}
+
+// NoSuchMember refuses a membership request that names nobody.
+func NoSuchMember(name string) *Failure {
+	return RefusedChange(ChangeUnknown, pb.ErrorCode_INVALID_ARGUMENT, "there is no member %.80q", name)
+}
+
+// SameAs reports whether f is one of the shared failures, or a copy from another member. Their
+// texts are part of the format: nothing else tells them apart there.
+func (f *Failure) SameAs(shared *Failure) bool {
+	return f.Code == shared.Code && f.Message == shared.Message
+}

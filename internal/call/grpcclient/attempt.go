@@ -1,0 +1,191 @@
+package grpcclient
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Each answer carries these, in its headers or trailers. Each call carries the first:
+// a member of another cluster refuses it. "" is any cluster.
+const (
+	clusterHeader = "raftlock-cluster"
+	leaderHeader  = "raftlock-leader"
+	ttlHeader     = "raftlock-default-ttl"
+)
+
+// Answers about a grant from before a recovery carry recoveredTrailer.
+const recoveredTrailer = "raftlock-recovered"
+
+// suspectAfter is how long a member may keep a call until it is suspected of
+// having stopped; one that had less time than twice that is suspected after half
+// of it, or the repeats of a short call would all go to a member that hangs.
+const suspectAfter = time.Second
+
+// attemptTimeout keeps a member that hangs from costing the whole time of a call that others could
+// answer. It counts from x.Sent. Zero is no limit.
+func (x *exchange) attemptTimeout(ctx context.Context, others int) time.Duration {
+	if x.Wait > 0 || others == 0 || !x.Policy.Retries(pb.ErrorCode_TIMEOUT) {
+		return 0
+	}
+	limit := x.Timeout
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, deadline.Sub(x.Sent))
+	}
+	return max(limit/2, time.Millisecond)
+}
+
+// tryUnary makes an attempt at x.at.
+func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
+	c, e := x.client, x.at
+	if x.Wait > 0 { // before any mutex: a burst would queue there, with e chosen and not counted
+		e.waits.Add(1)
+		defer e.waits.Add(-1)
+	}
+	message := x.message(ctx)
+	size := proto.Size(message)
+	if limit := c.cfg.MaxMessageSize; size > limit {
+		f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.OutOfRange("request", strconv.Itoa(size), "0", strconv.Itoa(limit)))
+		f.Final = true
+		return f
+	}
+	if x.Sent = c.clock.Now(); !c.pool.use(e) {
+		return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "its connection is closed")
+	}
+	defer c.pool.done(e)
+	return x.supervise(ctx, x.lane.conn(), size, func(ctx context.Context, sent *atomic.Bool) error {
+		return x.invoke(ctx, message, sent)
+	})
+}
+
+// foreignAnswer says why an answer must not be believed.
+type foreignAnswer string
+
+func (why foreignAnswer) Error() string { return string(why) }
+
+// invoke makes a unary call, and takes its headers in.
+func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atomic.Bool) error {
+	c, e, places, answer := x.client, x.at, x.places, x.answer
+	method := "/" + pb.RaftLock_ServiceDesc.ServiceName + "/" + string(x.Op)
+	var header, trailer metadata.MD
+	proto.Reset(answer)
+	err := x.send(ctx, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
+		if conn == e.conns[laneUrgent] && places != nil {
+			select {
+			case places <- struct{}{}:
+				defer func() { <-places }()
+			case <-ctx.Done():
+				return status.FromContextError(ctx.Err()).Err()
+			}
+		}
+		return conn.Invoke(c.pool.addressed(ctx), method, message, answer, grpc.Header(&header), grpc.Trailer(&trailer))
+	})
+	if why := c.hearHeaders(e, header, trailer); why != "" {
+		return foreignAnswer(why)
+	}
+	if err != nil {
+		return err
+	}
+	if told(recoveredTrailer, trailer) != "" {
+		callctx.OptionsOf(ctx).Report.TellRecovered()
+	}
+	if x.isStreamable() && c.mayStream(ctx) {
+		c.pool.offerStream(c.life, e)
+	}
+	return nil
+}
+
+// hearHeaders is pool.heard for a unary call.
+func (c *Client) hearHeaders(e *endpoint, from ...metadata.MD) string {
+	why := c.pool.heard(e, told(clusterHeader, from...), told(leaderHeader, from...))
+	if ttl, _ := time.ParseDuration(told(ttlHeader, from...)); why == "" && ttl > 0 { // an older member tells none
+		c.defaultTTL.Store(int64(ttl))
+	}
+	return why
+}
+
+// supervise awaits the answer to an attempt on a connection. It ends the attempt at its timeout,
+// or when the member falls silent, and tells the endpoint's health how it went.
+func (x *exchange) supervise(ctx context.Context, conn lane, size int, await func(context.Context, *atomic.Bool) error) *failure.Failure {
+	c, e := x.client, x.at
+	age := c.clock.Now().Sub(x.Sent)
+	if limit := x.attemptTimeout(ctx, len(x.rest)); limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = c.clock.WithTimeout(ctx, limit-age)
+		defer cancel()
+	}
+	if x.leavesSilence() {
+		untilPing := pingInterval - age
+		if x.HasPlace() {
+			untilPing = 0 // if the member is silent, the usual ping would come too late to keep the place
+		}
+		var leave func()
+		ctx, leave = c.waitingAt(ctx, e, conn, size, untilPing)
+		defer leave()
+	}
+	ctx, sent := withMark(ctx)
+	err := await(ctx, sent)
+	x.took = c.clock.Now().Sub(x.Sent)
+	if err != nil {
+		return x.failureOf(ctx, err, sent.Load())
+	}
+	e.health.clear(suspect, silent)
+	return failureIn(x.answer)
+}
+
+// failureOf is what the error of an attempt with this context means.
+func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure.Failure {
+	if errors.Is(err, errDeclined) {
+		return declined
+	}
+	if why, ok := err.(foreignAnswer); ok {
+		return unanswered(pb.ErrorCode_UNAVAILABLE, false, why.Error())
+	}
+	if why, ok := context.Cause(ctx).(silence); ok {
+		x.moves, x.moveTo = x.moves+1, why.serves
+		return unanswered(pb.ErrorCode_UNAVAILABLE, sent || x.Wait > 0, why.Error())
+	}
+	f, unfit := failureOfStatus(err, sent)
+	timedOut := f.Code == pb.ErrorCode_TIMEOUT
+	if deadline, _ := ctx.Deadline(); x.client.ranOut(ctx) {
+		unfit = unfit || timedOut && x.Wait == 0 && x.took >= min(suspectAfter, deadline.Sub(x.Sent)/2)
+	} else {
+		x.at.health.clear(suspect, silent)
+	}
+	if unfit {
+		x.at.health.report(suspect, x.Clock.Now())
+	}
+	if hedge := callctx.OptionsOf(ctx).OnTimeout; timedOut && hedge != nil && x.Op == retry.Renew {
+		hedge(x.at)
+	}
+	return f
+}
+
+// ranOut reports whether ctx has ended, or its deadline has passed: gRPC may see that first.
+func (c *Client) ranOut(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && !c.clock.Now().Before(deadline)
+}
+
+// told is the first value of a header.
+func told(key string, from ...metadata.MD) string {
+	for _, md := range from {
+		if values := md.Get(key); len(values) > 0 {
+			return values[0]
+		}
+	}
+	return ""
+}

@@ -1,0 +1,205 @@
+package grpcclient
+
+import (
+	"context"
+	"crypto/tls"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+)
+
+// Config has the fields of client.Config that concern the network, checked and with their defaults.
+type Config struct {
+	Endpoints                   []string
+	DialTimeout, RequestTimeout time.Duration
+	KeepAlive                   keepalive.ClientParameters
+	MaxMessageSize              int
+	TLS                         *tls.Config
+	DialOptions                 []grpc.DialOption
+	NoLookup, Stream            bool
+	Metrics                     Metrics // may be nil
+
+	// ReasonOf is failure.API.ReasonOf.
+	ReasonOf func(*failure.Failure) string
+}
+
+// Metrics counts what only the transport sees. Its methods must not block.
+type Metrics interface {
+	IncrRetry(op string)
+	IncrLeaderRedirect()
+	SetConnectionCount(count int)
+}
+
+// Client talks to one cluster. It has no goroutine but gRPC's, and those for streams, withdrawals,
+// look-ups, pings and connections that are closed. Its methods may be called concurrently.
+type Client struct {
+	Policy      atomic.Pointer[retry.Policy] // must be set before the first call
+	Withdrawals withdrawal.Tracker
+
+	cfg        Config
+	clock      clock.Clock
+	pool       *pool
+	defaultTTL atomic.Int64
+
+	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
+	copying     chan struct{} // likewise for their copies at Close: a silent member may keep all of those tokens
+
+	// life ends with the client, and with it every call; cleanup, a bounded
+	// time later, ends the withdrawals of those calls. busy ends with the last of both, after Close.
+	life, cleanup, busy          context.Context
+	endLife, endCleanup, endBusy context.CancelFunc
+
+	mu struct {
+		sync.Mutex
+		closed   bool
+		running  int                          // calls, withdrawals and retained requests
+		retained map[*withdrawal.Request]bool // nil when Close has abandoned them
+	}
+	halfway chan struct{} // closed when half of closeGrace is over
+	gone    chan struct{} // closed when the first Close returns
+}
+
+const (
+	// closeGrace is how long Close waits for withdrawals; closeForce how long
+	// for the connections to be closed and for what ends with them.
+	closeGrace = 2 * time.Second
+	closeForce = time.Second
+)
+
+// New returns a client. The first call connects.
+func New(cfg Config) (*Client, error) {
+	c := &Client{
+		cfg: cfg, clock: clock.Clock{}.Shared(), halfway: make(chan struct{}), gone: make(chan struct{}),
+		withdrawing: make(chan struct{}, urgentWithdrawals), copying: make(chan struct{}, urgentCopies),
+	}
+	tap := &wiretap{changed: func(int) {}}
+	if cfg.Metrics != nil {
+		tap.changed = cfg.Metrics.SetConnectionCount
+	}
+	var err error
+	if c.pool, err = newPool(&c.cfg, tap); err != nil {
+		return nil, err
+	}
+	c.life, c.endLife = context.WithCancel(context.Background())
+	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
+	c.busy, c.endBusy = context.WithCancel(context.Background())
+	c.mu.retained = map[*withdrawal.Request]bool{}
+	c.Withdrawals.Withdraw, c.Withdrawals.Client = c.startWithdrawal, c
+	return c, nil
+}
+
+// Clock is the time that this client lives by.
+func (c *Client) Clock() clock.Clock { return c.clock }
+
+// DefaultTTL is the cluster's, as the last member told it; 0 if none has.
+func (c *Client) DefaultTTL() time.Duration { return time.Duration(c.defaultTTL.Load()) }
+
+// IsClosed reports whether Close has begun.
+func (c *Client) IsClosed() bool { return c.life.Err() != nil }
+
+// Begin counts in something that Close waits for, unless the client is closed. End must follow.
+func (c *Client) Begin() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.mu.closed {
+		c.mu.running++
+	}
+	return !c.mu.closed
+}
+
+// beginUnlessDrained is Begin, but also works while Close waits for other calls.
+func (c *Client) beginUnlessDrained() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.closed && c.mu.running == 0 {
+		return false
+	}
+	c.mu.running++
+	return true
+}
+
+// End undoes Begin.
+func (c *Client) End() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.running--
+	if c.mu.closed && c.mu.running == 0 {
+		c.endBusy()
+	}
+}
+
+// Retain implements withdrawal.Client.
+func (c *Client) Retain(r *withdrawal.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.running++
+	if c.mu.retained == nil {
+		go r.Abandon() // the caller holds its mutex
+		return
+	}
+	c.mu.retained[r] = true
+}
+
+// Forget implements withdrawal.Client.
+func (c *Client) Forget(r *withdrawal.Request) {
+	c.mu.Lock()
+	delete(c.mu.retained, r)
+	c.mu.Unlock()
+	c.End()
+}
+
+func (c *Client) abandonRetained() {
+	c.mu.Lock()
+	retained := c.mu.retained
+	c.mu.retained = nil
+	c.mu.Unlock()
+	for r := range retained {
+		r.Abandon()
+	}
+}
+
+// Close ends the calls that are under way, gives the withdrawals of those that
+// may have been applied a moment, and closes the connections.
+func (c *Client) Close() error {
+	c.mu.Lock()
+	first := !c.mu.closed
+	c.mu.closed = true
+	if c.mu.running == 0 {
+		c.endBusy()
+	}
+	c.mu.Unlock()
+	if !first {
+		<-c.gone // not a sync.Once: a wait for its mutex stops the time in a synctest bubble
+		return nil
+	}
+	defer close(c.gone)
+	c.endLife()
+	c.clock.Sleep(c.busy, closeGrace/2)
+	c.abandonRetained()
+	close(c.halfway)
+	c.clock.Sleep(c.busy, closeGrace/2)
+	c.endCleanup()
+	closing, closed := context.WithCancel(context.Background())
+	go func() { // gRPC may take seconds for a connection whose other side reads nothing
+		c.pool.close()
+		<-c.busy.Done()
+		closed()
+	}()
+	c.clock.Sleep(closing, closeForce)
+	return nil
+}
+
+// GetLeaderAddress returns the leader that the last answer named.
+func (c *Client) GetLeaderAddress() string { return c.pool.leader() }
+
+// IsConnected reports whether a connection stands. Before the first call none
+// does.
+func (c *Client) IsConnected() bool { return c.life.Err() == nil && c.pool.connected() }

@@ -1,0 +1,139 @@
+package grpcclient
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/raftlock/raftlock/internal/call/callstream"
+)
+
+// endpoint is one address of a member, and the connections to it.
+type endpoint struct {
+	name  string // host:port as configured or as a member told it
+	addr  string // what is dialled: name, or one of several addresses behind it
+	conns [connsPerEndpoint]*grpc.ClientConn
+
+	// users counts the attempts that go over it; retired says that it is to be
+	// closed when there are none. Both belong to the pool's mutex.
+	users   int
+	retired bool
+
+	health health
+	woken  atomic.Int64 // when its reconnecting was last hurried, by the pool's clock
+
+	waits atomic.Int32 // the attempts that may keep a place on the first connection for long
+
+	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
+	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
+	earlier      []*callstream.Stream              // replaced streams that may still have calls; belongs to the pool's mutex until close
+
+	pingMu  sync.Mutex
+	pingers [connsPerEndpoint]*pinger // for the attempts that wait; nil without any
+}
+
+// connect starts connecting, if it has not begun. It does not wait.
+func (e *endpoint) connect() {
+	for _, conn := range e.conns {
+		conn.Connect()
+	}
+}
+
+func (e *endpoint) close() {
+	var closing sync.WaitGroup
+	for _, conn := range e.conns {
+		closing.Go(func() { _ = conn.Close() }) // it says only that it was closed before
+	}
+	closing.Wait()
+	if s := e.stream.Load(); s != nil {
+		<-s.Done()
+	}
+	for _, s := range e.earlier {
+		<-s.Done()
+	}
+}
+
+// maxReconnect is the longest pause between attempts to connect to an endpoint
+// that is down.
+const maxReconnect = 3 * time.Second
+
+// newEndpoint makes the connections of an endpoint, without connecting. The
+// name stands in for the address in all that is said to the member, so that its
+// certificate is checked against what the caller wrote.
+func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error) {
+	e := &endpoint{name: name, addr: addr}
+	target, options := "passthrough:///"+url.PathEscape(addr), dialOptions(cfg, tap)
+	if addr != name && isDirect(name) { // gRPC would match NO_PROXY against the address, not the name
+		options = slices.Clip(append(options, grpc.WithNoProxy()))
+	}
+	for l := range e.conns {
+		var conn *grpc.ClientConn
+		var err error
+		if addr != name {
+			conn, err = grpc.NewClient(target, slices.Insert(options, 0, grpc.WithAuthority(name))...) // first, so that DialOptions can override it
+		}
+		if addr == name || err != nil { // credentials that know the server's name do not bear another
+			conn, err = grpc.NewClient(target, options...)
+		}
+		if err != nil {
+			for _, made := range e.conns[:l] {
+				_ = made.Close()
+			}
+			return nil, err
+		}
+		e.conns[l] = conn
+	}
+	return e, nil
+}
+
+// isDirect reports whether the environment has no proxy for host:port.
+func isDirect(name string) bool {
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: name}})
+	return proxy == nil && err == nil
+}
+
+// window is how many bytes of one gRPC stream may be on their way to the client. It is
+// fixed, because gRPC would send a ping after each answer to estimate it.
+const window = 1 << 20
+
+func dialOptions(cfg *Config, tap *wiretap) []grpc.DialOption {
+	reconnect := backoff.DefaultConfig
+	reconnect.BaseDelay = 100 * time.Millisecond
+	reconnect.MaxDelay = min(maxReconnect, cfg.DialTimeout) // a longer one would lengthen the attempts, too
+	options := []grpc.DialOption{
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: cfg.DialTimeout}),
+		grpc.WithKeepaliveParams(cfg.KeepAlive),
+		grpc.WithDefaultCallOptions(
+			grpc.MaxCallRecvMsgSize(cfg.MaxMessageSize),
+			grpc.MaxCallSendMsgSize(cfg.MaxMessageSize),
+		),
+		grpc.WithStaticStreamWindowSize(window),
+		grpc.WithStaticConnWindowSize(4 * window),
+		grpc.WithStatsHandler(tap),
+		grpc.WithDisableServiceConfig(), // repeats are this package's business
+		grpc.WithDisableRetry(),
+		grpc.WithIdleTimeout(0), // a renewal must find its connection
+	}
+	if cfg.TLS == nil {
+		options = append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	} else {
+		options = append(options, grpc.WithTransportCredentials(credentials.NewTLS(cfg.TLS)))
+	}
+	return slices.Clip(append(options, cfg.DialOptions...))
+}
+
+// String names an endpoint in an error.
+func (e *endpoint) String() string {
+	if e.addr == e.name {
+		return e.name
+	}
+	return e.name + " (" + e.addr + ")"
+}

@@ -1,0 +1,201 @@
+package grpcclient
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Options are what few calls need.
+type Options struct {
+	Quiet     bool // the client makes the call for itself, so it is not counted
+	Urgent    bool // a read must not stand behind waits
+	Unlimited bool // a policy with retries allows any number of them
+	Continues bool // it goes on from earlier calls, so a policy with retries lets it wait out a rate limit
+}
+
+// Timing says when a call began, and describes the attempt that was answered.
+type Timing struct {
+	Begun, Sent time.Time
+	Took        time.Duration
+}
+
+// exchange is the retry.Transport of one call.
+type exchange struct {
+	retry.Call
+	Options
+	client          *Client
+	request, answer proto.Message
+	lane            lane
+	life            context.Context // ends the call
+	places          chan struct{}   // has a token for each call of its kind on the urgent lane; nil is no limit
+
+	// bounded ends with the call's time, and with life. Calls that the stream answers soon need none.
+	bounded context.Context
+	unbind  func()
+
+	waitState
+	routeState
+	took time.Duration // by the last attempt
+}
+
+// Invoke makes a call of the service RaftLock, and fills in its answer. It does not change the request.
+func (c *Client) Invoke(ctx context.Context, opts Options, request, answer proto.Message) (Timing, *failure.Failure) {
+	if !c.Begin() {
+		return Timing{}, failure.ClientClosed
+	}
+	defer c.End()
+	callctx.NotifyOfClose(ctx, c.life)
+	x := exchange{Options: opts, client: c, request: request, answer: answer, life: c.life}
+	x.prepare(c.Policy.Load())
+	f := x.run(ctx)
+	return Timing{x.Begun, x.Sent, x.took}, f
+}
+
+// prepare sets what follows from the request.
+func (x *exchange) prepare(policy *retry.Policy) {
+	c := x.client
+	if x.Unlimited && policy.MaxRetries > 0 {
+		policy = policy.Clone()
+		policy.MaxRetries = math.MaxInt
+	}
+	x.Call = retry.Call{Policy: policy, Clock: c.clock, Closed: x.life.Done(), Timeout: c.cfg.RequestTimeout, Begun: c.clock.Now()}
+	if x.Urgent {
+		x.lane = lanePassing
+	}
+	switch r := x.request.(type) {
+	case *pb.AcquireRequest:
+		x.Op, x.Attempt, x.Unsure, x.Unnamed = retry.Acquire, max(r.Attempt, 1), r.Attempt > 1, r.RequestId == ""
+		if x.wanted = r.WaitTimeout.AsDuration(); r.Wait {
+			x.Wait = cmp.Or(max(x.wanted, 0), retry.MaxWait) // only the cluster knows its default
+		}
+	case *pb.ReleaseRequest:
+		x.Op, x.lane, x.Version = retry.Release, laneUrgent, r.Version
+	case *pb.RenewRequest:
+		x.Op, x.lane = retry.Renew, laneUrgent
+	case *pb.EnqueueWaiterRequest:
+		x.Op, x.Unnamed, x.ClientID = retry.EnqueueWaiter, true, r.ClientId
+	case *pb.CancelWaitRequest:
+		x.Op, x.lane, x.Unnamed = retry.CancelWait, laneUrgent, r.RequestId == ""
+	case *pb.GetLocksRequest:
+		x.Op, x.Wait, x.wanted = "GetLocks", r.Wait.AsDuration(), r.Wait.AsDuration()
+	case *pb.GetLockInfoRequest:
+		x.Op = "GetLockInfo"
+	case *pb.BackoffAdviceRequest:
+		x.Op = "GetBackoffAdvice"
+	case *pb.GetStatusRequest:
+		x.Op = "GetStatus"
+	case *pb.HealthRequest:
+		x.Op = "Health"
+	}
+}
+
+// asksMember reports whether the call asks a member about itself. Then the configured order counts, not who leads.
+func (x *exchange) asksMember() bool { return x.Op == "GetStatus" || x.Op == "Health" }
+
+func (x *exchange) run(ctx context.Context) *failure.Failure {
+	defer func() {
+		if x.unbind != nil {
+			x.unbind()
+		}
+	}()
+	f := x.Run(ctx, retry.Transport{Try: x.try, Next: x.next, EndRound: x.endRound})
+	if f == nil || f.Final {
+		return f
+	}
+	if x.rounds > 0 {
+		x.client.pool.lookUpBehind()
+	}
+	return x.Settle(x.explain(ctx, f))
+}
+
+// bound returns ctx, bounded by the call's time and by the client's life.
+func (x *exchange) bound(ctx context.Context) context.Context {
+	if x.bounded == nil {
+		bounded, cancel := x.Clock.WithTimeout(ctx, x.Left())
+		stop := context.AfterFunc(x.life, cancel)
+		x.bounded, x.unbind = bounded, func() {
+			stop()
+			cancel()
+		}
+	}
+	return x.bounded
+}
+
+// try makes the first attempt on the stream, if it can. All others are unary calls.
+func (x *exchange) try(ctx context.Context) (*failure.Failure, retry.Advice) {
+	var f *failure.Failure
+	if call := x.startOnStream(ctx); call != nil {
+		f = x.awaitStream(ctx, call)
+	} else if x.choose(x.bound(ctx)) {
+		f = x.tryUnary(x.bounded)
+	} else {
+		return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "no endpoint could be tried"), retry.Never
+	}
+	switch {
+	case f == nil:
+		return nil, retry.Never
+	case f == declined, x.correctsWait(f):
+		return f, retry.AtOnce
+	case f.Final:
+		return f, retry.Never
+	}
+	x.noteFailure(f)
+	if f.Sent && x.firstSent.IsZero() {
+		x.firstSent = x.Sent
+	}
+	return f, x.advise(f)
+}
+
+// advise also marks the failure of an interrupted wait.
+func (x *exchange) advise(f *failure.Failure) retry.Advice {
+	broken := x.Wait > 0 && f.Outcome == failure.OutcomeUnknown
+	f.Interrupted = broken && x.Op == retry.Acquire && (x.took >= retry.QueuedAfter || x.moveTo != nil)
+	switch {
+	case x.bounded.Err() != nil:
+		return retry.Never
+	case f.Interrupted, x.waitsOut(f):
+		return retry.Uncounted
+	}
+	return retry.ByPolicy
+}
+
+// waitsOut reports whether f is a rate limit that the call waits out.
+func (x *exchange) waitsOut(f *failure.Failure) bool {
+	return x.Continues && f.Sent && f.Code == pb.ErrorCode_RATE_LIMITED && x.Policy.MaxRetries > 0
+}
+
+// explain says why a call has ended whose last round failed with f.
+func (x *exchange) explain(ctx context.Context, f *failure.Failure) *failure.Failure {
+	late := f.Code == pb.ErrorCode_TIMEOUT && x.awaitNearDeadline(ctx)
+	switch {
+	case x.life.Err() != nil:
+		return failure.ClientClosed
+	case ctx.Err() != nil && (x.cutOff || late):
+		f = failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed)
+		return f.Because(f.Message)
+	case x.cutOff && len(x.reasons) == 0:
+		return failure.Explained(pb.ErrorCode_TIMEOUT, failure.OutcomeNotProposed, "no endpoint was connected within the request time-out")
+	}
+	return f.Because(x.describeRound())
+}
+
+// deadlineSkew is how much sooner than here a deadline may pass at a member.
+const deadlineSkew = 100 * time.Millisecond
+
+// awaitNearDeadline reports whether the deadline of ctx is about to pass, and waits for it.
+func (x *exchange) awaitNearDeadline(ctx context.Context) bool {
+	if left, ok := x.Clock.Left(ctx); !ok || left > deadlineSkew {
+		return false
+	}
+	<-ctx.Done()
+	return true
+}

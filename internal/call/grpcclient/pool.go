@@ -1,0 +1,396 @@
+package grpcclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/input"
+)
+
+// pool has all places where the cluster may be met, and what answers have
+// told about it: its id, its leader.
+type pool struct {
+	cfg   *Config
+	tap   *wiretap
+	clock clock.Clock
+	begun time.Time
+	hosts *hosts
+
+	mu struct {
+		sync.Mutex
+		list          []*endpoint
+		leader        string // as last heard, a name; "" when unknown
+		cluster       string // the id that is pinned; "" before the first answer
+		clusterSource string // the endpoint that told it
+		closed        bool
+
+		reconnected int64 // when reconnect last ran, by the pool's clock
+	}
+	// closing is for endpoints that are given up. gRPC may take seconds to close a
+	// connection whose other side reads nothing, and no call shall wait for that.
+	closing sync.WaitGroup
+}
+
+const (
+	// wakeInterval is how often at most a dead endpoint's reconnecting is hurried.
+	wakeInterval = 100 * time.Millisecond
+)
+
+// newPool makes the endpoints of a configuration. Each name is one endpoint
+// until it has been looked up.
+func newPool(cfg *Config, tap *wiretap) (*pool, error) {
+	p := &pool{cfg: cfg, tap: tap}
+	p.begun = p.clock.Now()
+	p.hosts = newHosts(cfg.Endpoints, net.DefaultResolver.LookupHost)
+	if cfg.NoLookup {
+		p.hosts.names = nil
+	}
+	for _, name := range cfg.Endpoints {
+		if slices.ContainsFunc(p.mu.list, func(e *endpoint) bool { return e.name == name }) {
+			continue
+		}
+		e, err := newEndpoint(cfg, tap, name, name)
+		if err != nil {
+			p.close()
+			return nil, err
+		}
+		p.mu.list = append(p.mu.list, e)
+	}
+	return p, nil
+}
+
+// choose returns the endpoints in the order in which a call should try them. It
+// waits, no longer than ctx and the time of one attempt to connect, until one of
+// them is connected or none can be. With itself set only configured endpoints
+// count, the leader like any other.
+func (p *pool) choose(ctx context.Context, l lane, itself, again bool) []*endpoint {
+	p.hosts.lookUp(ctx, p.clock, p.cfg.DialTimeout, again, p.spread)
+	list := p.snapshot()
+	for _, e := range list {
+		e.connect()
+	}
+	if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.ready(l) }) {
+		p.settle(ctx, list, l, 0) // a spare is enough here: pick waits for a better one
+	}
+	leader := p.leader()
+	if itself {
+		leader = ""
+		list = slices.DeleteFunc(list, func(e *endpoint) bool { return !p.hosts.configured(e.name) })
+	}
+	p.rank(list, l, leader)
+	return list
+}
+
+// lookUpBehind starts a look-up for later calls, if one is due. Calls that are never
+// repeated would otherwise stay with the old addresses for good.
+func (p *pool) lookUpBehind() { p.hosts.begin(p.clock, p.cfg.DialTimeout, true, p.spread) }
+
+// others is choose for a call that has made its first attempt at e.
+func (p *pool) others(e *endpoint, l lane) []*endpoint {
+	others := slices.DeleteFunc(p.snapshot(), func(other *endpoint) bool { return other == e })
+	p.rank(others, l, p.leader())
+	return others
+}
+
+// after is choose for a wait that was interrupted at e. Equals take turns: first those that
+// were next, and e last.
+func (p *pool) after(ctx context.Context, e *endpoint, next []*endpoint, l lane) []*endpoint {
+	turn := func(other *endpoint) int {
+		if i := slices.Index(next, other); i >= 0 {
+			return i
+		}
+		if other == e {
+			return len(next) + 1
+		}
+		return len(next)
+	}
+	list := p.choose(ctx, l, false, false)
+	slices.SortStableFunc(list, func(a, b *endpoint) int { return cmp.Compare(turn(a), turn(b)) })
+	p.rank(list, l, "")
+	return list
+}
+
+func (p *pool) snapshot() []*endpoint {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.mu.list)
+}
+
+// settle waits until one of the list is connected, or all have failed to. A connection that
+// breaks just after its handshake is idle again, and gRPC leaves it so. settle starts it anew
+// after a pause, so that it does not flood a member that ends every connection.
+// After patience, a spare that is up counts as connected.
+func (p *pool) settle(ctx context.Context, list []*endpoint, l lane, patience time.Duration) {
+	ctx, cancel := p.clock.WithTimeout(ctx, p.cfg.DialTimeout)
+	defer cancel()
+	for begun := p.clock.Now(); ctx.Err() == nil; {
+		round := wakeInterval
+		if slices.ContainsFunc(list, func(e *endpoint) bool { return e.borrows(l) }) {
+			round = min(round, patience-p.clock.Now().Sub(begun))
+		}
+		if round <= 0 || !p.awaitChange(ctx, list, l, round) {
+			return
+		}
+	}
+}
+
+// awaitChange is one round of settle. It reports false, at once, if there is nothing to wait for.
+func (p *pool) awaitChange(ctx context.Context, list []*endpoint, l lane, limit time.Duration) (waited bool) {
+	var watched sync.WaitGroup
+	defer watched.Wait()
+	round, stop := p.clock.WithTimeout(ctx, limit)
+	defer stop()
+	for _, e := range list {
+		state := e.conn(l).GetState()
+		if state == connectivity.Ready {
+			return false
+		}
+		if state == connectivity.Idle || state == connectivity.Connecting {
+			waited = true
+			watched.Go(func() {
+				if !e.conn(l).WaitForStateChange(round, state) && errors.Is(round.Err(), context.DeadlineExceeded) {
+					e.conn(l).Connect()
+				}
+				stop()
+			})
+		}
+	}
+	if waited {
+		<-round.Done()
+	}
+	return waited
+}
+
+// hurry has endpoints that are down try again to connect, instead of waiting for
+// their turn: a call has failed.
+func (p *pool) hurry() {
+	now := p.since()
+	for _, e := range p.snapshot() {
+		last := e.woken.Load()
+		if now-last < int64(wakeInterval) || !e.woken.CompareAndSwap(last, now) {
+			continue
+		}
+		for _, conn := range e.conns {
+			if conn.GetState() == connectivity.TransientFailure {
+				conn.ResetConnectBackoff()
+			}
+		}
+	}
+}
+
+// since is the time since the client was made, never 0.
+func (p *pool) since() int64 { return p.sinceAt(p.clock.Now()) }
+
+func (p *pool) sinceAt(now time.Time) int64 {
+	return int64(now.Sub(p.begun)) + int64(wakeInterval)
+}
+
+// use holds an endpoint open for an attempt; done lets go of it. It reports
+// false when the endpoint is closed.
+func (p *pool) use(e *endpoint) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.closed || e.retired && e.users == 0 {
+		return false
+	}
+	e.users++
+	return true
+}
+
+func (p *pool) done(e *endpoint) {
+	p.mu.Lock()
+	e.users--
+	last, closed := e.retired && e.users == 0, p.mu.closed
+	if last && !closed {
+		p.closing.Go(e.close)
+	}
+	p.mu.Unlock()
+	if last && closed {
+		e.close() // the client's Close waits for this call
+	}
+}
+
+// heard takes in what the headers of an answer say, and reports why the answer
+// must not be believed, "" if nothing speaks against it.
+func (p *pool) heard(e *endpoint, cluster, leader string) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if cluster != "" && p.mu.cluster == "" {
+		p.mu.cluster, p.mu.clusterSource = cluster, e.String()
+	}
+	if cluster != "" && cluster != p.mu.cluster {
+		e.health.report(foreign, p.clock.Now())
+		return fmt.Sprintf("it belongs to cluster %q, and this client works with cluster %q, which it met at %s; "+
+			"if that cluster was replaced, restart this program or call Dial again",
+			input.Printable(cluster, maxShown), p.mu.cluster, p.mu.clusterSource)
+	}
+	e.health.clear(foreign)
+	if leader != "" && leader != p.mu.leader && FaultOfAddress(leader) == "" {
+		p.follow(leader)
+	}
+	return ""
+}
+
+// addressed returns the context of an attempt, which says what cluster it is for.
+func (p *pool) addressed(ctx context.Context) context.Context {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return metadata.AppendToOutgoingContext(ctx, clusterHeader, p.mu.cluster)
+}
+
+// maxShown is how much of what a server says goes into an error.
+const maxShown = 256
+
+// at returns the endpoints of an address that an answer has named, and makes one
+// if there is none.
+func (p *pool) at(address string) []*endpoint {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.closed || FaultOfAddress(address) != "" {
+		return nil
+	}
+	p.follow(address)
+	var found []*endpoint
+	for _, e := range p.mu.list {
+		if e.name == address {
+			found = append(found, e)
+		}
+	}
+	return found
+}
+
+// follow notes a new leader. One that was not configured gets an endpoint, and
+// the one before it, if that was not configured either, goes. p.mu is held.
+func (p *pool) follow(leader string) {
+	p.mu.leader = leader
+	if p.mu.closed {
+		return
+	}
+	known := false
+	var kept, gone []*endpoint
+	for _, e := range p.mu.list {
+		if e.name == leader {
+			known = true
+			e.health.clear(suspect, silent) // whatever it was, it leads now
+		}
+		if e.name == leader || p.hosts.configured(e.name) {
+			kept = append(kept, e)
+		} else {
+			gone = append(gone, e)
+		}
+	}
+	if !known {
+		e, err := newEndpoint(p.cfg, p.tap, leader, leader)
+		if err != nil {
+			return // New has validated these options
+		}
+		kept = append(kept, e)
+		e.connect()
+	}
+	p.mu.list = kept
+	p.retire(gone)
+}
+
+// retire closes endpoints that nobody uses; the others are closed when their last
+// attempt is over. p.mu is held.
+func (p *pool) retire(gone []*endpoint) {
+	for _, e := range gone {
+		e.retired = true
+		if e.users == 0 {
+			p.closing.Go(e.close)
+		}
+	}
+}
+
+// replace makes a new endpoint for the address of old. If that works, it takes the place of old,
+// and is returned. Attempts at old go on.
+func (p *pool) replace(old *endpoint, works func(*endpoint) bool) *endpoint {
+	fresh, err := newEndpoint(p.cfg, p.tap, old.name, old.addr)
+	if err != nil {
+		return nil // the same options have made old
+	}
+	fresh.users, fresh.retired = 1, true // done closes it, unless it gets into the list
+	defer p.done(fresh)
+	if !works(fresh) {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.mu.list, old)
+	if i < 0 { // it is retired or closed already
+		return nil
+	}
+	p.mu.list[i], fresh.retired = fresh, false
+	p.retire([]*endpoint{old})
+	return fresh
+}
+
+// spread replaces the endpoints of a name by one for each address behind it. A name with one
+// address is dialled by name, which needs the name server. So if that address already has an
+// endpoint, spread keeps it, too.
+func (p *pool) spread(name string, addrs []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.closed {
+		return
+	}
+	place := slices.IndexFunc(p.mu.list, func(e *endpoint) bool { return e.name == name })
+	old := map[string]*endpoint{}
+	p.mu.list = slices.DeleteFunc(slices.Clone(p.mu.list), func(e *endpoint) bool {
+		if e.name == name {
+			old[e.addr] = e
+		}
+		return e.name == name
+	})
+	if len(addrs) == 1 {
+		addrs = append(slices.DeleteFunc(addrs, func(addr string) bool { return old[addr] == nil }), name)
+	}
+	var now []*endpoint
+	for _, addr := range addrs {
+		e, err := old[addr], error(nil)
+		if e == nil {
+			e, err = newEndpoint(p.cfg, p.tap, name, addr)
+		}
+		if err == nil { // New has validated these options
+			now = append(now, e)
+		}
+		delete(old, addr)
+	}
+	p.mu.list = slices.Insert(p.mu.list, max(place, 0), now...)
+	p.retire(slices.Collect(maps.Values(old)))
+}
+
+func (p *pool) leader() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.leader
+}
+
+// connected reports whether any connection is up.
+func (p *pool) connected() bool {
+	return slices.ContainsFunc(p.snapshot(), func(e *endpoint) bool { return e.ready(laneCalls) || e.ready(laneUrgent) })
+}
+
+// close closes all connections, also those that are in use.
+func (p *pool) close() {
+	p.mu.Lock()
+	list := p.mu.list
+	p.mu.list, p.mu.closed = nil, true
+	for _, e := range list {
+		p.closing.Go(e.close)
+	}
+	p.mu.Unlock()
+	p.hosts.close()
+	p.closing.Wait()
+}

@@ -1,0 +1,114 @@
+package grpcclient
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/raftlock/raftlock/internal/call/callstream"
+)
+
+const (
+	// reopenAfter is the least time between two streams to a member. refusedFor is the same
+	// for a member that did not accept the last one.
+	reopenAfter = time.Second
+	refusedFor  = 30 * time.Second
+)
+
+// mayStream reports whether a call may go on the stream. One with gRPC headers of its own,
+// such as a trace or a token, may not: the stream has no place for them.
+func (c *Client) mayStream(ctx context.Context) bool {
+	if !c.cfg.Stream {
+		return false
+	}
+	_, headers := metadata.FromOutgoingContext(ctx)
+	return !headers
+}
+
+// offerStream opens a stream to a member that has just answered, unless it has one. The
+// stream ends with ctx, or with the endpoint.
+func (p *pool) offerStream(ctx context.Context, e *endpoint) {
+	now := p.since()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.closed || e.retired || p.mu.cluster == "" || !e.wantsStream(now) {
+		return
+	}
+	e.streamOpened = now
+	ctx = metadata.AppendToOutgoingContext(ctx, clusterHeader, p.mu.cluster)
+	conn := e.conns[laneUrgent] // never the other one: the stream would stay there
+	if last := e.stream.Load(); last != nil {
+		e.earlier = slices.DeleteFunc(append(e.earlier, last), isDone)
+	}
+	e.stream.Store(callstream.Open(ctx, conn, func(cluster, leader string) error {
+		if why := p.heard(e, cluster, leader); why != "" {
+			return errors.New(why)
+		}
+		return nil
+	}))
+}
+
+// wantsStream reports whether it is time for a new stream. The pool's mutex is held.
+func (e *endpoint) wantsStream(now int64) bool {
+	last := e.stream.Load()
+	if last == nil {
+		return true
+	}
+	age := time.Duration(now - e.streamOpened)
+	if last.WasOpen() {
+		return age >= reopenAfter && !last.IsOpen()
+	}
+	return age >= refusedFor && isDone(last)
+}
+
+func isDone(s *callstream.Stream) bool {
+	select {
+	case <-s.Done():
+		return true
+	default:
+		return false
+	}
+}
+
+// streamEndpoint returns the endpoint that a call would try first, if that has a stream,
+// and how many others there are. The caller must call done for it.
+func (p *pool) streamEndpoint(l lane, now time.Time) (_ *endpoint, others int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	list := p.mu.list
+	i := slices.IndexFunc(list, func(e *endpoint) bool { return e.name == p.mu.leader })
+	if i < 0 || !list[i].streams(now) || list[i].isFull(l) { // otherwise its open stream shows that it ranks first
+		if !slices.ContainsFunc(list, func(e *endpoint) bool { return e.streams(now) }) {
+			return nil, 0
+		}
+		list, i = slices.Clone(list), 0
+		p.rank(list, l, p.mu.leader)
+	}
+	if !list[i].streams(now) {
+		return nil, 0
+	}
+	p.reconnect(p.sinceAt(now))
+	list[i].users++
+	return list[i], len(list) - 1
+}
+
+// reconnect replaces lost connections for calls on a stream; unary calls do that in choose.
+// Without it, a client could stay with a follower, and not know which members are down. p.mu is held.
+func (p *pool) reconnect(now int64) {
+	if time.Duration(now-p.mu.reconnected) < reopenAfter {
+		return
+	}
+	p.mu.reconnected = now
+	for _, e := range p.mu.list {
+		e.connect()
+	}
+}
+
+// streams reports whether the endpoint has an open stream, and nothing speaks against it.
+func (e *endpoint) streams(now time.Time) bool {
+	s := e.stream.Load()
+	return s != nil && s.IsOpen() && e.health.at(now).condition == healthy
+}

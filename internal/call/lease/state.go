@@ -1,0 +1,142 @@
+package lease
+
+import (
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+)
+
+// Phase is where a lease stands. It never goes back.
+type Phase uint8
+
+const (
+	// Confirming has a grant whose end is not certain enough for work.
+	Confirming Phase = iota
+	// Held lets the holder work.
+	Held
+	// Ended has stopped the work. The cluster may still have the grant.
+	Ended
+	// Settled needs no release any more.
+	Settled
+)
+
+// State is one grant in the hands of this process. Call Advance before each other event.
+//
+// StopAt lies before the end in the table, network or not: it is what the cluster said was left,
+// counted from before it was asked, less Margin. A renewal moves it to later, never to sooner.
+type State struct {
+	Phase     Phase
+	ExpiresAt time.Time // the end in the table
+	StopAt    time.Time
+	RenewAt   time.Time // zero during a renewal, and without Keep
+
+	awake         clock.Mark // sleeps are counted up to it
+	ttl, interval time.Duration
+	releases      int32 // those that are under way, or may have been applied
+}
+
+// Grant starts the lease.
+func (s *State) Grant(now clock.Mark, o Offer) {
+	if s.Phase == Confirming {
+		s.Phase, s.awake = Held, now
+		s.Extend(now, o)
+		s.Advance(now)
+	}
+}
+
+// Advance ends a lease whose time is over. It reports whether the machine has slept: the monotonic
+// clock stood still then, so all instants have moved back.
+func (s *State) Advance(now clock.Mark) (slept bool) {
+	if d := now.SleptSince(s.awake); d > 0 && s.Phase != Confirming {
+		slept, s.awake = true, now
+		s.ExpiresAt, s.StopAt = s.ExpiresAt.Add(-d), s.StopAt.Add(-d)
+		if !s.RenewAt.IsZero() {
+			s.RenewAt = s.RenewAt.Add(-d)
+		}
+	}
+	if s.Phase == Held && s.Left(now) <= 0 {
+		s.End()
+	}
+	return slept
+}
+
+// Left is how long the lease lasts unless it is renewed.
+func (s *State) Left(now clock.Mark) time.Duration { return s.StopAt.Sub(now.Time()) }
+
+// Extend takes in what a renewal was granted, and reports whether that is more than the lease had.
+func (s *State) Extend(now clock.Mark, o Offer) bool {
+	expires := o.ExpiresAt.Add(-now.SleptSince(o.Asked))
+	stop := expires.Add(-Margin(min(o.ExpiresAt.Sub(o.Asked.Time()), o.Span)))
+	if s.Phase != Held || !stop.After(s.StopAt) {
+		return false
+	}
+	s.ExpiresAt, s.StopAt = expires, stop
+	return true
+}
+
+// End stops the work and the renewals.
+func (s *State) End() { s.Phase, s.RenewAt = max(s.Phase, Ended), time.Time{} }
+
+// Keep has the lease renewed every third of ttl. The first renewal makes up for all that the grant lacks.
+func (s *State) Keep(now clock.Mark, ttl time.Duration) {
+	s.ttl = ttl
+	s.Renewed(now, ttl)
+}
+
+// StartRenewal returns the TTL to ask for, and a time limit that leaves room for another renewal.
+func (s *State) StartRenewal(now clock.Mark) (ttl, limit time.Duration) {
+	s.RenewAt = time.Time{}
+	return s.ttl, AttemptLimit(s.Left(now), s.interval, s.ttl)
+}
+
+// Renewed plans the next renewal after one that took so long.
+func (s *State) Renewed(now clock.Mark, took time.Duration) {
+	s.interval = RenewalDue(s.Left(now), s.ttl/3, s.ttl)
+	s.renewIn(now, min(s.interval, s.ttl/3-LostToCall(s.ExpiresAt.Sub(now.Time()), s.ttl, took)))
+}
+
+// RenewalFailed plans the retry. An attempt that timed out has paused enough.
+func (s *State) RenewalFailed(now clock.Mark, took time.Duration, overloaded bool) {
+	s.renewIn(now, Spread(PauseWithin(s.Left(now), s.interval), overloaded)-took)
+}
+
+func (s *State) renewIn(now clock.Mark, d time.Duration) {
+	if s.Phase == Held {
+		s.RenewAt = now.Time().Add(d)
+	}
+}
+
+// Answer is what became of a release.
+type Answer uint8
+
+const (
+	// Released means that this release has ended the grant.
+	Released Answer = iota
+	// Gone means that the grant was over before.
+	Gone
+	// NotApplied means that the release had no effect.
+	NotApplied
+	// Unknown means that it may have had one.
+	Unknown
+)
+
+// StartRelease ends the lease, and reports whether a release must be sent. FinishRelease follows then.
+func (s *State) StartRelease() bool {
+	if s.End(); s.Phase == Settled {
+		return false
+	}
+	s.releases++
+	return true
+}
+
+// FinishRelease reports whether the holder has released the grant. One that is gone counts if
+// another release may have come through.
+func (s *State) FinishRelease(a Answer) (released bool) {
+	switch a {
+	case NotApplied:
+		s.releases--
+	case Released, Gone:
+		s.Phase = Settled
+	}
+	return a == Released || a == Gone && s.releases > 1
+}

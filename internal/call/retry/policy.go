@@ -1,0 +1,72 @@
+package retry
+
+import (
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Policy is client.RetryPolicy, which documents the fields.
+type Policy struct {
+	MaxRetries        int
+	InitialBackoff    time.Duration
+	MaxBackoff        time.Duration
+	BackoffMultiplier float64
+	JitterFactor      float64
+	RetryableErrors   []pb.ErrorCode
+}
+
+// DefaultPolicy outlasts a change of the leader, and a member that is gone.
+func DefaultPolicy() Policy {
+	return Policy{
+		MaxRetries: 3, InitialBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second, BackoffMultiplier: 2, JitterFactor: 0.1,
+		RetryableErrors: []pb.ErrorCode{pb.ErrorCode_NO_LEADER, pb.ErrorCode_NOT_LEADER, pb.ErrorCode_UNAVAILABLE, pb.ErrorCode_TIMEOUT},
+	}
+}
+
+// Clone returns a copy that shares nothing with p.
+func (p Policy) Clone() *Policy {
+	p.RetryableErrors = slices.Clone(p.RetryableErrors)
+	return &p
+}
+
+// isDefault reports whether the user has left alone what limits the retries.
+func (p *Policy) isDefault() bool {
+	usual := DefaultPolicy()
+	usual.JitterFactor = p.JitterFactor
+	return reflect.DeepEqual(*p, usual)
+}
+
+// Lists reports whether the code is one of RetryableErrors.
+func (p *Policy) Lists(code pb.ErrorCode) bool { return slices.Contains(p.RetryableErrors, code) }
+
+// Retries reports whether the policy retries a call that failed with the code.
+func (p *Policy) Retries(code pb.ErrorCode) bool { return p.MaxRetries > 0 && p.Lists(code) }
+
+// MinPause keeps a client from spinning, whatever its policy says.
+const MinPause = time.Millisecond
+
+// Pause is how long to wait after so many earlier retries. It works with any policy, because
+// SetRetryPolicy checks none.
+func (p *Policy) Pause(retries int) time.Duration {
+	d := float64(p.InitialBackoff) * math.Pow(p.BackoffMultiplier, float64(retries))
+	d = min(d, float64(p.MaxBackoff)) * (1 + p.JitterFactor*(2*rand.Float64()-1))
+	switch {
+	case !(d > float64(MinPause)): // also if it is not a number
+		return MinPause
+	case d >= float64(p.MaxBackoff):
+		return max(MinPause, p.MaxBackoff)
+	}
+	return time.Duration(d)
+}
+
+// Backoff is the pause of a loop in the background after so many earlier failures in a row:
+// 100 ms to 5 s. Half of it is random, so that instances do not all come back at the same time.
+func Backoff(failures int) time.Duration {
+	d := min(100*time.Millisecond<<min(failures, 10), 5*time.Second)
+	return d - rand.N(d/2)
+}

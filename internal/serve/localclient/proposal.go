@@ -1,0 +1,134 @@
+package localclient
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// maxAttempt bounds a caller's number of an attempt, so that retries cannot overflow it.
+const maxAttempt = 1 << 30
+
+// proposal is the retry.Transport of a command. It reads no clock unless an attempt fails.
+type proposal struct {
+	retry.Call
+	cmd    command.Command // as the caller has given it
+	forced bool            // see replica.Call.Forced
+
+	member   *Member
+	answered *replica.Call // has the table's result, which may be a refusal; nil without one
+}
+
+// prepare gives a call what it has in common with all calls of this client.
+func (c *localClient) prepare(call *retry.Call) {
+	m := c.member
+	call.Policy, call.Clock, call.Closed, call.Timeout = c.policy.Load(), m.life.Clock, m.life.Ctx.Done(), m.cfg.RequestTimeout
+}
+
+// run proposes the command. The caller must call recycle when it has read the answer.
+func (p *proposal) run(ctx context.Context, c *localClient) *failure.Failure {
+	if c.closed.Load() {
+		return failure.ClientClosed
+	}
+	if f := replica.CheckInput(&p.cmd); f != nil {
+		return f
+	}
+	c.prepare(&p.Call)
+	p.member, p.Attempt, p.ClientID, p.Version = c.member, p.cmd.Attempt, p.cmd.Client, p.cmd.Version
+	// An Acquire needs no name here: the log has its attempts in their order.
+	p.Unnamed = p.cmd.Kind == command.Enqueue || p.cmd.Kind == command.Cancel
+	if p.cmd.Wait && p.cmd.Timeout >= 0 { // a negative one stays, and the leader refuses it
+		p.Wait = cmp.Or(time.Duration(p.cmd.Timeout), c.DefaultWait())
+	}
+	return p.Run(ctx, retry.Transport{Try: p.try})
+}
+
+func (p *proposal) recycle() {
+	if p.answered != nil {
+		p.member.loop.Recycle(p.answered)
+		p.answered = nil
+	}
+}
+
+func (p *proposal) try(ctx context.Context) (*failure.Failure, retry.Advice) {
+	m := p.member
+	p.recycle()
+	a, before := p.newAttempt(), m.loop.Slept()
+	if f, err := m.loop.Await(ctx, a); f != nil {
+		if p.Sent = a.FirstArrival(); p.Sent.IsZero() { // it did not get as far as the loop
+			p.Sent = p.Clock.Now()
+		}
+		if p.Begun.IsZero() {
+			p.Begun = p.Sent.Add(-a.Spent) // it may have waited for the first start
+		}
+		f = new(*m.atClosing(f))
+		f.Sent, f.Cause = true, err
+		return f, p.advise(ctx, f)
+	}
+	p.answered = a
+	m.countSuspends(&a.Reply, a.Reply.At, before)
+	switch code := a.Reply.Result.Code; {
+	case code == pb.ErrorCode_OK:
+		return nil, retry.Never
+	case code == pb.ErrorCode_TIMEOUT && p.cmd.Request == "" && p.Unsure && p.cmd.Attempt <= 1 && p.WaitLeft() > retry.MinWait:
+		// Calls without a RequestID share a waiter, and a retry does not extend the one that it finds.
+		return refusalIn(&a.Reply, &p.cmd), retry.AtOnce
+	}
+	return refusalIn(&a.Reply, &p.cmd), retry.Never
+}
+
+// newAttempt makes the next attempt. A retry gets only the rest of the request timeout. A wait
+// that returns to its queue gets all of it: its time there may have been paused.
+func (p *proposal) newAttempt() *replica.Call {
+	m := p.member
+	a := m.loop.NewCall(m.loop.Patience())
+	a.Cmd, a.Resumes, a.Forced = p.cmd, p.Queued, p.forced
+	a.Cmd.Attempt = p.Attempt
+	if p.Wait > 0 && !p.Begun.IsZero() {
+		a.Cmd.Timeout = command.Span(p.WaitLeft())
+	}
+	a.Refusal = m.cfg.Limits.Check(&a.Cmd)
+	if p.Queued {
+		a.Patience = time.Duration(a.Cmd.Timeout) + p.Timeout
+	} else if !p.Begun.IsZero() {
+		a.Spent = max(0, p.Timeout-p.Left())
+		a.Patience = min(a.Patience, p.Timeout-a.Spent)
+	}
+	return a
+}
+
+// advise lets a wait claim its place without a pause: the next attempt waits for a leader by itself.
+func (p *proposal) advise(ctx context.Context, f *failure.Failure) retry.Advice {
+	unknown := f.Outcome == failure.OutcomeUnknown
+	leaderLost := f.Code == pb.ErrorCode_UNAVAILABLE && unknown
+	leaderStalls := f.Code == pb.ErrorCode_TIMEOUT && unknown || f.SameAs(failure.NotProposed)
+	switch {
+	case f.Closed:
+		return retry.Never
+	case f.Interrupted:
+		return retry.AtOnce
+	case p.Queued && p.Left() > 0 && (leaderLost || leaderStalls && !callctx.IsRemote(ctx)):
+		// A claim often goes to the old leader first. A remote caller must hear of a stall:
+		// the fault may be this member's.
+		return retry.AtOnce
+	case p.cmd.Wait && p.Attempt > 1 && f.Code == pb.ErrorCode_RATE_LIMITED:
+		// After a leader change all waits return at once, and they may be more than Limits.Pending.
+		return retry.Spread
+	}
+	return retry.ByPolicy
+}
+
+// atClosing corrects a failure if the member is about to end.
+func (m *Member) atClosing(f *failure.Failure) *failure.Failure {
+	if m.life.Ctx.Err() != nil {
+		return f.AtClosing()
+	}
+	return f
+}

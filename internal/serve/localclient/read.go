@@ -1,0 +1,80 @@
+package localclient
+
+import (
+	"context"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+)
+
+// read makes a linearizable read, which may be repeated until the request timeout ends. After a
+// suspend it begins anew, but only once: many suspends must not starve it.
+// A listing that succeeds keeps its place: the caller must call endListing.
+func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep replica.Reply, _ error) {
+	if c.closed.Load() {
+		return rep, ErrorOf(op, failure.ClientClosed, nil)
+	}
+	m := c.member
+	for second := false; ; second = true {
+		before, call := m.loop.Slept(), retry.Call{Begun: m.life.Clock.Now()}
+		c.prepare(&call)
+		f := call.Run(ctx, retry.Transport{Try: func(ctx context.Context) (f *failure.Failure, advice retry.Advice) {
+			if rep, f = m.readOnce(ctx, kind, about, m.life.Clock.Now().Sub(call.Begun)); f != nil {
+				if f = m.atClosing(f); !mayRepeatRead(kind, f) {
+					advice = retry.Never
+				}
+			}
+			return f, advice
+		}})
+		if f != nil {
+			return rep, ErrorOf(op, f, nil)
+		}
+		if !m.countSuspends(&rep, rep.At, before) || second {
+			return rep, nil
+		}
+		if isListing(kind, about) {
+			m.endListing(ctx)
+		}
+	}
+}
+
+// isListing reports whether a read needs a place among the listings.
+func isListing(kind replica.ReadKind, about *client.GetLockInfoRequest) bool {
+	return kind == replica.ReadTable || about.IncludeWaiters
+}
+
+// readOnce makes one attempt of a read, which has spent some of its request timeout.
+// A listing waits for its place first, and gives it back if the attempt fails.
+func (m *Member) readOnce(ctx context.Context, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (replica.Reply, *failure.Failure) {
+	patience := func() time.Duration { return min(m.loop.Patience(), m.cfg.RequestTimeout-spent) }
+	if isListing(kind, about) {
+		begun := m.life.Clock.Now()
+		if f, err := m.beginListing(ctx, patience()); f != nil {
+			return replica.Reply{}, f.CausedBy(err)
+		}
+		spent += m.life.Clock.Now().Sub(begun)
+	}
+	a := m.loop.NewCall(patience())
+	a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters, a.Spent = kind, about.LockID, about.Version, about.IncludeWaiters, spent
+	sent := m.life.Clock.Now()
+	if f, err := m.loop.Await(ctx, a); f != nil {
+		if isListing(kind, about) {
+			m.endListing(ctx)
+		}
+		return replica.Reply{}, f.CausedBy(err)
+	}
+	rep := a.Reply
+	rep.At = sent
+	m.loop.Recycle(a)
+	return rep, nil
+}
+
+// mayRepeatRead reports whether a read may be repeated after a failure. The end of a grant is not
+// asked again of a member that is behind: the TTL is running, and the leader can tell the end.
+func mayRepeatRead(kind replica.ReadKind, f *failure.Failure) bool {
+	behind := f == failure.DiskHangs || f == failure.ReadTimedOut
+	return !f.Closed && (kind != replica.ReadEnd || !behind)
+}

@@ -1,0 +1,183 @@
+package localclient
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/pb"
+)
+
+func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	opts, call := callctx.OptionsOf(ctx), ctx
+	opts.Report.TellHost(c)
+	if opts.EndOnClose {
+		c.notifyOfClose(ctx)
+		var cancel context.CancelFunc
+		call, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(c.open, cancel)()
+	}
+	result := new(client.AcquireResult)
+	f := c.acquire(call, req, opts.Request, result)
+	if f == nil {
+		return result, nil
+	}
+	if errors.Is(f.Cause, context.Canceled) && ctx.Err() == nil {
+		f = failure.ClientClosed.StillUnknown()
+	}
+	var err error
+	result.Error, err = refuse(retry.Acquire, f)
+	return result, err
+}
+
+func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest, owner *withdrawal.Request, result *client.AcquireResult) *failure.Failure {
+	if req == nil {
+		return failure.NilRequest
+	}
+	m := c.member
+	defer m.acquires.end(m.acquires.begin(ctx)) // last, when its withdrawal has begun
+	call := withdrawal.Call{
+		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},
+		Attempt: req.Attempt, Context: ctx, Request: owner, Source: sourceOf(ctx), Asker: callctx.AskerOf(ctx),
+	}
+	if !m.withdrawals.Start(&call) {
+		return failure.Withdrawn
+	}
+	defer m.withdrawals.Finish(&call)
+	p := proposal{Call: retry.Call{Op: retry.Acquire}, cmd: command.Command{
+		Kind: command.Acquire, Lock: req.LockID, Client: req.ClientID, Request: req.RequestID, Asker: call.Asker,
+		Wait: req.Wait, Attempt: min(max(req.Attempt, 1), maxAttempt), Priority: req.Priority,
+		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
+		Quota: command.Quota(callctx.QuotaOf(ctx)),
+		Share: command.Share{Weight: req.Weight, Limit: req.Limit}.Normal(),
+	}}
+	defer p.recycle()
+	if f := p.run(ctx, c); f != nil {
+		unsure := !f.Final && (f.Outcome == failure.OutcomeUnknown || req.Attempt > 1) // this call, or one that it repeats
+		call.Fail(unsure, callctx.IsCancelled(ctx))
+		if unsure && ctx.Err() != nil && (req.RequestID == "" || call.Outcome != withdrawal.Cancelled) {
+			m.noteLeft()
+		}
+		if f.Final && f.Code == pb.ErrorCode_LOCK_HELD {
+			result.BackoffAdvice = adviceFor(&p.answered.Reply.Result.Lock, &p.answered.Reply)
+		}
+		return f
+	}
+	rep := &p.answered.Reply
+	told := rep.Remaining // nearest to the TTL: this process may be stopped before the next answer
+	p.cmd.Attempt = p.Attempt
+	c.confirmGrant(ctx, &p.cmd, rep)
+	if ctx.Err() != nil && (req.RequestID != "" || !callctx.IsCancelled(ctx)) { // nobody will hear of the grant
+		call.Fail(true, callctx.IsCancelled(ctx))
+		m.reportUnheard(rep.Result)
+		return failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)
+	}
+	call.Outcome, call.Token = withdrawal.Granted, rep.Result.Lock.Version
+	result.Acquired, result.Lock, result.Remaining = true, lockOf(rep), time.Duration(max(told, rep.Remaining))
+	return nil
+}
+
+func sourceOf(ctx context.Context) withdrawal.Source {
+	switch {
+	case callctx.IsRemote(ctx):
+		return withdrawal.Remote
+	case callctx.IsRelayed(ctx):
+		return withdrawal.Relayed
+	}
+	return withdrawal.Own
+}
+
+func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req == nil {
+		detail, err := refuse(retry.Release, failure.NilRequest)
+		return &client.ReleaseResult{Error: detail}, err
+	}
+	p := proposal{Call: retry.Call{Op: retry.Release}, cmd: command.Command{
+		Kind: command.Release, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
+	}}
+	defer p.recycle()
+	p.forced = req.Force
+	c.member.withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
+	if f := p.run(ctx, c); f != nil {
+		detail, err := refuse(p.Op, f)
+		return &client.ReleaseResult{Error: detail}, err
+	}
+	if req.Force {
+		c.member.cfg.Recorder.Forced(new(p.cmd), callctx.OriginOf(ctx), req.Reason)
+	}
+	return &client.ReleaseResult{Released: true, WaiterPromoted: p.answered.Reply.Result.Promoted}, nil
+}
+
+func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	if req == nil {
+		detail, err := refuse(retry.Renew, failure.NilRequest)
+		return &client.RenewResult{Error: detail}, err
+	}
+	p := proposal{Call: retry.Call{Op: retry.Renew}, cmd: command.Command{
+		Kind: command.Renew, Lock: req.LockID, Client: req.ClientID, Version: req.Version, TTL: command.Span(req.NewTTL),
+	}}
+	defer p.recycle()
+	before := c.member.loop.Slept()
+	if f := p.run(ctx, c); f != nil {
+		detail, err := refuse(p.Op, f)
+		return &client.RenewResult{Error: detail}, err
+	}
+	rep := &p.answered.Reply
+	if fsm.IsRecovered(&rep.Result.Lock) {
+		callctx.OptionsOf(ctx).Report.TellRecovered()
+	}
+	if !c.confirm(ctx, rep) {
+		// The renewal counts from its stamp, so rep.At must be before that. After a suspend it may not be.
+		c.member.countSuspends(rep, p.answered.FirstArrival(), before)
+		rep.Remaining = p.cmd.TTL
+	}
+	return &client.RenewResult{Renewed: true, Lock: lockOf(rep)}, nil
+}
+
+func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+	if req == nil {
+		detail, err := refuse(retry.EnqueueWaiter, failure.NilRequest)
+		return &client.EnqueueResult{Error: detail}, err
+	}
+	p := proposal{Call: retry.Call{Op: retry.EnqueueWaiter}, cmd: command.Command{
+		Kind: command.Enqueue, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
+		Priority: req.Priority, Timeout: command.Span(req.Timeout), Quota: command.Quota(callctx.QuotaOf(ctx)),
+	}}
+	defer p.recycle()
+	if f := p.run(ctx, c); f != nil {
+		detail, err := refuse(p.Op, f)
+		return &client.EnqueueResult{Error: detail}, err
+	}
+	result := &client.EnqueueResult{Enqueued: true}
+	if rep := &p.answered.Reply; rep.Result.Queued {
+		result.Position, result.EstimatedWaitDuration = rep.Result.Position, estimatedWait(rep)
+	}
+	return result, nil
+}
+
+func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+	if req == nil {
+		detail, err := refuse(retry.CancelWait, failure.NilRequest)
+		return &client.CancelWaitResult{Error: detail}, err
+	}
+	p := proposal{Call: retry.Call{Op: retry.CancelWait}, cmd: command.Command{
+		Kind: command.Cancel, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
+	}}
+	defer p.recycle()
+	if req.RequestID != "" {
+		p.cmd.Kind, p.cmd.Request, p.cmd.Version, p.cmd.Asker = command.Withdraw, req.RequestID, 0, callctx.AskerOf(ctx)
+	}
+	if f := p.run(ctx, c); f != nil {
+		detail, err := refuse(p.Op, f)
+		return &client.CancelWaitResult{Error: detail}, err
+	}
+	return &client.CancelWaitResult{Cancelled: true}, nil
+}

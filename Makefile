@@ -148,7 +148,7 @@ bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare
-compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/benchmarks.md (5 minutes; ARGS=flags)
+compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/benchmarks.md (6 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
 # It starts no system, so CI can run it beside other tests. compare-check finds its results in Go's cache.

@@ -28,7 +28,11 @@ func startEtcdRemote(ctx context.Context, in *instance) error {
 	if err != nil {
 		return err
 	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{leader.Clients[0].Addr().String()}, Logger: zap.NewNop()})
+	return dialEtcd(ctx, in, []string{leader.Clients[0].Addr().String()})
+}
+
+func dialEtcd(ctx context.Context, in *instance, addrs []string) error {
+	c, err := clientv3.New(clientv3.Config{Endpoints: addrs, Logger: zap.NewNop()})
 	if err != nil {
 		return err
 	}
@@ -41,36 +45,52 @@ func startEtcdMembers(ctx context.Context, in *instance) (*embed.Etcd, error) {
 	if err != nil {
 		return nil, err
 	}
-	var peers []string
-	for i := range members {
-		peers = append(peers, fmt.Sprintf("n%d=http://%s", i, addrs[i]))
-	}
 	var cluster []*embed.Etcd
 	for i := range members {
-		config := embed.NewConfig()
-		config.Name = fmt.Sprint("n", i)
-		config.Dir = filepath.Join(in.dir, config.Name)
-		config.InitialCluster = strings.Join(peers, ",")
-		config.ListenPeerUrls = []url.URL{{Scheme: "http", Host: addrs[i]}}
-		config.ListenClientUrls = []url.URL{{Scheme: "http", Host: addrs[members+i]}}
-		config.AdvertisePeerUrls, config.AdvertiseClientUrls = config.ListenPeerUrls, config.ListenClientUrls
-		config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-		m, err := embed.StartEtcd(config)
+		m, err := openEtcd(in, i, addrs)
 		if err != nil {
 			return nil, err
 		}
-		in.onClose(func() error {
-			m.Server.HardStop() // Close alone would try to hand the leadership over, for seconds
-			m.Close()
-			return nil
-		})
 		cluster = append(cluster, m)
 	}
-	leader, err := awaitLeader(ctx, cluster, func(m *embed.Etcd) bool { return m.Server.Leader() == m.Server.MemberID() })
+	leader, err := awaitLeader(ctx, cluster, etcdLeads)
 	if err != nil {
 		return nil, err
 	}
 	return cluster[leader], nil
+}
+
+func etcdLeads(m *embed.Etcd) bool { return m.Server.Leader() == m.Server.MemberID() }
+
+// openEtcd starts member i. addrs has the addresses for peers, then those for clients.
+func openEtcd(in *instance, i int, addrs []string) (*embed.Etcd, error) {
+	var peers []string
+	for i := range members {
+		peers = append(peers, fmt.Sprintf("n%d=http://%s", i, addrs[i]))
+	}
+	config := embed.NewConfig()
+	config.Name = fmt.Sprint("n", i)
+	config.Dir = filepath.Join(in.dir, config.Name)
+	config.InitialCluster = strings.Join(peers, ",")
+	config.ListenPeerUrls = []url.URL{{Scheme: "http", Host: addrs[i]}}
+	config.ListenClientUrls = []url.URL{{Scheme: "http", Host: addrs[members+i]}}
+	config.AdvertisePeerUrls, config.AdvertiseClientUrls = config.ListenPeerUrls, config.ListenClientUrls
+	config.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
+	m, err := embed.StartEtcd(config)
+	if err != nil {
+		return nil, err
+	}
+	in.onClose(func() error {
+		m.Server.HardStop() // Close alone would try to hand the leadership over, for seconds
+		m.Close()
+		return nil
+	})
+	return m, nil
+}
+
+func serveEtcd(in *instance, i int, addrs []string) (leads func() bool, err error) {
+	m, err := openEtcd(in, i, addrs)
+	return func() bool { return etcdLeads(m) }, err
 }
 
 // useEtcd takes a lock with one transaction, on a lease that all workers share. That is

@@ -2,6 +2,7 @@
 // It prints tables, and can write them and two charts into the documentation.
 //
 //	go run . -systems remote,redis -workers 64,256 -rounds 3
+//	go run . -targets follower,failover -profiles /tmp/profiles
 //
 // It is a module of its own, so that raftlock does not depend on the other systems.
 // docs/benchmarks.md says how it measures.
@@ -14,7 +15,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/pprof"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,14 +33,19 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
+	if job := os.Getenv(jobVariable); job != "" {
+		return runJob(ctx, job)
+	}
 	var p plan
+	only := flag.String("targets", "", "measure only what these targets need: all, or some of "+strings.Join(targetNames(), ","))
 	names := flag.String("systems", strings.Join(systemNames(), ","), "the systems to measure")
 	workers := flag.String("workers", "1,64,256,1024", "how many workers acquire and release")
 	flag.IntVar(&p.refusers, "refusers", 256, "how many workers try a held lock; 0 leaves refusals out")
-	flag.IntVar(&p.rounds, "rounds", 5, "how often each figure is measured")
-	flag.DurationVar(&p.duration, "duration", 800*time.Millisecond, "how long one measurement takes, after a quarter of that to warm up")
+	flag.IntVar(&p.rounds, "rounds", 5, "how often a figure for a target is measured; the others skip every second round")
+	flag.DurationVar(&p.duration, "duration", 2*time.Second, "how long one measurement for a target takes; the others take a fifth")
 	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; it must be on a real disk")
 	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has benchmarks.md")
+	flag.StringVar(&p.profiles, "profiles", "", "write a CPU profile of each measurement into this `directory`")
 	profile := flag.String("cpuprofile", "", "write a CPU profile of the whole run to this `file`")
 	flag.Parse()
 
@@ -53,24 +58,18 @@ func run(ctx context.Context) (err error) {
 	if p.systems, err = chooseSystems(strings.Split(*names, ","), os.Stderr); err != nil {
 		return err
 	}
-	if *profile != "" {
-		file, failed := os.Create(*profile)
-		if failed != nil {
-			return failed
-		}
-		defer func() {
-			pprof.StopCPUProfile()
-			err = errors.Join(err, file.Close())
-		}()
-		if err := pprof.StartCPUProfile(file); err != nil {
-			return err
-		}
-	}
-	r, err := p.run(ctx)
-	if err != nil {
+	if p.only, err = chooseTargets(*only); err != nil {
 		return err
 	}
-	fmt.Printf("\n%s\n%s\n%s", r.summary(), r.cpuTable(), r.goalTable())
+	var r *report
+	if err := profiled(*profile, func() (err error) { r, err = p.run(ctx); return err }); err != nil {
+		return err
+	}
+	if p.only != nil { // too few figures for the documentation
+		fmt.Printf("\n%s\n%s", r.cellTable(), r.targetTable())
+		return nil
+	}
+	fmt.Printf("\n%s\n%s\n%s", r.cpuTable(), r.goalTable(), r.summary())
 	if *docs == "" {
 		return nil
 	}

@@ -2,49 +2,32 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"runtime"
+	"path/filepath"
 	"slices"
-	"strconv"
-	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 )
-
-// heldLock is the lock that refuses.
-const heldLock = "held"
 
 // plan says what a run measures.
 type plan struct {
 	systems  []system
-	workers  []int // ascending
+	only     []target // if set, nothing else is measured
+	workers  []int    // ascending
 	refusers int
 	rounds   int
 	duration time.Duration
 	dir      string
+	profiles string // a directory, or empty
 }
 
-// load is one kind of work.
-type load struct {
-	workers  int
-	refusals bool // else pairs of acquire and release
-}
-
-// sample is one measurement.
-type sample struct {
-	rate float64 // pairs or refusals a second
-	cpu  float64 // microseconds for each
-}
-
+// loads returns the columns of the tables.
 func (p plan) loads() (loads []load) {
 	for _, n := range p.workers {
 		loads = append(loads, load{workers: n})
 	}
 	if p.refusers > 0 {
-		loads = append(loads, load{workers: p.refusers, refusals: true})
+		loads = append(loads, load{p.refusers, refusals})
 	}
 	return loads
 }
@@ -52,122 +35,58 @@ func (p plan) loads() (loads []load) {
 // run gives each system one turn a round, so that a noisy minute hits all of them.
 func (p plan) run(ctx context.Context) (*report, error) {
 	r := &report{plan: p, machine: describeMachine(), samples: map[cell][]sample{}}
+	// An old commit appears only in its target.
+	r.systems = slices.DeleteFunc(slices.Clone(p.systems), func(s system) bool { return s.commit != "" })
+	builds, err := os.MkdirTemp("", "raftlock-bench-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(builds)
 	for round := range p.rounds {
 		for i := range p.systems {
 			s := p.systems[(i+round)%len(p.systems)]
+			t := p.turn(s, round)
+			if len(t.Measurements) == 0 {
+				continue
+			}
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, p.rounds, s.label)
-			if err := p.turn(ctx, s, r); err != nil {
+			if s.commit != "" {
+				err = t.runAtCommit(ctx, s, builds)
+			} else {
+				err = t.run(ctx, s)
+			}
+			if err != nil {
 				return nil, fmt.Errorf("%s: %w", s.label, err)
+			}
+			for _, m := range t.Measurements {
+				at := cell{s.name, m.load()}
+				r.samples[at] = append(r.samples[at], m.Result)
 			}
 		}
 	}
 	return r, nil
 }
 
-// turn starts a system with empty disks, measures each load once, and stops it. No other
-// system runs meanwhile, so all CPU time of the process belongs to this one.
-func (p plan) turn(ctx context.Context, s system, r *report) (err error) {
-	in := &instance{workers: max(slices.Max(p.workers), p.refusers)}
-	if in.dir, err = os.MkdirTemp(p.dir, "data-"); err != nil {
-		return err
+// turn says what a system does in a round. Most of the time goes to the targets.
+func (p plan) turn(s system, round int) *turn {
+	wanted := p.only
+	if wanted == nil {
+		wanted = targets
 	}
-	defer func() {
-		err = errors.Join(err, in.close(), os.RemoveAll(in.dir))
-		syscall.Sync() // the next system must not pay for these writes
-	}()
-	if err := s.start(ctx, in); err != nil {
-		return fmt.Errorf("start: %w", err)
-	}
-	if _, err := in.acquire(ctx, heldLock, "holder"); err != nil {
-		return fmt.Errorf("acquire the first lock: %w", err)
-	}
-	for _, l := range p.loads() {
-		runtime.GC()
-		if _, err := l.measure(ctx, in, p.duration/4); err != nil {
-			return fmt.Errorf("warm up %d workers: %w", l.workers, err)
-		}
-		got, err := l.measure(ctx, in, p.duration)
-		if err != nil {
-			return fmt.Errorf("measure %d workers: %w", l.workers, err)
-		}
-		at := cell{s.name, l}
-		r.samples[at] = append(r.samples[at], got)
-	}
-	return nil
-}
-
-// measure has each worker repeat its step for the duration, and at least once. The last
-// steps end late. They count, and so does their time.
-func (l load) measure(ctx context.Context, in *instance, duration time.Duration) (sample, error) {
-	before, err := cpuTime(ctx, in)
-	if err != nil {
-		return sample{}, err
-	}
-	var steps atomic.Int64
-	var done sync.WaitGroup
-	errs := make(chan error, l.workers)
-	begun := time.Now()
-	for w := range l.workers {
-		done.Go(func() {
-			n, err := l.work(ctx, in.acquire, w, begun.Add(duration))
-			steps.Add(n)
-			if err != nil {
-				errs <- err
+	needed := cellsOf(wanted)
+	t := &turn{Dir: p.dir, WarmUp: p.duration / 20}
+	for _, l := range append(p.loads(), fewWaiters, manyWaiters, leaderKill) {
+		m := measurement{Workers: l.workers, Kind: l.kind, Duration: p.duration}
+		if !slices.Contains(needed, cell{s.name, l}) {
+			if p.only != nil || s.commit != "" || round%2 == 1 || !slices.Contains(p.loads(), l) {
+				continue
 			}
-		})
-	}
-	done.Wait()
-	elapsed := time.Since(begun)
-	if len(errs) > 0 {
-		return sample{}, <-errs
-	}
-	after, err := cpuTime(ctx, in)
-	n := float64(steps.Load())
-	return sample{rate: n / elapsed.Seconds(), cpu: float64((after - before).Microseconds()) / n}, err
-}
-
-func (l load) work(ctx context.Context, acquire acquireFunc, worker int, end time.Time) (steps int64, err error) {
-	ctx, cancel := context.WithDeadline(ctx, end.Add(time.Minute))
-	defer cancel()
-	lock := fmt.Sprintf("lock-%011d", worker)
-	prefix := fmt.Sprintf("%x-%x-", end.UnixMicro(), worker)
-	for ; steps == 0 || time.Now().Before(end); steps++ {
-		if err := l.step(ctx, acquire, lock, prefix+strconv.FormatInt(steps, 16)); err != nil {
-			return steps, err
+			m.Duration /= 5
 		}
-	}
-	return steps, nil
-}
-
-// step makes one pair, or gets one refusal. Any other answer is an error.
-func (l load) step(ctx context.Context, acquire acquireFunc, lock, id string) error {
-	if !l.refusals {
-		release, err := acquire(ctx, lock, id)
-		if err != nil {
-			return err
+		if p.profiles != "" {
+			m.Profile = filepath.Join(p.profiles, fmt.Sprintf("%s-%v-round%d.pprof", s.name, l, round+1))
 		}
-		return release()
+		t.Measurements = append(t.Measurements, m)
 	}
-	switch _, err := acquire(ctx, heldLock, id); {
-	case err == nil:
-		return errors.New("a held lock was granted again")
-	case errors.Is(err, errHeld):
-		return nil
-	default:
-		return err
-	}
-}
-
-// cpuTime is what this process and the system's child have used so far.
-func cpuTime(ctx context.Context, in *instance) (time.Duration, error) {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		return 0, fmt.Errorf("read the CPU time: %w", err)
-	}
-	own := time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	if in.childCPU == nil {
-		return own, nil
-	}
-	child, err := in.childCPU(ctx)
-	return own + child, err
+	return t
 }

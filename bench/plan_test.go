@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,7 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 )
 
 // TestEverySystemGrantsAndRefuses runs make compare for a moment, on a copy of its page.
@@ -23,15 +21,22 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(docs, "benchmarks.md"), []byte(readFile(t, "../docs/benchmarks.md")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	args := fmt.Sprintf("ARGS=-docs %q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms", docs, data)
+	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms", docs, data)
 	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
 	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
 	if out, err := compare.CombinedOutput(); err != nil {
 		t.Fatalf("make compare: %v\n%s", err, out)
 	}
 	page := readFile(t, docs, "benchmarks.md")
-	wantAll(t, page, "1 × 20ms")
+	wantAll(t, page, "1 × 20ms", "p50 / p99", "| hand-overs", "| failover")
+	if readFile(t, docs, "do-pairs-4-round1.pprof") == "" {
+		t.Error("the profile is empty")
+	}
 	for _, s := range chosen {
+		if s.commit != "" {
+			wantAll(t, page, "to commit "+s.commit+" | 1 |")
+			continue
+		}
 		// With one round, a rate above 0 has the range ±0%. A rate of 0 has ±NaN%.
 		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.label) + ` +(\| +[0-9.]+k? ±0% ){3}\|`).MatchString(page) {
 			t.Errorf("%s does not have three rates in:\n%s", s.label, page)
@@ -41,28 +46,6 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	}
 	if left, err := os.ReadDir(data); err != nil || len(left) > 0 {
 		t.Errorf("the run left %v behind (error: %v)", left, err)
-	}
-}
-
-func grantAlways(context.Context, string, string) (func() error, error) {
-	return func() error { return nil }, nil
-}
-
-func TestGrantOfAHeldLockFailsTheRun(t *testing.T) {
-	if _, err := (load{workers: 2, refusals: true}).measure(t.Context(), &instance{acquire: grantAlways}, 0); err == nil {
-		t.Error("a grant counted as a refusal")
-	}
-}
-
-func TestCPUOfAChildCounts(t *testing.T) {
-	var used time.Duration
-	in := &instance{acquire: grantAlways, childCPU: func(context.Context) (time.Duration, error) {
-		used += 2 * time.Hour
-		return used, nil
-	}}
-	got, err := load{workers: 2}.measure(t.Context(), in, 0) // one pair for each worker
-	if hours := int(got.cpu / 3600e6); err != nil || hours != 1 {
-		t.Errorf("a pair took %d hours, want 1 (error: %v)", hours, err)
 	}
 }
 

@@ -33,7 +33,8 @@ func startInProcess(ctx context.Context, in *instance, member int) error {
 	if err != nil {
 		return err
 	}
-	in.acquire = raftlockAcquire(cluster[member].Client())
+	in.client = cluster[member].Client()
+	in.acquire = raftlockAcquire(in.client)
 	return nil
 }
 
@@ -46,12 +47,20 @@ func startDialed(ctx context.Context, in *instance, secure *tls.Config) error {
 	for _, m := range cluster {
 		config.Endpoints = append(config.Endpoints, m.ClientAddr())
 	}
+	return dial(in, config)
+}
+
+func dialMembers(_ context.Context, in *instance, addrs []string) error {
+	return dial(in, client.Config{Endpoints: addrs})
+}
+
+func dial(in *instance, config client.Config) error {
 	c, err := client.Dial(config)
 	if err != nil {
 		return err
 	}
 	in.onClose(c.Close)
-	in.acquire = raftlockAcquire(c)
+	in.client, in.acquire = c, raftlockAcquire(c)
 	return nil
 }
 
@@ -61,20 +70,11 @@ func startMembers(ctx context.Context, in *instance, secure *tls.Config) (cluste
 	if err != nil {
 		return nil, err
 	}
-	peers := map[string]string{}
 	for i := range members {
-		peers[fmt.Sprint("n", i)] = addrs[i]
-	}
-	for i := range members {
-		name := fmt.Sprint("n", i)
-		m, err := embed.Open(embed.Config{
-			Name: name, DataDir: filepath.Join(in.dir, name), InitialCluster: peers,
-			ListenClient: addrs[members+i], PeerTLS: secure, ClientTLS: secure,
-		})
+		m, err := openMember(in, i, addrs, secure)
 		if err != nil {
 			return nil, err
 		}
-		in.onClose(m.Close)
 		cluster = append(cluster, m)
 	}
 	leader, err := awaitLeader(ctx, cluster, func(m *embed.Member) bool { return m.Node().IsLeader() })
@@ -83,6 +83,48 @@ func startMembers(ctx context.Context, in *instance, secure *tls.Config) (cluste
 	}
 	cluster[0], cluster[leader] = cluster[leader], cluster[0]
 	return cluster, nil
+}
+
+// openMember starts member i. addrs has the addresses for peers, then those for clients.
+func openMember(in *instance, i int, addrs []string, secure *tls.Config) (*embed.Member, error) {
+	peers := map[string]string{}
+	for peer := range members {
+		peers[fmt.Sprint("n", peer)] = addrs[peer]
+	}
+	name := fmt.Sprint("n", i)
+	m, err := embed.Open(embed.Config{
+		Name: name, DataDir: filepath.Join(in.dir, name), InitialCluster: peers,
+		ListenClient: addrs[members+i], PeerTLS: secure, ClientTLS: secure,
+	})
+	if err == nil {
+		in.onClose(m.Close)
+	}
+	return m, err
+}
+
+func serveMember(in *instance, i int, addrs []string) (leads func() bool, err error) {
+	m, err := openMember(in, i, addrs, nil)
+	return func() bool { return m.Node().IsLeader() }, err
+}
+
+// throughDo replaces the raw calls of a system with client.Do, and its tries with client.Hold.
+func throughDo(start func(context.Context, *instance) error) func(context.Context, *instance) error {
+	return func(ctx context.Context, in *instance) error {
+		if err := start(ctx, in); err != nil {
+			return err
+		}
+		in.do = func(ctx context.Context, lock string) error {
+			return client.Do(ctx, in.client, lock, func(context.Context, int64) error { return nil })
+		}
+		in.acquire = func(ctx context.Context, lock, _ string) (func() error, error) {
+			held, err := client.Hold(ctx, in.client, lock, client.NoWait())
+			if errors.Is(err, client.ErrLockHeld) {
+				return nil, errHeld
+			}
+			return func() error { return held.Release(ctx) }, err
+		}
+		return nil
+	}
 }
 
 func raftlockAcquire(c client.Client) acquireFunc {

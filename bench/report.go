@@ -62,11 +62,11 @@ func (r *report) figure(at cell, of func(sample) float64) figure {
 }
 
 func (r *report) rate(system string, l load) figure {
-	return r.figure(cell{system, l}, func(s sample) float64 { return s.rate })
+	return r.figure(cell{system, l}, func(s sample) float64 { return s.Rate })
 }
 
 func (r *report) cpu(system string, l load) figure {
-	return r.figure(cell{system, l}, func(s sample) float64 { return s.cpu })
+	return r.figure(cell{system, l}, func(s sample) float64 { return s.CPU })
 }
 
 // headline is the load of the bars: 256 workers, or else the most.
@@ -80,7 +80,7 @@ func (r *report) headline() load {
 func (r *report) header(first string) []string {
 	row := []string{first}
 	for _, l := range r.loads() {
-		if l.refusals {
+		if l.kind == refusals {
 			row = append(row, fmt.Sprintf("refusals (%d)", l.workers))
 		} else {
 			row = append(row, strconv.Itoa(l.workers))
@@ -99,7 +99,7 @@ func (r *report) summary() string {
 		}
 		rates = append(rates, append(row, fmt.Sprintf("%.0fµs", r.cpu(s.name, r.headline()).median)))
 	}
-	ratios := [][]string{r.header("raftlock's ratio")}
+	ratios := [][]string{r.header("ratio of raw calls")}
 	for _, c := range r.comparisons() {
 		row := []string{c.label}
 		for _, l := range r.loads() {
@@ -107,7 +107,37 @@ func (r *report) summary() string {
 		}
 		ratios = append(ratios, row)
 	}
-	return fmt.Sprintf("%s; %d × %v.\n\n%s\n%s", r.machine, r.rounds, r.duration, table(rates), table(ratios))
+	return fmt.Sprintf("%s; %d × %v.\n\n%s\n%s\n%s\n%s", r.machine, r.rounds, r.duration, table(rates), r.latencyTable(), table(ratios), r.targetTable())
+}
+
+func (r *report) p50(at cell) figure { return r.figure(at, func(s sample) float64 { return s.P50 }) }
+
+func (r *report) latency(at cell) string {
+	return short(r.p50(at).median) + " / " + short(r.figure(at, func(s sample) float64 { return s.P99 }).median)
+}
+
+func (r *report) latencyTable() string {
+	rows := [][]string{r.header("ms a pair, p50 / p99")}
+	for _, s := range r.systems {
+		row := []string{s.label}
+		for _, l := range r.loads() {
+			row = append(row, r.latency(cell{s.name, l}))
+		}
+		rows = append(rows, row)
+	}
+	return table(rows)
+}
+
+// cellTable shows what the steps behind the targets cost.
+func (r *report) cellTable() string {
+	rows := [][]string{{"system", "load", "µs of CPU", "allocations", "ms, p50 / p99"}}
+	for _, at := range cellsOf(targets) {
+		if r.samples[at] != nil && at.load.kind != failover {
+			allocs := r.figure(at, func(s sample) float64 { return s.Allocs })
+			rows = append(rows, []string{at.system, at.load.String(), r.cpu(at.system, at.load).String(), short(allocs.median), r.latency(at)})
+		}
+	}
+	return table(rows)
 }
 
 func (r *report) cpuTable() string {
@@ -133,7 +163,7 @@ type goal struct{ required, wanted float64 }
 var comparisons = []comparison{
 	{"remote to Redis", "remote", "redis", map[load]goal{
 		{workers: 1}: {0.5, 0.6}, {workers: 64}: {1, 1.2}, {workers: 256}: {1.3, 1.5}, {workers: 1024}: {1.8, 2.3},
-		{workers: 256, refusals: true}: {1, 1},
+		{workers: 256, kind: refusals}: {1, 1},
 	}},
 	{"remote to Redis pipelined", "remote", "redis-pipelined", nil},
 	{"remote to etcd", "remote", "etcd-remote", map[load]goal{

@@ -26,10 +26,10 @@ func TestSummarize(t *testing.T) {
 // example has raftlock at half of Redis with one worker, and at twice Redis with 256.
 func example() *report {
 	r := &report{plan: plan{workers: []int{1, 256}, rounds: 3}, samples: map[cell][]sample{
-		{"remote", load{workers: 1}}:   {{1000, 900}},
-		{"redis", load{workers: 1}}:    {{2000, 500}},
-		{"remote", load{workers: 256}}: {{100e3, 10}, {60e3, 30}, {80e3, 20}},
-		{"redis", load{workers: 256}}:  {{40e3, 50}},
+		{"remote", load{workers: 1}}:   {{Rate: 1000, CPU: 900}},
+		{"redis", load{workers: 1}}:    {{Rate: 2000, CPU: 500}},
+		{"remote", load{workers: 256}}: {{Rate: 100e3, CPU: 10}, {Rate: 60e3, CPU: 30}, {Rate: 80e3, CPU: 20}},
+		{"redis", load{workers: 256}}:  {{Rate: 40e3, CPU: 50}},
 	}}
 	r.systems = []system{{name: "redis", label: "Redis", family: "redis"}, {name: "remote", label: "ours", family: "raftlock"}}
 	return r
@@ -49,7 +49,7 @@ func TestTablesShowMediansAndRatios(t *testing.T) {
 	wantAll(t, r.summary(), "| ours | 1k ±0% | 80k ±25% | 20µs |", "| remote to Redis | 0.50 | 2.00 |")
 	wantAll(t, r.cpuTable(), "| ours | 900 ±0% | 20 ±50% |")
 	wantAll(t, r.goalTable(), "| 1 | 0.50 | 0.5 | 0.6 | required |", "| 256 | 2.00 | 1.3 | 1.5 | wanted |")
-	r.samples[cell{"redis", load{workers: 256}}] = []sample{{80e3, 50}}
+	r.samples[cell{"redis", load{workers: 256}}] = []sample{{Rate: 80e3, CPU: 50}}
 	wantAll(t, r.goalTable(), "| 256 | 1.00 | 1.3 | 1.5 | MISSED |")
 }
 

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
+
+	"github.com/raftlock/raftlock/client"
 )
 
 const (
@@ -34,18 +38,24 @@ type system struct {
 	dashes  string // its line in charts
 	program string // what it needs on PATH
 	start   func(ctx context.Context, in *instance) error
+
+	commit    string     // if set, a build of that commit runs it
+	processes *processes // how it runs for a failover
 }
 
 var systems = []system{
-	{name: "leader", label: "raftlock in process", family: "raftlock", dashes: "8 4", start: startAtLeader},
-	{name: "follower", label: "raftlock at a follower", family: "raftlock", dashes: "10 3 2 3", start: startAtFollower},
-	{name: "remote", label: "raftlock remote", family: "raftlock", start: startRemote},
-	{name: "tls", label: "raftlock remote, TLS", family: "raftlock", dashes: "2 3", start: startRemoteTLS},
+	{name: "do", label: "raftlock Do, in process", family: "raftlock", dashes: "8 4", start: throughDo(startAtLeader)},
+	{name: "do-remote", label: "raftlock Do, remote", family: "raftlock", start: throughDo(startRemote)},
+	{name: "leader", label: "raftlock raw, in process", family: "raw", dashes: "8 4", start: startAtLeader},
+	{name: "baseline", label: "raftlock raw, commit " + baseline, start: startAtLeader, commit: baseline},
+	{name: "follower", label: "raftlock raw, at a follower", family: "raw", dashes: "10 3 2 3", start: startAtFollower},
+	{name: "remote", label: "raftlock raw, remote", family: "raw", start: startRemote, processes: &processes{serveMember, dialMembers}},
+	{name: "tls", label: "raftlock raw, remote, TLS", family: "raw", dashes: "2 3", start: startRemoteTLS},
 	{name: "redis", label: "Redis", family: "redis", program: redisServer, start: startRedis},
 	{name: "redis-pipelined", label: "Redis pipelined", family: "redis", dashes: "2 3", program: redisServer, start: startRedisPipelined},
 	{name: "hashicorp", label: "hashicorp/raft in process", family: "hashicorp", dashes: "8 4", start: startHashicorp},
 	{name: "etcd", label: "etcd in process", family: "etcd", dashes: "8 4", start: startEtcd},
-	{name: "etcd-remote", label: "etcd remote", family: "etcd", start: startEtcdRemote},
+	{name: "etcd-remote", label: "etcd remote", family: "etcd", start: startEtcdRemote, processes: &processes{serveEtcd, dialEtcd}},
 }
 
 func systemNames() (names []string) {
@@ -55,7 +65,7 @@ func systemNames() (names []string) {
 	return names
 }
 
-// chooseSystems returns the named systems, without those whose program is missing.
+// chooseSystems returns the named systems, without those whose program or commit is missing.
 func chooseSystems(names []string, warnings io.Writer) (chosen []system, err error) {
 	for _, name := range names {
 		if !slices.Contains(systemNames(), name) {
@@ -68,6 +78,10 @@ func chooseSystems(names []string, warnings io.Writer) (chosen []system, err err
 		}
 		if _, err := exec.LookPath(s.program); s.program != "" && err != nil {
 			fmt.Fprintf(warnings, "%s is LEFT OUT: install %s and put it on PATH\n", s.label, s.program)
+			continue
+		}
+		if s.commit != "" && !hasCommit(s.commit) {
+			fmt.Fprintf(warnings, "%s is LEFT OUT: run this in a git clone with the whole history\n", s.label)
 			continue
 		}
 		chosen = append(chosen, s)
@@ -84,8 +98,32 @@ type instance struct {
 	workers int    // the most that will call at once
 
 	acquire  acquireFunc
+	do       func(ctx context.Context, lock string) error // if set, it makes the pairs, and waits for the lock
+	client   client.Client                                // nil in other systems than raftlock
 	childCPU func(context.Context) (time.Duration, error) // nil without a child process
 	closers  []func() error
+}
+
+// withInstance gives use an instance with an empty directory in dir, and removes both afterwards.
+func withInstance(dir string, use func(*instance) error) (err error) {
+	in := &instance{}
+	if in.dir, err = os.MkdirTemp(dir, "data-"); err != nil {
+		return err
+	}
+	defer syscall.Sync() // the next system must not pay for these writes
+	return errors.Join(use(in), in.close(), os.RemoveAll(in.dir))
+}
+
+// pair acquires a lock and releases it.
+func (in *instance) pair(ctx context.Context, lock, id string) error {
+	if in.do != nil {
+		return in.do(ctx, lock)
+	}
+	release, err := in.acquire(ctx, lock, id)
+	if err != nil {
+		return err
+	}
+	return release()
 }
 
 func (in *instance) onClose(f func() error) { in.closers = append(in.closers, f) }

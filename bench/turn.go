@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/pprof"
+	"time"
+)
+
+// turn is the work of one system in one round. No other system runs meanwhile, so all CPU
+// time of the process belongs to this one.
+type turn struct {
+	Dir          string
+	WarmUp       time.Duration
+	Measurements []measurement // a failover comes last
+}
+
+type measurement struct {
+	Workers  int
+	Kind     kind
+	Duration time.Duration
+	Profile  string // a file, or empty
+	Result   sample
+}
+
+func (m *measurement) load() load { return load{m.Workers, m.Kind} }
+
+// run fills in the results. A failover gets a cluster of its own.
+func (t *turn) run(ctx context.Context, s system) error {
+	steady := t.Measurements
+	if last := &steady[len(steady)-1]; last.Kind == failover {
+		steady = steady[:len(steady)-1]
+		err := withInstance(t.Dir, func(in *instance) (err error) {
+			last.Result, err = measureFailover(ctx, s, in)
+			return err
+		})
+		if err != nil || len(steady) == 0 {
+			return err
+		}
+	}
+	return withInstance(t.Dir, func(in *instance) error { return t.measure(ctx, s, in, steady) })
+}
+
+func (t *turn) measure(ctx context.Context, s system, in *instance, measurements []measurement) error {
+	for _, m := range measurements {
+		in.workers = max(in.workers, m.Workers)
+	}
+	if err := s.start(ctx, in); err != nil {
+		return fmt.Errorf("start: %w", err)
+	}
+	release, err := in.acquire(ctx, heldLock, "holder")
+	if err != nil {
+		return fmt.Errorf("acquire the first lock: %w", err)
+	}
+	for i, m := range measurements {
+		runtime.GC()
+		if _, err := m.load().measure(ctx, in, t.WarmUp); err != nil {
+			return fmt.Errorf("warm up %v: %w", m.load(), err)
+		}
+		err := profiled(m.Profile, func() (err error) {
+			measurements[i].Result, err = m.load().measure(ctx, in, m.Duration)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("measure %v: %w", m.load(), err)
+		}
+	}
+	return release()
+}
+
+// profiled calls work. Unless name is empty, it writes a CPU profile to that file.
+func profiled(name string, work func() error) error {
+	if name == "" {
+		return work()
+	}
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		return err
+	}
+	file, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	if err = pprof.StartCPUProfile(file); err == nil {
+		err = work()
+		pprof.StopCPUProfile()
+	}
+	return errors.Join(err, file.Close())
+}

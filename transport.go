@@ -21,6 +21,9 @@ type Transport interface {
 	// Dial opens a stream to the member that listens at addr. It blocks until
 	// the stream is up, or ctx ends, or it is refused. addr is resolved at
 	// every call. ctx bounds the call only, not the stream.
+	//
+	// If nobody listens at addr, the error should wrap syscall.ECONNREFUSED. Members
+	// then replace a killed leader without waiting for the election timeout.
 	Dial(ctx context.Context, addr string) (PeerStream, error)
 
 	// Close stops accepting, breaks every stream, and returns when every

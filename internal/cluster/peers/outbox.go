@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -264,7 +265,11 @@ func (o *outbox) tell(away *absence, err error) {
 // connect opens a stream and shakes hands.
 func (o *outbox) connect(ctx context.Context) (Stream, error) {
 	o.empty(true)
+	begun := o.peers.life.Clock.Now()
 	stream, answer, err := o.peers.greet(ctx, o.name, o.why)
+	if errors.Is(err, syscall.ECONNREFUSED) && o.why == bootstrap.SendsRaft {
+		o.peers.loop.DialRefused(o.id, o.peers.life.Clock.Now().Sub(begun))
+	}
 	if err == nil && o.why == bootstrap.SendsCalls && !answer.TakesCallsApart() {
 		_ = stream.Close() // it was of no use
 		err = errors.New("the peer has gone back to an older build")

@@ -148,6 +148,14 @@ func (l *Loop) IsReady() bool { return isClosed(l.ready) }
 // Leader says who leads.
 func (l *Loop) Leader() *View { return l.view.Load() }
 
+// DialRefused passes the news on to the replica if the peer is its leader. Other peers may
+// be down for long, and must not wake an idle member.
+func (l *Loop) DialRefused(peer uint64, roundTrip time.Duration) {
+	if l.Leader().raftLead == peer {
+		l.DoInOrder(func(r *replica.Replica) { r.DialRefused(peer, roundTrip) })
+	}
+}
+
 // Slept is how long the machine has been suspended, as of the last turn. If it grows during a
 // call, the answer may be older than this member's clock shows.
 func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }

@@ -28,7 +28,7 @@ func (r *Replica) propose() {
 
 // mayPropose has the rules of group commit. A batch goes out when nothing is in flight,
 // so a lone caller waits for nobody. While something is in flight, calls gather, and
-// only a full batch goes out.
+// only a full batch goes out, unless the members are distant: see nextPartialBatch.
 func (r *Replica) mayPropose() bool {
 	p, l := &r.proposals, &r.leader
 	switch {
@@ -42,6 +42,9 @@ func (r *Replica) mayPropose() bool {
 		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now() || r.nextForgetting() <= r.clock.now()
 	case len(p.flight) >= maxInflight:
 		return false
+	}
+	if left, ok := r.nextPartialBatch(); ok && left == 0 {
+		return true
 	}
 	return p.fillsBatch() || l.stampWanted || r.endIsDue()
 }
@@ -156,6 +159,7 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 func (r *Replica) applyBatch(b *batch) {
 	if b.term == r.term && r.leads() {
 		r.leader.applied(b, r.ticks)
+		r.proposals.commitTime = r.now.Sub(b.proposed)
 		if b.starts != 0 {
 			r.changes.dirty = true // it may be paused again before the next tick
 		}

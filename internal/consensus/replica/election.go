@@ -23,6 +23,9 @@ func (r *Replica) refresh() {
 		return
 	}
 	r.noteStanding()
+	if r.lead != 0 || r.term != old.term {
+		r.early = earlyCampaign{}
+	}
 	if old.leads() && (!r.leads() || r.term != old.term) {
 		r.stepDown()
 	}

@@ -40,6 +40,8 @@ type proposals struct {
 	last    command.Time // the last stamp of this term
 	refused bool         // raft took no proposal; the next tick tries again
 
+	commitTime time.Duration // from the proposal of the last applied batch until it was applied
+
 	spare []*batch // for reuse
 	data  []byte   // scratch for encoding
 }

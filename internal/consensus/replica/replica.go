@@ -108,6 +108,7 @@ type Replica struct {
 
 	// The other parts.
 	leader    leadership
+	early     earlyCampaign
 	links     links
 	snapshots snapshots
 	disk      diskWatch
@@ -325,6 +326,7 @@ func (r *Replica) Advance(emit func(*Output)) error {
 	if r.leader.serving() && !r.holdsBack() { // not in Begin: a renewal may have waited for this turn
 		r.clock.heard()
 	}
+	r.campaignEarly()
 	r.forwardCalls()
 	r.propose()
 	r.processChanges()

@@ -56,6 +56,12 @@ func (r *Replica) nextDuty(wait time.Duration) time.Duration {
 	if left, ok := r.notices.due(r.now); ok {
 		wait = min(wait, left)
 	}
+	if left, ok := r.nextPartialBatch(); ok {
+		wait = min(wait, left)
+	}
+	if !r.early.next.IsZero() {
+		wait = min(wait, r.early.next.Sub(r.now))
+	}
 	return wait
 }
 
@@ -96,7 +102,7 @@ func (r *Replica) Idle() bool {
 // a wait, or tells the time. False means that it need not wake up for one.
 func (r *Replica) nextEnd() (time.Duration, bool) {
 	p := &r.proposals
-	if !r.leader.serving() || p.refused || r.leader.handingOver || len(p.flight) >= maxInflight {
+	if !r.takesBatch() {
 		return 0, false // nothing can be proposed before something else happens
 	}
 	if end, due := r.table.NextEnd(r.clock.now()); due && end <= p.last {

@@ -8,16 +8,37 @@ import (
 // simFaults is what befalls the members, their network, disks and clocks, and the
 // clients.
 type simFaults struct {
-	s       *sim
-	blocked map[[2]int]bool
-	weather time.Duration // how much later a message may come
-	breaks  int           // one of so many frames breaks its stream; 0: none does
-	strikes int
+	s        *sim
+	blocked  map[[2]int]bool
+	rejected map[[2]int]bool // a firewall refuses these connections
+	weather  time.Duration   // how much later a message may come
+	breaks   int             // one of so many frames breaks its stream; 0: none does
+	strikes  int
 }
 
 // cut reports whether nothing gets from one member to another.
 func (f *simFaults) cut(from, to *simMember) bool {
 	return f.blocked[[2]int{from.number, to.number}]
+}
+
+// refuses reports whether a dial is refused: by a firewall, or by a machine whose member is down.
+func (f *simFaults) refuses(from, to *simMember) bool {
+	return f.rejected[[2]int{from.number, to.number}] || !to.alive && !to.unpowered && !f.cut(from, to) && !f.cut(to, from)
+}
+
+// reject resets and refuses the connections between a member and most others. They take it for dead.
+func (f *simFaults) reject(m *simMember) {
+	f.note("refused connections")
+	for _, o := range f.s.members {
+		if !f.s.one(4) {
+			f.rejected[[2]int{m.number, o.number}], f.rejected[[2]int{o.number, m.number}] = true, true
+		}
+	}
+	for _, l := range f.s.linksOf(m) {
+		if l.up && f.refuses(l.from, l.peer) {
+			l.breakStream()
+		}
+	}
 }
 
 func (f *simFaults) unlucky() bool { return f.breaks > 0 && f.s.one(f.breaks) }
@@ -35,7 +56,7 @@ func (f *simFaults) offerDelay() time.Duration {
 }
 
 func (f *simFaults) begin() {
-	f.blocked = map[[2]int]bool{}
+	f.blocked, f.rejected = map[[2]int]bool{}, map[[2]int]bool{}
 	f.s.after(f.s.draw(300*time.Millisecond), f.step)
 }
 
@@ -61,7 +82,7 @@ func (f *simFaults) strike() {
 	if leader := s.leader(); leader != nil && s.one(3) {
 		m = leader
 	}
-	switch s.dice.IntN(20) {
+	switch s.dice.IntN(21) {
 	case 0, 1:
 		f.stop(m, false)
 	case 2, 3:
@@ -103,6 +124,8 @@ func (f *simFaults) strike() {
 		m.clock.skew(s.now, s.dice.Int64N(2*simFastest+1)-simFastest)
 	case 19:
 		f.strikeClient(s.clients[s.dice.IntN(len(s.clients))])
+	case 20:
+		f.reject(m)
 	}
 }
 
@@ -249,6 +272,7 @@ func (f *simFaults) start(m *simMember) bool {
 // heal mends the network.
 func (f *simFaults) heal() {
 	clear(f.blocked)
+	clear(f.rejected)
 	f.weather, f.breaks = 0, 0
 	for _, m := range f.s.living() {
 		for _, l := range f.s.linksOf(m) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"syscall"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -67,7 +68,8 @@ func (l *simLink) dial() {
 	l.epoch++
 	epoch := l.epoch
 	l.greeting = true
-	l.from.after(2*l.s.delay(), func() {
+	roundTrip := 2 * l.s.delay()
+	l.from.after(roundTrip, func() {
 		if l.epoch != epoch || l.parted {
 			return
 		}
@@ -76,12 +78,19 @@ func (l *simLink) dial() {
 				l.from.end(err)
 				return
 			}
-			l.greeting, l.queue, l.refused = false, frame.Frame{}, err
-			l.redial()
+			l.dialFailed(err, roundTrip)
 			return
 		}
 		l.pause = 0
 	})
+}
+
+func (l *simLink) dialFailed(err error, roundTrip time.Duration) {
+	if errors.Is(err, syscall.ECONNREFUSED) && l.why == bootstrap.SendsRaft {
+		l.from.inOrder(func(r *replica.Replica) error { r.DialRefused(l.to, roundTrip); return nil })
+	}
+	l.greeting, l.queue, l.refused = false, frame.Frame{}, err
+	l.redial()
 }
 
 func (l *simLink) redial() {
@@ -96,6 +105,9 @@ func (l *simLink) redial() {
 // greet shakes hands, as Node.greet and Node.reply do.
 func (l *simLink) greet() error {
 	a, b := l.from, l.s.byNode(l.to)
+	if b != nil && l.s.faults.refuses(a, b) {
+		return syscall.ECONNREFUSED
+	}
 	if b == nil || !b.alive || b.stopped || l.s.faults.cut(a, b) || l.s.faults.cut(b, a) {
 		return errors.New("nobody answers")
 	}

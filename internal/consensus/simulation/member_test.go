@@ -31,6 +31,8 @@ type simMember struct {
 	disk   *simDisk
 	clock  simClock
 
+	unpowered bool // its last crash was a power cut: its machine refuses no dial
+
 	alive   bool
 	stopped bool // SIGSTOP
 	gone    bool // it was removed, and knows it
@@ -415,6 +417,7 @@ func (m *simMember) leave(err error) {
 
 // crash is kill -9, or with torn a power cut.
 func (m *simMember) crash(torn bool) {
+	m.unpowered = torn
 	if m.alive {
 		m.s.oracle.stops(m)
 		m.alive, m.stopped = false, false

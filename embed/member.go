@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -75,6 +74,10 @@ var _ map[Member]struct{}
 // listened on, or one around raftlock.ErrLocked, ErrCorrupt, ErrWrongCluster, ErrRemoved
 // or ErrDiskLost. On an error nothing stays open.
 func Open(cfg Config) (*Member, error) {
+	return open(cfg, func(addr string) (net.Listener, error) { return listenSoon(context.Background(), addr) })
+}
+
+func open(cfg Config, bind listenFunc) (*Member, error) {
 	cfg.setDefaults()
 	if cfg.isClient() {
 		return openClient(&cfg)
@@ -90,10 +93,10 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, closeListeners(&cfg, fmt.Errorf("open data directory: %w", err))
 	}
-	if err := listenClient(&cfg); err != nil {
+	if err := listenClient(&cfg, bind); err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
-	transport, peers, err := listen(&cfg, certs)
+	transport, peers, err := listen(&cfg, certs, bind)
 	if err != nil {
 		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
 	}
@@ -125,11 +128,11 @@ func Open(cfg Config) (*Member, error) {
 	return m, nil
 }
 
-func listen(cfg *Config, certs *certificates) (*peerwire.Transport, *peerListener, error) {
+func listen(cfg *Config, certs *certificates, bind listenFunc) (*peerwire.Transport, *peerListener, error) {
 	listener := cfg.PeerListener
 	if listener == nil {
 		var err error
-		if listener, err = listenSoon(cfg.ListenPeer); err != nil {
+		if listener, err = bind(cfg.ListenPeer); err != nil {
 			return nil, nil, fmt.Errorf("listen for peers: %w", err)
 		}
 	}
@@ -143,20 +146,6 @@ func listen(cfg *Config, certs *certificates) (*peerwire.Transport, *peerListene
 		return nil, nil, errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
 	}
 	return transport, peers, nil
-}
-
-// listenSoon listens, and retries for half a second if the port is in use. A child process that
-// the host is starting keeps a copy of each socket until it runs its program. So a port can
-// outlive Close for a moment.
-func listenSoon(addr string) (net.Listener, error) {
-	const tries, pause = 25, 20 * time.Millisecond
-	for try := 1; ; try++ {
-		listener, err := net.Listen("tcp", addr)
-		if !errors.Is(err, syscall.EADDRINUSE) || try == tries {
-			return listener, err
-		}
-		<-time.After(pause)
-	}
 }
 
 // loopbackOnly is the transport of a member that has neither TLS nor Insecure.
@@ -186,8 +175,11 @@ func closeListeners(cfg *Config, why error) error {
 // error then names those that are missing, with address and reason. Beyond Open's errors
 // Start returns what ended the member, such as raftlock.ErrDiskLost. On an error nothing
 // stays open.
+//
+// Start also waits for names that DNS does not know yet, and its error says which. That
+// includes the names that this member listens at, for which Open fails at once.
 func Start(ctx context.Context, cfg Config) (*Member, error) {
-	m, err := Open(cfg)
+	m, err := open(cfg, listenWhenResolved(ctx, cfg.Logger))
 	if err != nil {
 		return nil, err
 	}

@@ -39,12 +39,12 @@ const (
 // listenClient listens for clients, if the configuration says where, and leaves
 // the listener and the address to tell in the configuration. Nothing is accepted
 // before there is a node.
-func listenClient(cfg *Config) error {
+func listenClient(cfg *Config, bind listenFunc) error {
 	if cfg.ClientListener == nil && cfg.ListenClient == "" {
 		return nil
 	}
 	if cfg.ClientListener == nil {
-		listener, err := listenSoon(cfg.ListenClient)
+		listener, err := bind(cfg.ListenClient)
 		if err != nil {
 			return fmt.Errorf("listen for clients: %w", err)
 		}

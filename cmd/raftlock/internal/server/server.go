@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/httpserver"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/base/dnswait"
 )
 
 // Server is the serve command.
@@ -159,7 +160,11 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 	hangUp := make(chan os.Signal, 1) // nobody reads it
 	signal.Notify(hangUp, syscall.SIGHUP)
 	defer signal.Stop(hangUp)
-	m, err := embed.Open(cfg)
+	ctx := cmd.Context()
+	m, err := dnswait.Retry(ctx, cfg.Logger, func() (*embed.Member, error) { return embed.Open(cfg) })
+	if errors.Is(err, context.Canceled) {
+		return nil // a signal has ended the wait
+	}
 	if err != nil {
 		return exit.New(exit.Failed, flagged(err))
 	}
@@ -173,7 +178,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	defer stopHTTP()
-	if err := announceAndWait(cmd.Context(), cmd.OutOrStdout(), cfg.Name, m); err != nil {
+	if err := announceAndWait(ctx, cmd.OutOrStdout(), cfg.Name, m); err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	if err := m.Close(); err != nil {

@@ -150,6 +150,11 @@ type Config struct {
 	// RequestTimeout bounds a call that waits for its commit, not counting the
 	// time in a lock's queue. Default 30 s, at least 10 ms.
 	RequestTimeout time.Duration
+	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
+	// of Limits and Snapshots, and the room for clients: see "Memory" in docs/operations.md.
+	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
+	// double the figure. Zero keeps the defaults, which need several GiB.
+	Memory int64
 	// Limits bound what callers may ask; those of the leader count.
 	Limits raftlock.Limits
 	// Snapshots bound the log, on disk and in memory. The zero value is right but
@@ -198,6 +203,7 @@ func (c *Config) setDefaults() {
 	for name, addr := range c.InitialCluster {
 		c.InitialCluster[name] = trimPort(addr)
 	}
+	c.fitMemory()
 	if c.Audit == nil && c.Logger != nil {
 		c.Audit = c.Logger.With("log", "audit")
 	}
@@ -252,6 +258,7 @@ func (c *Config) validate() error {
 	if c.Stream < client.StreamAuto || c.Stream > client.StreamOff {
 		fault("Stream", "must be client.StreamAuto, client.StreamOn or client.StreamOff")
 	}
+	c.validateMemory(fault)
 	c.validatePeerCheck(fault)
 	c.validateStandalone(fault)
 	c.validateListener(fault)

@@ -50,6 +50,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	s.peer.register(cmd, "peer", "other members")
 	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "what a peer's certificate must name: host, name (the member's name, too) or off; default: host")
 	s.guarding.register(cmd)
+	s.registerLimits(cmd)
 	f.BoolVar(&s.cfg.Insecure, "insecure", false, "allow connections from other machines without TLS and without a policy")
 	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca) or are on this machine")
 	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "length of a tick; a longer one slows failover and needs longer TTLs; default: 50ms")
@@ -160,6 +161,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 	hangUp := make(chan os.Signal, 1) // nobody reads it
 	signal.Notify(hangUp, syscall.SIGHUP)
 	defer signal.Stop(hangUp)
+	defer limitHeap(cfg.Memory)()
 	ctx := cmd.Context()
 	m, err := dnswait.Retry(ctx, cfg.Logger, func() (*embed.Member, error) { return embed.Open(cfg) })
 	if errors.Is(err, context.Canceled) {
@@ -218,7 +220,7 @@ func flagged(err error) error {
 		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:",
 		"config: TickInterval:", "--tick-interval:", "config: ElectionTicks:", "--election-ticks:",
 		"(or set Insecure)", "(or give --insecure)",
-	).Replace(err.Error()))
+	).Replace(withLimitFlags(err.Error())))
 }
 
 // checkHTTP applies the rule of the client port to --listen-http.

@@ -55,6 +55,8 @@ type Call struct {
 	// Unnamed says that the table cannot tell that two attempts are one call. So a refusal of one
 	// says nothing about the others.
 	Unnamed bool
+	// AwaitsLeader says that each attempt waits for a leader by itself, so a renewal needs no pause.
+	AwaitsLeader bool
 
 	Begun, Sent time.Time // when the call and its last attempt began
 
@@ -184,13 +186,10 @@ func (c *Call) backoff(f *failure.Failure) time.Duration {
 	}
 	pause := c.Bounded(c.Policy.Pause(c.Retries))
 	c.Retries++
-	switch {
-	case c.Op != Renew || f.Code == pb.ErrorCode_RATE_LIMITED:
-		return pause
-	case c.Retries == 1 && (c.Unsure || f.Sent):
+	if c.Op == Renew && f.Code != pb.ErrorCode_RATE_LIMITED && (c.AwaitsLeader || c.Retries == 1 && c.Unsure) {
 		return 0 // a leader that handed over may have held it back, and the TTL runs again
 	}
-	return max(0, pause-c.Clock.Now().Sub(c.Sent)) // the TTL has run during the attempt
+	return pause
 }
 
 // sleep reports whether the call goes on after the pause.

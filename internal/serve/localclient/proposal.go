@@ -30,6 +30,7 @@ type proposal struct {
 func (c *localClient) prepare(call *retry.Call) {
 	m := c.member
 	call.Policy, call.Clock, call.Closed, call.Timeout = c.policy.Load(), m.life.Clock, m.life.Ctx.Done(), m.cfg.RequestTimeout
+	call.AwaitsLeader = true
 }
 
 // run proposes the command. The caller must call recycle when it has read the answer.
@@ -68,9 +69,8 @@ func (p *proposal) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 		if p.Begun.IsZero() {
 			p.Begun = p.Sent.Add(-a.Spent) // it may have waited for the first start
 		}
-		f = new(*m.atClosing(f))
-		f.Sent, f.Cause = true, err
-		return f, p.advise(ctx, f)
+		f = m.atClosing(f)
+		return f.CausedBy(err), p.advise(ctx, f)
 	}
 	p.answered = a
 	m.countSuspends(&a.Reply, a.Reply.At, before)

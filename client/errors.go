@@ -91,6 +91,10 @@ var (
 	// another may be granted the lock.
 	ErrLockLost = errors.New("lock lost")
 
+	// ErrMaxHold is the cause, together with ErrLockLost, of a hold that has lasted
+	// as long as WithMaxHold allows.
+	ErrMaxHold = errors.New("it was held for the longest time allowed")
+
 	// ErrOutcomeUnknown is returned, together with ErrTimeout or
 	// ErrUnavailable, by a call whose command was sent and not answered: the
 	// cluster may have applied it, may still do so, or never. It is not a

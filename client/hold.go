@@ -12,10 +12,11 @@ import (
 type HoldOption func(*holdOptions)
 
 type holdOptions struct {
-	ttl time.Duration
-	req AcquireRequest
-	and []string // the other locks of a set
-	bad error    // the first option that makes no sense
+	ttl     time.Duration
+	maxHold time.Duration // 0 is no limit
+	req     AcquireRequest
+	and     []string // the other locks of a set
+	bad     error    // the first option that makes no sense
 }
 
 // WithTTL sets how long the lock outlives a holder that has died. The default is 30 s.
@@ -62,6 +63,21 @@ func WithWait(longest time.Duration) HoldOption {
 // the client still retries, for about 20 s: give the context a deadline if that is too long.
 func NoWait() HoldOption {
 	return func(o *holdOptions) { o.req.Wait, o.req.WaitTimeout = false, 0 }
+}
+
+// WithMaxHold keeps work that hangs from blocking others for ever. When the lock has been held
+// for d, the work's context ends with a cause around ErrMaxHold and ErrLockLost, and the renewals
+// stop. The wait for the lock does not count.
+//
+// The lock is released when the work returns. If the work ignores its context, the lock expires
+// within one TTL, and another holder runs beside it: check the token. Lead waits for its turn again.
+func WithMaxHold(d time.Duration) HoldOption {
+	return func(o *holdOptions) {
+		if d <= 0 {
+			o.refuse("max_hold", d, "must be positive")
+		}
+		o.maxHold = d
+	}
 }
 
 // WithPriority sets the place in the queue: higher first, equal ones in order of
@@ -175,6 +191,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 				err = o.explain(set.handOver(nil), 0)
 			}
 			if err == nil {
+				set.limit(o.maxHold)
 				return h, nil
 			}
 			o.releaseInTime(ctx, set, begun)

@@ -613,3 +613,39 @@ func TestReleaseWithTheContextOfItsOwnHold(t *testing.T) {
 		}
 	})
 }
+
+func TestMaxHoldFreesTheLocksOfHungWork(t *testing.T) {
+	const limit, ttl = time.Minute, 5 * time.Second
+	type work = func(context.Context, int64) error
+	opts := []client.HoldOption{client.WithMaxHold(limit), client.WithTTL(ttl), client.And("b")}
+	for name, run := range map[string]func(context.Context, client.Client, work) error{
+		"Do": func(ctx context.Context, c client.Client, fn work) error { return client.Do(ctx, c, "a", fn, opts...) },
+		"Once": func(ctx context.Context, c client.Client, fn work) error {
+			_, err := client.Once(ctx, c, "a", time.Hour, fn, opts...)
+			return err
+		},
+		"Hold": func(ctx context.Context, c client.Client, fn work) error {
+			h, err := client.Hold(ctx, c, "a", opts...)
+			if err != nil {
+				return err
+			}
+			return errors.Join(fn(h.Context(), h.Token()), h.Release(ctx))
+		},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			cl := c.Client()
+			must[*client.AcquireResult](t)(cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "first", TTL: 2 * limit}))
+			err := run(t.Context(), cl, func(ctx context.Context, _ int64) error {
+				begun := time.Now()
+				<-ctx.Done()
+				equal(t, name+": the time of the work", time.Since(begun), limit)
+				time.Sleep(ttl + time.Second)
+				isFree(t, cl, "a")
+				isFree(t, cl, "b")
+				return nil
+			})
+			is(t, name, err, client.ErrMaxHold, client.ErrLockLost)
+			is(t, "no time", client.Do(t.Context(), cl, "a", nothing, client.WithMaxHold(0)), client.ErrInvalidArgument)
+		})
+	}
+}

@@ -217,3 +217,5 @@ func equal(t *testing.T, what string, got, want any) {
 		t.Errorf("%s is %v, want %v", what, got, want)
 	}
 }
+
+func nothing(context.Context, int64) error { return nil }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -192,5 +193,17 @@ func (s holderSet) each(call func(*holder) error) error {
 func (s holderSet) onEnd(end context.CancelCauseFunc) {
 	for _, l := range s {
 		l.onEnd(end)
+	}
+}
+
+// limit ends all leases after d, unless that is 0.
+func (s holderSet) limit(d time.Duration) {
+	if d == 0 {
+		return
+	}
+	for _, l := range s {
+		alarm := l.clock.Agenda().Alarm(func() { l.end(fmt.Errorf("%w: %w, %v", ErrLockLost, ErrMaxHold, d)) })
+		alarm.Set(d)
+		l.onEnd(func(error) { alarm.Stop() })
 	}
 }

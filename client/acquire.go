@@ -25,6 +25,7 @@ type acquisition struct {
 	patient bool   // it goes on through an outage
 	unknown bool   // a call may have left a grant
 	holder  string // as a late answer has named it
+	warned  time.Time
 }
 
 // take takes one lock, and starts its renewals.
@@ -106,7 +107,9 @@ func (a *acquisition) goesOn(ctx context.Context, err error, asked time.Time) bo
 		k.giveUp(ctx)
 		a.pending = newPending(k.client, &a.req, true)
 	}
+	a.patient = a.patient || k.report.Queued() && !a.leads
 	if a.patient && (hasExpired(err) || isTransient(err) || timedOut(err) && !wasEndedBy(ctx, err)) {
+		a.warn(ctx, k, err)
 		return true
 	}
 	return spent || isPaused(err) || outlasted && ctx.Err() == nil
@@ -174,4 +177,12 @@ func asTimeout(ctx context.Context, err error) error {
 		return endedAfter(ctx, err)
 	}
 	return err
+}
+
+// warn tells of an outage that no error will end, at most once a minute.
+func (a *acquisition) warn(ctx context.Context, k *pendingAcquire, err error) {
+	if logger := loggerOf(k.client, k.report.Host()); logger != nil && a.req.WaitTimeout == 0 && ctx.Err() == nil && a.clock.Now().Sub(a.warned) >= logInterval {
+		a.warned = a.clock.Now()
+		logger.WarnContext(ctx, "cannot reach the cluster; the call keeps waiting for its lock", "lock", a.req.LockID, "error", err)
+	}
 }

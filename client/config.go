@@ -69,7 +69,7 @@ type Config struct {
 	// fails after it was sent is taken for one that never was.
 	DialOptions []grpc.DialOption
 
-	// Logger gets the failures that no call returns: Lead logs there that it
+	// Logger gets the failures that no call returns: Lead and waiting holds log there that they
 	// cannot reach the cluster. It also gets TLSFiles that are renewed, broken, or
 	// about to expire. Nil is silent.
 	Logger *slog.Logger

@@ -16,6 +16,7 @@ type holdOptions struct {
 	maxHold time.Duration // 0 is no limit
 	req     AcquireRequest
 	and     []string // the other locks of a set
+	leads   bool     // Lead outlasts outages by itself, and warns in its own words
 	bad     error    // the first option that makes no sense
 }
 
@@ -42,9 +43,11 @@ func WithTTL(ttl time.Duration) HoldOption {
 }
 
 // WithWait sets how long Hold tries to get the lock, 24 h at most. The default is to wait in
-// the queue until the context ends.
+// the queue until the context ends, also through an outage of all members. Without WithWait,
+// an outage is an error only if the call has not reached the queue, or if the client's
+// RetryPolicy is not the default one.
 //
-// Hold keeps trying during an outage. If a grant expires before Hold can return it, Hold
+// With WithWait, Hold keeps trying during an outage. If a grant expires before Hold can return it, Hold
 // starts over. When the time is up, the error is ErrTimeout. If another client holds the lock,
 // the error is also ErrLockHeld.
 //

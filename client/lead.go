@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// logInterval is the least time between two warnings of one Lead.
+	// logInterval is the least time between two warnings of one call.
 	logInterval = time.Minute
 )
 
@@ -54,7 +54,7 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 	case !o.req.Wait || o.req.WaitTimeout != 0:
 		return badArgument("Lead", "wait", o.req.WaitTimeout, "Lead waits until its context ends; use Do with NoWait or WithWait")
 	}
-	o.req.Metadata = markedAsLead(o.req.Metadata)
+	o.req.Metadata, o.leads = markedAsLead(o.req.Metadata), true
 	candidate := candidate{options: o, client: c, clock: clock.Of(c)}
 	for {
 		h, err := candidate.await(ctx)
@@ -137,11 +137,13 @@ func (c *candidate) warn(ctx context.Context, err error) {
 	logger.WarnContext(ctx, message, "lock", c.options.req.LockID, "error", err)
 }
 
-// loggerOf returns the logger of a client, nil if it has none. The interfaces of this
+// loggerOf returns the first logger that one of the clients has, or nil. The interfaces of this
 // package cannot get another method.
-func loggerOf(c RaftLockClient) *slog.Logger {
-	if logs, ok := c.(interface{ Logger() *slog.Logger }); ok {
-		return logs.Logger()
+func loggerOf(clients ...any) *slog.Logger {
+	for _, c := range clients {
+		if logs, ok := c.(interface{ Logger() *slog.Logger }); ok && logs.Logger() != nil {
+			return logs.Logger()
+		}
 	}
 	return nil
 }

@@ -29,7 +29,11 @@ type acquisition struct {
 }
 
 // take takes one lock, and starts its renewals.
-func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (*holder, error) {
+func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Time) (_ *holder, err error) {
+	if outer := holderIn(ctx, o.req.LockID); outer != nil {
+		explain := outer.watchNested(ctx, o.req.Wait)
+		defer func() { err = explain(err) }()
+	}
 	within := o.req.WaitTimeout
 	a := acquisition{holdOptions: o, clock: clock.Of(c), begun: begun, pending: newPending(c, &o.req, true), patient: within != 0}
 	call := ctx

@@ -152,10 +152,12 @@ func afterWork(ctx context.Context, c clock.Clock, end func(context.Context) err
 
 // heldContext is the context of work under a handle's lock.
 func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, handle LockHandle) context.Context {
+	var set holderSet
 	if own, ok := handle.(*lockHandle); ok {
-		own.last().onEnd(cancel) // only the lease corrects its timer after a sleep
+		set = holderSet{own.last()}
+		set.onEnd(cancel) // only the lease corrects its timer after a sleep
 	}
-	return &workContext{work, outerWork(parent), func() {
+	return &workContext{work, outerWork(parent), set, func() {
 		if !handle.IsHeld() {
 			cancel(errExpired)
 		}

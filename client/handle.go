@@ -204,7 +204,11 @@ func (h *lockHandle) takeTurn(ctx context.Context, wait bool) error {
 	}
 }
 
-func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) (*holder, error) {
+func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) (_ *holder, err error) {
+	if outer := holderIn(ctx, h.lockID); outer != nil {
+		explain := outer.watchNested(ctx, wait)
+		defer func() { err = explain(err) }()
+	}
 	if h.IsHeld() {
 		return nil, h.heldError()
 	}

@@ -186,7 +186,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		if err == nil {
 			work, cancel := context.WithCancelCause(parent)
 			set.onEnd(cancel)
-			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{work, outerWork(parent), set.look}}
+			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{Context: work, outer: outerWork(parent), set: set}}
 			if check != nil {
 				set.guard(func() { err = check(h) })
 			}
@@ -256,49 +256,4 @@ func (h *Held) Release(ctx context.Context) error {
 		return lost
 	}
 	return err
-}
-
-// workContext is the context of work under a lock. Whoever asks it looks at the
-// clock: a timer alone tells a process that was stopped too late.
-// It is used by pointer: comparing two values would panic.
-type workContext struct {
-	context.Context
-	outer   *workContext // of work under another lock, whose end ends this one; may be nil
-	lookOwn func()
-}
-
-// workKey finds the nearest workContext, also through contexts that were derived from it.
-type workKey struct{}
-
-// outerWork returns the work under a lock that parent belongs to, or nil.
-func outerWork(parent context.Context) *workContext {
-	outer, ok := parent.Value(workKey{}).(*workContext)
-	if !ok || parent.Done() == nil {
-		return nil
-	}
-	return outer
-}
-
-func (c *workContext) Value(key any) any {
-	if key == (workKey{}) {
-		return c
-	}
-	return c.Context.Value(key)
-}
-
-func (c *workContext) look() {
-	if c.outer != nil {
-		c.outer.look()
-	}
-	c.lookOwn()
-}
-
-func (c *workContext) Done() <-chan struct{} {
-	c.look()
-	return c.Context.Done()
-}
-
-func (c *workContext) Err() error {
-	c.look()
-	return c.Context.Err()
 }

@@ -119,17 +119,6 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	return true, nil
 }
 
-// ended says why the context has ended, nil if it has not. The error is both its cause
-// and, unless the lock was lost, its Err.
-func (c *workContext) ended() error {
-	err := c.Err()
-	cause := context.Cause(c)
-	if err == nil || errors.Is(cause, ErrLockLost) || errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
-
 // checkPeriod finds out whether the cluster would take the period as a TTL. It renews a
 // grant that does not exist: the cluster checks the TTL first.
 func (j *job) checkPeriod(ctx context.Context) error {

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// workContext is the context of work under a lock. Whoever asks it looks at the
+// clock: a timer alone tells a process that was stopped too late.
+// It is used by pointer: comparing two values would panic.
+type workContext struct {
+	context.Context
+	outer   *workContext // of work under another lock, whose end ends this one; may be nil
+	set     holderSet    // empty under a handle of the program
+	lookOwn func()       // nil unless the work is under a handle
+}
+
+// workKey finds the nearest workContext, also through contexts that were derived from it.
+type workKey struct{}
+
+// outerWork returns the work under a lock that parent belongs to, or nil.
+func outerWork(parent context.Context) *workContext {
+	outer, ok := parent.Value(workKey{}).(*workContext)
+	if !ok || parent.Done() == nil {
+		return nil
+	}
+	return outer
+}
+
+func (c *workContext) Value(key any) any {
+	if key == (workKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+func (c *workContext) look() {
+	if c.outer != nil {
+		c.outer.look()
+	}
+	if c.set.look(); c.lookOwn != nil {
+		c.lookOwn()
+	}
+}
+
+func (c *workContext) Done() <-chan struct{} {
+	c.look()
+	return c.Context.Done()
+}
+
+func (c *workContext) Err() error {
+	c.look()
+	return c.Context.Err()
+}
+
+// ended says why the context has ended, nil if it has not. The error is both its cause
+// and, unless the lock was lost, its Err.
+func (c *workContext) ended() error {
+	err := c.Err()
+	cause := context.Cause(c)
+	if err == nil || errors.Is(cause, ErrLockLost) || errors.Is(cause, err) {
+		return cause
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}

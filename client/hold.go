@@ -28,8 +28,8 @@ type holdOptions struct {
 // retries, and disks that write in less than a thirtieth of the TTL. If the cluster loses
 // its leader, the outage lasts until another one serves. Slow disks make that election longer.
 //
-// A firewall or a proxy may silently drop all open connections. That outage lasts until
-// Config.KeepAlive finds them dead: up to 35 s by default.
+// A firewall may silently drop all open connections, or a member may freeze behind a load balancer.
+// The client connects again after 2 s of silence, so a TTL of 10 s outlasts that.
 //
 // With a shorter TTL, or without retries, a member that hangs can cost the lock. The holder is
 // still told first.

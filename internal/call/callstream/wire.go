@@ -41,7 +41,7 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	s.mu.Unlock()
 	others.Go(func() {
 		if s.write(ctx, wire) != nil {
-			s.shut() // the reader learns why, after the replies that have come
+			s.Shut() // the reader learns why, after the replies that have come
 		}
 	})
 	close(greeted)
@@ -58,13 +58,13 @@ func (s *Stream) watch(ctx context.Context, conn *grpc.ClientConn, greeted <-cha
 	conn.WaitForStateChange(ctx, connectivity.Ready)
 	select {
 	case <-greeted:
-		s.shut()
+		s.Shut()
 	case <-ctx.Done():
 	}
 }
 
-// shut closes the stream to new calls. Open calls go on.
-func (s *Stream) shut() {
+// Shut closes the stream to new calls. Open calls go on.
+func (s *Stream) Shut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open.Store(false)
@@ -73,7 +73,7 @@ func (s *Stream) shut() {
 
 // stopIfSpent ends a stream that is shut, if nobody waits for a reply. s.mu is held.
 func (s *Stream) stopIfSpent() {
-	if s.open.Load() {
+	if s.open.Load() || !s.mu.greeted {
 		return
 	}
 	spent := true

@@ -114,6 +114,9 @@ func (c *Client) hearHeaders(e *endpoint, from ...metadata.MD) string {
 	if ttl, _ := time.ParseDuration(told(ttlHeader, from...)); why == "" && ttl > 0 { // an older member tells none
 		c.defaultTTL.Store(int64(ttl))
 	}
+	if isFromProxy(from...) {
+		e.proxied.Store(true)
+	}
 	return why
 }
 
@@ -133,7 +136,7 @@ func (x *exchange) supervise(ctx context.Context, conn lane, size int, await fun
 			untilPing = 0 // if the member is silent, the usual ping would come too late to keep the place
 		}
 		var leave func()
-		ctx, leave = c.waitingAt(ctx, e, conn, size, untilPing)
+		ctx, leave = c.waitingAt(ctx, e, conn, size, x.Wait > 0, untilPing)
 		defer leave()
 	}
 	ctx, sent := withMark(ctx)
@@ -157,6 +160,10 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 	if why, ok := context.Cause(ctx).(silence); ok {
 		x.moves, x.moveTo = x.moves+1, why.serves
 		return unanswered(pb.ErrorCode_UNAVAILABLE, sent || x.Wait > 0, why.Error())
+	}
+	if errors.Is(context.Cause(ctx), errResend) {
+		x.moveTo = x.at
+		return unanswered(pb.ErrorCode_UNAVAILABLE, true, errResend.Error())
 	}
 	f, unfit := failureOfStatus(err, sent)
 	timedOut := f.Code == pb.ErrorCode_TIMEOUT

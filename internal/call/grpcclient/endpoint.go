@@ -27,8 +27,9 @@ type endpoint struct {
 	users   int
 	retired bool
 
-	health health
-	woken  atomic.Int64 // when its reconnecting was last hurried, by the pool's clock
+	health  health
+	proxied atomic.Bool  // see proxyLimit
+	woken   atomic.Int64 // when its reconnecting was last hurried, by the pool's clock
 
 	waits atomic.Int32 // the attempts that may keep a place on the first connection for long
 

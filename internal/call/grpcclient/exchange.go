@@ -162,8 +162,10 @@ func (x *exchange) advise(f *failure.Failure) retry.Advice {
 	switch {
 	case x.bounded.Err() != nil:
 		return retry.Never
-	case f.Interrupted, x.waitsOut(f):
+	case f.Interrupted, x.moveTo == x.at, x.waitsOut(f):
 		return retry.Uncounted
+	case broken && x.moveTo == nil && x.took >= pingInterval && x.Policy.MaxRetries > 0:
+		return retry.Uncounted // a proxy may have ended a wait for changes
 	}
 	return retry.ByPolicy
 }

@@ -68,12 +68,14 @@ type waitingAttempt struct {
 	ctx      context.Context
 	size     int         // of its request
 	arriving atomic.Bool // its answer has begun to arrive
+	since    time.Time
+	resend   context.CancelCauseFunc // nil unless it is a wait
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
 // the member falls silent. Pings begin after untilPing. If others wait there already, only
 // an untilPing of 0 makes them begin sooner. The caller must call leave.
-func (c *Client) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, untilPing time.Duration) (_ context.Context, leave func()) {
+func (c *Client) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, waits bool, untilPing time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pingers[conn]
@@ -85,10 +87,13 @@ func (c *Client) waitingAt(ctx context.Context, e *endpoint, conn lane, size int
 	} else if untilPing == 0 && p.first.Stop() {
 		p.first.Reset(0)
 	}
-	attempt := &waitingAttempt{ctx: ctx, size: size}
+	attempt := &waitingAttempt{ctx: ctx, size: size, since: c.clock.Now()}
 	wait := p.waits.PushBack(attempt)
 	p.latest = ctx
 	ctx, cancel := context.WithCancelCause(context.WithValue(ctx, arrivingKey{}, &attempt.arriving))
+	if waits {
+		attempt.resend = cancel
+	}
 	stop := context.AfterFunc(p.ctx, func() { cancel(context.Cause(p.ctx)) })
 	return ctx, func() {
 		answered := !c.ranOut(ctx)
@@ -162,6 +167,7 @@ func (c *Client) keepPinging(e *endpoint, p *pinger) {
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)
+		e.resendOld(p, c.clock.Now())
 		for _, other := range c.pool.snapshot() { // a long wait makes no call that would reconnect
 			other.connect()
 			if !other.ready(laneCalls) {

@@ -19,7 +19,7 @@ const maxRedirects = 5
 type routeState struct {
 	at      *endpoint   // of the attempt; nil between rounds
 	rest    []*endpoint // of the round
-	moveTo  *endpoint   // serves in the place of at, which has fallen silent
+	moveTo  *endpoint   // takes over an attempt that this client has ended; it may be at
 	reasons []reason    // of the round
 	cutOff  bool        // the call's time or context has ended the round
 
@@ -76,7 +76,7 @@ func (x *exchange) next(_ context.Context, f *failure.Failure) bool {
 	x.rest = x.remaining(f)
 	to := x.redirect(f)
 	x.rest = append(to, slices.DeleteFunc(x.rest, func(e *endpoint) bool { return slices.Contains(to, e) })...)
-	return x.advance(to == nil || x.moveTo != nil)
+	return x.advance(to == nil || x.moveTo != nil && x.moveTo != x.at)
 }
 
 // remaining returns the endpoints that a round tries next.
@@ -85,6 +85,9 @@ func (x *exchange) next(_ context.Context, f *failure.Failure) bool {
 //   - After a long attempt, the old order is out of date. The endpoints are ranked again.
 //   - After a short one, the round skips those that are not connected, if another round follows.
 func (x *exchange) remaining(f *failure.Failure) []*endpoint {
+	if x.moveTo == x.at {
+		x.reasons = nil // nothing has failed, and such a round can last for hours
+	}
 	if f.Interrupted && x.moveTo == nil && x.took >= retry.ClaimWithin && len(x.rest) > 0 {
 		x.reasons = nil // such a round can last for hours
 		x.noteFailure(f)

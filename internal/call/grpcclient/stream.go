@@ -43,12 +43,16 @@ func (p *pool) offerStream(ctx context.Context, e *endpoint) {
 	if last := e.stream.Load(); last != nil {
 		e.earlier = slices.DeleteFunc(append(e.earlier, last), isDone)
 	}
-	e.stream.Store(callstream.Open(ctx, conn, func(cluster, leader string) error {
+	stream := callstream.Open(ctx, conn, func(cluster, leader string) error {
 		if why := p.heard(e, cluster, leader); why != "" {
 			return errors.New(why)
 		}
 		return nil
-	}))
+	})
+	if e.proxied.Load() {
+		p.clock.AfterFunc(proxyLimit, stream.Shut)
+	}
+	e.stream.Store(stream)
 }
 
 // wantsStream reports whether it is time for a new stream. The pool's mutex is held.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -421,4 +422,13 @@ func TestAClusterThatWasReplaced(t *testing.T) {
 		}
 		must[*client.AcquireResult](t)(s.dial(0, 1, 2).Acquire(ctx, &client.AcquireRequest{LockID: "new", ClientID: "one"}))
 	})
+}
+
+// withoutWaited makes grants look like those of an older member, so that the client must read their end.
+func withoutWaited(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	err := invoke(ctx, method, req, reply, conn, opts...)
+	if grant, ok := reply.(*pb.AcquireResponse); ok {
+		grant.Waited = nil
+	}
+	return err
 }

@@ -3,12 +3,16 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -646,6 +650,50 @@ func TestMaxHoldFreesTheLocksOfHungWork(t *testing.T) {
 			})
 			is(t, name, err, client.ErrMaxHold, client.ErrLockLost)
 			is(t, "no time", client.Do(t.Context(), cl, "a", nothing, client.WithMaxHold(0)), client.ErrInvalidArgument)
+		})
+	}
+}
+
+func TestHoldsBehindAWrapperShareATimerAndCountLosses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const holds, ttl = 100, 24 * time.Second
+		c := testcluster.New(t, 1, testcluster.WithGRPC())
+		cfg := c.ClientConfig()
+		cfg.EnableMetrics = true
+		cl := must[client.Client](t)(client.Dial(cfg))
+		defer cl.Close()
+		for i := range holds {
+			must[*client.Held](t)(client.Hold(t.Context(), struct{ client.Client }{cl}, fmt.Sprint(i), client.WithTTL(ttl)))
+		}
+		time.Sleep(ttl/3 - 400*time.Millisecond) // only holds on one timer renew so early
+		equal(t, "the renewals", int(cl.GetMetrics().GetSuccessCount("Renew")), holds)
+		c.Crash(0)
+		time.Sleep(ttl)
+		equal(t, "the losses", int(cl.GetMetrics().(metrics.ClientSource).Measured().LocksLost), holds)
+	})
+}
+
+func TestHandOverNeedsNoRead(t *testing.T) {
+	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithGRPC())
+			cfg := c.ClientConfig()
+			cfg.Stream = mode
+			cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(
+				func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+					if method == pb.RaftLock_GetLockInfo_FullMethodName {
+						t.Errorf("mode %v: the client reads the lock", mode)
+					}
+					return invoke(ctx, method, req, reply, conn, opts...)
+				}))
+			cl := c.Dial(cfg)
+			must[*client.AcquireResult](t)(cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "first", TTL: 5 * time.Second}))
+			time.Sleep(time.Second) // the stream opens
+			h := must[*client.Held](t)(client.Hold(t.Context(), cl, "a"))
+			if early := info(t, c.Client(), "a").ExpiresAt.Sub(h.Lock().ExpiresAt); early < 0 || early > 200*time.Millisecond {
+				t.Errorf("mode %v: the grant ends %v early", mode, early)
+			}
+			succeeds(t, h.Release(t.Context()))
 		})
 	}
 }

@@ -226,7 +226,7 @@ func (s *served) leaderlessAtTheGrant(outage time.Duration) client.Client {
 	}
 	c := must[client.Client](s.t)(client.Dial(client.Config{
 		Endpoints:   []string{addressOf(0), addressOf(1), addressOf(2)},
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(fail)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(s.dialler), grpc.WithChainUnaryInterceptor(withoutWaited, fail)},
 	}))
 	s.t.Cleanup(func() { _ = c.Close() })
 	return c

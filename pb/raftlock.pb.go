@@ -432,8 +432,12 @@ type AcquireResponse struct {
 	QueuePosition int32 `protobuf:"varint,5,opt,name=queue_position,json=queuePosition,proto3" json:"queue_position,omitempty"`
 	// A guess of the time until the grant.
 	EstimatedWaitDuration *durationpb.Duration `protobuf:"bytes,6,opt,name=estimated_wait_duration,json=estimatedWaitDuration,proto3" json:"estimated_wait_duration,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// For a grant to a request with `wait`: how long the member had the request before it
+	// read `lock.remaining`. Count the grant's end from when you sent the request, plus 98 % of
+	// this, because clocks differ. Older members do not set it.
+	Waited        *durationpb.Duration `protobuf:"bytes,100,opt,name=waited,proto3" json:"waited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcquireResponse) Reset() {
@@ -504,6 +508,13 @@ func (x *AcquireResponse) GetQueuePosition() int32 {
 func (x *AcquireResponse) GetEstimatedWaitDuration() *durationpb.Duration {
 	if x != nil {
 		return x.EstimatedWaitDuration
+	}
+	return nil
+}
+
+func (x *AcquireResponse) GetWaited() *durationpb.Duration {
+	if x != nil {
+		return x.Waited
 	}
 	return nil
 }
@@ -3056,14 +3067,15 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x05asker\x18n \x01(\x04R\x05asker\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xeb\x02\n" +
 	"\x0fAcquireResponse\x12\x1a\n" +
 	"\bacquired\x18\x01 \x01(\bR\bacquired\x12\"\n" +
 	"\x04lock\x18\x02 \x01(\v2\x0e.raftlock.LockR\x04lock\x12>\n" +
 	"\x0ebackoff_advice\x18\x03 \x01(\v2\x17.raftlock.BackoffAdviceR\rbackoffAdvice\x12+\n" +
 	"\x05error\x18\x04 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\x12%\n" +
 	"\x0equeue_position\x18\x05 \x01(\x05R\rqueuePosition\x12Q\n" +
-	"\x17estimated_wait_duration\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x15estimatedWaitDuration\"\x8e\x01\n" +
+	"\x17estimated_wait_duration\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x15estimatedWaitDuration\x121\n" +
+	"\x06waited\x18d \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\x8e\x01\n" +
 	"\x0eReleaseRequest\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x18\n" +
@@ -3396,83 +3408,84 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	31, // 7: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
 	2,  // 8: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
 	43, // 9: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	2,  // 10: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
-	43, // 11: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
-	27, // 12: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
-	2,  // 13: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
-	28, // 14: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
-	2,  // 15: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
-	26, // 16: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	43, // 17: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
-	28, // 18: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	43, // 19: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
-	43, // 20: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	43, // 21: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	2,  // 22: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
-	2,  // 23: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	31, // 24: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	32, // 25: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	34, // 26: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	35, // 27: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
-	21, // 28: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
-	43, // 29: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
-	1,  // 30: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	35, // 31: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	44, // 32: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	44, // 33: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	38, // 34: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	44, // 35: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 36: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	39, // 37: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	43, // 38: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	44, // 39: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 40: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	30, // 41: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	40, // 42: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	44, // 43: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	43, // 44: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	29, // 45: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
-	44, // 46: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	43, // 47: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
-	41, // 48: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
-	44, // 49: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	44, // 50: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	43, // 51: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	43, // 52: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	42, // 53: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	44, // 54: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	43, // 55: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 56: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	43, // 57: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	44, // 58: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	33, // 59: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 60: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 61: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 62: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 63: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 64: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 65: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 66: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 67: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 68: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	22, // 69: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	24, // 70: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 71: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 72: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 73: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 74: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 75: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 76: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 77: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 78: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 79: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	23, // 80: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	25, // 81: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	71, // [71:82] is the sub-list for method output_type
-	60, // [60:71] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	43, // 10: raftlock.AcquireResponse.waited:type_name -> google.protobuf.Duration
+	2,  // 11: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
+	43, // 12: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
+	27, // 13: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
+	2,  // 14: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
+	28, // 15: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
+	2,  // 16: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
+	26, // 17: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
+	43, // 18: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	28, // 19: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
+	43, // 20: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
+	43, // 21: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	43, // 22: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	2,  // 23: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
+	2,  // 24: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
+	31, // 25: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	32, // 26: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	34, // 27: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	35, // 28: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	21, // 29: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
+	43, // 30: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	1,  // 31: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	35, // 32: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	44, // 33: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	44, // 34: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	38, // 35: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	44, // 36: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 37: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	39, // 38: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	43, // 39: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	44, // 40: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 41: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	30, // 42: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	40, // 43: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	44, // 44: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	43, // 45: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	29, // 46: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	44, // 47: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	43, // 48: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	41, // 49: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	44, // 50: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	44, // 51: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	43, // 52: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	43, // 53: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	42, // 54: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	44, // 55: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	43, // 56: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 57: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	43, // 58: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	44, // 59: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	33, // 60: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 61: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 62: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 63: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 64: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 65: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 66: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 67: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 68: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 69: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	22, // 70: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	24, // 71: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 72: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 73: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 74: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 75: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 76: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 77: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 78: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 79: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 80: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	23, // 81: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	25, // 82: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	72, // [72:83] is the sub-list for method output_type
+	61, // [61:72] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }

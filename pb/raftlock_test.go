@@ -17,7 +17,7 @@ var fieldsOf = map[string]string{
 		7 metadata:map<string, string>, 8 request_id:string, 100 attempt:int32, 101 weight:int32, 102 limit:int32,
 		103 waited:Duration, 110 asker:uint64`,
 	"AcquireResponse": `1 acquired:bool, 2 lock:Lock, 3 backoff_advice:BackoffAdvice, 4 error:ErrorDetail, 5 queue_position:int32,
-		6 estimated_wait_duration:Duration`,
+		6 estimated_wait_duration:Duration, 100 waited:Duration`,
 	"ReleaseRequest":        `1 lock_id:string, 2 client_id:string, 3 version:int64, 100 force:bool, 101 reason:string`,
 	"ReleaseResponse":       `1 released:bool, 2 error:ErrorDetail, 3 waiter_promoted:bool`,
 	"RenewRequest":          `1 lock_id:string, 2 client_id:string, 3 version:int64, 4 new_ttl:Duration`,

@@ -120,7 +120,10 @@ type Replies struct {
 	// Counts the member's messages on this stream from 1. It is 0 if the sender does not count.
 	// End the stream at any other number than the next. Tags are used again, so a message that
 	// a proxy has doubled could grant the lock of another call.
-	Number        uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
+	Number uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
+	// Pairs of a tag and its `waited` in nanoseconds, as in AcquireResponse. The Granted item of
+	// that tag is in this message, or follows.
+	Waited        []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -190,6 +193,13 @@ func (x *Replies) GetNumber() uint64 {
 	return 0
 }
 
+func (x *Replies) GetWaited() []int64 {
+	if x != nil {
+		return x.Waited
+	}
+	return nil
+}
+
 var File_pb_stream_proto protoreflect.FileDescriptor
 
 const file_pb_stream_proto_rawDesc = "" +
@@ -198,13 +208,14 @@ const file_pb_stream_proto_rawDesc = "" +
 	"\bRequests\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
-	"\x05asker\x18\x03 \x01(\x04R\x05asker\"}\n" +
+	"\x05asker\x18\x03 \x01(\x04R\x05asker\"\x95\x01\n" +
 	"\aReplies\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\bR\x04last\x12\x16\n" +
-	"\x06number\x18\x05 \x01(\x04R\x06number2:\n" +
+	"\x06number\x18\x05 \x01(\x04R\x06number\x12\x16\n" +
+	"\x06waited\x18\x06 \x03(\x03R\x06waited2:\n" +
 	"\x05Calls\x121\n" +
 	"\x04Open\x12\x12.raftlock.Requests\x1a\x11.raftlock.Replies(\x010\x01B!Z\x1fgithub.com/raftlock/raftlock/pbb\x06proto3"
 

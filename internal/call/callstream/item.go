@@ -66,6 +66,7 @@ type Reply struct {
 	Version, Floor int64
 	AcquiredAt     int64 // microseconds since 1970, or 0
 	Remaining      time.Duration
+	Waited         time.Duration // before Remaining was read; 0 if it is not told
 	Metadata       map[string]string
 
 	Promoted bool              // Released

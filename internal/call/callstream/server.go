@@ -86,6 +86,7 @@ type session struct {
 		out             outbox
 		open            [2 * window]bool // by tag: the writer has not taken the reply yet
 		replied         []int32          // the tags in out
+		waited          []int64          // of the grants in out; see pb.Replies
 		answers         bool             // out has a reply that is not Declined
 		busy            map[int32]*worker
 		idle            []*worker
@@ -311,6 +312,9 @@ func (x *session) queue(reply *Reply) {
 	out.last = appendReply(out.last, reply)
 	out.added()
 	x.mu.replied = append(x.mu.replied, reply.tag)
+	if reply.Waited > 0 {
+		x.mu.waited = append(x.mu.waited, int64(reply.tag), int64(reply.Waited))
+	}
 	x.mu.answers = x.mu.answers || reply.Kind != Declined
 	x.countUnsent(out.bytes - before)
 	x.countCalls(len(out.full) - full)
@@ -319,6 +323,7 @@ func (x *session) queue(reply *Reply) {
 // delivery is what the writer sends at a time.
 type delivery struct {
 	frames [][]byte
+	waited []int64
 	bytes  int
 	last   bool // each call that was made has its reply now, and no more are made
 	// headers is false if calls were only declined. Their caller may be one that the gate would refuse.
@@ -365,6 +370,7 @@ func (x *session) send(d delivery, sent *counter, limit clock.Timer) error {
 	for i, items := range d.frames {
 		limit.Reset(sendLimit)
 		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: d.last && i == len(d.frames)-1, Number: sent.next()}
+		frame.Waited, d.waited = d.waited, nil
 		if err := x.wire.Send(frame); err != nil {
 			return err
 		}
@@ -382,7 +388,7 @@ func (x *session) takeReplies() (d delivery) {
 	for _, tag := range x.mu.replied {
 		x.mu.open[tag] = false
 	}
-	x.mu.replied = x.mu.replied[:0]
+	x.mu.replied, d.waited, x.mu.waited = x.mu.replied[:0], x.mu.waited, nil
 	d.bytes, d.last = x.mu.out.bytes, x.mu.leaving && len(x.mu.busy) == 0
 	d.headers, x.mu.answers = x.mu.answers || d.last, false
 	if d.frames = x.mu.out.take(); d.last && d.frames == nil {

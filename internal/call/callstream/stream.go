@@ -48,8 +48,9 @@ type Stream struct {
 
 // slot is a tag. It stays in use until the reply has come, even if the caller has left.
 type slot struct {
-	used bool
-	call *Call // nil if the caller has left
+	used   bool
+	call   *Call         // nil if the caller has left
+	waited time.Duration // it may come before the reply
 }
 
 // Call is a call on a stream. It belongs to one goroutine, which must call Wait unless

@@ -140,7 +140,7 @@ func (s *Stream) read(wire pb.Calls_OpenClient) error {
 		if d.err != nil {
 			return d.err
 		}
-		calls, err = s.match(replies, calls[:0])
+		calls, err = s.match(frame.GetWaited(), replies, calls[:0])
 		for _, c := range calls {
 			c.events <- true
 		}
@@ -152,9 +152,14 @@ func (s *Stream) read(wire pb.Calls_OpenClient) error {
 }
 
 // match gives each reply to its call, frees the tags, and adds the calls to a list.
-func (s *Stream) match(replies []Reply, calls []*Call) ([]*Call, error) {
+func (s *Stream) match(waited []int64, replies []Reply, calls []*Call) ([]*Call, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for ; len(waited) >= 2 && 0 <= waited[0] && waited[0] < 2*window; waited = waited[2:] {
+		if found := s.slot(int32(waited[0])); found != nil {
+			found.waited = time.Duration(waited[1])
+		}
+	}
 	for i := range replies {
 		tag := replies[i].tag
 		found := s.slot(tag)
@@ -163,6 +168,7 @@ func (s *Stream) match(replies []Reply, calls []*Call) ([]*Call, error) {
 		}
 		if found.call != nil {
 			found.call.Reply = replies[i]
+			found.call.Reply.Waited = found.waited
 			calls = append(calls, found.call)
 		}
 		*found = slot{}

@@ -25,19 +25,36 @@ type Expiry struct {
 	Over      bool // a read has found the grant gone
 }
 
-// waitedShare is which part of a grant may have passed, by the count from when
-// the attempt was sent, before it is worth a read to count anew.
-const waitedShare = 500
+// A read is worth its cost if it can add more than this part to a grant. A hold renews after a third
+// anyway, so it needs less exactness. Under load, reads would only make all calls slower.
+const exactShare, roughShare = 500, 16
 
-// ExpiryOf counts the end of a grant from when its attempt was sent. After a wait that is much too
-// early, so it reads the lock. An end that cannot be read stays as it is.
+// driftShare is the part of a member's wait that does not count, because its clock may run fast.
+const driftShare = 50
+
+// uncertainty returns how much of an attempt's time has surely passed before the member read what
+// remains, and whether the rest is worth a read.
+func uncertainty(ctx context.Context, answer *pb.AcquireResponse, remaining, took time.Duration) (passed time.Duration, read bool) {
+	if answer.GetWaited() == nil {
+		return 0, took > remaining/exactShare
+	}
+	waited := min(DurationOf(answer.GetWaited()), took)
+	drift := waited / driftShare
+	passed = waited - drift
+	return passed, took-passed > remaining/roughShare || drift > remaining/exactShare && callctx.OptionsOf(ctx).Request == nil
+}
+
+// ExpiryOf counts the end of a grant from when its attempt was sent, plus the time that the member says
+// it waited. If that may be much too early, it reads the lock. An end that cannot be read stays as it is.
 //
 // It also reads if the member answered zero, because it could not tell. Only RequestTimeout bounds that.
 func (c *Client) ExpiryOf(ctx context.Context, answer *pb.AcquireResponse, mayHaveWaited bool, t Timing) Expiry {
 	remaining := DurationOf(answer.GetLock().GetRemaining())
 	e := Expiry{At: t.Sent.Add(remaining), Remaining: remaining}
 	if remaining != 0 {
-		if !mayHaveWaited || t.Took <= remaining/waitedShare {
+		passed, read := uncertainty(ctx, answer, remaining, t.Took)
+		e.At = e.At.Add(passed)
+		if !mayHaveWaited || !read {
 			return e
 		}
 		var cancel context.CancelFunc
@@ -46,7 +63,7 @@ func (c *Client) ExpiryOf(ctx context.Context, answer *pb.AcquireResponse, mayHa
 	}
 	ctx, report := callctx.WithReport(ctx)
 	opts := Options{Quiet: true, Urgent: true}
-	opts.Unlimited = remaining > 0 && t.Took > remaining/3 // too little seems left to outlast an outage
+	opts.Unlimited = remaining > 0 && e.At.Sub(t.Sent)-t.Took < remaining/3*2 // too little seems left to outlast an outage
 	grant, found := answer.GetLock(), new(pb.GetLockInfoResponse)
 	read, f := c.Invoke(ctx, opts, &pb.GetLockInfoRequest{LockId: grant.GetLockId(), Version: grant.GetVersion()}, found)
 	switch info := found.GetLockInfo(); {

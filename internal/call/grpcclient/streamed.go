@@ -131,6 +131,9 @@ func (x *exchange) takeReply(call *callstream.Call) error {
 	switch a := x.answer.(type) {
 	case *pb.AcquireResponse:
 		a.Acquired, a.Lock, a.Error, a.BackoffAdvice = r.Kind == callstream.Granted, x.lockIn(r), r.Error, r.Advice
+		if r.Waited > 0 {
+			a.Waited = durationpb.New(r.Waited)
+		}
 	case *pb.RenewResponse:
 		a.Renewed, a.Lock, a.Error = r.Kind == callstream.Granted, x.lockIn(r), r.Error
 	case *pb.ReleaseResponse:

@@ -33,13 +33,15 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 		}
 		ask.WaitTimeout = s.waitWithin(ctx, ask.WaitTimeout)
 	}
-	answer := new(pb.AcquireResponse)
+	answer, begun := new(pb.AcquireResponse), s.clock.Now()
 	err = s.carry(ctx, ask.Wait, func(ctx context.Context) error {
 		result, err := s.locks.Acquire(callctx.WithAsker(ctx, req.GetAsker()), ask)
 		if result == nil {
 			return err
 		}
-		answer.Acquired = result.Acquired
+		if answer.Acquired = result.Acquired; result.Acquired && ask.Wait {
+			answer.Waited = durationpb.New(s.clock.Now().Sub(begun)) // before what remains is read
+		}
 		answer.Lock = s.lock(result.Lock)
 		answer.BackoffAdvice = advice(result.BackoffAdvice)
 		answer.QueuePosition = result.QueuePosition

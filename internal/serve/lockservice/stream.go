@@ -228,13 +228,14 @@ func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (c
 		Priority: req.Priority, Metadata: req.Metadata, RequestID: req.RequestID, Attempt: req.Attempt,
 		Weight: req.Weight, Limit: req.Limit,
 	}
+	var begun time.Time
 	if ask.Wait {
-		ask.WaitTimeout = req.WaitTimeout
+		ask.WaitTimeout, begun = req.WaitTimeout, s.clock.Now()
 	}
 	result, err := s.locks.Acquire(callctx.WithAsker(ctx, req.Asker), ask)
 	switch {
 	case err == nil:
-		return s.granted(result.Lock), nil
+		return s.granted(result.Lock, begun), nil
 	case result == nil:
 		return callstream.Reply{}, err
 	}
@@ -254,13 +255,18 @@ func (s *Service) streamRenew(ctx context.Context, req *callstream.Request) (cal
 	if err != nil {
 		return callstream.Reply{}, err
 	}
-	return s.granted(result.Lock), nil
+	return s.granted(result.Lock, time.Time{}), nil
 }
 
-func (s *Service) granted(l *client.Lock) callstream.Reply {
+// granted is the reply with a grant. waitBegun is zero unless the call may have waited.
+func (s *Service) granted(l *client.Lock, waitBegun time.Time) callstream.Reply {
+	now := s.clock.Now()
 	reply := callstream.Reply{
 		Kind: callstream.Granted, Version: l.Version, Floor: l.Floor, Metadata: l.Metadata,
-		Remaining: max(0, l.ExpiresAt.Sub(s.clock.Now())),
+		Remaining: max(0, l.ExpiresAt.Sub(now)),
+	}
+	if !waitBegun.IsZero() {
+		reply.Waited = now.Sub(waitBegun)
 	}
 	if !l.AcquiredAt.IsZero() {
 		reply.AcquiredAt = l.AcquiredAt.UnixMicro()

@@ -232,10 +232,10 @@ func TestStreamAnswersAsUnaryCallsDo(t *testing.T) {
 }
 
 // A new field must go on the stream too, in a new format, or keep its call off the stream.
-// Only a repeat has the field waited, and repeats are unary calls.
+// Only a repeat has the request's field waited, and repeats are unary calls. The answer's is in pb.Replies.
 func TestStreamKnowsEveryField(t *testing.T) {
 	for message, known := range map[proto.Message]int{
-		new(pb.AcquireRequest): 13, new(pb.AcquireResponse): 6, new(pb.Lock): 8,
+		new(pb.AcquireRequest): 13, new(pb.AcquireResponse): 7, new(pb.Lock): 8,
 		new(pb.ReleaseRequest): 5, new(pb.ReleaseResponse): 3,
 		new(pb.RenewRequest): 4, new(pb.RenewResponse): 3,
 	} {

@@ -129,6 +129,9 @@ type Held struct {
 // context's Done or Err. That cannot stop a write that is already on its way. So send
 // the Token with every write, and let the receiver refuse smaller ones than it has seen.
 //
+// Locks are not reentrant. A call that waits for a lock which its own context holds logs a
+// warning, and its error says that the caller already holds the lock.
+//
 // Call Release before you close the client. A closed client cannot renew or release: the
 // hold ends as lost at its next renewal. If you wrap the client, follow the rule at RaftLockClient.
 //

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -449,5 +450,195 @@ func TestWaitingAutoRenewerDoesNotCallAMock(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		equal(t, "Stop", r.Stop(t.Context()), nil)
 		equal(t, "the calls of Lock", h.locks, 3) // all before the wait
+	})
+}
+
+// The interval counts from the call, not from its answer.
+func TestAutoRenewerKeepsItsIntervalAlthoughAnswersAreLate(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			defer time.Sleep(ttl / 5)
+			return m.RaftLockClient.Renew(ctx, req)
+		})
+		begun := time.Now()
+		r := newRenewer(t, acquired(t, m, "a", ttl), ttl/3, ttl)
+		r.Start(t.Context())
+		time.Sleep(2*ttl - time.Second)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+		_, renewals, _ := m.calls()
+		equal(t, "the number of renewals", len(renewals), 5)
+		for i, at := range renewals {
+			if due := time.Duration(i+1) * ttl / 3; at.Sub(begun) > due {
+				t.Errorf("a renewal came after %v, and was due after %v", at.Sub(begun), due)
+			}
+		}
+	})
+}
+
+// How long a handle has waited for an earlier grant says nothing about its next one.
+func TestAutoRenewerIgnoresTheCallOfAnEarlierGrant(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		acquired(t, c.Client(), "a", ttl)
+		h := newHandle(t, c.Client(), "a")
+		equal(t, "the wait", h.Acquire(t.Context(), ttl, true), nil)
+		equal(t, "Release", h.Release(t.Context()), nil)
+		r := newRenewer(t, h, ttl/3, ttl)
+		r.Start(t.Context())
+		synctest.Wait()
+		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
+		time.Sleep(2 * ttl)
+		equal(t, "IsHeld", h.IsHeld(), true)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}
+
+// A grant that comes after Start may have less left than the interval, too.
+func TestAutoRenewerSeesAGrantThatComesAfterItsStart(t *testing.T) {
+	const ttl = 9 * time.Second
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := newHandle(t, c.Client(), "a")
+		r := newRenewer(t, h, ttl/3, ttl)
+		r.Start(t.Context())
+		for _, which := range []string{"first", "second"} {
+			synctest.Wait()
+			equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
+			time.Sleep(2 * time.Second)
+			equal(t, "IsHeld for the "+which+" grant", h.IsHeld(), true)
+			equal(t, "Release", h.Release(t.Context()), nil)
+		}
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}
+
+// A holder stops early by 1 % of its grant. A renewer that starts late must know that end.
+func TestAutoRenewerThatStartsNearTheEndOfALongGrant(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := newHandle(t, c.Client(), "a")
+		equal(t, "Acquire", h.Acquire(t.Context(), time.Hour, false), nil)
+		time.Sleep(time.Hour - 45*time.Second) // the holder has 9 s left
+		r := newRenewer(t, h, 10*time.Second, 30*time.Second)
+		r.Start(t.Context())
+		time.Sleep(time.Minute)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}
+
+// A renewal that leaves ExpiresAt as it is still moves the holder's end: its margin shrinks.
+func TestAutoRenewerKeepsItsIntervalUnderALongerGrant(t *testing.T) {
+	const first, ttl, interval = 1000 * time.Second, 6 * time.Second, 2 * time.Second
+	for name, wrap := range map[string]func(client.LockHandle) client.LockHandle{
+		"a handle":         func(h client.LockHandle) client.LockHandle { return h },
+		"a wrapped handle": func(h client.LockHandle) client.LockHandle { return struct{ client.LockHandle }{h} },
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			own := c.Client()
+			m := newMachine(own)
+			var renewals atomic.Int32
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				renewals.Add(1)
+				time.Sleep(time.Millisecond)
+				return m.RaftLockClient.Renew(ctx, req)
+			})
+			h := newHandle(t, m, "a")
+			equal(t, "Acquire", h.Acquire(t.Context(), first, false), nil)
+			r := newRenewer(t, wrap(h), interval, ttl)
+			r.Start(t.Context())
+			synctest.Wait()
+			own.Pause() // saves hundreds of renewals
+			time.Sleep(first - 4*ttl)
+			own.Resume()
+			time.Sleep(5 * ttl)
+			equal(t, "Stop", r.Stop(t.Context()), nil)
+			if got, most := renewals.Load(), int32(6*ttl/interval); got > most {
+				t.Errorf("%s was renewed %d times, want at most %d", name, got, most)
+			}
+		})
+	}
+}
+
+// A grant may lack a little of the TTL for other reasons than a slow call. After a long
+// interval, that little is all the time for the renewal.
+func TestAutoRenewerMakesUpForWhatItsFirstGrantLacks(t *testing.T) {
+	const ttl, interval, lack, call = 30 * time.Second, 27 * time.Second, 2500 * time.Millisecond, 300 * time.Millisecond
+	for name, tc := range map[string]struct{ first, late time.Duration }{
+		"a shorter grant": {ttl - lack, 0},
+		"a late start":    {ttl, lack},
+	} {
+		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+			m := newMachine(c.Client())
+			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+				time.Sleep(call)
+				return m.RaftLockClient.Renew(ctx, req)
+			})
+			h := acquired(t, m, "a", tc.first)
+			time.Sleep(tc.late)
+			r := newRenewer(t, h, interval, ttl)
+			r.Start(t.Context())
+			time.Sleep(2 * ttl)
+			equal(t, "Stop after "+name, r.Stop(t.Context()), nil)
+		})
+	}
+}
+
+// endless is a handle that does not tell when its grant ends.
+type endless struct{ client.LockHandle }
+
+func (h endless) Lock() *client.Lock {
+	lock := h.LockHandle.Lock()
+	if lock != nil {
+		lock.ExpiresAt = time.Time{}
+	}
+	return lock
+}
+
+// A handle of the user's does not tell of its next grant, and may not tell when a grant ends.
+// The bound of two thirds holds for it, too.
+func TestAutoRenewerBoundsItsIntervalWithoutAKnownEnd(t *testing.T) {
+	const ttl, interval = 30 * time.Second, 29900 * time.Millisecond
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := endless{newHandle(t, c.Client(), "a")}
+		r := newRenewer(t, h, interval, ttl)
+		r.Start(t.Context())
+		synctest.Wait()
+		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
+		time.Sleep(2 * ttl)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}
+
+// A wrapped handle does not tell of its next grant. That may be for ttl, however long the last one was.
+func TestAutoRenewerOfAWrappedHandleExpectsAShorterGrant(t *testing.T) {
+	const ttl, interval = 30 * time.Second, 29900 * time.Millisecond
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		h := struct{ client.LockHandle }{acquired(t, c.Client(), "a", time.Hour)}
+		r := newRenewer(t, h, interval, ttl)
+		r.Start(t.Context())
+		synctest.Wait()
+		equal(t, "Release", h.Release(t.Context()), nil)
+		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
+		time.Sleep(2 * ttl)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
+	})
+}
+
+// The usual pause of a second would last beyond the holder's end.
+func TestAutoRenewerPausesLessNearTheEnd(t *testing.T) {
+	const ttl, outage = 30 * time.Second, 29300 * time.Millisecond
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		m := newMachine(c.Client())
+		h, begun := acquired(t, m, "a", ttl), time.Now()
+		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+			if time.Since(begun) < outage {
+				return nil, client.ErrUnavailable
+			}
+			return m.RaftLockClient.Renew(ctx, req)
+		})
+		r := newRenewer(t, h, ttl/3, ttl)
+		r.Start(t.Context())
+		time.Sleep(2 * ttl)
+		equal(t, "Stop", r.Stop(t.Context()), nil)
 	})
 }

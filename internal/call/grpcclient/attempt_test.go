@@ -543,3 +543,286 @@ func TestListingOutlastsARateLimit(t *testing.T) {
 		}
 	})
 }
+
+// What a call does that has little time, and a leader that hangs while its
+// connection stands.
+
+// hanging is a fleet of a leader that answers one call and then hangs, and of a
+// member that answers all; the client has heard who leads.
+func hanging(t *testing.T, retries int) (c *remote, leader, other *fakeMember) {
+	f := newFleet(t)
+	leader, other = f.member(n1, nil), f.member(n2, nil)
+	leader.leader, other.leader = n1, n1 // either may get the first call
+	c = f.client(fewRetries(retries), n1, n2)
+	if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait()
+	leader.script = func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return c, leader, other
+}
+
+func renewWithin(t *testing.T, c *remote, d time.Duration) error {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	defer cancel()
+	_, err := c.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7, NewTTL: time.Second})
+	return err
+}
+
+func TestAShortCallLeavesAHungLeader(t *testing.T) {
+	for _, d := range []time.Duration{50 * time.Millisecond, 300 * time.Millisecond, time.Second, 3 * time.Second} {
+		t.Run(d.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, leader, other := hanging(t, 3)
+				for range 2 {
+					if err := renewWithin(t, c, d); err != nil {
+						t.Error(err)
+					}
+				}
+				if l, o := len(leader.heardOf("Renew")), len(other.heardOf("Renew")); l != 1 || o != 2 {
+					t.Errorf("the leader that hangs was asked %d times, the other one %d times", l, o)
+				}
+			})
+		})
+	}
+}
+
+// Without repeats the one attempt has all the time, and the next call goes
+// elsewhere.
+func TestAShortCallSuspectsAHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, _ := hanging(t, 0)
+		if err := renewWithin(t, c, 300*time.Millisecond); !is(err, ErrTimeout) {
+			t.Errorf("the first ended with %v", err)
+		}
+		if err := renewWithin(t, c, 300*time.Millisecond); err != nil {
+			t.Errorf("the second ended with %v", err)
+		}
+		if n := len(leader.heardOf("Renew")); n != 1 {
+			t.Errorf("the leader that hangs was asked %d times", n)
+		}
+	})
+}
+
+// No wait is long enough for a ping. One that runs out must not end the suspicion of its member.
+func TestShortWaitsLeaveAHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := hanging(t, 3)
+		work := func(context.Context, int64) error { return nil }
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); !is(err, ErrTimeout) {
+			t.Errorf("the first ended with %v", err)
+		}
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); err != nil {
+			t.Errorf("the second ended with %v", err)
+		}
+	})
+}
+
+// gRPC's pauses between connects grow. A client without retries must shorten them, too.
+func TestHoldWithoutRetriesOutlastsAnOutage(t *testing.T) {
+	for range 3 { // the pauses are random
+		synctest.Test(t, func(t *testing.T) {
+			const ttl = 10 * time.Second
+			f := newFleet(t)
+			m := f.member(n1, nil)
+			err := Do(t.Context(), f.client(fewRetries(0), n1), "l", func(context.Context, int64) error {
+				time.Sleep(grantedTTL + ttl/3 - time.Millisecond) // just before a renewal
+				m.stop()
+				time.Sleep(ttl * 48 / 100)
+				f.member(n1, nil)
+				time.Sleep(ttl)
+				return nil
+			}, WithTTL(ttl))
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// A call that is too short for any member makes all of them suspect. A leader that was found
+// silent must still come last.
+func TestAVeryShortCallDoesNotBringBackASilentLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const write = 10 * time.Millisecond
+		f, stop := newFleet(t), make(chan struct{})
+		for _, address := range []string{n1, n2, n3} {
+			f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				time.Sleep(write)
+				return yes(ctx, method, req)
+			}).leader = n1
+		}
+		c := f.client(silencing(f, stop, n1), n1, n2, n3)
+		work := func(context.Context, int64) error { return nil }
+		for i := range 2 { // the first hears who leads, the second finds it silent
+			if err := Do(t.Context(), c, "l", work); err != nil {
+				t.Fatal(err)
+			}
+			if i == 0 {
+				synctest.Wait() // all are connected
+				close(stop)
+			}
+		}
+		if err := renewWithin(t, c, write-time.Millisecond); !is(err, ErrTimeout) {
+			t.Errorf("the short call ended with %v", err)
+		}
+		if err := Do(t.Context(), c, "l", work, WithWait(time.Second)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Without retries, a call ends at the first member that keeps it. If all members are suspect,
+// they must take turns, or each renewal goes to the leader that hangs.
+func TestHoldWithoutRetriesLeavesAHungLeaderAmongSuspects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl, write = 3 * time.Second, 10 * time.Millisecond
+		f, stop := newFleet(t), make(chan struct{})
+		for _, address := range []string{n1, n2, n3} {
+			f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+				time.Sleep(write)
+				return grantsAsAsked(ctx, method, req)
+			}).leader = n1
+		}
+		c := f.client(func(cfg *Config) {
+			silencing(f, stop, n1)(cfg)
+			fewRetries(0)(cfg)
+		}, n1, n2, n3)
+		err := Do(t.Context(), c, "l", func(context.Context, int64) error {
+			for range 3 { // one for each member
+				if err := renewWithin(t, c, write/2); !is(err, ErrTimeout) {
+					t.Errorf("a short call ended with %v", err)
+				}
+			}
+			close(stop)
+			time.Sleep(2 * ttl)
+			return nil
+		}, WithTTL(ttl), NoWait())
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// slowTTL and the times after it leave each part of an ordinary renewal too short for a write.
+const (
+	slowTTL      = 3 * time.Second
+	slowElection = slowTTL/3 + 2*slowTTL/5 // when it is over
+	slowWrite    = slowTTL / 10
+)
+
+// electing returns a client of three members that keep all renewals during an election. They
+// answer by the script after a slow write. waiting counts the renewals that they have.
+func electing(t *testing.T, then script) (c *remote, waiting *atomic.Int32) {
+	f, elected, waiting := newFleet(t), time.Now().Add(slowElection), new(atomic.Int32)
+	for _, address := range []string{n1, n2, n3} {
+		f.member(address, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if method != "Renew" {
+				return grantsAsAsked(ctx, method, req)
+			}
+			waiting.Add(1)
+			defer waiting.Add(-1)
+			select {
+			case <-time.After(max(time.Until(elected), 0) + slowWrite):
+				return then(ctx, method, req)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		})
+	}
+	return f.client(nil, n1, n2, n3), waiting
+}
+
+// The lock was released by force, and only the patient renewals hear of it.
+func TestRefusalOfAPatientRenewalEndsAHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, waiting := electing(t, func(context.Context, string, proto.Message) (proto.Message, error) {
+			return &pb.RenewResponse{Error: &pb.ErrorDetail{Code: pb.ErrorCode_NOT_LOCK_OWNER}}, nil
+		})
+		held, err := Hold(t.Context(), c, "l", WithTTL(slowTTL))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(slowElection + slowWrite)
+		synctest.Wait()
+		if err := held.Err(); !is(err, ErrLockLost, ErrNotLockOwner) {
+			t.Errorf("after the refusal, the hold says %v", err)
+		}
+		if n := waiting.Load(); n != 0 {
+			t.Errorf("%d renewals go on", n)
+		}
+	})
+}
+
+func TestRunWithLockWithSlowWritesOutlastsAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := electing(t, yes)
+		err := RunWithLock(t.Context(), c, "l", "me", slowTTL, slowTTL/3, func(context.Context) error {
+			time.Sleep(2 * slowTTL)
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestStopEndsPatientRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, waiting := electing(t, yes)
+		handle, err := NewLockHandle(c, "l", "me")
+		if err != nil {
+			t.Fatal(err)
+		}
+		renewer, err := NewAutoRenewer(handle, slowTTL/3, slowTTL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := handle.Acquire(t.Context(), slowTTL, false); err != nil {
+			t.Fatal(err)
+		}
+		renewer.Start(t.Context())
+		time.Sleep(slowElection)
+		if err := renewer.Stop(t.Context()); err != nil {
+			t.Error(err)
+		}
+		synctest.Wait()
+		if n := waiting.Load(); n != 0 || !handle.IsHeld() {
+			t.Errorf("%d renewals go on, and IsHeld is %v", n, handle.IsHeld())
+		}
+	})
+}
+
+// A long interval leaves little time for a renewal. A leader that hangs must not get all of it.
+func TestRenewerWithALongIntervalLeavesAHungLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		f, stop := newFleet(t), make(chan struct{})
+		for _, address := range []string{n1, n2, n3} {
+			f.member(address, grantsAsAsked).leader = n1
+		}
+		c := f.client(silencing(f, stop, n1), n1, n2, n3)
+		err := RunWithLock(t.Context(), c, "l", "me", ttl, ttl*9/10, func(context.Context) error {
+			synctest.Wait() // all are connected
+			close(stop)
+			time.Sleep(2 * ttl)
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// grantsAsAsked is yes with the TTL of the request.
+func grantsAsAsked(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+	if req, ok := req.(*pb.AcquireRequest); ok {
+		answer := granted(req, 7)
+		answer.Lock.Remaining = req.GetTtl()
+		return answer, nil
+	}
+	return yes(ctx, method, req)
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -57,96 +57,6 @@ func TestGrantForTheDefaultTTLThatWaitedForALeaderKeepsItsTime(t *testing.T) {
 			if err != nil {
 				t.Errorf("after an outage of %v: %v", outage, err)
 			}
-		})
-	}
-}
-
-// Renewals time out while the holder is cut off. A pause after each would use up the time that
-// the last one needs for its commit.
-func TestHoldOutlastsACutBesideSlowDisks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 3)
-		for i := range 3 {
-			c.DelayDisk(i, 30*time.Millisecond, 0)
-		}
-		holder := c.Client()
-		err := client.Do(t.Context(), holder, "a", func(context.Context, int64) error {
-			time.Sleep(330 * time.Millisecond) // just before the first renewal
-			holder.Cut()
-			time.Sleep(490 * time.Millisecond)
-			holder.Mend()
-			time.Sleep(time.Second)
-			return nil
-		}, client.WithTTL(time.Second))
-		if err != nil {
-			t.Error(err)
-		}
-	})
-}
-
-// A deposed leader learns that its renewal was committed, but cannot tell the new end.
-func TestRenewalWithoutItsEndIsUnknown(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		handle := acquired(t, m, "a", time.Second)
-		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			res, err := m.RaftLockClient.Renew(ctx, req)
-			res.Lock.ExpiresAt = time.Now() // as a member answers then
-			return res, err
-		})
-		is(t, "the renewal", handle.Renew(t.Context(), time.Hour), client.ErrOutcomeUnknown)
-		equal(t, "IsHeld", handle.IsHeld(), true)
-		time.Sleep(time.Second)
-		synctest.Wait()
-		isFree(t, m, "a")
-	})
-}
-
-// A member gives a call up after its RequestTimeout.
-func TestWithWaitOutlastsTheTimeoutsOfItsCalls(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		cl := c.ClientOn(c.Leader())
-		cl.SetRetryPolicy(client.RetryPolicy{})
-		c.HangDisk(0)
-		time.AfterFunc(35*time.Second, func() { c.MendDisk(0) })
-		err := client.Do(t.Context(), cl, "a", func(context.Context, int64) error { return nil }, client.WithWait(time.Minute))
-		equal(t, "the error", err, nil)
-	})
-}
-
-// The grant comes and goes while the answers are lost. The table then refuses its RequestID.
-func TestWithWaitOutlastsAGrantThatItNeverHeardOf(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		cl := c.Client()
-		cl.DropAnswers()
-		time.AfterFunc(5*time.Second, cl.Mend)
-		err := client.Do(t.Context(), cl, "a", func(context.Context, int64) error { return nil }, client.WithWait(time.Minute), client.WithTTL(3*time.Second))
-		equal(t, "the error", err, nil)
-	})
-}
-
-// The same without WithWait. Here the client's retries outlast the grant.
-func TestWaitsOutlastAGrantThatTheyNeverHeardOf(t *testing.T) {
-	const ttl = 200 * time.Millisecond
-	work := func(context.Context, int64) error { return nil }
-	for name, wait := range map[string]func(context.Context, client.Client) error{
-		"Do": func(ctx context.Context, c client.Client) error {
-			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
-		},
-		"Do with a deadline": func(ctx context.Context, c client.Client) error {
-			ctx, cancel := context.WithTimeout(ctx, time.Minute)
-			defer cancel()
-			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
-		},
-		"RunWithLock": func(ctx context.Context, c client.Client) error {
-			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(context.Context) error { return nil })
-		},
-	} {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			cl := c.Client()
-			cl.DropAnswers()
-			time.AfterFunc(500*time.Millisecond, cl.Mend)
-			equal(t, "the error of "+name, wait(t.Context(), cl), nil)
 		})
 	}
 }
@@ -249,15 +159,6 @@ func TestRenewalThatWaitedForALeaderKeepsItsGrant(t *testing.T) {
 	})
 }
 
-// The outage outlasts the retries of that renewal. It says nothing about the grant.
-func TestWithWaitOutlastsAnOutageAtItsGrant(t *testing.T) {
-	const ttl = 2 * time.Second
-	serve(t, func(t *testing.T, s *served) {
-		err := client.Do(t.Context(), s.leaderlessAtTheGrant(time.Minute), "l", workFor(ttl), client.WithTTL(ttl), client.WithWait(5*time.Minute))
-		equal(t, "the error", err, nil)
-	})
-}
-
 // A handle gives back its last grant before it asks for a new one. That must not outlast ctx.
 func TestAcquireOfAHandleWithAnEndedContextReleasesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
@@ -284,34 +185,6 @@ type lateOnce struct {
 func (c *lateOnce) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	defer c.once.Do(c.then)
 	return c.RaftLockClient.Acquire(ctx, req)
-}
-
-// A grant has 3 s left, and its renewal fails. WithWait goes on, whenever and however it failed.
-func TestWithWaitOutlastsAFailedRenewalOfItsGrant(t *testing.T) {
-	for after, failure := range map[time.Duration]error{
-		2950 * time.Millisecond: client.ErrUnavailable, // between the local end and the end
-		4 * time.Second:         client.ErrTimeout,     // it found no connection, so its outcome is known
-	} {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			m := newMachine(&lateOnce{RaftLockClient: c.Client(), then: func() { time.Sleep(7 * time.Second) }})
-			m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
-				m.onRenew(nil)
-				time.Sleep(after)
-				return nil, failure
-			})
-			err := client.Do(t.Context(), m, "l", workFor(0), client.WithTTL(10*time.Second), client.WithWait(time.Minute))
-			equal(t, "the error after "+after.String(), err, nil)
-		})
-	}
-}
-
-// The outage pauses the TTL of the grant that was given up. The wait must not stand behind it.
-func TestWithWaitDoesNotWaitForItsOwnGrant(t *testing.T) {
-	serve(t, func(t *testing.T, s *served) {
-		c := s.leaderlessAtTheGrant(time.Minute)
-		err := client.Do(t.Context(), c, "l", workFor(0), client.WithTTL(9*time.Second), client.WithWait(77*time.Second))
-		equal(t, "the error", err, nil)
-	})
 }
 
 // Once looks at the record again when it has the lock. The outage outlasts the retries of that.
@@ -380,399 +253,6 @@ func TestCloseBeforeTheFirstRenewalLeavesNoGrant(t *testing.T) {
 	})
 }
 
-// The machine sleeps in the queue, and its deadline stands still. So the cluster ends the wait
-// long before that deadline. The lock is free in between.
-func TestWaitWithADeadlineQueuesAgainAfterASleep(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		acquired(t, c.Client(), "l", 90*time.Second)
-		m := newMachine(c.Client())
-		time.AfterFunc(time.Second, func() { m.sleep(55 * time.Second) })
-		ctx, cancel := m.Clock().WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		equal(t, "the error", client.Do(ctx, m, "l", workFor(0)), nil)
-	})
-}
-
-// A call finds no connection in its time, so its outcome is known. That is the renewal of a
-// grant after a sleep, or the Acquire itself.
-func TestWithWaitOutlastsATimeoutOfKnownOutcome(t *testing.T) {
-	timeout := client.NewClientError("call", client.ErrTimeout, pb.ErrorCode_TIMEOUT, map[string]string{"outcome": "not_proposed"})
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		late := &lateOnce{RaftLockClient: c.Client()}
-		m := newMachine(late)
-		late.then = func() { m.sleep(time.Second) }
-		m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {
-			m.mend()
-			return nil, timeout
-		})
-		equal(t, "the error after a renewal", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Hour)), nil)
-		m.onAcquire(func(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
-			m.mend()
-			return nil, timeout
-		})
-		equal(t, "the error after an Acquire", client.Do(t.Context(), m, "l", workFor(0), client.WithWait(time.Hour)), nil)
-	})
-}
-
-// A grant whose answer was late has less left. Its first renewal must not wait for a third of that.
-func TestHoldWhoseGrantCameLateOutlastsACut(t *testing.T) {
-	const ttl = 2 * time.Second
-	for cut := time.Duration(0); cut < ttl/4; cut += ttl / 20 {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			holder := c.Client()
-			m := newMachine(holder)
-			m.mu.acquire = func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-				defer time.Sleep(ttl * 59 / 100)
-				return holder.Acquire(ctx, req)
-			}
-			h := mustHold(t, m, "a", client.WithTTL(ttl))
-			c.DelayDisk(0, ttl/21, 0)
-			time.Sleep(cut)
-			holder.Cut()
-			time.Sleep(ttl / 4)
-			holder.Mend()
-			time.Sleep(ttl)
-			if err := h.Release(t.Context()); err != nil {
-				t.Errorf("cut off after %v: %v", cut, err)
-			}
-		})
-	}
-}
-
-// A renewal that has waited for a leader counts from before that. If the next one counted from
-// the answer, too little would be left for another election.
-func TestHoldIsRenewedEveryThirdAlthoughAnswersAreLate(t *testing.T) {
-	const ttl = 9 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			defer time.Sleep(ttl / 5)
-			return m.RaftLockClient.Renew(ctx, req)
-		})
-		begun := time.Now()
-		h := mustHold(t, m, "a", client.WithTTL(ttl))
-		time.Sleep(2*ttl - time.Second)
-		_, renewals, _ := m.calls()
-		equal(t, "the number of renewals", len(renewals), 5)
-		for i, at := range renewals {
-			equal(t, "a renewal's time", at.Sub(begun), time.Duration(i+1)*ttl/3)
-		}
-		is(t, "Release", h.Release(t.Context()), nil)
-		time.Sleep(ttl) // an answer may be on its way
-	})
-}
-
-// renewingWays are the functions that renew a lock while they call work.
-func renewingWays(ttl time.Duration) map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error {
-	return map[string]func(context.Context, client.RaftLockClient, func(context.Context, int64) error) error{
-		"Do": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
-			return client.Do(ctx, c, "a", work, client.WithTTL(ttl))
-		},
-		"RunWithLock": func(ctx context.Context, c client.RaftLockClient, work func(context.Context, int64) error) error {
-			return client.RunWithLock(ctx, c, "a", "me", ttl, ttl/3, func(ctx context.Context) error { return work(ctx, 0) })
-		},
-	}
-}
-
-// A follower and a client over the network both count from when they sent the call. So a grant
-// lacks the time of its call up to three times. Two thirds must still be left at each renewal.
-func TestRenewalsMakeUpForWhatASlowGrantLacks(t *testing.T) {
-	const ttl, took = 9 * time.Second, 900 * time.Millisecond
-	for name, hold := range renewingWays(ttl) {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			m := newMachine(c.Client())
-			var end time.Time
-			delay := func(lock *client.Lock) {
-				lock.ExpiresAt = lock.ExpiresAt.Add(-2 * took)
-				end = lock.ExpiresAt
-				time.Sleep(took)
-			}
-			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-				res, err := m.RaftLockClient.Acquire(ctx, req)
-				delay(res.Lock)
-				return res, err
-			})
-			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-				if left := time.Until(end); left < ttl/3*2-ttl/100 {
-					t.Errorf("%s renews with %v left", name, left)
-				}
-				res, err := m.RaftLockClient.Renew(ctx, req)
-				if err == nil {
-					delay(res.Lock)
-				}
-				return res, err
-			})
-			equal(t, "the error of "+name, hold(t.Context(), m, workFor(2*ttl)), nil)
-			time.Sleep(ttl) // an answer may be on its way
-		})
-	}
-}
-
-// The interval counts from the call, not from its answer.
-func TestAutoRenewerKeepsItsIntervalAlthoughAnswersAreLate(t *testing.T) {
-	const ttl = 9 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			defer time.Sleep(ttl / 5)
-			return m.RaftLockClient.Renew(ctx, req)
-		})
-		begun := time.Now()
-		r := newRenewer(t, acquired(t, m, "a", ttl), ttl/3, ttl)
-		r.Start(t.Context())
-		time.Sleep(2*ttl - time.Second)
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-		_, renewals, _ := m.calls()
-		equal(t, "the number of renewals", len(renewals), 5)
-		for i, at := range renewals {
-			if due := time.Duration(i+1) * ttl / 3; at.Sub(begun) > due {
-				t.Errorf("a renewal came after %v, and was due after %v", at.Sub(begun), due)
-			}
-		}
-	})
-}
-
-// outageAtNextRenewal lets an outage of a quarter of the TTL begin with the next renewal.
-// After it, writes are nearly as slow as WithTTL allows.
-func outageAtNextRenewal(m *machine, ttl time.Duration) {
-	over := sync.OnceValue(func() time.Time { return time.Now().Add(ttl / 4) })
-	m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-		if time.Now().Before(over()) {
-			return nil, client.ErrUnavailable
-		}
-		defer time.Sleep(ttl / 31)
-		res, err := m.RaftLockClient.Renew(ctx, req)
-		if err == nil {
-			m.here(res.Lock)
-		}
-		return res, err
-	})
-}
-
-// With WithWait, a swift call can return the grant of an earlier call whose answer was lost.
-func TestRenewalMakesUpForALostAnswerOfAcquire(t *testing.T) {
-	const ttl = 10 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-			m.onAcquire(nil)
-			_, err := m.RaftLockClient.Acquire(ctx, req)
-			equal(t, "the first Acquire", err, nil)
-			time.Sleep(ttl / 10 * 6)
-			return nil, errors.Join(client.ErrUnavailable, client.ErrOutcomeUnknown)
-		})
-		outageAtNextRenewal(m, ttl)
-		equal(t, "the error of Do", client.Do(t.Context(), m, "a", workFor(ttl), client.WithTTL(ttl), client.WithWait(time.Minute)), nil)
-		time.Sleep(ttl) // an answer may be on its way
-	})
-}
-
-// The monotonic clock does not show how long such a renewal took.
-func TestRenewalMakesUpForASuspendDuringTheLastOne(t *testing.T) {
-	const ttl = 10 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			outageAtNextRenewal(m, ttl)
-			res, err := m.RaftLockClient.Renew(ctx, req)
-			m.here(res.Lock)
-			m.warp.Pause()
-			time.Sleep(ttl / 10 * 6)
-			m.warp.Wake()
-			return res, err
-		})
-		equal(t, "the error of Do", client.Do(t.Context(), m, "a", workFor(2*ttl), client.WithTTL(ttl)), nil)
-		time.Sleep(ttl) // an answer may be on its way
-	})
-}
-
-// How long a handle has waited for an earlier grant says nothing about its next one.
-func TestAutoRenewerIgnoresTheCallOfAnEarlierGrant(t *testing.T) {
-	const ttl = 9 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		acquired(t, c.Client(), "a", ttl)
-		h := newHandle(t, c.Client(), "a")
-		equal(t, "the wait", h.Acquire(t.Context(), ttl, true), nil)
-		equal(t, "Release", h.Release(t.Context()), nil)
-		r := newRenewer(t, h, ttl/3, ttl)
-		r.Start(t.Context())
-		synctest.Wait()
-		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
-		time.Sleep(2 * ttl)
-		equal(t, "IsHeld", h.IsHeld(), true)
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-	})
-}
-
-// A renewal can wait for several writes. After an outage, each attempt has less time than
-// that. A client in process has no endpoints whose timeouts would start a patient renewal.
-func TestHolderInProcessWithSlowWritesOutlastsAnOutage(t *testing.T) {
-	const ttl, write = 2 * time.Second, 2 * time.Second / 31
-	for name, hold := range renewingWays(ttl) {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			m := newMachine(c.Client())
-			from := time.Now().Add(ttl/3 + 3*write) // just before the first answer
-			until := from.Add(ttl / 4)
-			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-				took := 3*write + write/2
-				if time.Now().Before(until) { // the call is made again after the outage
-					took += time.Until(until) + client.DefaultRetryPolicy().InitialBackoff
-				}
-				select {
-				case <-time.After(took):
-					return m.RaftLockClient.Renew(ctx, req)
-				case <-ctx.Done():
-					return nil, errors.Join(client.ErrTimeout, client.ErrOutcomeUnknown, ctx.Err())
-				}
-			})
-			equal(t, "the error of "+name, hold(t.Context(), m, workFor(2*ttl)), nil)
-		})
-	}
-}
-
-// A grant that comes after Start may have less left than the interval, too.
-func TestAutoRenewerSeesAGrantThatComesAfterItsStart(t *testing.T) {
-	const ttl = 9 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		h := newHandle(t, c.Client(), "a")
-		r := newRenewer(t, h, ttl/3, ttl)
-		r.Start(t.Context())
-		for _, which := range []string{"first", "second"} {
-			synctest.Wait()
-			equal(t, "Acquire", h.Acquire(t.Context(), time.Second, false), nil)
-			time.Sleep(2 * time.Second)
-			equal(t, "IsHeld for the "+which+" grant", h.IsHeld(), true)
-			equal(t, "Release", h.Release(t.Context()), nil)
-		}
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-	})
-}
-
-// A holder stops early by 1 % of its grant. A renewer that starts late must know that end.
-func TestAutoRenewerThatStartsNearTheEndOfALongGrant(t *testing.T) {
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		h := newHandle(t, c.Client(), "a")
-		equal(t, "Acquire", h.Acquire(t.Context(), time.Hour, false), nil)
-		time.Sleep(time.Hour - 45*time.Second) // the holder has 9 s left
-		r := newRenewer(t, h, 10*time.Second, 30*time.Second)
-		r.Start(t.Context())
-		time.Sleep(time.Minute)
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-	})
-}
-
-// A renewal that leaves ExpiresAt as it is still moves the holder's end: its margin shrinks.
-func TestAutoRenewerKeepsItsIntervalUnderALongerGrant(t *testing.T) {
-	const first, ttl, interval = 1000 * time.Second, 6 * time.Second, 2 * time.Second
-	for name, wrap := range map[string]func(client.LockHandle) client.LockHandle{
-		"a handle":         func(h client.LockHandle) client.LockHandle { return h },
-		"a wrapped handle": func(h client.LockHandle) client.LockHandle { return struct{ client.LockHandle }{h} },
-	} {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			own := c.Client()
-			m := newMachine(own)
-			var renewals atomic.Int32
-			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-				renewals.Add(1)
-				time.Sleep(time.Millisecond)
-				return m.RaftLockClient.Renew(ctx, req)
-			})
-			h := newHandle(t, m, "a")
-			equal(t, "Acquire", h.Acquire(t.Context(), first, false), nil)
-			r := newRenewer(t, wrap(h), interval, ttl)
-			r.Start(t.Context())
-			synctest.Wait()
-			own.Pause() // saves hundreds of renewals
-			time.Sleep(first - 4*ttl)
-			own.Resume()
-			time.Sleep(5 * ttl)
-			equal(t, "Stop", r.Stop(t.Context()), nil)
-			if got, most := renewals.Load(), int32(6*ttl/interval); got > most {
-				t.Errorf("%s was renewed %d times, want at most %d", name, got, most)
-			}
-		})
-	}
-}
-
-// A suspend leaves less time for a repeat than a quarter of the interval.
-func TestHoldRepeatsAFailedRenewalAfterASuspend(t *testing.T) {
-	const ttl = 30 * time.Second
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		own := c.Client()
-		m := &failsOnce{Client: own}
-		held := mustHold(t, m, "a", client.WithTTL(ttl))
-		own.Pause()
-		time.Sleep(ttl - time.Second)
-		own.Wake()
-		equal(t, "Err after the suspend", held.Err(), nil)
-		time.Sleep(ttl)
-		equal(t, "Release", held.Release(t.Context()), nil)
-	})
-}
-
-// failsOnce is a client whose first renewal fails.
-type failsOnce struct {
-	*testcluster.Client
-	failed atomic.Bool
-}
-
-func (c *failsOnce) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-	if !c.failed.Swap(true) {
-		return nil, client.ErrUnavailable
-	}
-	return c.Client.Renew(ctx, req)
-}
-
-// A grant may lack a little of the TTL for other reasons than a slow call. After a long
-// interval, that little is all the time for the renewal.
-func TestAutoRenewerMakesUpForWhatItsFirstGrantLacks(t *testing.T) {
-	const ttl, interval, lack, call = 30 * time.Second, 27 * time.Second, 2500 * time.Millisecond, 300 * time.Millisecond
-	for name, tc := range map[string]struct{ first, late time.Duration }{
-		"a shorter grant": {ttl - lack, 0},
-		"a late start":    {ttl, lack},
-	} {
-		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			m := newMachine(c.Client())
-			m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-				time.Sleep(call)
-				return m.RaftLockClient.Renew(ctx, req)
-			})
-			h := acquired(t, m, "a", tc.first)
-			time.Sleep(tc.late)
-			r := newRenewer(t, h, interval, ttl)
-			r.Start(t.Context())
-			time.Sleep(2 * ttl)
-			equal(t, "Stop after "+name, r.Stop(t.Context()), nil)
-		})
-	}
-}
-
-// A handle of the user's does not tell of its next grant, and may not tell when a grant ends.
-// The bound of two thirds holds for it, too.
-func TestAutoRenewerBoundsItsIntervalWithoutAKnownEnd(t *testing.T) {
-	const ttl, interval = 30 * time.Second, 29900 * time.Millisecond
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		h := endless{newHandle(t, c.Client(), "a")}
-		r := newRenewer(t, h, interval, ttl)
-		r.Start(t.Context())
-		synctest.Wait()
-		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
-		time.Sleep(2 * ttl)
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-	})
-}
-
-// endless is a handle that does not tell when its grant ends.
-type endless struct{ client.LockHandle }
-
-func (h endless) Lock() *client.Lock {
-	lock := h.LockHandle.Lock()
-	if lock != nil {
-		lock.ExpiresAt = time.Time{}
-	}
-	return lock
-}
-
 // A member whose disk hangs cannot read the end of a grant after a wait. It passes a renewal on.
 func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
 	for _, wait := range []time.Duration{90 * time.Minute, 5 * time.Hour} {
@@ -790,40 +270,6 @@ func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
 			equal(t, "held when another has the lock", h.IsHeld(), false)
 		})
 	}
-}
-
-// A wrapped handle does not tell of its next grant. That may be for ttl, however long the last one was.
-func TestAutoRenewerOfAWrappedHandleExpectsAShorterGrant(t *testing.T) {
-	const ttl, interval = 30 * time.Second, 29900 * time.Millisecond
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		h := struct{ client.LockHandle }{acquired(t, c.Client(), "a", time.Hour)}
-		r := newRenewer(t, h, interval, ttl)
-		r.Start(t.Context())
-		synctest.Wait()
-		equal(t, "Release", h.Release(t.Context()), nil)
-		equal(t, "Acquire", h.Acquire(t.Context(), ttl, false), nil)
-		time.Sleep(2 * ttl)
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-	})
-}
-
-// The usual pause of a second would last beyond the holder's end.
-func TestAutoRenewerPausesLessNearTheEnd(t *testing.T) {
-	const ttl, outage = 30 * time.Second, 29300 * time.Millisecond
-	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		m := newMachine(c.Client())
-		h, begun := acquired(t, m, "a", ttl), time.Now()
-		m.onRenew(func(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-			if time.Since(begun) < outage {
-				return nil, client.ErrUnavailable
-			}
-			return m.RaftLockClient.Renew(ctx, req)
-		})
-		r := newRenewer(t, h, ttl/3, ttl)
-		r.Start(t.Context())
-		time.Sleep(2 * ttl)
-		equal(t, "Stop", r.Stop(t.Context()), nil)
-	})
 }
 
 // A long wait takes nothing from a short default TTL. A follower whose disk hangs cannot read its end.
@@ -1184,3 +630,73 @@ func TestFailedFirstRenewalIsRepeated(t *testing.T) {
 		})
 	}
 }
+
+// Only the cluster knows its default TTL and its default wait.
+
+// The answer to the first attempt is lost, and its repeat finds little of the grant left.
+func TestLateAnswerDoesNotShortenADefaultTTL(t *testing.T) {
+	const ttl = 10 * time.Second
+	for _, remote := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl}))
+			m := newMachine(c.Client())
+			if remote {
+				m = newMachine(c.Dial(c.ClientConfig()))
+			}
+			m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+				_, _ = m.RaftLockClient.Acquire(ctx, req)
+				time.Sleep(ttl - time.Second)
+				req.Attempt = 2
+				return m.RaftLockClient.Acquire(ctx, req)
+			})
+			h := newHandle(t, m, "a")
+			succeeds(t, h.Acquire(t.Context(), 0, false))
+			equal(t, "what is left of the grant", time.Until(h.Lock().ExpiresAt).Round(time.Second), ttl)
+		})
+	}
+}
+
+// The connection breaks, and stays down until the wait has lost its place.
+func TestRepeatedWaitLastsTheDefaultOfItsCluster(t *testing.T) {
+	for _, wait := range []time.Duration{10 * time.Second, 90 * time.Second} {
+		serve(t, func(t *testing.T, s *served) {
+			holdForAnHour(t, s.Cluster)
+			leader := s.Leader()
+			var outage sync.WaitGroup
+			defer outage.Wait()
+			outage.Go(func() {
+				time.Sleep(time.Second)
+				s.at[addressOf(leader)].shut()
+				time.Sleep(4 * time.Second)
+				s.open(leader)
+			})
+			cl, policy := s.dial(leader), client.DefaultRetryPolicy()
+			policy.MaxRetries = 10
+			cl.SetRetryPolicy(policy)
+			begun := time.Now()
+			_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Wait: true})
+			is(t, "the error", err, client.ErrTimeout)
+			equal(t, "the length of the wait", time.Since(begun).Round(time.Second), wait)
+		}, testcluster.WithLimits(raftlock.Limits{DefaultWait: wait}))
+	}
+}
+
+// A follower tells its own default, but the leader's counts. They differ while a new one is rolled out.
+func TestLongerDefaultOfAFollowerDoesNotExtendAGrant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		m := newMachine(testcluster.New(t, 1, testcluster.WithLimits(raftlock.Limits{DefaultTTL: ttl})).Client())
+		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			report := callctx.OptionsOf(ctx).Report
+			defer func() { report.TellHost(longerDefault{report.Host()}) }()
+			return m.RaftLockClient.Acquire(ctx, req)
+		})
+		h := newHandle(t, m, "a")
+		succeeds(t, h.Acquire(t.Context(), 0, false))
+		equal(t, "what is left of the grant", time.Until(h.Lock().ExpiresAt).Round(time.Second), ttl)
+	})
+}
+
+type longerDefault struct{ callctx.Host }
+
+func (longerDefault) DefaultTTL() time.Duration { return time.Hour }

@@ -640,7 +640,7 @@ func TestSlowQuestionDoesNotShortenAGrant(t *testing.T) {
 				_ = invoke(ctx, method, req, reply, conn, opts...) // the question now counts as sent
 				time.Sleep(2 * time.Second)
 			}
-			return invoke(ctx, method, req, reply, conn, opts...)
+			return withoutWaited(ctx, method, req, reply, conn, invoke, opts...)
 		})
 		acquired(t, s.Client(), "a", 100*time.Millisecond)
 		handle, begun := newHandle(t, c, "a"), time.Now()

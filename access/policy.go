@@ -87,7 +87,7 @@ func (p *Policy) Reload() (changed bool, err error) {
 }
 
 // Watch calls Reload every second, until ctx ends. It tells both logs which version is
-// in use, and when it cannot use a new one. Either log may be nil.
+// in use, and when it cannot use a new one. logger also gets the Warnings. Either log may be nil.
 func (p *Policy) Watch(ctx context.Context, logger, audit *slog.Logger) {
 	tell := func(level slog.Level, text, result string, more ...any) {
 		more = append(more, "file", p.file)
@@ -112,6 +112,7 @@ func (p *Policy) Watch(ctx context.Context, logger, audit *slog.Logger) {
 		if now := p.current.Load(); now != told {
 			told = now
 			tell(slog.LevelInfo, "a policy is in use", "in use", "sha256", fmt.Sprintf("%x", now.sum), "identities", len(now.rights))
+			logWarnings(ctx, logger, p.file, now.rights)
 		}
 		select {
 		case <-ticker.C:
@@ -122,6 +123,10 @@ func (p *Policy) Watch(ctx context.Context, logger, audit *slog.Logger) {
 }
 
 func parse(text []byte, changed <-chan struct{}) (map[string]Rights, error) {
+	if bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff")) {
+		return nil, errors.New("the file is UTF-16: save it as UTF-8")
+	}
+	text = bytes.TrimPrefix(text, []byte("\uFEFF"))
 	var entries map[string]json.RawMessage
 	if err := json.Unmarshal(text, &entries); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
@@ -138,7 +143,7 @@ func parse(text []byte, changed <-chan struct{}) (map[string]Rights, error) {
 		decoder := json.NewDecoder(bytes.NewReader(entry))
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(&rights); err != nil {
-			return nil, fmt.Errorf("identity %q: %w", name, err)
+			return nil, fmt.Errorf("identity %q: %w", name, withRightForm(err))
 		}
 		if err := rights.Validate(); err != nil {
 			return nil, err

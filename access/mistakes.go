@@ -1,0 +1,75 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// Warnings describes the entries that are valid, but will hardly ever match: a pattern that
+// ends with a space, for example. The policy uses them as they are written, because a
+// correction would give rights that nobody had before.
+func (p *Policy) Warnings() []string { return warnings(p.current.Load().rights) }
+
+func logWarnings(ctx context.Context, logger *slog.Logger, file string, all map[string]Rights) {
+	if logger == nil {
+		return
+	}
+	for _, warning := range warnings(all) {
+		logger.WarnContext(ctx, "an entry of the policy will probably never match", "file", file, "why", warning)
+	}
+}
+
+func warnings(all map[string]Rights) (list []string) {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if why := identityMistake(name); why != "" {
+			list = append(list, fmt.Sprintf("identity %q %s", name, why))
+		}
+		rights := all[name]
+		for _, pattern := range slices.Concat(rights.Look, rights.Lock, rights.Force) {
+			if pattern == "" || pattern != strings.TrimSpace(pattern) {
+				list = append(list, fmt.Sprintf("identity %q: the pattern %q is empty, or begins or ends with a space", name, pattern))
+			}
+		}
+	}
+	return list
+}
+
+func identityMistake(name string) string {
+	switch {
+	case name != strings.TrimSpace(name):
+		return "begins or ends with a space"
+	case strings.Contains(strings.TrimPrefix(name, "*."), "*"): // a wildcard certificate's name begins with "*."
+		return "is not a pattern: give each identity its own entry"
+	case strings.Contains(strings.ToUpper(strings.ReplaceAll(name, " ", "")), "CN="):
+		return "looks like a subject: write only the common name, without CN="
+	}
+	return ""
+}
+
+// withRightForm replaces an error about a Go type by an example of what to write.
+func withRightForm(err error) error {
+	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	switch {
+	case !ok:
+		return err
+	case wrong.Field == "":
+		return errors.New(`it must be an object, such as {"lock": ["invoices/*"]}`)
+	}
+	form := `a list of patterns, such as ["invoices/*"]`
+	switch wrong.Type.Kind() {
+	case reflect.Int64:
+		form = "a whole number without quotes or a unit, such as 67108864 for 64 MiB"
+	case reflect.Bool:
+		form = "true or false, without quotes"
+	case reflect.Struct:
+		form = `an object, such as {"locks": 500}`
+	}
+	return fmt.Errorf("%q must be %s", wrong.Field, form)
+}

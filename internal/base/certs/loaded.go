@@ -61,9 +61,9 @@ func parsePair(contents [][]byte) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
+	pair, err := tls.X509KeyPair(cleanPEM(contents[0]), cleanPEM(contents[1]))
 	if err != nil {
-		return nil, err
+		return nil, explainPEM(contents[1], err)
 	}
 	pair.Leaf = chain[0]
 	return &pair, nil
@@ -74,6 +74,7 @@ func parseCAs(contents [][]byte) ([]*x509.Certificate, error) { return parseCert
 // parseCertificates refuses a file of which only the first certificates are whole:
 // somebody may be writing it.
 func parseCertificates(text []byte) (list []*x509.Certificate, err error) {
+	text = cleanPEM(text)
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != "CERTIFICATE" {
 			continue
@@ -86,7 +87,7 @@ func parseCertificates(text []byte) (list []*x509.Certificate, err error) {
 	}
 	switch {
 	case len(list) == 0:
-		return nil, errors.New("no certificate in PEM format")
+		return nil, explainPEM(text, errors.New("no certificate in PEM format"))
 	case len(list) != bytes.Count(text, []byte("-----BEGIN CERTIFICATE-----")):
 		return nil, errors.New("a certificate is cut off or damaged")
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/parse"
 )
 
 // Config says who a member is and where it lives. Name and DataDir are
@@ -166,15 +167,17 @@ type Config struct {
 }
 
 // ParseCluster reads a list of members for Config.InitialCluster, as a flag or an environment
-// variable gives it: "n1=host:port,n2=host:port". It ignores spaces around names,
-// addresses and ports. It refuses an empty list, name or address, a repeated name, and a missing port.
+// variable gives it: "n1=host:port,n2=host:port". Commas or line ends separate the members. It ignores
+// spaces, quotes around a member or the list, and a trailing comma. It refuses an empty list,
+// name or address, a repeated name or address, and a missing or invalid port.
 func ParseCluster(s string) (map[string]string, error) {
-	if strings.TrimSpace(s) == "" {
+	parts := parse.List(s)
+	if len(parts) == 0 {
 		return nil, errors.New("the list of members is empty: give one like n1=10.0.0.1:7101,n2=10.0.0.2:7101,n3=10.0.0.3:7101")
 	}
-	cluster := map[string]string{}
-	for part := range strings.SplitSeq(s, ",") {
-		name, addr, ok := strings.Cut(strings.TrimSpace(part), "=")
+	cluster, nameAt := map[string]string{}, map[string]string{}
+	for _, part := range parts {
+		name, addr, ok := strings.Cut(part, "=")
 		name, addr = strings.TrimSpace(name), strings.TrimSpace(addr)
 		switch {
 		case !ok || name == "" || addr == "":
@@ -182,10 +185,15 @@ func ParseCluster(s string) (map[string]string, error) {
 		case cluster[name] != "":
 			return nil, fmt.Errorf("members %q: two members have the name %q", s, name)
 		}
-		if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
-			return nil, fmt.Errorf("members %q: the address of %q is not host:port, like 10.0.0.1:7101 or [::1]:7101", s, name)
+		host, port, err := parse.Address(addr)
+		if err != nil {
+			return nil, fmt.Errorf("members %q: the address of %q %w", s, name, err)
 		}
-		cluster[name] = trimPort(addr)
+		socket := fmt.Sprintf("%s:%d", strings.ToLower(host), port)
+		if other := nameAt[socket]; other != "" && port != 0 {
+			return nil, fmt.Errorf("members %q: %q and %q have the same address: give each its own", s, other, name)
+		}
+		cluster[name], nameAt[socket] = trimPort(addr), name
 	}
 	return cluster, nil
 }
@@ -386,12 +394,5 @@ func isWildcard(host string) bool {
 // text: names other than localhost are not looked up.
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
+	return err == nil && parse.IsLoopback(host)
 }

@@ -176,13 +176,18 @@ func TestParseCluster(t *testing.T) {
 		"n1=h:1":                  {"n1": "h:1"},
 		"n1=h:1,n2=[::1]:2":       {"n1": "h:1", "n2": "[::1]:2"},
 		" n1 = h:1 ,\n\tn2=h:2\n": {"n1": "h:1", "n2": "h:2"},
+		"n1=h:1,":                 {"n1": "h:1"},
+		"n1=h:1\r\nn2=h:2":        {"n1": "h:1", "n2": "h:2"},
+		`"n1=h:1,n2=h:2"`:         {"n1": "h:1", "n2": "h:2"},
 		"n1=h:http":               {"n1": "h:http"},
 		"n1=h: 1,n2=[::1]:\t2":    {"n1": "h:1", "n2": "[::1]:2"},
 		"a=b=c:1":                 {"a": "b=c:1"},
 
 		"":                nil,
 		",":               nil,
-		"n1=h:1,":         nil,
+		"n1=h:221230":     nil,
+		"n1=h:22123/":     nil,
+		"n1=h:1,n2=H:1":   nil,
 		"n1":              nil,
 		"n1=":             nil,
 		"=h:1":            nil,
@@ -199,7 +204,7 @@ func TestParseCluster(t *testing.T) {
 			t.Errorf("ParseCluster(%q) = %v, %v; want %v", text, got, err, want)
 		}
 		read := fmt.Sprintf("%q", text)
-		if text == "" {
+		if text == "" || text == "," {
 			read = "the list of members is empty: give one like n1="
 		}
 		if err != nil && !strings.Contains(err.Error(), read) {

@@ -3,6 +3,8 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -88,4 +90,13 @@ func TestLookingJSON(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &members); err != nil || len(members) != 1 || members[0].Locks != 1 || !members[0].Serving {
 		t.Errorf("%v: %s", err, out)
 	}
+}
+
+func TestPeerPortAsEndpoint(t *testing.T) {
+	t.Parallel()
+	peer := newFleet(t, 1, nil).members[0].PeerAddr()
+	eventually(t, "the error suggests the client port", func() bool { // a write can fail first, with another text
+		_, err := execute(t.Context(), []string{"ls", "--timeout", "1s", "--endpoints", peer}, io.Discard, io.Discard)
+		return err != nil && strings.Contains(err.Error(), "client port, not its peer port")
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/output"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
@@ -72,5 +73,6 @@ A flag that the help shows with [$RAFTLOCK_...] can also come from that variable
 		lockCommand(), onceCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
 		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
 	)
+	flags.UseParsers(root)
 	return root
 }

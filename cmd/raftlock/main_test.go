@@ -190,7 +190,7 @@ func TestConnection(t *testing.T) {
 		"--ca=/no/such":                            "read --ca: open /no/such",
 		"--ca=main.go":                             "no certificate in PEM format",
 		"--timeout=-1s":                            "must not be negative",
-		"--timeout=1d":                             "write days as hours, such as 24h",
+		"--timeout=1w":                             "like 500ms, 30s, 1h30m or 6d",
 		"--timeout=soon":                           "invalid argument",
 	} {
 		var out, errOut bytes.Buffer

@@ -51,6 +51,11 @@ var dialling = regexp.MustCompile(`connection error: desc = "transport: Error wh
 // expects.
 var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"`)
 
+// cutOff is what gRPC says when a connection ends later. A peer port causes that, too.
+var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ read: connection reset by peer)`)
+
+const clientPort = "check that this is its client port, not its peer port"
+
 // unconnected is how gRPC wraps any other reason why it has no connection.
 var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
 
@@ -59,7 +64,8 @@ var statusPrefix = regexp.MustCompile(`rpc error: code = \S+ desc = `)
 
 // withoutGRPC takes gRPC's wrappings off a text.
 func withoutGRPC(text string) string {
-	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls")
+	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls; "+clientPort)
+	text = cutOff.ReplaceAllString(text, "the member closed the connection: if it is still running, "+clientPort)
 	text = dialling.ReplaceAllString(text, "$1")
 	text = unconnected.ReplaceAllStringFunc(text, func(wrapped string) string {
 		why, err := strconv.Unquote(unconnected.FindStringSubmatch(wrapped)[1])

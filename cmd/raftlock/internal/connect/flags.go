@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/internal/base/parse"
 )
 
 // SilentAfter is how long a cluster may take to show that it is there, after a call has timed out.
@@ -52,14 +53,12 @@ func (c *Flags) Config() (client.Config, error) {
 	} else if c.timeout > 0 {
 		cfg.RequestTimeout = c.timeout
 	}
-	separates := func(r rune) bool { return r == ',' || r == '\n' || r == '"' } // Docker's --env-file keeps quotes
-	for endpoint := range strings.FieldsFuncSeq(strings.Join(c.endpoints, ","), separates) {
-		if endpoint = strings.TrimSpace(endpoint); endpoint != "" {
-			cfg.Endpoints = append(cfg.Endpoints, endpoint)
-		}
-	}
+	cfg.Endpoints = parse.List(strings.Join(c.endpoints, ","))
 	if len(cfg.Endpoints) == 0 {
 		return client.Config{}, exit.Misuse("--endpoints names no member: give host:port, or several, separated by commas")
+	}
+	if err := checkEndpoints(cfg.Endpoints); err != nil {
+		return client.Config{}, err
 	}
 	if c.secure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
 		err := c.setTLS(&cfg)
@@ -71,6 +70,20 @@ func (c *Flags) Config() (client.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// checkEndpoints refuses malformed endpoints. It connects to none.
+func checkEndpoints(endpoints []string) error {
+	for _, endpoint := range endpoints {
+		if strings.Contains(endpoint, "=") {
+			return exit.Misuse("--endpoints: %q is not host:port: give the client address without the member's name", endpoint)
+		}
+	}
+	unused, err := Dial(client.Config{Endpoints: endpoints})
+	if err != nil {
+		return err
+	}
+	return unused.Close()
 }
 
 // setTLS puts the flags of TLS into a client's configuration.
@@ -113,6 +126,5 @@ func IsLoopback(address string) bool {
 	if err != nil {
 		return true // which is refused elsewhere
 	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return parse.IsLoopback(host)
 }

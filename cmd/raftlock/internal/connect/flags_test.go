@@ -2,6 +2,7 @@ package connect
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,17 @@ func TestNoEndpointIsDropped(t *testing.T) {
 		}
 		if cfg, err := c.Config(); err != nil || !slices.Equal(cfg.Endpoints, want) {
 			t.Errorf("--endpoints %q gives %q, with the error %v; want %q", lists, cfg.Endpoints, err, want)
+		}
+	}
+}
+
+func TestEndpointIsNotMistakenForAnotherMachine(t *testing.T) {
+	if _, err := (&Flags{endpoints: []string{"LOCALHOST:1"}}).Config(); err != nil {
+		t.Error(err)
+	}
+	for _, endpoint := range []string{"n1=127.0.0.1:1", "http://127.0.0.1:1"} {
+		if _, err := (&Flags{endpoints: []string{endpoint}}).Config(); err == nil || !strings.Contains(err.Error(), "host:port") {
+			t.Errorf("--endpoints %s: %v", endpoint, err)
 		}
 	}
 }

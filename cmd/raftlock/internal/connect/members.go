@@ -40,9 +40,6 @@ func (c *Flags) AskMembers(ctx context.Context, call memberCall) error {
 	if err != nil {
 		return err
 	}
-	if err := checkEndpoints(cfg.Endpoints); err != nil {
-		return err
-	}
 	secured, err := credentialsOf(&cfg)
 	if err != nil {
 		return err
@@ -101,15 +98,6 @@ func askAt(ctx context.Context, endpoint string, secured credentials.TransportCr
 		}
 	}
 	return callWithinLimit(ctx, members, call), nil
-}
-
-// checkEndpoints refuses the endpoints that the other commands refuse. It connects to none.
-func checkEndpoints(endpoints []string) error {
-	unused, err := Dial(client.Config{Endpoints: endpoints})
-	if err != nil {
-		return err
-	}
-	return unused.Close()
 }
 
 func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {

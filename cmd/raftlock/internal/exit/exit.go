@@ -86,9 +86,6 @@ func Report(ctx context.Context, err error, path string, parsed bool, errOut io.
 		fmt.Fprintln(errOut, "raftlock: interrupted")
 		return Interrupted
 	case own || !parsed:
-		if strings.Contains(err.Error(), `unknown unit "d"`) { // package time exports no error for this
-			err = fmt.Errorf("%w; write days as hours, such as 24h", err)
-		}
 		PrintError(errOut, err)
 		fmt.Fprintf(errOut, "Try `%s --help`.\n", path)
 		return Usage

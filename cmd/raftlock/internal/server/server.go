@@ -123,11 +123,12 @@ func (s *Server) checkAddresses() error {
 // newLogger returns the logger of serve.
 func newLogger(out io.Writer, format, least string) (*slog.Logger, error) {
 	var level slog.Level
-	if err := level.UnmarshalText([]byte(least)); err != nil {
+	name := strings.Replace(strings.ToLower(strings.TrimSpace(least)), "warning", "warn", 1)
+	if err := level.UnmarshalText([]byte(name)); err != nil {
 		return nil, exit.Misuse("--log-level %q is not debug, info, warn or error", least)
 	}
 	options := &slog.HandlerOptions{Level: level}
-	switch format {
+	switch strings.ToLower(strings.TrimSpace(format)) {
 	case "text":
 		return slog.New(slog.NewTextHandler(out, options)), nil
 	case "json":

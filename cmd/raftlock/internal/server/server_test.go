@@ -1,6 +1,7 @@
 package server
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/embed"
@@ -18,5 +19,18 @@ func TestOnlyKnownClientsMayChangeMembers(t *testing.T) {
 		if got := s.serving.trustsClients(); got != s.want {
 			t.Errorf("%s may change the members: %t, want %t", name, got, s.want)
 		}
+	}
+}
+
+func TestLogFlagsAsPeopleSpellThem(t *testing.T) {
+	var out strings.Builder
+	log, err := newLogger(&out, "JSON", "Warning")
+	if err != nil {
+		t.Fatal(err)
+	}
+	log.Info("hidden")
+	log.Warn("shown")
+	if got := out.String(); strings.Contains(got, "hidden") || !strings.Contains(got, `"msg":"shown"`) {
+		t.Errorf("the log is %q", got)
 	}
 }

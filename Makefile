@@ -45,6 +45,10 @@ test-modules:
 	$(GO) -C $(SQLROW) test -vet=off ./...
 	$(GO) -C $(STRANGER) test -vet=off ./...
 
+.PHONY: stores
+stores: ## run docs/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
+	$(GO) -C $(SQLROW) test -vet=off -run TestPublishedRecipes . -servers
+
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)
 	scripts/long.sh 'testsize\.(Pick|Long)|RAFTLOCK_LONG' '$(RUN)'

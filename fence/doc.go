@@ -60,9 +60,8 @@
 // Each of them is run by the tests; take what you need.
 //
 //   - An HTTP service: [Guard.Handler], and the example with it.
-//   - A row in SQL: UPDATE … SET data = ?, token = ? WHERE id = ? AND token <= ?, in
-//     directory sqlrow, a module of its own. The column of the token is a BIGINT:
-//     tokens are about 1.8e15, and INTEGER has 32 bits in most databases.
+//   - PostgreSQL, MySQL, MariaDB, SQLite and Redis: docs/stores.md. Tokens have 16
+//     digits. They fit neither a 32-bit column nor a number that Lua prints.
 //   - A file: the example named file. The token stands in the file, which is
 //     replaced as a whole under a file lock.
 //   - An object store with conditional puts (If-Match): the example named

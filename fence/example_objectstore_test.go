@@ -14,11 +14,16 @@ import (
 // bucket is an object store in memory. Like several real ones it makes an object's
 // ETag of its content, and nothing else.
 type bucket struct {
-	mu      sync.Mutex
-	objects map[string]string
+	mu        sync.Mutex
+	objects   map[string]string
+	conflicts int // how many of the next puts meet another one
 }
 
-var errPrecondition = errors.New("412 Precondition Failed")
+// After either error, nothing was written. S3 answers 409 while another conditional put is under way.
+var (
+	errPrecondition = errors.New("412 Precondition Failed")
+	errConflict     = errors.New("409 ConditionalRequestConflict")
+)
 
 func (b *bucket) etag(key string) string {
 	content, ok := b.objects[key]
@@ -40,6 +45,10 @@ func (b *bucket) get(_ context.Context, key string) (content, etag string, err e
 func (b *bucket) put(_ context.Context, key, content, etag string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.conflicts > 0 {
+		b.conflicts--
+		return errConflict
+	}
 	if b.etag(key) != etag {
 		return errPrecondition
 	}
@@ -58,7 +67,7 @@ func (b *bucket) put(_ context.Context, key, content, etag string) error {
 // (max attempts 1) for the put: an attempt whose answer is lost may have written, the
 // next one meets the new ETag, 412 looks as if another had been faster, and the change
 // is made twice. Where they cannot be turned off, change must be idempotent. An error
-// other than 412 leaves open whether it was written, as it does without retries.
+// other than 412 or 409 leaves open whether it was written, as it does without retries.
 //
 // A write that comes late, because it hung in the network, changes nothing: the
 // object has another ETag by then. An object is not deleted but emptied, because
@@ -82,7 +91,7 @@ func update(ctx context.Context, b *bucket, key string, token int64, change func
 			}
 		}
 		err = b.put(ctx, key, fmt.Sprintf("%d\n%s", token, change(data)), etag)
-		if !errors.Is(err, errPrecondition) {
+		if !errors.Is(err, errPrecondition) && !errors.Is(err, errConflict) {
 			return err
 		}
 		if err := ctx.Err(); err != nil { // another was faster: look again

@@ -90,3 +90,11 @@ func TestObjectStoreRecipeWithManyWriters(t *testing.T) {
 		t.Errorf("%d writes stand, %d were accepted", n, accepted)
 	}
 }
+
+func TestObjectStoreRecipeRetriesAConflict(t *testing.T) {
+	store := &bucket{objects: map[string]string{}, conflicts: 2}
+	err := update(t.Context(), store, "plan", 41, func(data string) string { return data + "A" })
+	if got := store.objects["plan"]; err != nil || got != "41\nA" {
+		t.Errorf("the object is %q: %v", got, err)
+	}
+}

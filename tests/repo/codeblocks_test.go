@@ -1,6 +1,7 @@
 package repo
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -11,10 +12,11 @@ import (
 // A claim says which test runs code blocks of a page.
 //
 // It covers only blocks that begin with prefix. With source, it covers those that this file
-// contains. Without, the test reads the page, and the claim covers shell blocks.
+// contains. Without, the test reads the page, and the claim covers the blocks in language.
 type claim struct {
 	page, source, prefix string
 	file, test           string
+	language             string // default: sh
 }
 
 var claims = []claim{
@@ -28,6 +30,8 @@ var claims = []claim{
 	{page: "docs/first-steps.md", source: "examples/single/lost_test.go", test: "TestServeStopsWhenItLosesTheLock"},
 	{page: "docs/recipes.md", source: "examples/recipes/recipes.go", file: "examples/recipes/recipes_test.go", test: "TestPageShowsThesePrograms"},
 	{page: "docs/recipes.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestShellRecipes"},
+	{page: "docs/stores.md", language: "sql", file: "fence/sqlrow/stores_linux_test.go", test: "TestPublishedRecipes"},
+	{page: "docs/stores.md", language: "lua", file: "fence/sqlrow/stores_linux_test.go", test: "TestPublishedRecipes"},
 	{page: "docs/tokens.md", source: "fence/sqlrow/example_test.go", test: "Example"},
 	{page: "docs/migration.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
 	{page: "docs/migration.md", prefix: "retry := ", source: "bench/migration_test.go", test: "TestRedisProgramOfMigration"},
@@ -48,7 +52,7 @@ func (c claim) covers(t *testing.T, language, code string) bool {
 		return false
 	}
 	if c.source == "" {
-		return language == "sh"
+		return language == cmp.Or(c.language, "sh")
 	}
 	source, code := indentation.ReplaceAllString(readText(t, c.source), ""), indentation.ReplaceAllString(code, "")
 	return strings.Contains(source, strings.TrimSuffix(code, "\n"))

@@ -40,10 +40,11 @@
 //
 // Linearizable reads, from every member.
 //
-// No side effects. A member never ends the process, panics across the border
+// The process stays yours. A member never ends the process, panics across the border
 // of this package, catches signals, writes to a standard stream, or leaves a
-// goroutine behind; there is no global state, so that any number of members may
+// goroutine behind; it keeps no global state, so that any number of members may
 // share a process. What ends a member shows in Node.Done and Node.Err.
+// docs/linking.md lists the names that an import registers globally.
 //
 // # What it refuses
 //

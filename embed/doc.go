@@ -23,9 +23,7 @@
 // instead (Member.RegisterService); Member.HealthHandler is for its HTTP server.
 //
 // A process may run any number of members. The package sets no signal handler,
-// writes to no standard stream and keeps no global state, but for two things that
-// etcd's write-ahead log does and that cannot be helped: it registers collectors
-// in Prometheus' default registry when it is linked in, and the size of its
-// segments is a variable of the process, which is set when the first data
-// directory is opened.
+// and writes to no standard stream. But it links etcd's write-ahead log, which registers
+// Prometheus collectors and protobuf files globally. docs/linking.md lists them, and has the
+// remedy for the panic `proto: file "auth.proto" is already registered`.
 package embed

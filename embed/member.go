@@ -249,7 +249,8 @@ func (m *Member) ClientAddr() string {
 // RegisterService registers the service raftlock.RaftLock with a gRPC server of
 // the host's own, before that serves. Give Config.AdvertiseClient the address of
 // that server. Close ends what the service serves, and not the server: stop it
-// afterwards. What the host should set on it, so that clients that ping every
+// afterwards. Before Close, GracefulStop would hang for as long as a caller waits for a lock.
+// What the host should set on it, so that clients that ping every
 // 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
 // PermitWithoutStream: true}. An instance that is no member registers nothing.
 //

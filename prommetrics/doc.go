@@ -3,7 +3,7 @@
 //
 // For a member (docs/monitoring.md lists its metrics):
 //
-//	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewGRPC(member))
+//	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member))
 //
 // For a client over the network:
 //

@@ -27,9 +27,15 @@ func NewMember(member Member) prometheus.Collector {
 
 // NewGRPC returns a collector of the calls that clients make to a member over the
 // network. Names and labels are those of go-grpc-middleware, so dashboards for it work.
-// Do not put both into one registry: the names would collide.
+// If your registry has that library's metrics, use NewPrefixedGRPC: the names would collide.
 func NewGRPC(member Member) prometheus.Collector {
 	return newTable(member, "grpc_server_", grpcMetrics)
+}
+
+// NewPrefixedGRPC is NewGRPC with names that begin with raftlock_grpc_server_. It registers
+// beside go-grpc-middleware, also if that counts the same calls on your own server.
+func NewPrefixedGRPC(member Member) prometheus.Collector {
+	return newTable(member, "raftlock_grpc_server_", grpcMetrics)
 }
 
 func processMetrics(t *table) {

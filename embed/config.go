@@ -128,9 +128,10 @@ type Config struct {
 	// Authorize, for example. They must not replace the dialer.
 	DialOptions []grpc.DialOption
 	// Stream says whether clients may send Acquire, Release and Renew on one stream,
-	// which is much faster. By default they may, unless ServerOptions is set: unary
-	// interceptors do not see calls on a stream. Set client.StreamOn only if none of
-	// your options has to check each call. Authorize always checks each call.
+	// which is much faster. By default they may, unless ServerOptions has other options than
+	// that of oteltrace: unary interceptors do not see calls on a stream.
+	// Set client.StreamOn only if none of your options has to check each call.
+	// Authorize always checks each call.
 	// Member.RegisterService never serves the stream. An instance that runs as a
 	// client uses Stream with DialOptions, as client.Config does.
 	Stream client.StreamMode

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -69,13 +70,21 @@ func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *
 		server:   lockservice.NewServer(service, nil, options...),
 		served:   make(chan struct{}),
 	}
-	if cfg.Stream == client.StreamOn || cfg.Stream == client.StreamAuto && len(cfg.ServerOptions) == 0 {
+	if cfg.Stream == client.StreamOn || cfg.Stream == client.StreamAuto && !mayCheckCalls(cfg.ServerOptions) {
 		service.RegisterStream(o.server)
 	}
 	if certs.client != nil { // without TLS, a flood looks like the idle connections of clients
 		o.listener.GroupByHost()
 	}
 	return o
+}
+
+// mayCheckCalls reports whether the stream could take calls past a check in these options.
+func mayCheckCalls(options []grpc.ServerOption) bool {
+	return slices.ContainsFunc(options, func(option grpc.ServerOption) bool {
+		_, harmless := option.(interface{ AllowsStream() })
+		return !harmless
+	})
 }
 
 // serve runs the server. It calls fail if that ends before close.

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -39,6 +40,7 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/oteltrace"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -483,10 +485,12 @@ func TestWhoServesTheStream(t *testing.T) {
 		mode    client.StreamMode
 		want    codes.Code
 	}{
-		"by default":           {nil, client.StreamAuto, codes.OK},
-		"off":                  {nil, client.StreamOff, codes.Unimplemented},
-		"with options":         {options, client.StreamAuto, codes.Unimplemented},
-		"with options, and on": {options, client.StreamOn, codes.OK},
+		"by default":            {nil, client.StreamAuto, codes.OK},
+		"off":                   {nil, client.StreamOff, codes.Unimplemented},
+		"with options":          {options, client.StreamAuto, codes.Unimplemented},
+		"with tracing":          {[]grpc.ServerOption{oteltrace.ServerOption(noop.NewTracerProvider())}, client.StreamAuto, codes.OK},
+		"with tracing and more": {append(options, oteltrace.ServerOption(noop.NewTracerProvider())), client.StreamAuto, codes.Unimplemented},
+		"with options, and on":  {options, client.StreamOn, codes.OK},
 	} {
 		s := newSite(t, "n1")
 		s.adjust = func(cfg *embed.Config) {

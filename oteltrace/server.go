@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"strings"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/genproto/googleapis/rpc/code"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/internal/call/input"
 )
@@ -22,9 +25,12 @@ const maxTraceState = 2 << 10
 // carries a trace gets a span, named like "raftlock.RaftLock/Acquire". Calls without
 // a trace, and calls of other services on the same server, get none.
 // A tracestate of over 2 KiB is ignored.
+//
+// Unlike other options, it leaves the member's stream on (embed.Config.Stream).
+// A call that carries a trace is unary, because it needs its own headers.
 func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 	tracer := provider.Tracer(scope)
-	return grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	return observer{grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		if !strings.HasPrefix(info.FullMethod, "/raftlock.") || len(metadata.ValueFromIncomingContext(ctx, "traceparent")) == 0 {
 			return handle(ctx, req)
 		}
@@ -39,13 +45,21 @@ func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 			// Nobody has checked the name yet, and the span outlives the call. So it gets a short copy.
 			span.SetAttributes(lockKey.String(fmt.Sprintf("%.*s", input.MaxID, named.GetLockId())))
 		}
+		span.SetAttributes(attribute.String("rpc.system.name", "grpc"), attribute.String("rpc.method", info.FullMethod[1:]))
 		answer, err := handle(ctx, req)
 		if err != nil {
+			span.SetAttributes(attribute.String("error.type", code.Code(status.Code(err)).String()))
 			span.SetStatus(codes.Error, err.Error())
 		}
 		return answer, err
-	})
+	})}
 }
+
+// observer is an option that need not see the calls on a stream.
+type observer struct{ grpc.ServerOption }
+
+// AllowsStream is the marker that package embed looks for.
+func (observer) AllowsStream() {}
 
 // inject puts the span of ctx into the headers of the gRPC calls that are made with it.
 func inject(ctx context.Context) context.Context {

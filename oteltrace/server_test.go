@@ -3,10 +3,12 @@ package oteltrace_test
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -72,6 +74,11 @@ func TestSpanKeepsLittleOfAHostileCall(t *testing.T) {
 			span := spans.Ended()[i]
 			if lock := span.Attributes()[0].Value.AsString(); lock != tc.wantLock {
 				t.Errorf("the span has %d bytes of the lock's name, want %d", len(lock), len(tc.wantLock))
+			}
+			for key, want := range map[string]string{"rpc.system.name": "grpc", "rpc.method": "raftlock.RaftLock/Acquire", "error.type": "UNIMPLEMENTED"} {
+				if !slices.Contains(span.Attributes(), attribute.String(key, want)) {
+					t.Errorf("the span lacks %s=%s", key, want)
+				}
 			}
 			if state := span.SpanContext().TraceState().String(); state != tc.wantState {
 				t.Errorf("from a header of %d bytes, the span keeps %q, want %q", len(tc.state), state, tc.wantState)

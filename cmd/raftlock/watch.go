@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -84,9 +83,7 @@ func reach(ctx context.Context, locks client.RaftLockClient, pattern string) err
 
 func (w *watching) print(out io.Writer, v view.Lock) error {
 	if w.json {
-		e := json.NewEncoder(out)
-		e.SetEscapeHTML(false)
-		return e.Encode(v)
+		return view.PrintJSONLine(out, v)
 	}
 	line := view.Harmless(v.Lock) + " is free"
 	if v.Held {

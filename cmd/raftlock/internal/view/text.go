@@ -91,9 +91,28 @@ func Table(out io.Writer, rows [][]string) error {
 }
 
 // PrintJSON writes a value as people can read it, too.
-func PrintJSON(out io.Writer, value any) error {
-	e := json.NewEncoder(out)
-	e.SetIndent("", "  ")
+func PrintJSON(out io.Writer, value any) error { return printJSON(out, value, "  ") }
+
+// PrintJSONLine writes a value in one line.
+func PrintJSONLine(out io.Writer, value any) error { return printJSON(out, value, "") }
+
+// printJSON also escapes the harmful characters from DEL on, which package json leaves raw.
+// They occur only inside strings, and all fit into four digits.
+func printJSON(out io.Writer, value any, indent string) error {
+	var raw, escaped strings.Builder
+	e := json.NewEncoder(&raw)
+	e.SetIndent("", indent)
 	e.SetEscapeHTML(false)
-	return e.Encode(value)
+	if err := e.Encode(value); err != nil {
+		return err
+	}
+	for _, r := range raw.String() {
+		if r >= unicode.MaxASCII && IsHarmful(r) {
+			fmt.Fprintf(&escaped, `\u%04x`, r)
+		} else {
+			escaped.WriteRune(r)
+		}
+	}
+	_, err := io.WriteString(out, escaped.String())
+	return err
 }

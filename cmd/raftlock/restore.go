@@ -1,8 +1,11 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -40,6 +43,9 @@ If the command is interrupted, run it again before you start any member.`,
 			if err != nil {
 				return err
 			}
+			if _, err := io.WriteString(cmd.OutOrStdout(), assumptions(&to, &report)); err != nil {
+				return err
+			}
 			return r.print(cmd.OutOrStdout(), &report)
 		},
 	}
@@ -52,6 +58,20 @@ If the command is interrupted, run it again before you start any member.`,
 	f.StringVar(&members, "initial-cluster", "", "all members, as for serve: `name=host:port,...`; default: those in the backup")
 	flags.FromEnvironment(cmd, "name", "cluster-name", "initial-cluster")
 	return cmd
+}
+
+// assumptions warns of each default that restore has used. The member refuses to start
+// if its configuration differs, and a backup cannot know that configuration.
+func assumptions(to *recovery.Target, report *recovery.Report) (text string) {
+	const remedy = "%s will not start: empty its directory, and restore again with %s.\n"
+	if len(to.Members) == 0 {
+		names := slices.Sorted(slices.Values(append([]string{to.Name}, report.Others...)))
+		text += fmt.Sprintf("WARNING: the backup has the members %s. If you have others now, "+remedy, strings.Join(names, ", "), to.Name, "--initial-cluster")
+	}
+	if to.ClusterName == "" {
+		text += fmt.Sprintf(`WARNING: the cluster gets the name "raftlock". If you use another, `+remedy, to.Name, "--cluster-name")
+	}
+	return text
 }
 
 // restoredMembers checks the flags of restore, and returns the names in --initial-cluster.

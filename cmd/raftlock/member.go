@@ -21,6 +21,8 @@ type memberEntry struct {
 	Client string `json:"client_address,omitempty"`
 	Leader bool   `json:"leader"`
 	Voter  bool   `json:"voter"`
+
+	Answers *bool `json:"answers,omitempty"` // nil if it is not known
 }
 
 // memberChange is one of the commands that change something.
@@ -123,18 +125,19 @@ func memberListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the members",
-		Long:    "Lists the members of the cluster. To see which of them are up, use raftlock status.",
+		Long:    "Lists the members of the cluster, and marks those that do not answer. raftlock status says more.",
 		Example: "  raftlock member list\n  raftlock member list --json",
 		Args:    flags.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list := []memberEntry{}
-			err := with.AskMembers(cmd.Context(), func(ctx context.Context, m pb.MembersClient) error {
-				answer, err := m.List(ctx, &pb.ListMembersRequest{})
-				for _, m := range answer.GetMembers() {
-					list = append(list, memberEntry{m.GetName(), m.GetPeerAddress(), m.GetClientAddress(), m.GetIsLeader(), m.GetIsVoter()})
+			members, answers, err := with.ListMembers(cmd.Context())
+			for _, m := range members {
+				entry := memberEntry{Name: m.GetName(), Peer: m.GetPeerAddress(), Client: m.GetClientAddress(), Leader: m.GetIsLeader(), Voter: m.GetIsVoter()}
+				if up, known := answers[entry.Name]; known {
+					entry.Answers = &up
 				}
-				return err
-			})
+				list = append(list, entry)
+			}
 			switch {
 			case err != nil:
 				return err
@@ -160,7 +163,11 @@ func printMembers(out io.Writer, list []memberEntry) error {
 		case !m.Voter:
 			part = "learner"
 		}
-		rows = append(rows, []string{m.Name, part, view.OrDash(m.Peer), view.OrDash(m.Client)})
+		row := []string{m.Name, part, view.OrDash(m.Peer), view.OrDash(m.Client)}
+		if m.Answers != nil && !*m.Answers {
+			row = append(row, "(does not answer)")
+		}
+		rows = append(rows, row)
 	}
 	return view.Table(out, rows)
 }

@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -585,4 +588,38 @@ func (e *electing) List(context.Context, *pb.ListMembersRequest) (*pb.ListMember
 
 func (*electing) Remove(context.Context, *pb.RemoveMemberRequest) (*pb.RemoveMemberResponse, error) {
 	return &pb.RemoveMemberResponse{}, nil
+}
+
+func TestMemberListMarksAStoppedMember(t *testing.T) {
+	t.Parallel()
+	c := newCrew(t, 3)
+	for _, name := range []string{"n1", "n2", "n3"} {
+		c.start(name)
+	}
+	c.ready("n1")
+	c.ready("n2")
+	c.ready("n3")
+	c.stop("n3")
+	s := &session{t: t, endpoints: c.clients["n3"] + "," + c.clients["n1"]}
+	eventually(t, "only n3 is marked", func() bool {
+		_, out := s.run("member", "list")
+		return strings.Count(out, "does not answer") == 1 && regexp.MustCompile(`n3 +voter .*does not answer`).MatchString(out)
+	})
+}
+
+func TestMemberFollowsHTTPSProxy(t *testing.T) {
+	t.Parallel()
+	// This address means the same server, but Go does not exempt it from proxies.
+	endpoint := strings.Replace(failing(t, codes.OK, ""), "127.0.0.1", "0.0.0.0", 1)
+	var asked atomic.Value
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		asked.Store(r.Method + " " + r.Host)
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer proxy.Close()
+	p := newProgram(t, endpoint, []string{"member", "list", "--insecure", "--timeout", patience.String()})
+	p.Env = append(p.Env, "HTTPS_PROXY="+proxy.URL, "https_proxy="+proxy.URL, "NO_PROXY=", "no_proxy=")
+	if code := p.run(); code != exit.NoCluster || asked.Load() != "CONNECT "+endpoint {
+		t.Errorf("exit code %d, and the proxy was asked for %v: %s", code, asked.Load(), &p.err)
+	}
 }

@@ -30,12 +30,37 @@ const (
 )
 
 // memberCall is one call of the service raftlock.Members.
-type memberCall func(context.Context, pb.MembersClient) error
+type memberCall func(context.Context, *grpc.ClientConn) error
 
 // AskMembers makes a call at one endpoint after the other, until one can be reached.
 // Any member takes any call. One that was silent gets a second turn after the others.
 // A change that may have been made is not repeated: see lookFirst.
-func (c *Flags) AskMembers(ctx context.Context, call memberCall) error {
+func (c *Flags) AskMembers(ctx context.Context, call func(context.Context, pb.MembersClient) error) error {
+	return c.ask(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { return call(ctx, pb.NewMembersClient(conn)) })
+}
+
+// ListMembers returns the members, and by name whether each answers the one that was asked.
+// answers is empty if that one does not tell.
+func (c *Flags) ListMembers(ctx context.Context) (members []*pb.Member, answers map[string]bool, err error) {
+	answers = map[string]bool{}
+	err = c.ask(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		list, err := pb.NewMembersClient(conn).List(ctx, &pb.ListMembersRequest{})
+		if err != nil {
+			return err
+		}
+		members = list.GetMembers()
+		ctx, cancel := context.WithTimeout(ctx, SilentAfter)
+		defer cancel()
+		seen, _ := pb.NewRaftLockClient(conn).GetStatus(ctx, &pb.GetStatusRequest{IncludeMembers: true}) // the list stands without it
+		for _, m := range seen.GetMembers() {
+			answers[m.GetName()] = m.GetAnswers()
+		}
+		return nil
+	})
+	return members, answers, err
+}
+
+func (c *Flags) ask(ctx context.Context, call memberCall) error {
 	cfg, err := c.Config()
 	if err != nil {
 		return err
@@ -86,18 +111,17 @@ func patienceAt(ctx context.Context, cfg *client.Config, i, turns int) time.Dura
 
 // askAt makes a call at one endpoint. With a positive patience, it tests the endpoint first.
 func askAt(ctx context.Context, endpoint string, secured credentials.TransportCredentials, patience time.Duration, call memberCall) (*attempt, error) {
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), grpc.WithTransportCredentials(secured), grpc.WithNoProxy(), grpc.WithStatsHandler(changeTracker{}))
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), grpc.WithTransportCredentials(secured), grpc.WithStatsHandler(changeTracker{}))
 	if err != nil {
 		return nil, exit.Misuse("--endpoints: %w", err)
 	}
 	defer func() { _ = conn.Close() }() // it fails only if it is closed already
-	members := pb.NewMembersClient(conn)
 	if patience > 0 {
-		if failed := testEndpoint(ctx, members, patience); failed != nil {
+		if failed := testEndpoint(ctx, pb.NewMembersClient(conn), patience); failed != nil {
 			return failed, nil
 		}
 	}
-	return callWithinLimit(ctx, members, call), nil
+	return callWithinLimit(ctx, conn, call), nil
 }
 
 func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {
@@ -129,14 +153,14 @@ func testEndpoint(ctx context.Context, m pb.MembersClient, patience time.Duratio
 
 // callWithinLimit repeats a call once if a limit has refused it. The read of testEndpoint may have
 // used the caller's only call of this second.
-func callWithinLimit(ctx context.Context, m pb.MembersClient, call memberCall) *attempt {
-	first := makeAttempt(ctx, m, call)
+func callWithinLimit(ctx context.Context, conn *grpc.ClientConn, call memberCall) *attempt {
+	first := makeAttempt(ctx, conn, call)
 	if first.said.Code() != codes.ResourceExhausted || first.mayBeMade() {
 		return first
 	}
 	select {
 	case <-time.After(time.Second):
-		return makeAttempt(ctx, m, call)
+		return makeAttempt(ctx, conn, call)
 	case <-ctx.Done():
 		return first
 	}
@@ -153,9 +177,9 @@ type attempt struct {
 
 type attemptKey struct{}
 
-func makeAttempt(ctx context.Context, m pb.MembersClient, call memberCall) *attempt {
+func makeAttempt(ctx context.Context, conn *grpc.ClientConn, call memberCall) *attempt {
 	a := new(attempt)
-	a.said = status.Convert(call(context.WithValue(ctx, attemptKey{}, a), m))
+	a.said = status.Convert(call(context.WithValue(ctx, attemptKey{}, a), conn))
 	return a
 }
 

@@ -25,7 +25,7 @@ type policyFlags struct {
 func (g *policyFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&g.policy, "policy", "", "JSON `file` that says which client may do what (docs/security.md); changes apply within a second")
-	f.BoolVar(&g.noPolicy, "no-policy", false, "let clients of other machines take, see and force every lock")
+	f.BoolVar(&g.noPolicy, "no-policy", false, "let clients of other machines take, see and force every lock, and change the members (see --allow-member-changes)")
 	f.StringVar(&g.audit, "audit-log", "", "`file` to append forced releases, changes and refusals to, as JSON; default: standard error")
 	flags.FromEnvironment(cmd, "policy", "no-policy", "audit-log")
 }
@@ -57,6 +57,9 @@ func (g *policyFlags) start(cfg *embed.Config) (stop func(), err error) {
 		cfg.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("at", cfg.Name)
 	}
 	if g.policy == "" {
+		if cfg.ServeMembers {
+			cfg.Logger.Warn("every client may add and remove members: give --policy, or --allow-member-changes=false", "clients_at", cfg.ListenClient)
+		}
 		return func() {}, nil
 	}
 	policy, err := access.OpenPolicy(g.policy)

@@ -1,0 +1,23 @@
+package server
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/embed"
+)
+
+func TestWarnsIfEveryClientMayChangeTheMembers(t *testing.T) {
+	for _, allowed := range []bool{true, false} {
+		var log strings.Builder
+		stop, err := (&policyFlags{noPolicy: true}).start(&embed.Config{ServeMembers: allowed, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+		stop()
+		if strings.Contains(log.String(), "every client may add and remove members") != allowed {
+			t.Errorf("with --allow-member-changes=%v, the log is %q", allowed, &log)
+		}
+	}
+}

@@ -5,11 +5,13 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /out/raftlock ./cmd/raftlock && mkdir /out/data
+RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /out/raftlock ./cmd/raftlock && mkdir /out/data /out/tmp
 
 FROM scratch
 COPY --from=build /out/raftlock /raftlock
 COPY --from=build --chown=65532:65532 /out/data /data
+COPY --from=build --chown=65532:65532 /out/tmp /tmp
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 65532:65532
 ENV RAFTLOCK_DATA_DIR=/data/raftlock
 VOLUME /data

@@ -4,11 +4,20 @@ groups:
   - name: raftlock
     rules:
       - alert: RaftlockMemberDown
-        expr: up == 0 and on (job, instance) last_over_time(raftlock_build_info[1d])
+        # The alert's own series keeps it firing after the first day.
+        expr: up == 0 and on (job, instance) (last_over_time(raftlock_build_info[1d]) or ALERTS{alertname="RaftlockMemberDown"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus."
+
+      - alert: RaftlockAllMembersGone
+        # It names the job for a day. After that, it fires only if no job has a member.
+        expr: (group by (job) (last_over_time(raftlock_build_info[1d])) unless on (job) raftlock_build_info) or on () absent(raftlock_build_info)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of the cluster answers Prometheus."
 
       - alert: RaftlockNoLeader
         expr: raftlock_raft_has_leader == 0

@@ -2,6 +2,32 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
+  - name: the pods of one cluster are gone, and later the member of another stays down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pods", instance="old"}', values: 1x5 stale}
+      - {series: 'raftlock_build_info{job="pods", instance="old"}', values: 1x5 stale}
+      - {series: 'up{job="pods", instance="new"}', values: _x10 0x30}
+      - {series: 'up{job="fixed", instance="n1"}', values: 1x20 0x1500}
+      - {series: 'raftlock_build_info{job="fixed", instance="n1"}', values: 1x20 stale}
+    alert_rule_test:
+      - {alertname: RaftlockAllMembersGone, eval_time: 7m}
+      - alertname: RaftlockAllMembersGone
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pods}
+            exp_annotations: {summary: "No member of the cluster answers Prometheus."}
+      - alertname: RaftlockAllMembersGone
+        eval_time: 25h
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: "No member of the cluster answers Prometheus."}
+      - alertname: RaftlockMemberDown
+        eval_time: 25h
+        exp_alerts:
+          - exp_labels: {severity: critical, job: fixed, instance: n1}
+            exp_annotations: {summary: "n1 does not answer Prometheus."}
+
   - interval: 1m
     input_series:
       - {series: 'up{job="raftlock", instance="n1"}', values: 1 1 0x20}

@@ -11,6 +11,7 @@ spec:
   ports:
     - {name: client, port: 7001}
     - {name: peer, port: 7101}
+    - {name: https, port: 7201}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -28,7 +29,7 @@ metadata:
 data:
   # "raftlock" is the members' own certificate, which kubectl exec uses. Add your programs.
   policy.json: |
-    {"raftlock": {"lock": ["*"], "force": ["*"], "administer": true}}
+    {"raftlock": {"lock": ["*"], "force": ["*"], "administer": true}, "prometheus": {"look": ["*"]}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -69,7 +70,8 @@ spec:
             - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
             - {name: RAFTLOCK_LISTEN_PEER, value: ":7101"}
             - {name: RAFTLOCK_LISTEN_CLIENT, value: ":7001"}
-            - {name: RAFTLOCK_LISTEN_HEALTH, value: ":7201"}
+            - {name: RAFTLOCK_LISTEN_HTTP, value: ":7201"}
+            - {name: RAFTLOCK_LISTEN_HEALTH, value: ":7202"}
             - {name: RAFTLOCK_PEER_CERT, value: "/tls/tls.crt"}
             - {name: RAFTLOCK_PEER_KEY, value: "/tls/tls.key"}
             - {name: RAFTLOCK_PEER_CA, value: "/tls/ca.crt"}
@@ -85,7 +87,8 @@ spec:
           ports:
             - {name: client, containerPort: 7001}
             - {name: peer, containerPort: 7101}
-            - {name: health, containerPort: 7201}
+            - {name: https, containerPort: 7201}
+            - {name: health, containerPort: 7202}
           readinessProbe:
             httpGet: {path: /, port: health}
             periodSeconds: 2
@@ -93,11 +96,13 @@ spec:
           # Only whether the process answers. Without a majority no member is healthy, and
           # a restart would not help. The port opens when the log has been read.
           startupProbe:
-            tcpSocket: {port: health}
+            httpGet: {path: /livez, port: health}
             periodSeconds: 2
             failureThreshold: 300
           livenessProbe:
-            tcpSocket: {port: health}
+            httpGet: {path: /livez, port: health}
+            timeoutSeconds: 5
+            failureThreshold: 6
           resources:
             requests: {cpu: 100m, memory: 256Mi}
           securityContext:

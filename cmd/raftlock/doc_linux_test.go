@@ -100,7 +100,7 @@ token() { raftlock lock $1 --wait 1m -- sh -c 'echo $RAFTLOCK_TOKEN' >$1; }
 
 // afterBlock has what the page tells in words after each block of Kubernetes, and what must hold then.
 var afterBlock = []string{
-	"retry token before",
+	"retry token before; retry raftlock status --server-name raftlock.default.svc",
 	"replicas=5; kubectl apply -f $manifest; retry has_voters 5",
 	"replicas=3; kubectl apply -f $manifest; retry has_voters 3",
 	"[ ! -e data-raftlock-3 -a ! -e data-raftlock-4 ]",

@@ -447,11 +447,15 @@ func dashboardQueries(t *testing.T) (queries []string) {
 
 // startPrometheus returns the address of a Prometheus that has loaded the alerts.
 func startPrometheus(t *testing.T, program string, targets ...string) string {
-	dir, addr := t.TempDir(), testport.Reserve(t)
 	rules, err := filepath.Abs("../../contrib/alerts.yml")
 	noError(t, err)
 	config := fmt.Sprintf("{global: {scrape_interval: 1s}, rule_files: [%q], scrape_configs: [{job_name: raftlock, static_configs: [{targets: ['%s']}]}]}",
 		rules, strings.Join(targets, "', '"))
+	return runPrometheus(t, program, config)
+}
+
+func runPrometheus(t *testing.T, program, config string) string {
+	dir, addr := t.TempDir(), testport.Reserve(t)
 	noError(t, os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600))
 	process := exec.Command(program, "--config.file", filepath.Join(dir, "config.yml"), "--storage.tsdb.path", dir, "--web.listen-address", addr)
 	log := &lines{}

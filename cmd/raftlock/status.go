@@ -30,7 +30,7 @@ many locks are held, its version, and whether it can serve. The leader also repo
 versions of the others, and how far they are behind.
 
 It exits with 0 if all of them serve, with 1 if some do not, and with 69 if none
-answers.`,
+answers. Only --endpoints count for that, so name every member there.`,
 		Example: `  raftlock status --endpoints 10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
   raftlock status --json`,
 		Args: flags.Exactly(),

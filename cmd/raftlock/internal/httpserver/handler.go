@@ -31,6 +31,18 @@ func Handler(m *embed.Member, localOnly bool) http.Handler {
 	return handler
 }
 
+// Probes serves health at every path but /livez. That one only shows that the process runs.
+// A TCP probe cannot show it, because the kernel accepts connections for a frozen process.
+func Probes(health http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/livez" {
+			health.ServeHTTP(w, r)
+			return
+		}
+		_, _ = w.Write([]byte("alive\n")) // the prober may be gone
+	})
+}
+
 // paths serves exact paths. A ServeMux would answer "//x" with a redirect that repeats
 // the path. Strangers who do not read such answers could fill the memory.
 type paths map[string]http.Handler

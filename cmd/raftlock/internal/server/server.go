@@ -55,7 +55,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca) or are on this machine")
 	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "length of a tick; a longer one slows failover and needs longer TTLs; default: 50ms")
 	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader before an election begins; default: 10")
-	f.StringVar(&s.health, "listen-health", "", "`address` for HTTP health checks; it answers 200 or 503")
+	f.StringVar(&s.health, "listen-health", "", "`address` for HTTP health checks; it answers 200 or 503, and at /livez always 200")
 	f.StringVar(&s.http, "listen-http", "", "`address` to serve the status page, /metrics and /health at; with the TLS and the policy of clients")
 	f.BoolVar(&s.cfg.PageRelease, "allow-page-release", false, "let the status page release locks by force")
 	f.StringVar(&s.level, "log-level", "info", "lowest `level` to log: debug, info, warn or error")
@@ -171,7 +171,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return exit.New(exit.Failed, flagged(err))
 	}
-	stopHealth, err := httpserver.Listen("--listen-health", s.health, nil, httpserver.MaxProbeHeaders, m.HealthHandler(), cfg.Logger)
+	stopHealth, err := httpserver.Listen("--listen-health", s.health, nil, httpserver.MaxProbeHeaders, httpserver.Probes(m.HealthHandler()), cfg.Logger)
 	if err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+)
+
+// inContrib returns the groups of a pattern in a file of contrib.
+func inContrib(t *testing.T, file, pattern string) []string {
+	t.Helper()
+	text, err := os.ReadFile("../../contrib/" + file)
+	noError(t, err)
+	found := regexp.MustCompile(pattern).FindStringSubmatch(string(text))
+	if found == nil {
+		t.Fatalf("contrib/%s has no %s", file, pattern)
+	}
+	return found[1:]
+}
+
+// startPod runs one member of three with the HTTP ports and the policy of the manifest.
+// It returns the local address for each of these ports.
+func startPod(t *testing.T, ca *certtest.CA) (*os.Process, map[string]string) {
+	files, policy := ca.Files(t, certtest.Leaf{Name: "raftlock"}), filepath.Join(t.TempDir(), "policy.json")
+	noError(t, os.WriteFile(policy, []byte(inContrib(t, "kubernetes.yaml", `policy.json: \|\n(.*)`)[0]), 0o600))
+	flags := []string{"--client-cert", files.Cert, "--client-key", files.Key, "--client-ca", files.CA, "--policy", policy}
+	ports := map[string]string{}
+	for _, kind := range []string{"http", "health"} {
+		port := inContrib(t, "kubernetes.yaml", "RAFTLOCK_LISTEN_"+strings.ToUpper(kind)+`, value: ":(\d+)"`)[0]
+		if ports[port] != "" {
+			t.Fatalf("the manifest uses port %s twice", port)
+		}
+		ports[port] = testport.Reserve(t)
+		flags = append(flags, "--listen-"+kind, ports[port])
+	}
+	c := newCrew(t, 3, flags...)
+	c.start("n1")
+	return c.runs["n1"].Process, ports
+}
+
+func TestOnlyAFrozenMemberFailsItsLivenessProbe(t *testing.T) {
+	t.Parallel()
+	process, ports := startPod(t, certtest.NewCA(t, "ca"))
+	probe := func(kind string) int {
+		get := inContrib(t, "kubernetes.yaml", kind+`Probe:\s+httpGet: \{path: (\S+), port: (\w+)`)
+		port := inContrib(t, "kubernetes.yaml", get[1]+`, containerPort: (\d+)`)[0]
+		kubelet := http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+		answer, err := kubelet.Get("http://" + ports[port] + get[0])
+		if err != nil {
+			return 0
+		}
+		noError(t, answer.Body.Close())
+		return answer.StatusCode
+	}
+	eventually(t, "a member without a majority is alive, and not ready", func() bool {
+		return probe("startup") == http.StatusOK && probe("liveness") == http.StatusOK && probe("readiness") == http.StatusServiceUnavailable
+	})
+	noError(t, process.Signal(syscall.SIGSTOP))
+	eventually(t, "the frozen member fails", func() bool { return probe("liveness") == 0 })
+	noError(t, process.Signal(syscall.SIGCONT))
+}
+
+func TestLongPrometheusScrapesTheManifest(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	program := needProgram(t, "prometheus")
+	ca := certtest.NewCA(t, "ca")
+	_, ports := startPod(t, ca)
+	files := ca.Files(t, certtest.Leaf{Name: "prometheus", ClientOnly: true})
+	rules, err := filepath.Abs("../../contrib/alerts.yml")
+	noError(t, err)
+	local := strings.NewReplacer("ca.pem", files.CA, "prometheus.pem", files.Cert, "prometheus.key", files.Key, "alerts.yml", rules, "15s", "3s")
+	config := inContrib(t, "prometheus.yml", `(?s)(.*?)raftlock-0\S+:(\d+)`) // up to the first target
+	api := runPrometheus(t, program, local.Replace(config[0])+ports[config[1]])
+	eventually(t, "Prometheus has the member's metrics", func() bool { return hasNumber(t, api, "raftlock_build_info") })
+}
+
+func TestLongBootDoesNotWaitForTheUnit(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	analyze := needProgram(t, "systemd-analyze")
+	unit := strings.Replace(inContrib(t, "raftlock.service", `(?s)(.*)`)[0], "/usr/local/bin/raftlock", "/bin/true", 1)
+	for text, waits := range map[string]bool{unit: false, strings.Replace(unit, "DefaultDependencies=no", "", 1): true} {
+		dir := t.TempDir()
+		noError(t, os.WriteFile(dir+"/raftlock.service", []byte(text), 0o600))
+		noError(t, os.WriteFile(dir+"/booted.target", []byte("[Unit]\nWants=raftlock.service\n"), 0o600))
+		verify := exec.CommandContext(t.Context(), analyze, "verify", "--man=no", dir+"/booted.target")
+		verify.Env = append(os.Environ(), "SYSTEMD_LOG_LEVEL=debug") // prints the target's dependencies
+		if out, err := verify.Output(); strings.Contains(string(out), "After: raftlock.service") != waits {
+			t.Errorf("the target should wait: %v; the error is %v:\n%s", waits, err, out)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"time"
 
@@ -111,7 +112,7 @@ func (o *holdOptions) refuse(field string, value any, message string) {
 type Held struct {
 	lease *holder   // of the lock that Hold was called with
 	set   holderSet // that one, and those of And
-	ctx   *workContext
+	ctx   workContext
 }
 
 // Hold takes a lock and keeps it until Release, renewing it in the background. It
@@ -171,7 +172,7 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	case len(o.and) > 0 && o.req.Limit != 0:
 		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot go with And: the locks of a set are held alone")
 	case o.req.ClientID == "":
-		o.req.ClientID = NewClientID("")
+		o.req.ClientID = processID() + rand.Text()[:randomChars]
 	}
 	o.req.TTL = o.ttl
 	return o, nil
@@ -189,7 +190,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		if err == nil {
 			work, cancel := context.WithCancelCause(parent)
 			set.onEnd(cancel)
-			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: &workContext{Context: work, outer: outerWork(parent), set: set}}
+			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, outer: outerWork(parent), set: set}}
 			if check != nil {
 				set.guard(func() { err = check(h) })
 			}
@@ -214,7 +215,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 
 // Context is for the work. It ends with the hold, and has the values of the context
 // given to Hold. When the lock was lost, context.Cause of it is ErrLockLost.
-func (h *Held) Context() context.Context { return h.ctx }
+func (h *Held) Context() context.Context { return &h.ctx }
 
 // Done is closed when the hold has ended for whatever reason.
 func (h *Held) Done() <-chan struct{} { return h.ctx.Done() }
@@ -224,7 +225,7 @@ func (h *Held) Done() <-chan struct{} { return h.ctx.Done() }
 // is true even if the process was stopped until a moment ago.
 func (h *Held) Err() error {
 	_ = h.ctx.Err() // looks
-	return context.Cause(h.ctx)
+	return context.Cause(&h.ctx)
 }
 
 // Token is the fencing token of the grant (Lock.Version). It is the same for the

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/raftlock/raftlock/internal/call/input"
 )
@@ -39,3 +40,9 @@ func joinID(prefix, host string, pid int, random string) string {
 	}
 	return strings.Join(append(parts, strconv.Itoa(pid), random), "-")
 }
+
+// processID is a ClientID without prefix and random part. Each hold needs one, and it costs two system calls.
+var processID = sync.OnceValue(func() string {
+	id := NewClientID("")
+	return id[:len(id)-randomChars]
+})

@@ -111,7 +111,7 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	}
 	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
 	start := j.clock.Mark()
-	if err := fn(h.ctx, h.Token()); err != nil || h.Err() != nil {
+	if err := fn(&h.ctx, h.Token()); err != nil || h.Err() != nil {
 		return true, withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"
 	}
 	if err := j.record(h, start); err != nil {
@@ -237,7 +237,7 @@ func (j *job) record(h *Held, start clock.Mark) error {
 		case isPermanent(err), outcomeOf(err) == failure.OutcomeNotAcquired:
 			return err
 		}
-		if j.clock.Sleep(h.ctx, holdPause); h.Err() != nil {
+		if j.clock.Sleep(&h.ctx, holdPause); h.Err() != nil {
 			return withLoss(withoutCancel(err), h.ctx.ended())
 		}
 	}
@@ -246,7 +246,7 @@ func (j *job) record(h *Held, start clock.Mark) error {
 // recordWithin gives an attempt releaseLimit, and extra time while the hold lasts. An attempt
 // has several calls. With a fixed limit, late answers could make all attempts fail.
 func (j *job) recordWithin(h *Held, start clock.Mark, extra time.Duration) error {
-	ctx, cancel := j.clock.WithTimeout(context.WithoutCancel(h.ctx), releaseLimit+extra)
+	ctx, cancel := j.clock.WithTimeout(context.WithoutCancel(&h.ctx), releaseLimit+extra)
 	defer cancel()
 	overtime := j.clock.AfterFunc(releaseLimit, func() {
 		select {

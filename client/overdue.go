@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -26,16 +27,36 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, 
 	if short || ctx.Err() != nil {
 		return c.Acquire(ctx, copyOf(want))
 	}
-	read, stop := context.WithCancel(ctx)
-	defer stop()
-	holder := make(chan string, 1)
-	overdue := own.AfterFunc((retry.WaitWithin(left)+left)/2, func() { holder <- otherHolder(read, c, want) })
+	read := &holderRead{ctx: ctx, client: c, want: want}
+	overdue := own.AfterFunc((retry.WaitWithin(left)+left)/2, read.run)
 	res, err := c.Acquire(ctx, copyOf(want))
 	if overdue.Stop() {
 		return res, err
 	}
-	stop()
-	return res, naming(<-holder, err)
+	read.once.Do(read.prepare)
+	read.stop()
+	return res, naming(<-read.holder, err)
+}
+
+// holderRead is the read of an overdue call. Few calls need one, so its context is made late.
+type holderRead struct {
+	ctx    context.Context
+	client RaftLockClient
+	want   *AcquireRequest
+
+	once   sync.Once
+	stop   context.CancelFunc
+	holder chan string
+}
+
+func (r *holderRead) prepare() {
+	r.ctx, r.stop = context.WithCancel(r.ctx)
+	r.holder = make(chan string, 1)
+}
+
+func (r *holderRead) run() {
+	r.once.Do(r.prepare)
+	r.holder <- otherHolder(r.ctx, r.client, r.want)
 }
 
 // otherHolder returns who holds the lock. Of several holders it names the oldest, as the

@@ -172,6 +172,9 @@ func (s holderSet) loss() error {
 }
 
 func (s holderSet) release(ctx context.Context) error {
+	if len(s) == 1 {
+		return s[0].release(ctx)
+	}
 	return s.each(func(l *holder) error { return l.release(ctx) })
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -23,7 +24,7 @@ func oneMember() (dialer grpc.DialOption, end func(), err error) {
 	}
 	listener := bufconn.Listen(1 << 16)
 	server := lockservice.NewServer(lockservice.New(lockservice.Config{
-		Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader,
+		Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader,
 	}), nil)
 	served := make(chan struct{})
 	go func() {

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -112,7 +113,7 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 	if err != nil {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
-	served := lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
+	served := lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
 	served.Problem, served.Gate = faults.health, guard.NewGate(cfg.Authorize, cfg.Audit)
 	if cfg.ServeMembers {
 		served.Members = membership{node}

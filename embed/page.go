@@ -8,8 +8,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/internal/serve/statuspage"
 )
@@ -18,12 +19,12 @@ import (
 type page struct {
 	insecure bool
 	gate     *guard.Gate
-	locks    client.Client
+	locks    backend.Backend
 	handler  http.Handler
 }
 
 func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
-	m.page = page{insecure: cfg.Insecure, gate: gate, locks: m.node.Client()}
+	m.page = page{insecure: cfg.Insecure, gate: gate, locks: localclient.BackendOf(m.node.Client())}
 	m.page.handler = statuspage.New(statuspage.Config{
 		ClientOf:     func(w http.ResponseWriter, r *http.Request) (overview.Source, error) { return m.clientOf(w, r) },
 		AllowRelease: cfg.PageRelease, Done: m.Done(),

@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -95,14 +96,14 @@ func openClient(cfg *Config) (*Member, error) {
 	gate := guard.NewGate(cfg.Authorize, cfg.Audit)
 	m := &Member{core: r, remote: r, certs: certs, closed: make(chan struct{})}
 	m.service = lockservice.New(lockservice.Config{ // only for HealthHandler
-		Client: &probed{Client: r.Client()}, Gate: gate, Logger: cfg.Logger,
+		Backend: &probed{locks: r.Client()}, Gate: gate, Logger: cfg.Logger,
 		Cluster: func() string { return "" }, Leader: func() (string, string) { return "", "" },
 		Problem: func() (string, bool) {
 			problem, fatal := certs.health()
 			return strings.TrimSuffix(*r.warning.Load()+"; "+problem, "; "), fatal
 		},
 	})
-	m.page = page{insecure: cfg.Insecure, gate: gate, locks: r.Client()}
+	m.page = page{insecure: cfg.Insecure, gate: gate}
 	m.page.handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "this instance is a client: open the page at a member", http.StatusNotFound)
 	})
@@ -255,7 +256,8 @@ func (c sharedClient) Logger() *slog.Logger { return c.log }
 
 // probed is the host's client, as the health service uses it.
 type probed struct {
-	client.Client
+	backend.Backend // nil: only health is served
+	locks           client.Client
 
 	mu     sync.Mutex
 	asked  time.Time
@@ -271,7 +273,7 @@ func (p *probed) Health(ctx context.Context, req *client.HealthRequest) (*client
 	p.mu.Lock()
 	if time.Since(p.asked) >= probeLife {
 		p.asked = time.Now()
-		p.answer = sync.OnceValues(func() (*client.HealthStatus, error) { return p.Client.Health(ctx, req) })
+		p.answer = sync.OnceValues(func() (*client.HealthStatus, error) { return p.locks.Health(ctx, req) })
 	}
 	answer := p.answer
 	p.mu.Unlock()

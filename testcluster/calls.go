@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 )
 
@@ -29,7 +30,7 @@ func (c *Client) detailOf(own *client.ErrorDetail, err error) *client.ErrorDetai
 
 func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	if req == nil || req.RequestID == "" || c.remote != nil {
-		return c.acquire(ctx, req)
+		return c.acquire(ctx, backend.Caller{}, req)
 	}
 	opts := callctx.OptionsOf(ctx)
 	call := withdrawal.Call{
@@ -41,7 +42,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		return &client.AcquireResult{Error: c.detailOf(nil, err)}, err
 	}
 	defer c.withdrawals.Finish(&call)
-	result, err := c.acquire(callctx.WithRelay(callctx.WithAsker(ctx, call.Asker)), req) // a withdrawal must not get past a cut line
+	result, err := c.acquire(ctx, backend.Caller{Source: withdrawal.Relayed, Asker: call.Asker}, req) // a withdrawal must not get past a cut line
 	if err == nil {
 		call.Outcome, call.Token = withdrawal.Granted, result.Lock.Version
 		return result, nil
@@ -51,7 +52,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 	return result, err
 }
 
-func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+func (c inside) acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	call := retry.Call{Op: retry.Acquire}
 	if req != nil {
 		if call.Attempt, call.Unnamed = max(req.Attempt, 1), req.RequestID == ""; req.Wait {
@@ -59,7 +60,7 @@ func (c inside) acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		}
 	}
 	result, err := send(ctx, c.Client, call, func(ctx context.Context, cl client.Client, call retry.Call) (*client.AcquireResult, error) {
-		if !call.Unsure || req == nil {
+		if cl = as(by, cl); !call.Unsure || req == nil {
 			return cl.Acquire(ctx, req)
 		}
 		repeat := *req
@@ -80,8 +81,9 @@ func (c *Client) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 	c.cluster.behind(func() {
 		defer c.withdrawals.Done(key)
 		sender := c.sibling()
+		sender.asker = asker
 		retry.Persist(c.Clock(), c.cluster.over, withdrawLimit, withdrawPause, func() bool {
-			_, err := sender.CancelWait(callctx.WithAsker(context.Background(), asker),
+			_, err := sender.CancelWait(context.Background(),
 				&client.CancelWaitRequest{LockID: key.Lock, ClientID: key.Client, RequestID: key.Request})
 			return err == nil || errors.Is(err, client.ErrInvalidArgument)
 		})

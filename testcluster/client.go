@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 
 const (
@@ -34,6 +35,7 @@ type Client struct {
 	seen    client.Client // this one, watched
 
 	withdrawals *withdrawal.Tracker
+	asker       uint64 // of the withdrawal that a sibling sends
 	logger      *slog.Logger
 
 	mu *clientState
@@ -126,7 +128,7 @@ func (c *Client) at() (client.Client, error) {
 			continue
 		}
 		if node != c.mu.node {
-			c.mu.member, c.mu.node, c.mu.local = i, node, outside{node.Client(), c.cluster.roll.list()[i].warp}
+			c.mu.member, c.mu.node, c.mu.local = i, node, as(backend.Caller{Asker: c.asker}, outside{node.Client(), c.cluster.roll.list()[i].warp})
 			if c.mu.policy != nil {
 				c.mu.local.SetRetryPolicy(*c.mu.policy)
 			}

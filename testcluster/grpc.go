@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -95,7 +96,7 @@ type door struct {
 
 // open has a member serve.
 func (f *front) open(address string, node *raftlock.Node, p process) {
-	service := lockservice.New(lockservice.Config{Client: node.Client(), Cluster: node.ClusterID, Leader: node.Leader})
+	service := lockservice.New(lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader})
 	d := &door{listener: bufconn.Listen(64 << 10), server: lockservice.NewServer(service, f.tls)}
 	service.RegisterStream(d.server)
 	d.serving.Go(func() { _ = d.server.Serve(stoppable{d.listener, p}) }) // until shut; it has nothing else to tell

@@ -6,6 +6,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 )
 
 // outside is a member's client as other machines have it: the ends of grants are
@@ -13,6 +15,14 @@ import (
 type outside struct {
 	client.Client
 	warp *clock.Warp // the member's clock
+}
+
+// as lets a member in process make the calls for a caller. A client over the network names its own.
+func as(by backend.Caller, cl client.Client) client.Client {
+	if o, ok := cl.(outside); ok {
+		return outside{localclient.BackendOf(o.Client).As(by), o.warp}
+	}
+	return cl
 }
 
 // instant is one of the member's clock, which may stand still when an answer comes

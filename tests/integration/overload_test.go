@@ -20,8 +20,10 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -306,9 +308,9 @@ func TestGrantsThatWaitedSurviveAnOverloadedFollower(t *testing.T) {
 // A cluster of one serves before its first tick. The limits must hold from its first entry on.
 func TestLimitsHoldRightAfterARestart(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
-		ctx := callctx.WithQuota(t.Context(), callctx.Quota{Locks: 1})
+		by := backend.Caller{Quota: command.Quota{Locks: 1}}
 		acquire := func(lock string) error {
-			_, err := c.Node(0).Client().Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: "billing::web", TTL: longTTL})
+			_, err := localclient.BackendOf(c.Node(0).Client()).Acquire(t.Context(), by, &client.AcquireRequest{LockID: lock, ClientID: "billing::web", TTL: longTTL})
 			return err
 		}
 		if err := acquire("a"); err != nil {

@@ -13,7 +13,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -144,7 +145,7 @@ func TestLooksThatWaitIgnoreHiddenLocks(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Client()
 		first := revisionAt(t, cl)
-		ctx := callctx.WithView(t.Context(), callctx.View{Lock: func(id string) bool { return id != "secret" }})
+		by := backend.Caller{View: backend.View{Lock: func(id string) bool { return id != "secret" }}}
 		var others sync.WaitGroup
 		defer others.Wait()
 		others.Go(func() {
@@ -153,7 +154,7 @@ func TestLooksThatWaitIgnoreHiddenLocks(t *testing.T) {
 				hold(t, cl, lock, "one")
 			}
 		})
-		res, err := cl.GetLocks(ctx, &client.GetLocksRequest{After: first, Wait: time.Minute})
+		res, err := localclient.BackendOf(c.Node(0).Client()).GetLocks(t.Context(), by, &client.GetLocksRequest{After: first, Wait: time.Minute})
 		wantList(t, listed{GetLocksResult: res, err: err}, first, "open=one")
 	})
 }

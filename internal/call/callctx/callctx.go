@@ -13,6 +13,9 @@ import (
 // ended with the connection of its caller.
 var ErrConnectionLost = errors.New("connection of the caller is lost")
 
+// ErrTableFull is part of a refusal that is not due to the caller's quota, whatever its limit's value.
+var ErrTableFull = errors.New("the lock table is full")
+
 // IsCancelled reports whether the caller has ended a call, and has not just lost its connection.
 func IsCancelled(ctx context.Context) bool {
 	return ctx.Err() != nil && !errors.Is(context.Cause(ctx), ErrConnectionLost)

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -103,7 +102,7 @@ func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan s
 	conn, disconnect := s.connect(wire.Context())
 	defer disconnect()
 	x := &session{
-		server: s, conn: conn, wire: wire, handler: handler, base: callctx.WithRemote(context.WithoutCancel(wire.Context())),
+		server: s, conn: conn, wire: wire, handler: handler, base: context.WithoutCancel(wire.Context()),
 		wake: make(chan struct{}, 1), hired: make(chan struct{}, 1), ended: make(chan error, 1),
 	}
 	x.mu.busy = map[int32]*worker{}

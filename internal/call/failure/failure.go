@@ -33,6 +33,9 @@ var outcomeNames = [...]string{"", "not_proposed", "not_acquired", "unknown"}
 // String is the value of DetailOutcome.
 func (o Outcome) String() string { return outcomeNames[o] }
 
+// Details returns new public details that tell only the outcome.
+func (o Outcome) Details() map[string]string { return map[string]string{DetailOutcome: o.String()} }
+
 // OutcomeIn reads the outcome from public details. One that this build does not know is unknown.
 func OutcomeIn(details map[string]string) Outcome {
 	if i := slices.Index(outcomeNames[:], details[DetailOutcome]); i >= 0 {
@@ -90,7 +93,7 @@ func (f *Failure) PublicDetails() map[string]string {
 	if f.Outcome == OutcomeRefused {
 		return maps.Clone(f.Details)
 	}
-	details := map[string]string{DetailOutcome: f.Outcome.String()}
+	details := f.Outcome.Details()
 	maps.Copy(details, f.Details)
 	return details
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -84,11 +83,11 @@ func countEnds(locks *metrics.Locks, ends []fsm.End) {
 
 // Forced logs a release of somebody else's grant. The lock table cannot tell it from any
 // other release, so the member that was asked logs it.
-func (r *Recorder) Forced(release *command.Command, by callctx.Origin, reason string) {
+func (r *Recorder) Forced(release *command.Command, by, from, reason string) {
 	if r != nil {
 		r.forced.Warn(r.logger, r.clock.Now(), "a lock was released by force: its holder may still be working",
 			"lock", release.Lock, "holder", release.Client, "token", release.Version,
-			"by", by.Name, "from", by.Address, "reason", fmt.Sprintf("%.512s", reason))
+			"by", by, "from", from, "reason", fmt.Sprintf("%.512s", reason))
 	}
 }
 

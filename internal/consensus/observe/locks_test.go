@@ -10,10 +10,11 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 )
 
 func TestExpiredLockIsLoggedOnceInTheCluster(t *testing.T) {
@@ -45,9 +46,9 @@ func TestRefusedWaiterIsLogged(t *testing.T) {
 // A try for a share can meet a limit while the lock has a holder.
 func TestRefusedTryIsNoRefusedWaiter(t *testing.T) {
 	inCluster(t, func(c *cluster) {
-		ctx := callctx.WithQuota(c.Context(), callctx.Quota{Locks: 1})
-		c.must(c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", RequestID: "r", Limit: 5}))
-		_, err := c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::2", RequestID: "r", Limit: 5})
+		ctx, locks := c.Context(), localclient.BackendOf(c.locks).As(backend.Caller{Quota: command.Quota{Locks: 1}})
+		c.must(locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", RequestID: "r", Limit: 5}))
+		_, err := locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::2", RequestID: "r", Limit: 5})
 		if !errors.Is(err, client.ErrRateLimit) {
 			c.Fatal(err)
 		}
@@ -65,9 +66,9 @@ func TestRefusedTryIsNoRefusedWaiter(t *testing.T) {
 func TestRefusedWaiterMayHaveTooManyLocks(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.take("invoices", time.Hour)
-		ctx := callctx.WithQuota(c.Context(), callctx.Quota{Locks: 1})
-		c.must(c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "other", ClientID: "ada::1"}))
-		if _, err := c.locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", Wait: true}); !errors.Is(err, client.ErrRateLimit) {
+		ctx, locks := c.Context(), localclient.BackendOf(c.locks).As(backend.Caller{Quota: command.Quota{Locks: 1}})
+		c.must(locks.Acquire(ctx, &client.AcquireRequest{LockID: "other", ClientID: "ada::1"}))
+		if _, err := locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", Wait: true}); !errors.Is(err, client.ErrRateLimit) {
 			c.Fatal(err)
 		}
 		synctest.Wait()

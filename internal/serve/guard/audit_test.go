@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -30,11 +31,11 @@ func (l hangingLog) Handle(context.Context, slog.Record) error {
 
 // countingReleases counts the releases that reach the member.
 type countingReleases struct {
-	client.Client
+	backend.Backend
 	made atomic.Int64
 }
 
-func (c *countingReleases) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+func (c *countingReleases) Release(context.Context, backend.Caller, *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	c.made.Add(1)
 	return &client.ReleaseResult{Released: true}, nil
 }
@@ -153,7 +154,7 @@ func TestGrantDuringAuthorizeIsNotLoggedAsRefused(t *testing.T) {
 		}, slog.New(slog.NewTextHandler(&log, nil)))
 		ctx, err := gate.Admit(t.Context(), Call{Call: access.Call{Method: acquire, Lock: "a"}})
 		if err == nil {
-			_, err = NewClient(new(leaderless)).Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "web"})
+			_, err = NewClient(new(leaderless)).Acquire(ctx, 0, &client.AcquireRequest{LockID: "a", ClientID: "web"})
 		}
 		if err != nil || log.Len() > 0 {
 			t.Errorf("the error is %v, and the audit log has %q", err, log.String())

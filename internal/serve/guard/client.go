@@ -12,6 +12,9 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -19,11 +22,16 @@ import (
 // that Admit returned for that method and that lock. Only the error tells of a refusal:
 // do not pass the Error field of a result on.
 //
-// It does not embed the client, so that nobody can reach a method that it does not guard.
-type Client struct{ locks client.Client }
+// It does not embed the backend, so that nobody can reach a method that it does not guard.
+type Client struct{ locks backend.Backend }
 
-// NewClient guards the client of a member.
-func NewClient(locks client.Client) Client { return Client{locks} }
+// NewClient guards the backend of a member.
+func NewClient(locks backend.Backend) Client { return Client{locks} }
+
+// remote is the caller of a call from the network.
+func remote(asker uint64) backend.Caller {
+	return backend.Caller{Source: withdrawal.Remote, Asker: asker}
+}
 
 // as makes a call with a ClientID of the caller. It passes the table's name for it.
 func as[R any](ctx context.Context, lock, clientID string, call func(c *caller, owner string) (*R, error)) (*R, error) {
@@ -66,7 +74,7 @@ func withOutcomeOf(err, denied error) error {
 		return denied
 	}
 	why := fmt.Errorf("%w: %w", refused.Err, client.ErrOutcomeUnknown)
-	return client.NewClientError(refused.Op, why, refused.Code, map[string]string{"outcome": "unknown"})
+	return client.NewClientError(refused.Op, why, refused.Code, failure.OutcomeUnknown.Details())
 }
 
 // watchAfter is when take begins to watch the permission. Most calls are over by then, and
@@ -75,8 +83,9 @@ const watchAfter = 10 * time.Millisecond
 
 // take makes a call that may win a lock. It may wait in a queue, or for a leader. If the caller
 // loses the permission meanwhile, the call ends as if the connection was lost.
-func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, Q) (*R, error), req Q) (*R, error) {
-	ctx, lose := context.WithCancelCause(callctx.WithQuota(ctx, c.quota()))
+func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, backend.Caller, Q) (*R, error), by backend.Caller, req Q) (*R, error) {
+	by.Quota = c.quota()
+	ctx, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
 	var watching sync.WaitGroup
 	watching.Add(1)
@@ -84,7 +93,7 @@ func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, Q
 		defer watching.Done()
 		c.watch(ctx, func(refusal error) { lose(&revoked{refusal}) })
 	})
-	result, err := call(ctx, req)
+	result, err := call(ctx, by, req)
 	if !watch.Stop() {
 		lose(nil)
 		watching.Wait()
@@ -97,14 +106,14 @@ func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, Q
 
 // Acquire takes a lock. If the caller loses the permission while it waits, the wait is gone
 // after 2 s, and so is a grant that it won meanwhile.
-func (g Client) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+func (g Client) Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return as(ctx, req.LockID, req.ClientID, func(c *caller, owner string) (*client.AcquireResult, error) {
 		if c.identity == "" {
-			return g.locks.Acquire(ctx, req)
+			return g.locks.Acquire(ctx, remote(asker), req)
 		}
 		own := *req
 		own.ClientID = owner
-		result, err := take(ctx, c, g.locks.Acquire, &own)
+		result, err := take(ctx, c, g.locks.Acquire, remote(asker), &own)
 		if result != nil {
 			grant(result.Lock, req.ClientID)
 		}
@@ -118,7 +127,7 @@ func (g Client) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	if !req.Force {
 		return as(ctx, req.LockID, req.ClientID, func(_ *caller, owner string) (*client.ReleaseResult, error) {
 			own.ClientID = owner
-			return g.locks.Release(ctx, &own)
+			return g.locks.Release(ctx, remote(0), &own)
 		})
 	}
 	c, err := callerOf(ctx)
@@ -132,10 +141,10 @@ func (g Client) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	if err != nil {
 		return nil, err
 	}
-	origin := callctx.Origin{Name: cmp.Or(short(c.name()), "a client without a certificate"), Address: c.call.From}
+	by := backend.Caller{Source: withdrawal.Remote, Name: cmp.Or(short(c.name()), "a client without a certificate"), Address: cmp.Or(c.call.From, "the network")}
 	var result *client.ReleaseResult
-	err = RunWhileAllowed(callctx.WithOrigin(ctx, origin), func(ctx context.Context) (err error) {
-		result, err = g.locks.Release(ctx, &own)
+	err = RunWhileAllowed(ctx, func(ctx context.Context) (err error) {
+		result, err = g.locks.Release(ctx, by, &own)
 		return err
 	})
 	done(err)
@@ -161,18 +170,18 @@ func (g Client) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequ
 		own := *req
 		own.ClientID = owner
 		if c.identity == "" {
-			return g.locks.EnqueueWaiter(ctx, &own)
+			return g.locks.EnqueueWaiter(ctx, remote(0), &own)
 		}
-		return take(ctx, c, g.locks.EnqueueWaiter, &own)
+		return take(ctx, c, g.locks.EnqueueWaiter, remote(0), &own)
 	})
 }
 
 // CancelWait ends a wait of the caller.
-func (g Client) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+func (g Client) CancelWait(ctx context.Context, asker uint64, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
 	return as(ctx, req.LockID, req.ClientID, func(_ *caller, owner string) (*client.CancelWaitResult, error) {
 		own := *req
 		own.ClientID = owner
-		return g.locks.CancelWait(ctx, &own)
+		return g.locks.CancelWait(ctx, remote(asker), &own)
 	})
 }
 
@@ -199,18 +208,17 @@ func filtered[R any](ctx context.Context, read func() (*R, error), filter func(*
 // GetLockInfo describes a lock. Its lists have a limit, so the member skips those whom the
 // caller may not see. A permission to look that comes during such a read is too late for it.
 func (g Client) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	describe := (*caller).describe
+	by, describe := remote(0), (*caller).describe
 	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters {
-		view := callctx.View{Identity: c.identity}
+		by.View.Identity = c.identity
 		if !c.mayLook(req.LockID) {
-			view.Client = c.owns
+			by.View.Client = c.owns
 			describe = func(c *caller, _ *access.Rights, info *client.LockInfo) *client.LockInfo {
 				return c.describe(&access.Rights{}, info)
 			}
 		}
-		ctx = callctx.WithView(ctx, view)
 	}
-	return filtered(ctx, func() (*client.LockInfo, error) { return g.locks.GetLockInfo(ctx, req) }, describe)
+	return filtered(ctx, func() (*client.LockInfo, error) { return g.locks.GetLockInfo(ctx, by, req) }, describe)
 }
 
 // GetBackoffAdvice says how to pace attempts.
@@ -243,7 +251,7 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 		return nil, err
 	}
 	if c.identity == "" {
-		return g.locks.GetLocks(ctx, req)
+		return g.locks.GetLocks(ctx, remote(0), req)
 	}
 	for {
 		rights, err := c.rights(ctx)
@@ -262,11 +270,11 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 
 // list makes one listing. It ends early when the rights change.
 func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	view := callctx.View{Identity: c.identity, Owner: c.show}
+	view := backend.View{Identity: c.identity, Owner: c.show}
 	if !seesAll(rights) {
 		view.Lock = func(id string) bool { return rights.Allow(access.Look, id) }
 	}
-	ctx, cancel := context.WithCancel(callctx.WithView(ctx, view))
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		select {
@@ -275,7 +283,7 @@ func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req 
 		case <-ctx.Done():
 		}
 	}()
-	result, err := g.locks.GetLocks(ctx, req)
+	result, err := g.locks.GetLocks(ctx, backend.Caller{Source: withdrawal.Remote, View: view}, req)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -29,7 +30,7 @@ func revokingAfter(d time.Duration, audit *slog.Logger) *Gate {
 
 // leaderless is a member that gets a leader after 3 s. It notes why a call has ended before.
 type leaderless struct {
-	client.Client
+	backend.Backend
 	cause error
 }
 
@@ -43,18 +44,18 @@ func (m *leaderless) await(ctx context.Context) error {
 	}
 }
 
-func (m *leaderless) Acquire(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+func (m *leaderless) Acquire(ctx context.Context, by backend.Caller, _ *client.AcquireRequest) (*client.AcquireResult, error) {
 	return &client.AcquireResult{}, m.await(ctx)
 }
 
-func (m *leaderless) EnqueueWaiter(ctx context.Context, _ *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+func (m *leaderless) EnqueueWaiter(ctx context.Context, by backend.Caller, _ *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
 	return &client.EnqueueResult{}, m.await(ctx)
 }
 
 func TestCallThatWaitsForALeaderEndsWithItsPermission(t *testing.T) {
 	for method, call := range map[string]func(context.Context, Client) error{
 		acquire: func(ctx context.Context, c Client) error {
-			_, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "web"})
+			_, err := c.Acquire(ctx, 0, &client.AcquireRequest{LockID: "a", ClientID: "web"})
 			return err
 		},
 		pb.RaftLock_EnqueueWaiter_FullMethodName: func(ctx context.Context, c Client) error {
@@ -82,17 +83,17 @@ func TestCallThatWaitsForALeaderEndsWithItsPermission(t *testing.T) {
 
 // lister notes for whom the member lists.
 type lister struct {
-	client.Client
+	backend.Backend
 	identities []string
 }
 
-func (m *lister) GetLocks(ctx context.Context, _ *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	m.identities = append(m.identities, callctx.ViewOf(ctx).Identity)
+func (m *lister) GetLocks(ctx context.Context, by backend.Caller, _ *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	m.identities = append(m.identities, by.View.Identity)
 	return &client.GetLocksResult{}, nil
 }
 
-func (m *lister) GetLockInfo(ctx context.Context, _ *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	m.identities = append(m.identities, callctx.ViewOf(ctx).Identity)
+func (m *lister) GetLockInfo(ctx context.Context, by backend.Caller, _ *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	m.identities = append(m.identities, by.View.Identity)
 	return &client.LockInfo{}, nil
 }
 

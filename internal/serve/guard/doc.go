@@ -1,8 +1,8 @@
-// Package guard stands between calls from the network and a member's client. It checks
+// Package guard stands between calls from the network and a member's backend. It checks
 // permissions and limits, filters answers, and writes the audit log.
 //
 //	gate := guard.NewGate(authorize, audit)
-//	locks := guard.NewClient(node.Client())
+//	locks := guard.NewClient(backend)
 //
 //	ctx, err := gate.Admit(ctx, guard.CallOf(ctx, method, request))
 //	if err == nil {

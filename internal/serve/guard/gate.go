@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -297,7 +298,7 @@ func (c *caller) refuse(denied *denial) error {
 
 func refusal(code pb.ErrorCode, why error) *client.ClientError {
 	err := fmt.Errorf("%w: %w", client.ErrorFromCode(code), why)
-	return client.NewClientError("Authorize", err, code, map[string]string{"outcome": "not_proposed"})
+	return client.NewClientError("Authorize", err, code, failure.OutcomeNotProposed.Details())
 }
 
 func isClosed(c <-chan struct{}) bool {

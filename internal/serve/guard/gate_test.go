@@ -12,7 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -55,15 +55,15 @@ func TestWhatIsForgottenIsRefused(t *testing.T) {
 
 // oneLock is a member with one lock, for which ada and bob wait. It calls during while it reads.
 type oneLock struct {
-	client.Client
+	backend.Backend
 	during func()
 }
 
-func (m oneLock) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+func (m oneLock) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	m.during()
 	info := &client.LockInfo{LockID: req.LockID, WaiterCount: 2}
 	for _, name := range []string{"bob::web", "ada::web"} {
-		if shown := callctx.ViewOf(ctx).Client; shown == nil || shown(name) {
+		if shown := by.View.Client; shown == nil || shown(name) {
 			info.WaitersInfo = append(info.WaitersInfo, &client.WaiterInfo{ClientID: name})
 		}
 	}

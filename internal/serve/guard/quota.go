@@ -7,21 +7,22 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // quota is the part of the identity's limits that the lock table enforces. So they are
 // exact, whichever members take the calls.
-func (c *caller) quota() callctx.Quota {
+func (c *caller) quota() command.Quota {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits := c.latest.Limits
-	return callctx.Quota{Locks: limits.Locks, Waiters: limits.Waiters, Bytes: limits.Bytes}
+	return command.Quota{Locks: limits.Locks, Waiters: limits.Waiters, Bytes: limits.Bytes}
 }
 
 // overQuota says which limit of the identity was reached, and writes that to the audit log.
 // It returns other errors as they are. The table tells only the value of the limit.
-func (c *caller) overQuota(quota callctx.Quota, err error) error {
+func (c *caller) overQuota(quota command.Quota, err error) error {
 	refused, ok := errors.AsType[*client.ClientError](err)
 	if !ok || refused.Code != pb.ErrorCode_RATE_LIMITED || errors.Is(err, callctx.ErrTableFull) {
 		return err
@@ -38,7 +39,7 @@ func (c *caller) overQuota(quota callctx.Quota, err error) error {
 
 // unitOf says what a limit of that value counts, or "" if the quota has none. If two limits
 // have the value, it names both. Waits count as locks, so it need not name both of these.
-func unitOf(quota callctx.Quota, limit int64) string {
+func unitOf(quota command.Quota, limit int64) string {
 	counted := map[int64]string{quota.Waiters: "waiters", quota.Locks: "locks"}[limit]
 	switch {
 	case limit != quota.Bytes:

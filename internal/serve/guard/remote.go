@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -25,7 +26,7 @@ type Remote struct {
 
 // NewRemote returns the client of a caller. who has its address and its certificate.
 // The error is that of Admit, for a caller that is not known.
-func NewRemote(ctx context.Context, gate *Gate, locks client.Client, who Call) (_ Remote, err error) {
+func NewRemote(ctx context.Context, gate *Gate, locks backend.Backend, who Call) (_ Remote, err error) {
 	r := Remote{gate: gate, locks: NewClient(locks), who: who, reads: new(atomic.Int64)}
 	who.Method = pb.RaftLock_GetStatus_FullMethodName
 	defer func() { // net/http would log each panic, and a stranger may be able to repeat it
@@ -103,7 +104,10 @@ func (r Remote) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest)
 
 // Acquire takes a lock.
 func (r Remote) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	return callAs(ctx, r, pb.RaftLock_Acquire_FullMethodName, req.LockID, r.locks.Acquire, req)
+	return callAs(ctx, r, pb.RaftLock_Acquire_FullMethodName, req.LockID,
+		func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			return r.locks.Acquire(ctx, 0, req)
+		}, req)
 }
 
 // Renew prolongs a grant of the caller.

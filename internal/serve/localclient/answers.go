@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -197,13 +198,12 @@ func checkListing(req *client.GetLocksRequest) *failure.Failure {
 
 // listingOf scans the clone of the table in a reply. A limit of 0 gathers all
 // pages of it, so that they are of one moment. If only is not nil, no other locks are listed.
-func listingOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply, only []string) (*client.GetLocksResult, error) {
+func listingOf(ctx context.Context, view backend.View, op string, req *client.GetLocksRequest, rep *replica.Reply, only []string) (*client.GetLocksResult, error) {
 	query := fsm.Query{
 		Filter: filterOf(req.Filter, rep), Only: only, StartAfter: req.StartAfter,
 		Offset: int(req.Offset), Limit: int(req.Limit), Waiters: req.IncludeWaiters,
 		GivenUp: func() bool { return ctx.Err() != nil },
 	}
-	view := callctx.ViewOf(ctx)
 	query.Filter.Visible, query.Filter.OwnerName = view.Lock, view.Owner
 	result := &client.GetLocksResult{Revision: rep.Table.Revision()}
 	for first := true; ; first = false {

@@ -2,139 +2,42 @@ package localclient
 
 import (
 	"context"
-	"log/slog"
-	"sync/atomic"
-	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/callctx"
-	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/internal/call/retry"
-	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/fsm"
-	"github.com/raftlock/raftlock/pb"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 
-// localClient is a client.Client that calls a member of this process: a
-// function call on the leader, one hop elsewhere. What a member answers only
-// for itself (a leader was lost, an outcome is unknown) it repeats, with the
-// same identity, as the retry policy says.
+// BackendOf returns what is behind a client of Member.NewClient. It panics for any other client.
+func BackendOf(c client.Client) *Backend { return c.(*localClient).Backend }
+
+// As returns a client that makes all its calls for one caller. Its Close closes the backend.
+func (c *Backend) As(by backend.Caller) client.Client { return &localClient{c, by} }
+
 type localClient struct {
-	member *Member
-	closed atomic.Bool
-	policy atomic.Pointer[retry.Policy]
-
-	open    context.Context // ends with Close
-	endOpen context.CancelFunc
+	*Backend
+	by backend.Caller
 }
 
-var _ client.Client = (*localClient)(nil)
-
-func newLocalClient(m *Member) *localClient {
-	c := &localClient{member: m}
-	c.open, c.endOpen = context.WithCancel(context.Background())
-	c.SetRetryPolicy(client.DefaultRetryPolicy())
-	return c
+func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return c.Backend.Acquire(ctx, c.by, req)
 }
 
-// Close closes this client only.
-func (c *localClient) Close() error {
-	c.closed.Store(true)
-	c.endOpen()
-	return nil
+func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return c.Backend.Release(ctx, c.by, req)
 }
 
-// notifyOfClose lets Lead and Watch end their pause when this client or its member is closed.
-func (c *localClient) notifyOfClose(ctx context.Context) {
-	callctx.NotifyOfClose(ctx, c.open, c.member.life.Ctx)
+func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+	return c.Backend.EnqueueWaiter(ctx, c.by, req)
 }
 
-// Clock is the member's: what is held through this client counts by it.
-func (c *localClient) Clock() clock.Clock { return c.member.life.Clock }
-
-// Logger is the member's, for client.Lead.
-func (c *localClient) Logger() *slog.Logger { return c.member.life.Logger }
-
-// DefaultWait is the member's, for a server that ends waits before their callers' deadlines.
-func (c *localClient) DefaultWait() time.Duration { return c.member.cfg.Limits.DefaultWait }
-
-// DefaultTTL is the member's, for a server that tells it to its callers.
-func (c *localClient) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
-
-// BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
-func (c *localClient) BeginBurst() { c.member.loop.BeginBurst() }
-func (c *localClient) EndBurst()   { c.member.loop.EndBurst() }
-
-// SetRetryPolicy governs the repeats of calls made from now on.
-func (c *localClient) SetRetryPolicy(policy client.RetryPolicy) {
-	c.policy.Store(retry.Policy(policy).Clone())
-}
-
-// GetMetrics returns nil: calls in process are not measured.
-func (c *localClient) GetMetrics() client.Metrics { return nil }
-
-// IsConnected reports whether this member runs and knows a leader.
-func (c *localClient) IsConnected() bool {
-	return !c.closed.Load() && c.member.loop.Leader().Lead != 0
-}
-
-// GetLeaderAddress returns the client address of the leader, "" if unknown.
-func (c *localClient) GetLeaderAddress() string {
-	_, address := c.member.cfg.Leader()
-	return address
+func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+	return c.Backend.CancelWait(ctx, c.by, req)
 }
 
 func (c *localClient) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	const op = "GetLockInfo"
-	if req == nil {
-		return nil, ErrorOf(op, failure.NilRequest, nil)
-	}
-	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
-		return nil, ErrorOf(op, f, nil)
-	}
-	rep, err := c.read(ctx, op, replica.ReadLock, req)
-	if err != nil {
-		return nil, err
-	}
-	if req.IncludeWaiters {
-		defer c.member.endListing(ctx)
-	}
-	if !rep.Found {
-		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
-	}
-	if fsm.IsRecovered(&rep.Result.Lock) {
-		callctx.OptionsOf(ctx).Report.TellRecovered()
-	}
-	lock := fsm.Listed{Lock: rep.Result.Lock}
-	if req.IncludeWaiters {
-		lock = rep.Table.DescribePart(rep.Result.Lock, callctx.ViewOf(ctx).Client)
-	}
-	return infoOf(&lock, &rep), nil
+	return c.Backend.GetLockInfo(ctx, c.by, req)
 }
 
 func (c *localClient) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	const op = "GetLocks"
-	c.notifyOfClose(ctx)
-	if req == nil {
-		return &client.GetLocksResult{}, ErrorOf(op, failure.NilRequest, nil)
-	}
-	if f := checkListing(req); f != nil {
-		return &client.GetLocksResult{}, ErrorOf(op, f, nil)
-	}
-	if req.After != 0 {
-		return c.awaitChanges(ctx, op, req)
-	}
-	return c.list(ctx, op, func(rep *replica.Reply) (*client.GetLocksResult, error) { return listingOf(ctx, op, req, rep, nil) })
-}
-
-// list reads the table, and lets scan make a listing of it.
-func (c *localClient) list(ctx context.Context, op string, scan func(*replica.Reply) (*client.GetLocksResult, error)) (*client.GetLocksResult, error) {
-	rep, err := c.read(ctx, op, replica.ReadTable, &client.GetLockInfoRequest{})
-	if err != nil {
-		return &client.GetLocksResult{}, err
-	}
-	defer c.member.endListing(ctx)
-	return scan(&rep)
+	return c.Backend.GetLocks(ctx, c.by, req)
 }

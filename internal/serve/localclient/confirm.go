@@ -22,8 +22,8 @@ func (m *Member) countSuspends(rep *replica.Reply, from time.Time, before time.D
 
 // runningOn is the client for a further step of a call that is under way. Close does not
 // end such a call.
-func (c *localClient) runningOn() *localClient {
-	open := &localClient{member: c.member}
+func (c *Backend) runningOn() *Backend {
+	open := &Backend{member: c.member}
 	open.policy.Store(c.policy.Load())
 	return open
 }
@@ -32,13 +32,13 @@ func (c *localClient) runningOn() *localClient {
 // say so: it had waited elsewhere, its leader was not serving, or this machine was
 // suspended. A grant that cannot be confirmed, or is gone, counts as having nothing
 // left. It reports whether the question was answered.
-func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered bool) {
+func (c *Backend) confirm(ctx context.Context, rep *replica.Reply) (answered bool) {
 	if rep.Timed {
 		return true
 	}
 	rep.Remaining = 0
 	grant := &rep.Result.Lock
-	now, err := c.runningOn().read(ctx, "Acquire", replica.ReadEnd, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
+	now, err := c.runningOn().read(ctx, "", "Acquire", replica.ReadEnd, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
 	if err != nil {
 		return false
 	}
@@ -49,7 +49,7 @@ func (c *localClient) confirm(ctx context.Context, rep *replica.Reply) (answered
 }
 
 // confirmGrant is confirm for an Acquire, which has a second way to ask.
-func (c *localClient) confirmGrant(ctx context.Context, acquire *command.Command, rep *replica.Reply) {
+func (c *Backend) confirmGrant(ctx context.Context, acquire *command.Command, rep *replica.Reply) {
 	if rep.Timed {
 		return
 	}
@@ -62,7 +62,7 @@ func (c *localClient) confirmGrant(ctx context.Context, acquire *command.Command
 // the same call, made once more without waiting, is answered with the grant that
 // it has. It must not be made for a grant that is gone: it would take the lock anew.
 // Its request timeout counts from asked, but it always gets time for one attempt.
-func (c *localClient) confirmAgain(ctx context.Context, acquire *command.Command, rep *replica.Reply, asked time.Time) {
+func (c *Backend) confirmAgain(ctx context.Context, acquire *command.Command, rep *replica.Reply, asked time.Time) {
 	m := c.member
 	now := m.life.Clock.Now()
 	spent := min(now.Sub(asked), m.cfg.RequestTimeout-m.loop.Patience())

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 )
@@ -15,8 +14,8 @@ import (
 const maxListings = 4
 
 // beginListing waits for a place among the listings. Its results are those of loop.Await.
-// After a success, call endListing with the same context.
-func (m *Member) beginListing(ctx context.Context, patience time.Duration) (*failure.Failure, error) {
+// After a success, call endListing with the same identity.
+func (m *Member) beginListing(ctx context.Context, identity string, patience time.Duration) (*failure.Failure, error) {
 	view := m.loop.Leader()
 	limit := m.life.Clock.NewTimer(patience)
 	defer limit.Stop()
@@ -32,7 +31,6 @@ func (m *Member) beginListing(ctx context.Context, patience time.Duration) (*fai
 			return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err()
 		}
 	}
-	identity := callctx.ViewOf(ctx).Identity
 	if identity == "" {
 		return await(m.listings)
 	}
@@ -59,9 +57,9 @@ func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
 	}
 }
 
-func (m *Member) endListing(ctx context.Context) {
+func (m *Member) endListing(identity string) {
 	<-m.listings
-	if identity := callctx.ViewOf(ctx).Identity; identity != "" {
+	if identity != "" {
 		m.listers.leave(identity, true)
 	}
 }

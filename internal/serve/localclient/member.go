@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/watchlog"
 )
 
@@ -72,12 +73,12 @@ func New(cfg Config) *Member {
 }
 
 // NewClient returns a client of its own. Its Close closes only itself.
-func (m *Member) NewClient() client.Client { return newLocalClient(m) }
+func (m *Member) NewClient() client.Client { return newBackend(m).As(backend.Caller{}) }
 
 // CatchUp returns when this member has applied all that was committed when it was
 // called. Its errors are those of a read, for the operation op.
 func (m *Member) CatchUp(ctx context.Context, op string) error {
-	_, err := newLocalClient(m).read(ctx, op, replica.ReadIndex, &client.GetLockInfoRequest{})
+	_, err := newBackend(m).read(ctx, "", op, replica.ReadIndex, &client.GetLockInfoRequest{})
 	return err
 }
 

@@ -16,13 +16,13 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -130,18 +130,18 @@ func TestOneIdentityLeavesAPlaceAmongTheListings(t *testing.T) {
 		if _, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me"}); err != nil {
 			t.Fatal(err)
 		}
-		list := func(view callctx.View) error {
-			_, err := locks.GetLocks(callctx.WithView(t.Context(), view), &client.GetLocksRequest{})
+		list := func(view backend.View) error {
+			_, err := BackendOf(locks).GetLocks(t.Context(), backend.Caller{View: view}, &client.GetLocksRequest{})
 			return err
 		}
-		eve := callctx.View{Identity: "eve", Lock: func(string) bool { <-slow; return true }}
+		eve := backend.View{Identity: "eve", Lock: func(string) bool { <-slow; return true }}
 		for range 2 { // the second time, all places must be free again
 			ended := make(chan error)
 			for range 10 {
 				go func() { ended <- list(eve) }()
 			}
 			synctest.Wait()
-			if err := list(callctx.View{Identity: "ada"}); err != nil || len(m.listings) != maxListings-1 {
+			if err := list(backend.View{Identity: "ada"}); err != nil || len(m.listings) != maxListings-1 {
 				t.Errorf("eve has %d places, and ada's listing ends with %v", len(m.listings), err)
 			}
 			for range 10 - len(m.listings) {
@@ -170,8 +170,8 @@ func TestListingEndsWithItsCaller(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		visited := 0
-		view := callctx.View{Lock: func(string) bool { visited++; cancel(); return true }}
-		res, err := locks.GetLocks(callctx.WithView(ctx, view), &client.GetLocksRequest{Limit: 1})
+		view := backend.View{Lock: func(string) bool { visited++; cancel(); return true }}
+		res, err := BackendOf(locks).GetLocks(ctx, backend.Caller{View: view}, &client.GetLocksRequest{Limit: 1})
 		if visited != 1 || !errors.Is(err, context.Canceled) || len(res.Locks) > 0 {
 			t.Errorf("after %d locks: %+v, %v", visited, res, err)
 		}

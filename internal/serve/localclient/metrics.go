@@ -13,7 +13,7 @@ import (
 )
 
 // CountLostLock implements metrics.LossCounter.
-func (c *localClient) CountLostLock() { c.member.cfg.Recorder.LockLost() }
+func (c *Backend) CountLostLock() { c.member.cfg.Recorder.LockLost() }
 
 // Metrics returns the member's counts and its state. The state is left out if the loop
 // does not run, or does not answer before ctx ends.

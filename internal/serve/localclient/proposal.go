@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -21,20 +20,21 @@ type proposal struct {
 	retry.Call
 	cmd    command.Command // as the caller has given it
 	forced bool            // see replica.Call.Forced
+	remote bool            // the caller can go to another member
 
 	member   *Member
 	answered *replica.Call // has the table's result, which may be a refusal; nil without one
 }
 
 // prepare gives a call what it has in common with all calls of this client.
-func (c *localClient) prepare(call *retry.Call) {
+func (c *Backend) prepare(call *retry.Call) {
 	m := c.member
 	call.Policy, call.Clock, call.Closed, call.Timeout = c.policy.Load(), m.life.Clock, m.life.Ctx.Done(), m.cfg.RequestTimeout
 	call.AwaitsLeader = true
 }
 
 // run proposes the command. The caller must call recycle when it has read the answer.
-func (p *proposal) run(ctx context.Context, c *localClient) *failure.Failure {
+func (p *proposal) run(ctx context.Context, c *Backend) *failure.Failure {
 	if c.closed.Load() {
 		return failure.ClientClosed
 	}
@@ -70,7 +70,7 @@ func (p *proposal) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 			p.Begun = p.Sent.Add(-a.Spent) // it may have waited for the first start
 		}
 		f = m.atClosing(f)
-		return f.CausedBy(err), p.advise(ctx, f)
+		return f.CausedBy(err), p.advise(f)
 	}
 	p.answered = a
 	m.countSuspends(&a.Reply, a.Reply.At, before)
@@ -105,7 +105,7 @@ func (p *proposal) newAttempt() *replica.Call {
 }
 
 // advise lets a wait claim its place without a pause: the next attempt waits for a leader by itself.
-func (p *proposal) advise(ctx context.Context, f *failure.Failure) retry.Advice {
+func (p *proposal) advise(f *failure.Failure) retry.Advice {
 	unknown := f.Outcome == failure.OutcomeUnknown
 	leaderLost := f.Code == pb.ErrorCode_UNAVAILABLE && unknown
 	leaderStalls := f.Code == pb.ErrorCode_TIMEOUT && unknown || f.SameAs(failure.NotProposed)
@@ -114,7 +114,7 @@ func (p *proposal) advise(ctx context.Context, f *failure.Failure) retry.Advice 
 		return retry.Never
 	case f.Interrupted:
 		return retry.AtOnce
-	case p.Queued && p.Left() > 0 && (leaderLost || leaderStalls && !callctx.IsRemote(ctx)):
+	case p.Queued && p.Left() > 0 && (leaderLost || leaderStalls && !p.remote):
 		// A claim often goes to the old leader first. A remote caller must hear of a stall:
 		// the fault may be this member's.
 		return retry.AtOnce

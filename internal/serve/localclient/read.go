@@ -13,7 +13,7 @@ import (
 // read makes a linearizable read, which may be repeated until the request timeout ends. After a
 // suspend it begins anew, but only once: many suspends must not starve it.
 // A listing that succeeds keeps its place: the caller must call endListing.
-func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep replica.Reply, _ error) {
+func (c *Backend) read(ctx context.Context, identity, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep replica.Reply, _ error) {
 	if c.closed.Load() {
 		return rep, ErrorOf(op, failure.ClientClosed, nil)
 	}
@@ -22,7 +22,7 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 		before, call := m.loop.Slept(), retry.Call{Begun: m.life.Clock.Now()}
 		c.prepare(&call)
 		f := call.Run(ctx, retry.Transport{Try: func(ctx context.Context) (f *failure.Failure, advice retry.Advice) {
-			if rep, f = m.readOnce(ctx, kind, about, m.life.Clock.Now().Sub(call.Begun)); f != nil {
+			if rep, f = m.readOnce(ctx, identity, kind, about, m.life.Clock.Now().Sub(call.Begun)); f != nil {
 				if f = m.atClosing(f); !mayRepeatRead(kind, f) {
 					advice = retry.Never
 				}
@@ -36,7 +36,7 @@ func (c *localClient) read(ctx context.Context, op string, kind replica.ReadKind
 			return rep, nil
 		}
 		if isListing(kind, about) {
-			m.endListing(ctx)
+			m.endListing(identity)
 		}
 	}
 }
@@ -48,11 +48,11 @@ func isListing(kind replica.ReadKind, about *client.GetLockInfoRequest) bool {
 
 // readOnce makes one attempt of a read, which has spent some of its request timeout.
 // A listing waits for its place first, and gives it back if the attempt fails.
-func (m *Member) readOnce(ctx context.Context, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (replica.Reply, *failure.Failure) {
+func (m *Member) readOnce(ctx context.Context, identity string, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (replica.Reply, *failure.Failure) {
 	patience := func() time.Duration { return min(m.loop.Patience(), m.cfg.RequestTimeout-spent) }
 	if isListing(kind, about) {
 		begun := m.life.Clock.Now()
-		if f, err := m.beginListing(ctx, patience()); f != nil {
+		if f, err := m.beginListing(ctx, identity, patience()); f != nil {
 			return replica.Reply{}, f.CausedBy(err)
 		}
 		spent += m.life.Clock.Now().Sub(begun)
@@ -62,7 +62,7 @@ func (m *Member) readOnce(ctx context.Context, kind replica.ReadKind, about *cli
 	sent := m.life.Clock.Now()
 	if f, err := m.loop.Await(ctx, a); f != nil {
 		if isListing(kind, about) {
-			m.endListing(ctx)
+			m.endListing(identity)
 		}
 		return replica.Reply{}, f.CausedBy(err)
 	}

@@ -22,7 +22,7 @@ import (
 
 // GetBackoffAdvice advises by this member's own table, which may be a moment
 // behind the leader's.
-func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
+func (c *Backend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	const op = "GetBackoffAdvice"
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
@@ -39,7 +39,7 @@ func (c *localClient) GetBackoffAdvice(ctx context.Context, req *client.BackoffA
 }
 
 // GetStatus says what this member knows now.
-func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+func (c *Backend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	const op = "GetStatus"
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
@@ -74,7 +74,7 @@ func (c *localClient) GetStatus(ctx context.Context, req *client.GetStatusReques
 
 // Health says whether this member can serve now. When it cannot, the error is
 // around client.ErrUnavailable and the status says NOT_SERVING.
-func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
+func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	const op = "Health"
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
@@ -96,7 +96,7 @@ func (c *localClient) Health(ctx context.Context, req *client.HealthRequest) (*c
 
 // lookFor looks at the replica for a call. see may run after the call has returned, so it
 // must not read the caller's request.
-func lookFor[T any](ctx context.Context, c *localClient, op string, see func(*replica.Replica) T) (T, error) {
+func lookFor[T any](ctx context.Context, c *Backend, op string, see func(*replica.Replica) T) (T, error) {
 	var none T
 	if c.closed.Load() {
 		return none, ErrorOf(op, failure.ClientClosed, nil)

@@ -6,20 +6,20 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/watchlog"
 )
 
 // awaitChanges is GetLocks with After. Each answer comes from a linearizable read, also the
 // empty one at the end of the wait. While the call waits, it takes no place among the listings.
-func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+func (c *Backend) awaitChanges(ctx context.Context, view backend.View, op string, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	pattern := ""
 	if req.Filter != nil {
 		pattern = req.Filter.LockIDPattern
 	}
-	watch, admitted := c.member.cfg.Watchers.Start(ctx, callctx.ViewOf(ctx).Identity, pattern)
+	watch, admitted := c.member.cfg.Watchers.Start(ctx, view.Identity, pattern)
 	if !admitted {
 		return &client.GetLocksResult{}, ErrorOf(op, failure.Overloaded, nil)
 	}
@@ -27,8 +27,8 @@ func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.G
 	clock := c.member.life.Clock
 	end := clock.Now().Add(req.Wait)
 	for quietUntil := req.After; ; {
-		res, err := c.list(ctx, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
-			return changesOf(ctx, op, req, rep, watch, quietUntil)
+		res, err := c.list(ctx, view, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
+			return changesOf(ctx, view, op, req, rep, watch, quietUntil)
 		})
 		left := end.Sub(clock.Now())
 		if err != nil || res.Since == 0 || res.TotalMatching > 0 || left <= 0 {
@@ -43,12 +43,12 @@ func (c *localClient) awaitChanges(ctx context.Context, op string, req *client.G
 
 // changesOf lists the locks that have changed since req.After. None has until quietUntil. It
 // lists all locks if the member does not know all changes.
-func changesOf(ctx context.Context, op string, req *client.GetLocksRequest, rep *replica.Reply, watch *watchlog.Watch, quietUntil int64) (*client.GetLocksResult, error) {
+func changesOf(ctx context.Context, view backend.View, op string, req *client.GetLocksRequest, rep *replica.Reply, watch *watchlog.Watch, quietUntil int64) (*client.GetLocksResult, error) {
 	if ids, known := watch.Between(quietUntil, rep.Table.Revision()); known {
-		if visible := callctx.ViewOf(ctx).Lock; visible != nil { // a hidden lock must not end the wait
+		if visible := view.Lock; visible != nil { // a hidden lock must not end the wait
 			ids = slices.DeleteFunc(ids, func(id string) bool { return !visible(id) })
 		}
-		res, err := listingOf(ctx, op, req, rep, append([]string{}, ids...))
+		res, err := listingOf(ctx, view, op, req, rep, append([]string{}, ids...))
 		if err != nil {
 			return res, err
 		}
@@ -57,7 +57,7 @@ func changesOf(ctx context.Context, op string, req *client.GetLocksRequest, rep 
 			return res, nil
 		}
 	}
-	return listingOf(ctx, op, req, rep, nil)
+	return listingOf(ctx, view, op, req, rep, nil)
 }
 
 // electionPatience is for how many election timeouts a call that waits for changes may lack a
@@ -68,7 +68,7 @@ const electionPatience = 7
 // sleep waits for a change, at most for d. A member without a leader hears of no change, and
 // must not let its caller believe that there is none. So sleep fails if no election helps.
 // The same holds for a member whose disk hangs.
-func (c *localClient) sleep(ctx context.Context, op string, changed <-chan struct{}, d time.Duration) error {
+func (c *Backend) sleep(ctx context.Context, op string, changed <-chan struct{}, d time.Duration) error {
 	m := c.member
 	timer := m.life.Clock.NewTimer(d)
 	defer timer.Stop()

@@ -1,6 +1,7 @@
 package localclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -12,10 +13,11 @@ import (
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
-func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+func (c *Backend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	opts, call := callctx.OptionsOf(ctx), ctx
 	opts.Report.TellHost(c)
 	if opts.EndOnClose {
@@ -26,7 +28,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 		defer context.AfterFunc(c.open, cancel)()
 	}
 	result := new(client.AcquireResult)
-	f := c.acquire(call, req, opts.Request, result)
+	f := c.acquire(call, by, req, opts.Request, result)
 	if f == nil {
 		return result, nil
 	}
@@ -38,7 +40,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 	return result, err
 }
 
-func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest, owner *withdrawal.Request, result *client.AcquireResult) *failure.Failure {
+func (c *Backend) acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest, owner *withdrawal.Request, result *client.AcquireResult) *failure.Failure {
 	if req == nil {
 		return failure.NilRequest
 	}
@@ -46,17 +48,17 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest, o
 	defer m.acquires.end(m.acquires.begin(ctx)) // last, when its withdrawal has begun
 	call := withdrawal.Call{
 		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},
-		Attempt: req.Attempt, Context: ctx, Request: owner, Source: sourceOf(ctx), Asker: callctx.AskerOf(ctx),
+		Attempt: req.Attempt, Context: ctx, Request: owner, Source: by.Source, Asker: by.Asker,
 	}
 	if !m.withdrawals.Start(&call) {
 		return failure.Withdrawn
 	}
 	defer m.withdrawals.Finish(&call)
-	p := proposal{Call: retry.Call{Op: retry.Acquire}, cmd: command.Command{
+	p := proposal{Call: retry.Call{Op: retry.Acquire}, remote: by.Source == withdrawal.Remote, cmd: command.Command{
 		Kind: command.Acquire, Lock: req.LockID, Client: req.ClientID, Request: req.RequestID, Asker: call.Asker,
 		Wait: req.Wait, Attempt: min(max(req.Attempt, 1), maxAttempt), Priority: req.Priority,
 		TTL: command.Span(req.TTL), Timeout: command.Span(req.WaitTimeout), Metadata: command.MetadataOf(req.Metadata),
-		Quota: command.Quota(callctx.QuotaOf(ctx)),
+		Quota: by.Quota,
 		Share: command.Share{Weight: req.Weight, Limit: req.Limit}.Normal(),
 	}}
 	defer p.recycle()
@@ -85,17 +87,7 @@ func (c *localClient) acquire(ctx context.Context, req *client.AcquireRequest, o
 	return nil
 }
 
-func sourceOf(ctx context.Context) withdrawal.Source {
-	switch {
-	case callctx.IsRemote(ctx):
-		return withdrawal.Remote
-	case callctx.IsRelayed(ctx):
-		return withdrawal.Relayed
-	}
-	return withdrawal.Own
-}
-
-func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+func (c *Backend) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	if req == nil {
 		detail, err := refuse(retry.Release, failure.NilRequest)
 		return &client.ReleaseResult{Error: detail}, err
@@ -111,12 +103,12 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 		return &client.ReleaseResult{Error: detail}, err
 	}
 	if req.Force {
-		c.member.cfg.Recorder.Forced(new(p.cmd), callctx.OriginOf(ctx), req.Reason)
+		c.member.cfg.Recorder.Forced(new(p.cmd), cmp.Or(by.Name, "the host program"), cmp.Or(by.Address, "this process"), req.Reason)
 	}
 	return &client.ReleaseResult{Released: true, WaiterPromoted: p.answered.Reply.Result.Promoted}, nil
 }
 
-func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+func (c *Backend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	if req == nil {
 		detail, err := refuse(retry.Renew, failure.NilRequest)
 		return &client.RenewResult{Error: detail}, err
@@ -142,14 +134,14 @@ func (c *localClient) Renew(ctx context.Context, req *client.RenewRequest) (*cli
 	return &client.RenewResult{Renewed: true, Lock: lockOf(rep)}, nil
 }
 
-func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+func (c *Backend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
 	if req == nil {
 		detail, err := refuse(retry.EnqueueWaiter, failure.NilRequest)
 		return &client.EnqueueResult{Error: detail}, err
 	}
 	p := proposal{Call: retry.Call{Op: retry.EnqueueWaiter}, cmd: command.Command{
 		Kind: command.Enqueue, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
-		Priority: req.Priority, Timeout: command.Span(req.Timeout), Quota: command.Quota(callctx.QuotaOf(ctx)),
+		Priority: req.Priority, Timeout: command.Span(req.Timeout), Quota: by.Quota,
 	}}
 	defer p.recycle()
 	if f := p.run(ctx, c); f != nil {
@@ -163,7 +155,7 @@ func (c *localClient) EnqueueWaiter(ctx context.Context, req *client.EnqueueWait
 	return result, nil
 }
 
-func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+func (c *Backend) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
 	if req == nil {
 		detail, err := refuse(retry.CancelWait, failure.NilRequest)
 		return &client.CancelWaitResult{Error: detail}, err
@@ -173,7 +165,7 @@ func (c *localClient) CancelWait(ctx context.Context, req *client.CancelWaitRequ
 	}}
 	defer p.recycle()
 	if req.RequestID != "" {
-		p.cmd.Kind, p.cmd.Request, p.cmd.Version, p.cmd.Asker = command.Withdraw, req.RequestID, 0, callctx.AskerOf(ctx)
+		p.cmd.Kind, p.cmd.Request, p.cmd.Version, p.cmd.Asker = command.Withdraw, req.RequestID, 0, by.Asker
 	}
 	if f := p.run(ctx, c); f != nil {
 		detail, err := refuse(p.Op, f)

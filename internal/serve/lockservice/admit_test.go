@@ -29,6 +29,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
@@ -329,7 +330,7 @@ func TestLastAnswerToARevokedCallerHasNoLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {
 				revoke := p.allowUntilRevoked(access.Rights{Identity: "ada", Lock: []string{"*"}}, errors.New("revoked"))
-				p.cfg.Client = stuckAcquires{p.cfg.Client}
+				p.cfg.Backend = stuckAcquires{p.cfg.Backend}
 				p.serve(true)
 				time.AfterFunc(time.Second, revoke)
 				if leader, err := leaderOf(t.Context(), p.connect()); leader != "" || err != nil {
@@ -365,9 +366,9 @@ func TestStreamNamesTheLeaderAfterAChangeOfThePolicy(t *testing.T) {
 }
 
 // stuckAcquires is a client whose acquires wait until their context ends.
-type stuckAcquires struct{ client.Client }
+type stuckAcquires struct{ backend.Backend }
 
-func (stuckAcquires) Acquire(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+func (stuckAcquires) Acquire(ctx context.Context, by backend.Caller, _ *client.AcquireRequest) (*client.AcquireResult, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -412,7 +413,7 @@ func TestRevokedOperatorLosesItsWaitingCalls(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {
 				revoke := p.allowUntilRevoked(access.Rights{Identity: "ada", Force: []string{"*"}, Administer: true}, nil)
-				p.cfg.Client, p.cfg.Members = stuckReleases{p.cfg.Client}, &register{stuck: make(chan struct{}, 1)}
+				p.cfg.Backend, p.cfg.Members = stuckReleases{p.cfg.Backend}, &register{stuck: make(chan struct{}, 1)}
 				p.serve(true)
 				time.AfterFunc(time.Second, revoke)
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -426,9 +427,9 @@ func TestRevokedOperatorLosesItsWaitingCalls(t *testing.T) {
 }
 
 // stuckReleases is a client whose releases wait until their context ends.
-type stuckReleases struct{ client.Client }
+type stuckReleases struct{ backend.Backend }
 
-func (stuckReleases) Release(ctx context.Context, _ *client.ReleaseRequest) (*client.ReleaseResult, error) {
+func (stuckReleases) Release(ctx context.Context, by backend.Caller, _ *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -35,7 +34,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 	}
 	answer, begun := new(pb.AcquireResponse), s.clock.Now()
 	err = s.carry(ctx, ask.Wait, func(ctx context.Context) error {
-		result, err := s.locks.Acquire(callctx.WithAsker(ctx, req.GetAsker()), ask)
+		result, err := s.locks.Acquire(ctx, req.GetAsker(), ask)
 		if result == nil {
 			return err
 		}
@@ -54,7 +53,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 }
 
 const (
-	// usualWait is the default wait if Config.Client does not tell the cluster's own.
+	// usualWait is the default wait if Config.Backend does not tell the cluster's own.
 	usualWait = time.Minute
 	// inTime is how long before the deadline of a call its wait ends at least, or a tenth
 	// of what is left: the answer has to arrive.
@@ -87,7 +86,7 @@ func (s *Service) waitWithin(ctx context.Context, wait time.Duration) time.Durat
 
 // defaultWait is how long a call waits that does not say for how long.
 func (s *Service) defaultWait() time.Duration {
-	if member, ok := s.cfg.Client.(interface{ DefaultWait() time.Duration }); ok {
+	if member, ok := s.cfg.Backend.(interface{ DefaultWait() time.Duration }); ok {
 		return member.DefaultWait()
 	}
 	return usualWait
@@ -224,7 +223,7 @@ func (s *Service) EnqueueWaiter(ctx context.Context, req *pb.EnqueueWaiterReques
 func (s *Service) CancelWait(ctx context.Context, req *pb.CancelWaitRequest) (*pb.CancelWaitResponse, error) {
 	answer := new(pb.CancelWaitResponse)
 	err := s.carry(ctx, false, func(ctx context.Context) error {
-		result, err := s.locks.CancelWait(callctx.WithAsker(ctx, req.GetAsker()), &client.CancelWaitRequest{
+		result, err := s.locks.CancelWait(ctx, req.GetAsker(), &client.CancelWaitRequest{
 			LockID: req.GetLockId(), ClientID: req.GetClientId(),
 			Version: req.GetVersion(), RequestID: req.GetRequestId(),
 		})

@@ -18,7 +18,9 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -196,7 +198,7 @@ func TestHolderWithTheLongestNameCanBeForced(t *testing.T) {
 		}, nil)
 		p.serve(true)
 		ctx, oncall := t.Context(), p.dial(client.StreamOn)
-		if _, err := p.cfg.Client.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: strings.Repeat("x", input.MaxID)}); err != nil {
+		if _, err := p.cfg.Backend.Acquire(ctx, backend.Caller{}, &client.AcquireRequest{LockID: "a", ClientID: strings.Repeat("x", input.MaxID)}); err != nil {
 			t.Fatal(err)
 		}
 		info, err := oncall.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"})
@@ -247,7 +249,7 @@ func TestOtherClientsGetTheDefaultWait(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 1, testcluster.WithLimits(tc.limits))
 			cfg := at(c, 0)
-			cfg.Client = c.Node(0).Client()
+			cfg.Backend = localclient.BackendOf(c.Node(0).Client())
 			d := openDesk(t, cfg)
 			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
 			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), tc.deadline)
@@ -270,7 +272,7 @@ func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
 			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes at 500 ppm
 			c.SkewRate(0, ppm/60)        // 500 ppm, as on a real machine
 			cfg := at(c, 0)
-			cfg.Client = c.Node(0).Client()
+			cfg.Backend = localclient.BackendOf(c.Node(0).Client())
 			d := openDesk(t, cfg)
 			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
 			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 5*time.Second)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -16,7 +17,7 @@ import (
 // busyList is a client whose listings wait for their turn for ever.
 type busyList struct{ fake }
 
-func (busyList) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+func (busyList) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	<-ctx.Done()
 	runtime.KeepAlive(req)
 	return nil, ctx.Err()
@@ -33,7 +34,7 @@ func pairs(n int) map[string]string {
 // A decoded filter can take many times its size on the wire, and listing needs no permission.
 func TestListingsThatWaitKeepNoLargeFilter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDesk(t, lockservice.Config{Client: &busyList{}, Cluster: none, Leader: nobody})
+		d := openDesk(t, lockservice.Config{Backend: &busyList{}, Cluster: none, Leader: nobody})
 		const calls = 100
 		req := &pb.GetLocksRequest{Filter: &pb.LockFilter{MetadataFilter: pairs(1850)}} // within 16 KiB
 		before := liveBytes()

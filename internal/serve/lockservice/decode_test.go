@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -84,7 +85,7 @@ func TestMessagesThatCannotBeDecoded(t *testing.T) {
 }
 
 func TestRequestThatIsTooLargeIsToldTheLimit(t *testing.T) {
-	d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody})
 	b := field(1, strings.Repeat("a", 4<<20))
 	_, err := send(within(t), d, "Acquire", b)
 	if got := detail(t, err).GetDetails(); got["value"] != fmt.Sprint(len(b)) || got["min"] != "0" || got["max"] != "4194304" {
@@ -94,7 +95,7 @@ func TestRequestThatIsTooLargeIsToldTheLimit(t *testing.T) {
 
 // Headers are kept for as long as a call waits, and there may be thousands that do.
 func TestHeadersAreBounded(t *testing.T) {
-	d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody})
 	for size, fits := range map[int]bool{16 << 10: true, 1 << 20: false} {
 		ctx := metadata.AppendToOutgoingContext(within(t), "ballast", strings.Repeat("x", size))
 		if _, err := d.rpc.Ping(ctx, &pb.PingRequest{}); (err == nil) != fits {
@@ -177,7 +178,7 @@ func TestListingsArePages(t *testing.T) {
 func FuzzService(f *testing.F) {
 	c := testcluster.New(f, 1)
 	cfg := at(c, 0)
-	cfg.Client, cfg.Members = c.Node(0).Client(), &register{} // nothing that is recorded: it would grow
+	cfg.Backend, cfg.Members = localclient.BackendOf(c.Node(0).Client()), &register{} // nothing that is recorded: it would grow
 	d := openDesk(f, cfg)
 	for _, m := range []proto.Message{
 		&pb.AcquireRequest{LockId: "a", ClientId: "one", Ttl: durationpb.New(1 << 40), Metadata: map[string]string{"k": "v"}, Attempt: -1},
@@ -221,7 +222,7 @@ func FuzzService(f *testing.F) {
 
 // Reflection takes quadratic time for a symbol, and goes on when its caller has left.
 func TestLongSymbolIsRefused(t *testing.T) {
-	d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody})
 	stream, err := reflectionpb.NewServerReflectionClient(d.conn).ServerReflectionInfo(within(t))
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/pb"
@@ -89,7 +91,7 @@ func asOurs(ctx context.Context, method string, req, reply any, conn *grpc.Clien
 func at(c *testcluster.Cluster, i int) lockservice.Config {
 	node := c.Node(i)
 	return lockservice.Config{
-		Client: c.ClientOn(i), Cluster: node.ClusterID,
+		Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID,
 		Leader: func() (string, string) {
 			name, _ := node.Leader()
 			if name == "" {
@@ -145,7 +147,7 @@ func eventually(tb testing.TB, what string, holds func() bool) {
 
 // fake is a client that answers every call alike.
 type fake struct {
-	client.Client
+	backend.Backend
 	err    error
 	panics bool
 	hang   chan struct{} // closed when calls may be answered; nil when they may at once
@@ -166,15 +168,15 @@ func (f *fake) answer() error {
 
 func (f *fake) SetRetryPolicy(client.RetryPolicy) {}
 
-func (f *fake) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+func (f *fake) Acquire(context.Context, backend.Caller, *client.AcquireRequest) (*client.AcquireResult, error) {
 	return nil, f.answer()
 }
 
-func (f *fake) Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error) {
+func (f *fake) Release(context.Context, backend.Caller, *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	return &client.ReleaseResult{}, f.answer()
 }
 
-func (f *fake) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetLocksResult, error) {
+func (f *fake) GetLocks(context.Context, backend.Caller, *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	return nil, f.answer()
 }
 

@@ -32,7 +32,7 @@ func (s *Service) look(ctx context.Context) *client.HealthStatus {
 	}
 	ctx, cancel := s.clock.WithTimeout(ctx, healthPatience)
 	defer cancel()
-	found, err := s.cfg.Client.Health(ctx, &client.HealthRequest{})
+	found, err := s.cfg.Backend.Health(ctx, &client.HealthRequest{})
 	if found == nil {
 		found = &client.HealthStatus{Status: client.HealthStatusNotServing}
 	}

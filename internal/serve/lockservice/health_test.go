@@ -86,7 +86,7 @@ func TestWatchersShareOneLook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const watchers, seconds = 20, 10
 		member := &countedHealth{}
-		d := openDesk(t, lockservice.Config{Client: member, Cluster: none, Leader: nobody})
+		d := openDesk(t, lockservice.Config{Backend: member, Cluster: none, Leader: nobody})
 		health := healthpb.NewHealthClient(d.conn)
 		first, leave := context.WithCancel(t.Context())
 		for i := range watchers {
@@ -117,7 +117,7 @@ func TestWatcherHearsOfAChangeThatAnotherSawFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sick atomic.Bool
 		problem := func() (string, bool) { return "", sick.Load() }
-		d := openDesk(t, lockservice.Config{Client: &countedHealth{}, Cluster: none, Leader: nobody, Problem: problem})
+		d := openDesk(t, lockservice.Config{Backend: &countedHealth{}, Cluster: none, Leader: nobody, Problem: problem})
 		var watchers []healthpb.Health_WatchClient
 		for _, want := range []healthpb.HealthCheckResponse_ServingStatus{
 			healthpb.HealthCheckResponse_SERVING, healthpb.HealthCheckResponse_NOT_SERVING, healthpb.HealthCheckResponse_SERVING,
@@ -158,7 +158,7 @@ func TestWatchersThatLeaveInTurnDoNotHideAChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				member := &stuckHealth{}
-				health := healthpb.NewHealthClient(openDesk(t, lockservice.Config{Client: member, Cluster: none, Leader: nobody}).conn)
+				health := healthpb.NewHealthClient(openDesk(t, lockservice.Config{Backend: member, Cluster: none, Leader: nobody}).conn)
 				watch := func(ctx context.Context) healthpb.Health_WatchClient {
 					stream, err := health.Watch(ctx, &healthpb.HealthCheckRequest{})
 					if err == nil {
@@ -228,7 +228,7 @@ func TestProbeEndsWhenThePortClosesItsConnection(t *testing.T) {
 		}
 		const closedAfter = time.Millisecond
 		time.AfterFunc(closedAfter, port.CloseConns)
-		service := lockservice.New(lockservice.Config{Client: &stuck{}, Cluster: none, Leader: nobody})
+		service := lockservice.New(lockservice.Config{Backend: &stuck{}, Cluster: none, Leader: nobody})
 		ctx, begun := context.WithValue(t.Context(), http.LocalAddrContextKey, conn.LocalAddr()), time.Now()
 		service.HealthHandler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 		if kept := time.Since(begun); kept != closedAfter {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -111,6 +112,6 @@ func (f membersFace) change(ctx context.Context, name string, run func(context.C
 func missing(field string) error {
 	why := client.NewValidationError(field, "", field+" is required")
 	return client.NewClientError("Members", fmt.Errorf("%w: %w", client.ErrInvalidArgument, why), pb.ErrorCode_INVALID_ARGUMENT, map[string]string{
-		"field": field, "value": `""`, detailOutcome: outcomeNotProposed,
+		"field": field, "value": `""`, failure.DetailOutcome: failure.OutcomeNotProposed.String(),
 	})
 }

@@ -1,6 +1,7 @@
 package lockservice
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,15 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/pb"
-)
-
-// The key and values of the detail that says how a call ended.
-const (
-	detailOutcome      = "outcome"
-	outcomeNotAcquired = "not_acquired"
-	outcomeNotProposed = "not_proposed"
-	outcomeUnknown     = "unknown"
 )
 
 // statusOfCode is the gRPC status that goes with each code. A code that the
@@ -41,37 +35,21 @@ var statusOfCode = map[pb.ErrorCode]codes.Code{
 	pb.ErrorCode_REPLICATION_FAILURE: codes.Unavailable,
 }
 
-// decided are the codes with which the table of locks refuses a call.
-var decided = map[pb.ErrorCode]bool{
-	pb.ErrorCode_LOCK_HELD:        true,
-	pb.ErrorCode_LOCK_NOT_HELD:    true,
-	pb.ErrorCode_NOT_LOCK_OWNER:   true,
-	pb.ErrorCode_VERSION_MISMATCH: true,
-	pb.ErrorCode_LOCK_NOT_FOUND:   true,
-	pb.ErrorCode_INVALID_TTL:      true,
-	pb.ErrorCode_WAIT_QUEUE_FULL:  true,
-	pb.ErrorCode_NOT_WAITING:      true,
-}
-
 // inBand reports whether a refusal is part of the answer: the table has decided,
 // a wait that is over included.
 func inBand(detail *pb.ErrorDetail) bool {
-	return decided[detail.Code] ||
-		detail.Code == pb.ErrorCode_TIMEOUT && detail.Details[detailOutcome] == outcomeNotAcquired
+	return failure.IsRefusal(detail.Code) ||
+		detail.Code == pb.ErrorCode_TIMEOUT && failure.OutcomeIn(detail.Details) == failure.OutcomeNotAcquired
 }
 
 // statusOf is the gRPC error that carries a detail.
 func statusOf(detail *pb.ErrorDetail) error { return statusWith(statusCodeOf(detail), detail) }
 
 func statusCodeOf(detail *pb.ErrorDetail) codes.Code {
-	code, ok := statusOfCode[detail.Code]
-	if !ok {
-		code = codes.FailedPrecondition // a decision, where the answer has no place for one
-		if !decided[detail.Code] {
-			code = codes.Internal
-		}
+	if failure.IsRefusal(detail.Code) {
+		return codes.FailedPrecondition // a decision, where the answer has no place for one
 	}
-	return code
+	return cmp.Or(statusOfCode[detail.Code], codes.Internal)
 }
 
 func statusWith(code codes.Code, detail *pb.ErrorDetail) error {
@@ -143,7 +121,7 @@ func (s *Service) detailOf(err error) *pb.ErrorDetail {
 		detail.Details["field"] = invalid.Field
 	}
 	if errors.Is(err, client.ErrOutcomeUnknown) {
-		detail.Details[detailOutcome] = outcomeUnknown
+		detail.Details[failure.DetailOutcome] = failure.OutcomeUnknown.String()
 	}
 	detail.Message = strings.ToValidUTF8(detail.Message, "\uFFFD")
 	for key, value := range detail.Details {
@@ -176,6 +154,11 @@ func codeOf(err error) pb.ErrorCode {
 	return pb.ErrorCode_INTERNAL_ERROR
 }
 
+// unavailable refuses a call that another member may serve.
+func unavailable(why string) error {
+	return statusOf(&pb.ErrorDetail{Code: pb.ErrorCode_UNAVAILABLE, Message: why, Details: failure.OutcomeNotProposed.Details()})
+}
+
 // badField is the refusal of a message before any client has seen it.
 func badField(field, why string) error { return statusOf(fieldDetail(field, why)) }
 
@@ -203,6 +186,6 @@ func fieldDetail(field, why string) *pb.ErrorDetail {
 	return &pb.ErrorDetail{
 		Code:    pb.ErrorCode_INVALID_ARGUMENT,
 		Message: client.ErrInvalidArgument.Error() + ": " + client.NewValidationError(field, nil, field+" "+why).Error(),
-		Details: map[string]string{"field": field, detailOutcome: outcomeNotProposed},
+		Details: map[string]string{"field": field, failure.DetailOutcome: failure.OutcomeNotProposed.String()},
 	}
 }

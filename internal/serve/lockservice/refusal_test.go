@@ -44,7 +44,7 @@ var want = map[pb.ErrorCode]codes.Code{
 // Every code comes out as it should, with its details.
 func TestEveryCode(t *testing.T) {
 	locks := &fake{}
-	d := openDesk(t, lockservice.Config{Client: locks, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: locks, Cluster: none, Leader: nobody})
 	for number := range pb.ErrorCode_name {
 		code := pb.ErrorCode(number)
 		if code == pb.ErrorCode_OK || code == pb.ErrorCode_ERROR_CODE_UNSPECIFIED {
@@ -71,7 +71,7 @@ func TestEveryCode(t *testing.T) {
 // that an answer has no place for is a status.
 func TestTimeouts(t *testing.T) {
 	locks := &fake{err: client.NewClientError("Acquire", client.ErrTimeout, pb.ErrorCode_TIMEOUT, map[string]string{"outcome": "not_acquired"})}
-	d := openDesk(t, lockservice.Config{Client: locks, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: locks, Cluster: none, Leader: nobody})
 	answer := must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "one", Wait: true})
 	if answer.GetError().GetCode() != pb.ErrorCode_TIMEOUT {
 		t.Errorf("the wait is over: %v", answer)
@@ -89,7 +89,7 @@ func TestTimeouts(t *testing.T) {
 // Errors of clients of others are told by what they are.
 func TestForeignErrors(t *testing.T) {
 	locks := &fake{}
-	d := openDesk(t, lockservice.Config{Client: locks, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: locks, Cluster: none, Leader: nobody})
 	for _, test := range []struct {
 		err  error
 		code pb.ErrorCode
@@ -115,7 +115,7 @@ func TestForeignErrors(t *testing.T) {
 
 // A member whose health is not to be had does not serve.
 func TestSickHealth(t *testing.T) {
-	d := openDesk(t, lockservice.Config{Client: &fake{err: client.ErrUnavailable}, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: &fake{err: client.ErrUnavailable}, Cluster: none, Leader: nobody})
 	got := must(t, d.rpc.Health, &pb.HealthRequest{})
 	if got.GetStatus() != pb.HealthStatus_NOT_SERVING || got.GetMessage() != client.ErrUnavailable.Error() {
 		t.Errorf("health: %v", got)
@@ -126,7 +126,7 @@ func TestSickHealth(t *testing.T) {
 // is a NOT_LEADER that names no leader. A member that cannot serve must not keep them.
 func TestOtherClientsGoOn(t *testing.T) {
 	locks := &fake{}
-	d := openDesk(t, lockservice.Config{Client: locks, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: locks, Cluster: none, Leader: nobody})
 	for _, code := range []pb.ErrorCode{pb.ErrorCode_NO_LEADER, pb.ErrorCode_UNAVAILABLE} {
 		locks.err = client.NewClientError("Release", client.ErrorFromCode(code), code, map[string]string{"outcome": "not_proposed"})
 		_, err := d.rpc.Release(context.WithValue(within(t), otherClient{}, true), &pb.ReleaseRequest{LockId: "a", ClientId: "one"})

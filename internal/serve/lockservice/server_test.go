@@ -64,7 +64,7 @@ func TestPings(t *testing.T) {
 	for every, abuse := range map[time.Duration]bool{30 * time.Second: false, 6 * time.Second: false, time.Second: true} {
 		t.Run(every.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+				d := openDesk(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody})
 				conn, err := d.listener.DialContext(t.Context())
 				if err != nil {
 					t.Fatal(err)
@@ -99,7 +99,7 @@ func TestPings(t *testing.T) {
 // A connection that never says anything does not take the place of a client for long.
 func TestMuteConnectionsAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+		d := openDesk(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody})
 		conn, err := d.listener.DialContext(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestMuteConnectionsAreClosed(t *testing.T) {
 // A client that has vanished is noticed, by its silence.
 func TestSilentClientsAreNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := openDesk(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody})
+		d := openDesk(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody})
 		conn, err := d.listener.DialContext(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +140,7 @@ func TestSilentClientsAreNoticed(t *testing.T) {
 func TestHostCannotChangeTheWindow(t *testing.T) {
 	for want, gate := range map[uint32]*guard.Gate{256 << 10: nil, 64 << 10: guard.NewGate(new(doorman).authorize, nil)} {
 		host := []grpc.ServerOption{grpc.InitialWindowSize(16 << 20)}
-		d := openDeskWith(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, host)
+		d := openDeskWith(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, host)
 		conn, err := d.listener.Dial()
 		if err != nil {
 			t.Fatal(err)

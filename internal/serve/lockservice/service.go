@@ -20,6 +20,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -43,9 +45,9 @@ const (
 
 // Config is what a service serves.
 type Config struct {
-	// Client carries out the calls. The service sets its retry policy, because
+	// Backend carries out the calls. The service sets its retry policy, because
 	// remote callers repeat most calls themselves; it does not close it.
-	Client client.Client
+	Backend backend.Backend
 
 	// Cluster returns the id of the cluster, "" while it has none. It must not
 	// block.
@@ -79,7 +81,7 @@ type Service struct {
 	locks guard.Client
 	clock clock.Clock
 
-	defaultTTL string // for ttlHeader; "" if Config.Client does not tell it
+	defaultTTL string // for ttlHeader; "" if Config.Backend does not tell it
 
 	logger *slog.Logger
 	panics loglimit.Limiter // a caller may be able to repeat one
@@ -106,21 +108,21 @@ type Service struct {
 
 // New returns a service. It starts nothing.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, gate: cfg.Gate, locks: guard.NewClient(cfg.Client), clock: clock.Of(cfg.Client), logger: cfg.Logger}
+	s := &Service{cfg: cfg, gate: cfg.Gate, locks: guard.NewClient(cfg.Backend), clock: clock.Of(cfg.Backend), logger: cfg.Logger}
 	if s.logger == nil {
 		s.logger = slog.New(slog.DiscardHandler)
 	}
 	if s.gate == nil {
 		s.gate = guard.NewGate(nil, nil)
 	}
-	if member, ok := cfg.Client.(interface{ DefaultTTL() time.Duration }); ok {
+	if member, ok := cfg.Backend.(interface{ DefaultTTL() time.Duration }); ok {
 		s.defaultTTL = member.DefaultTTL().String()
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()
 	s.watch.init()
 	s.unread = newUnread()
-	cfg.Client.SetRetryPolicy(onceMore)
+	cfg.Backend.SetRetryPolicy(onceMore)
 	return s
 }
 
@@ -192,15 +194,13 @@ func (s *Service) catch(err *error) {
 }
 
 // panicked logs a panic, and returns the error for the caller.
-func (s *Service) panicked(p any) error {
+func (s *Service) panicked(p any) refusal {
 	s.panics.Error(s.logger, s.clock.Now(), "panic in a call", "value", p, "stack", string(debug.Stack()))
 	message := fmt.Sprintf("panic: %v", p)
 	if !s.gate.AdmitsAll() { // it may come from Authorize, and tell secrets
 		message = "panic: the log of the member says more"
 	}
-	return statusOf(&pb.ErrorDetail{
-		Code: pb.ErrorCode_INTERNAL_ERROR, Message: message, Details: map[string]string{detailOutcome: outcomeUnknown},
-	})
+	return refusal{&pb.ErrorDetail{Code: pb.ErrorCode_INTERNAL_ERROR, Message: message, Details: failure.OutcomeUnknown.Details()}}
 }
 
 // checkCluster refuses a call that was meant for another cluster: its caller would
@@ -215,10 +215,7 @@ func (s *Service) checkCluster(ctx context.Context) error {
 	if own == "" {
 		why = "this member does not belong to a cluster yet"
 	}
-	return statusOf(&pb.ErrorDetail{
-		Code: pb.ErrorCode_UNAVAILABLE, Message: why,
-		Details: map[string]string{detailOutcome: outcomeNotProposed},
-	})
+	return unavailable(why)
 }
 
 // sign puts the headers on an answer that is about to be sent.
@@ -276,10 +273,7 @@ func (s *Service) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.drained != nil {
-		return statusOf(&pb.ErrorDetail{
-			Code: pb.ErrorCode_UNAVAILABLE, Message: "the member is closing",
-			Details: map[string]string{detailOutcome: outcomeNotProposed},
-		})
+		return unavailable("the member is closing")
 	}
 	s.mu.running++
 	return nil
@@ -303,7 +297,7 @@ func (s *Service) carry(ctx context.Context, waits bool, run func(context.Contex
 		return err
 	}
 	defer s.end()
-	call, cancel := context.WithCancelCause(callctx.WithRemote(context.WithoutCancel(ctx)))
+	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	lose := func() { cancel(callctx.ErrConnectionLost) }
 	defer context.AfterFunc(ctx, lose)()
@@ -351,7 +345,7 @@ func (s *Service) hasLeader() bool {
 // explain corrects a detail by what only the service knows: why the call's
 // context ended, and where the leader is. ended is the error of the caller's own context.
 func (s *Service) explain(ended error, call context.Context, detail *pb.ErrorDetail) {
-	_, unsettled := detail.Details[detailOutcome]
+	_, unsettled := detail.Details[failure.DetailOutcome]
 	switch {
 	case detail.Code == pb.ErrorCode_NOT_LEADER:
 		s.pointToLeader(detail)

@@ -168,7 +168,7 @@ func TestDrain(t *testing.T) {
 func TestDrainWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := &fake{hang: make(chan struct{})}
-		d := openDesk(t, lockservice.Config{Client: slow, Cluster: none, Leader: nobody})
+		d := openDesk(t, lockservice.Config{Backend: slow, Cluster: none, Leader: nobody})
 		answered := make(chan error, 1)
 		go func() {
 			_, err := d.rpc.Release(t.Context(), &pb.ReleaseRequest{})
@@ -252,7 +252,7 @@ func TestOtherClientsDoNotWaitAtAMemberThatIsCutOff(t *testing.T) {
 func TestPanicIsAnAnswer(t *testing.T) {
 	var log bytes.Buffer
 	d := openDesk(t, lockservice.Config{
-		Client: &fake{panics: true}, Cluster: none, Leader: nobody, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Backend: &fake{panics: true}, Cluster: none, Leader: nobody, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	for range 2 {
 		_, _, err := call(t, d.rpc.Release, &pb.ReleaseRequest{LockId: "a", ClientId: "one"})
@@ -273,7 +273,7 @@ func TestPanicsDoNotFloodTheLog(t *testing.T) {
 	var log bytes.Buffer
 	gate := guard.NewGate(func(context.Context, access.Call) (access.Rights, error) { panic("broken") }, nil)
 	d := openDesk(t, lockservice.Config{
-		Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Backend: &fake{}, Cluster: none, Leader: nobody, Gate: gate, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	const calls = 100
 	for range calls {
@@ -295,7 +295,7 @@ func TestPanicOnTheGoroutineOfAnInterceptorIsAnAnswer(t *testing.T) {
 		running.Wait()
 		return answer, err
 	}
-	d := openDeskWith(t, lockservice.Config{Client: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, []grpc.ServerOption{grpc.UnaryInterceptor(aside)})
+	d := openDeskWith(t, lockservice.Config{Backend: &fake{}, Cluster: none, Leader: nobody, Gate: gate}, []grpc.ServerOption{grpc.UnaryInterceptor(aside)})
 	if _, _, err := call(t, d.rpc.Ping, &pb.PingRequest{}); detail(t, err).GetCode() != pb.ErrorCode_INTERNAL_ERROR {
 		t.Errorf("a panic: %v", err)
 	}
@@ -324,7 +324,7 @@ func TestNotLeaderPointsAtTheLeader(t *testing.T) {
 	for _, leader := range []struct{ name, address string }{{"n2", "n2.example:7001"}, {"n2", ""}, {"", ""}} {
 		locks := &fake{err: client.NewClientError("Release", client.ErrLeaderUnavailable, pb.ErrorCode_NOT_LEADER, map[string]string{"leader_address": "old:1"})}
 		d := openDesk(t, lockservice.Config{
-			Client: locks, Cluster: none, Leader: func() (string, string) { return leader.name, leader.address },
+			Backend: locks, Cluster: none, Leader: func() (string, string) { return leader.name, leader.address },
 		})
 		_, _, err := call(t, d.rpc.Release, &pb.ReleaseRequest{LockId: "a", ClientId: "one"})
 		if got := detail(t, err).GetDetails(); got["leader_address"] != leader.address || got["leader_id"] != leader.name {

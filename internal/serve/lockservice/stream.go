@@ -9,12 +9,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -25,7 +24,7 @@ import (
 func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 	f := &streams{service: s, server: callstream.Server{Clock: s.clock}}
 	f.server.CountCalls = func(stream context.Context, n int64) bool { return connlimit.Of(stream).CountCalls(n) }
-	f.server.Bursts, _ = s.cfg.Client.(callstream.Bursts)
+	f.server.Bursts, _ = s.cfg.Backend.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{
 		callstream.Acquire: {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire"), s.streamAcquire},
@@ -137,14 +136,14 @@ func (c *streamCalls) Call(ctx context.Context, req *callstream.Request) callstr
 
 // refusedByTable includes the refusals at a full table or quota, whose kind is Failed.
 func refusedByTable(reply *callstream.Reply) bool {
-	return reply.Kind == callstream.Refused || reply.Error.GetDetails()[detailOutcome] == outcomeNotAcquired
+	return reply.Kind == callstream.Refused || failure.OutcomeIn(reply.Error.GetDetails()) == failure.OutcomeNotAcquired
 }
 
 func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *callstream.Request, begun time.Time) (reply callstream.Reply) {
 	s := c.service
 	defer func() {
 		if p := recover(); p != nil {
-			reply = callstream.Reply{Kind: callstream.Failed, Error: detailIn(s.panicked(p))}
+			reply = callstream.Reply{Kind: callstream.Failed, Error: s.panicked(p).detail}
 		}
 	}()
 	call := c.caller
@@ -212,16 +211,6 @@ func (s *Service) delay(ctx context.Context, within time.Duration, begun time.Ti
 	}
 }
 
-// detailIn returns the detail of an error of statusOf.
-func detailIn(err error) *pb.ErrorDetail {
-	for _, d := range status.Convert(err).Details() {
-		if detail, ok := d.(*pb.ErrorDetail); ok {
-			return detail
-		}
-	}
-	return &pb.ErrorDetail{Code: pb.ErrorCode_INTERNAL_ERROR}
-}
-
 func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
 	ask := &client.AcquireRequest{
 		LockID: req.LockID, ClientID: req.ClientID, TTL: req.TTL, Wait: req.Wait,
@@ -232,7 +221,7 @@ func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (c
 	if ask.Wait {
 		ask.WaitTimeout, begun = req.WaitTimeout, s.clock.Now()
 	}
-	result, err := s.locks.Acquire(callctx.WithAsker(ctx, req.Asker), ask)
+	result, err := s.locks.Acquire(ctx, req.Asker, ask)
 	switch {
 	case err == nil:
 		return s.granted(result.Lock, begun), nil

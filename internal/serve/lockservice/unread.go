@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -103,7 +104,7 @@ func (u *unread) takeReserved(listing proto.Message) *load {
 func noRoomForListing() error {
 	return statusOf(&pb.ErrorDetail{
 		Code: pb.ErrorCode_RATE_LIMITED, Message: "too many listings have not been read by those who asked for them",
-		Details: map[string]string{detailOutcome: outcomeNotProposed},
+		Details: failure.OutcomeNotProposed.Details(),
 	})
 }
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
@@ -29,7 +30,7 @@ import (
 // longList is a client whose every listing has a megabyte.
 type longList struct{ fake }
 
-func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetLocksResult, error) {
+func (longList) GetLocks(context.Context, backend.Caller, *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	return &client.GetLocksResult{Locks: []*client.LockInfo{{LockID: strings.Repeat("x", 1<<20)}}}, nil
 }
 
@@ -38,7 +39,7 @@ func (longList) GetLocks(context.Context, *client.GetLocksRequest) (*client.GetL
 func TestListingsThatNobodyReads(t *testing.T) { leaveListingsUnread(t, grpc.EmptyServerOption{}) }
 
 // GetLockInfo has a megabyte, too. A real lock has less, so it takes more calls.
-func (longList) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+func (longList) GetLockInfo(context.Context, backend.Caller, *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	return &client.LockInfo{Metadata: map[string]string{"k": strings.Repeat("x", 1<<20)}}, nil
 }
 
@@ -56,7 +57,7 @@ func TestUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
 				}
 				return handle(ctx, req)
 			}
-			d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody, Gate: gate},
+			d := openDeskWith(t, lockservice.Config{Backend: &longList{}, Cluster: none, Leader: nobody, Gate: gate},
 				[]grpc.ServerOption{grpc.UnaryInterceptor(fromHost)})
 			as := func(who string) context.Context { return metadata.AppendToOutgoingContext(within(t), "who", who) }
 			list := func(who string) codes.Code {
@@ -85,7 +86,7 @@ func TestUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
 
 // A read of one lock is never refused. If it counted, one caller could take the room of all.
 func TestUnreadReadsOfOneLockRefuseNoListing(t *testing.T) {
-	d := openDesk(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: &longList{}, Cluster: none, Leader: nobody})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	leaveUnread(within(t), t, hostile, 70, pb.RaftLock_GetLockInfo_FullMethodName, &pb.GetLockInfoRequest{})
 	must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
@@ -94,14 +95,14 @@ func TestUnreadReadsOfOneLockRefuseNoListing(t *testing.T) {
 // oneHolder is a client whose every lock lists one holder, with a megabyte.
 type oneHolder struct{ fake }
 
-func (oneHolder) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+func (oneHolder) GetLockInfo(context.Context, backend.Caller, *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	return &client.LockInfo{Holders: []*client.HolderInfo{{ClientID: strings.Repeat("x", 1<<20)}}}, nil
 }
 
 // A list of one holder repeats the metadata. So a real answer can have 21 KiB, and package
 // connmem counts only 16.
 func TestUnreadListsOfOneHolderAreBounded(t *testing.T) {
-	d := openDesk(t, lockservice.Config{Client: &oneHolder{}, Cluster: none, Leader: nobody})
+	d := openDesk(t, lockservice.Config{Backend: &oneHolder{}, Cluster: none, Leader: nobody})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	ask := &pb.GetLockInfoRequest{IncludeWaiters: true}
 	leaveUnread(within(t), t, hostile, 70, pb.RaftLock_GetLockInfo_FullMethodName, ask)
@@ -123,7 +124,7 @@ func TestListingsCountBeforeTheyAreEncoded(t *testing.T) {
 		}
 		return &pb.GetLocksResponse{}, err // the listing is never encoded
 	}
-	d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody}, []grpc.ServerOption{grpc.UnaryInterceptor(pause)})
+	d := openDeskWith(t, lockservice.Config{Backend: &longList{}, Cluster: none, Leader: nobody}, []grpc.ServerOption{grpc.UnaryInterceptor(pause)})
 	var calling sync.WaitGroup
 	admitted := 0
 	for range calls {
@@ -167,7 +168,7 @@ func TestListingsAreNotCompressedBehindInterceptors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := new(compression)
-			d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody},
+			d := openDeskWith(t, lockservice.Config{Backend: &longList{}, Cluster: none, Leader: nobody},
 				[]grpc.ServerOption{grpc.UnaryInterceptor(intercept)},
 				grpc.WithStatsHandler(seen), grpc.WithDefaultCallOptions(grpc.UseCompressor(copier{}.Name())))
 			must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
@@ -195,7 +196,7 @@ func (*compression) HandleConn(context.Context, stats.ConnStats)                
 func TestListingsAreReadableWithTheOldCompressorOption(t *testing.T) {
 	//lint:ignore SA1019 a host may still use it
 	host := []grpc.ServerOption{grpc.RPCCompressor(grpc.NewGZIPCompressor())}
-	d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody}, host)
+	d := openDeskWith(t, lockservice.Config{Backend: &longList{}, Cluster: none, Leader: nobody}, host)
 	must(t, d.rpc.GetLocks, &pb.GetLocksRequest{})
 }
 
@@ -211,7 +212,7 @@ func (copier) Decompress(r io.Reader) (io.Reader, error)    { return r, nil }
 
 func leaveListingsUnread(t *testing.T, host grpc.ServerOption, options ...grpc.CallOption) {
 	t.Helper()
-	d := openDeskWith(t, lockservice.Config{Client: &longList{}, Cluster: none, Leader: nobody}, []grpc.ServerOption{host})
+	d := openDeskWith(t, lockservice.Config{Backend: &longList{}, Cluster: none, Leader: nobody}, []grpc.ServerOption{host})
 	hostile := d.dial(grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10))
 	// These calls have no deadline. The server would keep a timer for each. Even a stopped
 	// timer can keep the closed connection and its listings from the collector for a while.

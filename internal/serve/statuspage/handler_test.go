@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -181,7 +182,7 @@ func guardedPage(t *testing.T, check func(access.Call) error) http.Handler {
 		return access.Rights{Identity: "ada", Look: []string{"*"}}, check(call)
 	}, nil)
 	return New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
-		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
+		return guard.NewRemote(r.Context(), gate, localclient.BackendOf(locks), guard.Call{})
 	}})
 }
 
@@ -230,7 +231,7 @@ func TestOneIdentityLeavesPlacesForOthers(t *testing.T) {
 		page := New(Config{ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			var who guard.Call
 			who.From = r.Header.Get("Who")
-			return guard.NewRemote(r.Context(), gate, locks, who)
+			return guard.NewRemote(r.Context(), gate, localclient.BackendOf(locks), who)
 		}})
 		statusOf := func(who string) int { return ask(t.Context(), page, "GET", "?format=json", "", "Who", who).Code }
 		ctx, leave := context.WithCancel(t.Context())
@@ -264,7 +265,7 @@ func limitedPage(t *testing.T) http.Handler {
 		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
 	}, nil)
 	return New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
-		return guard.NewRemote(r.Context(), gate, locks, guard.Call{})
+		return guard.NewRemote(r.Context(), gate, localclient.BackendOf(locks), guard.Call{})
 	}})
 }
 
@@ -328,7 +329,7 @@ func TestReleasesAreBounded(t *testing.T) {
 		page := New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			var who guard.Call
 			who.From = r.Header.Get("Who")
-			return guard.NewRemote(r.Context(), gate, cluster.Node(0).Client(), who)
+			return guard.NewRemote(r.Context(), gate, localclient.BackendOf(cluster.Node(0).Client()), who)
 		}})
 		cluster.Crash(1)
 		cluster.Crash(2)

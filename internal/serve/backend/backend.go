@@ -1,0 +1,46 @@
+// Package backend is what a server needs of a member: the calls of client.Client, each made
+// for a Caller. The caller is an argument, so a wrapper cannot lose its limits unnoticed.
+package backend
+
+import (
+	"context"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
+	"github.com/raftlock/raftlock/internal/model/command"
+)
+
+// Backend has the contract of client.Client. It must apply the caller's Quota and View, or refuse the call.
+type Backend interface {
+	Acquire(context.Context, Caller, *client.AcquireRequest) (*client.AcquireResult, error)
+	Release(context.Context, Caller, *client.ReleaseRequest) (*client.ReleaseResult, error)
+	Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error)
+	EnqueueWaiter(context.Context, Caller, *client.EnqueueWaiterRequest) (*client.EnqueueResult, error)
+	CancelWait(context.Context, Caller, *client.CancelWaitRequest) (*client.CancelWaitResult, error)
+	GetLockInfo(context.Context, Caller, *client.GetLockInfoRequest) (*client.LockInfo, error)
+	GetLocks(context.Context, Caller, *client.GetLocksRequest) (*client.GetLocksResult, error)
+	GetBackoffAdvice(context.Context, *client.BackoffAdviceRequest) (*client.BackoffAdvice, error)
+	GetStatus(context.Context, *client.GetStatusRequest) (*client.ClusterStatus, error)
+	Health(context.Context, *client.HealthRequest) (*client.HealthStatus, error)
+	SetRetryPolicy(client.RetryPolicy)
+}
+
+// Caller is for whom a call is made. The zero value is the host program, which has no limits.
+type Caller struct {
+	Source        withdrawal.Source
+	Asker         uint64 // of a call that another client has made; see package withdrawal
+	Name, Address string // for the log of a forced release
+	Quota         command.Quota
+	View          View
+}
+
+// View is the part of the lock table that a caller may list. A nil function hides and renames nothing.
+type View struct {
+	Identity string                    // gets only a part of the places for listings and watches; "" may take all
+	Lock     func(id string) bool      // reports whether the caller may see a lock
+	Owner    func(owner string) string // the caller's name for an owner, with which filters compare
+	Client   func(name string) bool    // reports whether GetLockInfo lists a holder or a waiter
+}
+
+// Shows reports whether the caller may see a lock.
+func (v View) Shows(id string) bool { return v.Lock == nil || v.Lock(id) }

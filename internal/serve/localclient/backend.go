@@ -1,0 +1,141 @@
+package localclient
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Backend is the backend.Backend of a member of this process: a
+// function call on the leader, one hop elsewhere. What a member answers only
+// for itself (a leader was lost, an outcome is unknown) it repeats, with the
+// same identity, as the retry policy says.
+type Backend struct {
+	member *Member
+	closed atomic.Bool
+	policy atomic.Pointer[retry.Policy]
+
+	open    context.Context // ends with Close
+	endOpen context.CancelFunc
+}
+
+func newBackend(m *Member) *Backend {
+	c := &Backend{member: m}
+	c.open, c.endOpen = context.WithCancel(context.Background())
+	c.SetRetryPolicy(client.DefaultRetryPolicy())
+	return c
+}
+
+// Close closes this client only.
+func (c *Backend) Close() error {
+	c.closed.Store(true)
+	c.endOpen()
+	return nil
+}
+
+// notifyOfClose lets Lead and Watch end their pause when this client or its member is closed.
+func (c *Backend) notifyOfClose(ctx context.Context) {
+	callctx.NotifyOfClose(ctx, c.open, c.member.life.Ctx)
+}
+
+// Clock is the member's: what is held through this client counts by it.
+func (c *Backend) Clock() clock.Clock { return c.member.life.Clock }
+
+// Logger is the member's, for client.Lead.
+func (c *Backend) Logger() *slog.Logger { return c.member.life.Logger }
+
+// DefaultWait is the member's, for a server that ends waits before their callers' deadlines.
+func (c *Backend) DefaultWait() time.Duration { return c.member.cfg.Limits.DefaultWait }
+
+// DefaultTTL is the member's, for a server that tells it to its callers.
+func (c *Backend) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
+
+// BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
+func (c *Backend) BeginBurst() { c.member.loop.BeginBurst() }
+func (c *Backend) EndBurst()   { c.member.loop.EndBurst() }
+
+// SetRetryPolicy governs the repeats of calls made from now on.
+func (c *Backend) SetRetryPolicy(policy client.RetryPolicy) {
+	c.policy.Store(retry.Policy(policy).Clone())
+}
+
+// GetMetrics returns nil: calls in process are not measured.
+func (c *Backend) GetMetrics() client.Metrics { return nil }
+
+// IsConnected reports whether this member runs and knows a leader.
+func (c *Backend) IsConnected() bool {
+	return !c.closed.Load() && c.member.loop.Leader().Lead != 0
+}
+
+// GetLeaderAddress returns the client address of the leader, "" if unknown.
+func (c *Backend) GetLeaderAddress() string {
+	_, address := c.member.cfg.Leader()
+	return address
+}
+
+func (c *Backend) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	const op = "GetLockInfo"
+	if req == nil {
+		return nil, ErrorOf(op, failure.NilRequest, nil)
+	}
+	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
+		return nil, ErrorOf(op, f, nil)
+	}
+	rep, err := c.read(ctx, by.View.Identity, op, replica.ReadLock, req)
+	if err != nil {
+		return nil, err
+	}
+	if req.IncludeWaiters {
+		defer c.member.endListing(by.View.Identity)
+	}
+	if !rep.Found {
+		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
+	}
+	if fsm.IsRecovered(&rep.Result.Lock) {
+		callctx.OptionsOf(ctx).Report.TellRecovered()
+	}
+	lock := fsm.Listed{Lock: rep.Result.Lock}
+	if req.IncludeWaiters {
+		lock = rep.Table.DescribePart(rep.Result.Lock, by.View.Client)
+	}
+	return infoOf(&lock, &rep), nil
+}
+
+func (c *Backend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	const op = "GetLocks"
+	c.notifyOfClose(ctx)
+	if req == nil {
+		return &client.GetLocksResult{}, ErrorOf(op, failure.NilRequest, nil)
+	}
+	if f := checkListing(req); f != nil {
+		return &client.GetLocksResult{}, ErrorOf(op, f, nil)
+	}
+	if req.After != 0 {
+		return c.awaitChanges(ctx, by.View, op, req)
+	}
+	return c.list(ctx, by.View, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
+		return listingOf(ctx, by.View, op, req, rep, nil)
+	})
+}
+
+// list reads the table, and lets scan make a listing of it.
+func (c *Backend) list(ctx context.Context, view backend.View, op string, scan func(*replica.Reply) (*client.GetLocksResult, error)) (*client.GetLocksResult, error) {
+	rep, err := c.read(ctx, view.Identity, op, replica.ReadTable, &client.GetLockInfoRequest{})
+	if err != nil {
+		return &client.GetLocksResult{}, err
+	}
+	defer c.member.endListing(view.Identity)
+	return scan(&rep)
+}

@@ -172,7 +172,7 @@ func (o *outbox) add(f *frame.Forward) {
 		o.mu.backlog, o.mu.backlogBytes = append(o.mu.backlog, *f), o.mu.backlogBytes+size
 		return
 	}
-	o.mu.queue.Forwards = append(o.mu.queue.Forwards, *f)
+	o.mu.queue.AddForward(f)
 }
 
 // dropForwards drops all forwards that are queued. mu is held.
@@ -417,8 +417,8 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 			closing = false // more of the backlog may be left
 			o.signal()
 		}
-		for !queue.Empty() {
-			f := queue.Cut(maxFrameFill)
+		for left := queue; !left.Empty(); {
+			f := left.Cut(maxFrameFill)
 			b, err := f.Encode(reads)
 			if err == nil {
 				err = stream.Send(b)
@@ -427,6 +427,7 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 				return fmt.Errorf("send to peer: %w", err)
 			}
 		}
+		queue.Recycle()
 		if closing {
 			_ = o.peers.life.Pause(o.ctx, linger) // ended: so has the stream
 			return errRemovedPeer

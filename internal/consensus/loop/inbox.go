@@ -289,5 +289,6 @@ func (f *received) handIn(r *replica.Replica) error {
 	for _, m := range f.frame.Forwards {
 		r.Receive(f.arrived, f.from, f.session, m)
 	}
+	f.frame.Recycle()
 	return nil
 }

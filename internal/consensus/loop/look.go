@@ -18,7 +18,7 @@ func (l *Loop) Do(f func(*replica.Replica)) bool { return l.inbox.request(reques
 func (l *Loop) DoInOrder(f func(*replica.Replica)) bool { return l.inbox.inOrder(f) }
 
 // Receive gives the loop a frame of size bytes. It blocks while too much of the same
-// stream waits for the loop. False means that the member has ended.
+// stream waits for the loop. False means that the member has ended. The loop owns f.
 func (l *Loop) Receive(from *Stream, f frame.Frame, size int) bool {
 	return l.inbox.receive(received{frame: f, from: from.Peer, session: from.Session}, from, size)
 }

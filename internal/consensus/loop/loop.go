@@ -302,18 +302,19 @@ func (l *Loop) carryOut(out *replica.Output, members *membership.Roster) {
 // forward sends the messages about calls, each peer's together. It reorders left.
 func (l *Loop) forward(left []replica.Outgoing) {
 	for len(left) > 0 {
-		to, msgs, rest := left[0].To, []frame.Forward(nil), left[:0]
-		for _, o := range left {
-			if o.To == to {
-				msgs = append(msgs, o.Msg)
+		to, msgs, rest := left[0].To, frame.Frame{}, left[:0]
+		for i := range left {
+			if o := &left[i]; o.To == to {
+				msgs.AddForward(&o.Msg)
 			} else {
-				rest = append(rest, o)
+				rest = append(rest, *o)
 			}
 		}
 		left = rest
-		if unsent := l.peers.Forward(to, msgs); len(unsent) > 0 {
+		if unsent := l.peers.Forward(to, msgs.Forwards); len(unsent) > 0 {
 			l.Do(func(r *replica.Replica) { r.Unsent(unsent...) })
 		}
+		msgs.Recycle()
 	}
 }
 

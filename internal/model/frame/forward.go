@@ -90,7 +90,8 @@ func appendForward(b []byte, m *Forward, v command.Format) []byte {
 	}
 	switch m.Kind {
 	case Call:
-		b = codec.PutBytes(b, 3, v.AppendCommand(nil, &m.Cmd))
+		open, at := codec.OpenMessage(b, 3)
+		b = codec.CloseMessage(v.AppendCommand(open, &m.Cmd), at)
 	case Change:
 		if m.Change.Transfer != "" {
 			return codec.PutBytes(b, 12, []byte(m.Change.Transfer))
@@ -99,7 +100,8 @@ func appendForward(b []byte, m *Forward, v command.Format) []byte {
 	case Leave:
 		b = codec.PutUint(b, 4, uint64(m.How))
 	case Result:
-		b = codec.PutBytes(b, 5, v.AppendResult(nil, &m.Result))
+		open, at := codec.OpenMessage(b, 5)
+		b = codec.CloseMessage(v.AppendResult(open, &m.Result), at)
 		b = codec.PutUint(b, 6, uint64(m.Remaining))
 		b = codec.PutUint(b, 7, protowire.EncodeBool(m.Timed))
 	case Index:

@@ -39,8 +39,7 @@ func (f *Frame) Encode(v command.Format) ([]byte, error) {
 	for _, m := range f.Messages {
 		total += protowire.SizeTag(1) + protowire.SizeBytes(proto.Size(m))
 	}
-	var scratch []byte
-	b := make([]byte, 0, total+64*len(f.Forwards))
+	b := make([]byte, 0, total+128*len(f.Forwards))
 	for _, m := range f.Messages {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
 		b = protowire.AppendVarint(b, uint64(proto.Size(m))) // leaves the sizes within m cached
@@ -50,8 +49,8 @@ func (f *Frame) Encode(v command.Format) ([]byte, error) {
 		}
 	}
 	for i := range f.Forwards {
-		scratch = appendForward(scratch[:0], &f.Forwards[i], v)
-		b = codec.PutBytes(b, 2, scratch)
+		open, at := codec.OpenMessage(b, 2)
+		b = codec.CloseMessage(appendForward(open, &f.Forwards[i], v), at)
 	}
 	return b, nil
 }
@@ -75,7 +74,7 @@ func Decode(b []byte, v command.Format) (Frame, error) {
 			if err != nil {
 				return err
 			}
-			f.Forwards = append(f.Forwards, m)
+			f.AddForward(&m)
 		default:
 			return codec.UnknownField("frame", num, typ)
 		}

@@ -213,10 +213,12 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 		r.answer(c, Reply{Failure: failure.AskerRemoved})
 		r.Unheard(res)
 	default:
-		leaving := c.leaving // the caller may reuse the call as soon as it has the answer
+		leaving, forwarded := c.leaving, c.from != 0 // the caller may reuse the call as soon as it has the answer
 		r.answerWith(c, res)
 		if leaving != 0 {
 			r.Leave(c, leaving)
+		} else if forwarded {
+			recycleForwarded(c)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -13,6 +14,16 @@ import (
 )
 
 // The way of calls between members: a follower sends them, and the leader answers.
+
+// spareCalls has zeroed calls, for the commands that other members forward.
+var spareCalls = sync.Pool{New: func() any { return new(Call) }}
+
+// recycleForwarded takes a forwarded call that has got its result. One that has failed may
+// still be in a list.
+func recycleForwarded(c *Call) {
+	*c = Call{}
+	spareCalls.Put(c)
+}
 
 // forwardCalls sends the calls that wait to the leader, or routes them again if
 // there is no way to it any more.
@@ -37,7 +48,8 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	}
 	switch m.Kind {
 	case frame.Call:
-		c := &Call{Cmd: m.Cmd, from: from, session: session, id: m.ID, Patience: HoldLimit}
+		c := spareCalls.Get().(*Call)
+		c.Cmd, c.from, c.session, c.id, c.Patience = m.Cmd, from, session, m.ID, HoldLimit
 		if c.Cmd.Kind == command.Detach {
 			c.Patience = r.unheardPatience()
 		}

@@ -74,6 +74,9 @@ func (n *commitNotices) due(now time.Time) (time.Duration, bool) {
 
 // flush puts the notices into out when they have waited long enough.
 func (n *commitNotices) flush(now time.Time, out *Output) {
+	if len(n.peers) == 0 && n.disk == nil {
+		n.since = time.Time{} // appends have replaced them, and the next notice gets the whole delay
+	}
 	if left, waits := n.due(now); !waits || left > 0 {
 		return
 	}

@@ -112,3 +112,16 @@ func TestSlowDiskLearnsNoCommitOfAReplacedEntry(t *testing.T) {
 		t.Errorf("n2 says that %q holds the lock", owner)
 	}
 }
+
+func TestReplacedNoticeDoesNotHurryTheNextOne(t *testing.T) {
+	n, now := newCommitNotices(), time.Unix(1, 0)
+	var out Output
+	for _, entries := range [][]*raftpb.Entry{nil, {{}}, nil} {
+		n.toPeer(&raftpb.Message{Type: raftpb.MsgApp.Enum(), To: new(uint64(2)), Entries: entries}, now, &out)
+		n.flush(now, &out)
+		now = now.Add(maxNoticeDelay / 2)
+	}
+	if len(out.Messages) != 1 {
+		t.Errorf("%d messages were sent, want only the append", len(out.Messages))
+	}
+}

@@ -32,6 +32,9 @@ func TestKilledLeaderIsReplacedInOneElection(t *testing.T) {
 		if sleep := next.r.nextDuty(time.Hour); sleep >= testTick {
 			t.Errorf("%d members: the first voter sleeps for %v", size, sleep)
 		}
+		if gap := l.node(3).r.nextDuty(time.Hour) - next.r.nextDuty(time.Hour); gap != testTick {
+			t.Errorf("%d members: the second voter wakes %v after the first", size, gap)
+		}
 		l.pass(testTick)
 		if !next.r.leader.serving() || next.r.term != old.r.term+1 {
 			t.Errorf("%d members: node 2 is %v in term %d", size, next.r.role, next.r.term)

@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/parse"
+	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
 // Config says who a member is and where it lives. Name and DataDir are
@@ -50,6 +51,12 @@ type Config struct {
 	// start needs it. Remove it when the cluster gets a second member: on an empty
 	// DataDir it would make another cluster.
 	Standalone bool
+
+	// Secret replaces all certificate files; see docs/secret.md. Make it with `raftlock secret`.
+	// Both ports then require TLS 1.3 and a certificate. Authorize does not apply to callers
+	// that have the secret. To rotate it, give several, separated by commas: the first one
+	// signs, and all are trusted.
+	Secret string
 
 	// ListenPeer is where this member listens for its peers, host:port; port 0
 	// picks one (see Member.PeerAddr). Default: this member's address in
@@ -165,6 +172,8 @@ type Config struct {
 
 	// Logger gets what an operator wants to know. nil is silent.
 	Logger *slog.Logger
+
+	keys *secret.Keyring // of Secret; nil without one
 }
 
 // ParseCluster reads a list of members for Config.InitialCluster, as a flag or an environment

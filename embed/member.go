@@ -17,7 +17,6 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
-	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -80,6 +79,9 @@ func Open(cfg Config) (*Member, error) {
 
 func open(cfg Config, bind listenFunc) (*Member, error) {
 	cfg.setDefaults()
+	if err := cfg.applySecret(); err != nil {
+		return nil, closeListeners(&cfg, err)
+	}
 	if cfg.isClient() {
 		return openClient(&cfg)
 	}
@@ -114,7 +116,7 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
 	served := lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
-	served.Problem, served.Gate = faults.health, guard.NewGate(cfg.Authorize, cfg.Audit)
+	served.Problem, served.Gate = faults.health, cfg.gate()
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}

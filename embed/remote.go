@@ -23,7 +23,6 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -93,7 +92,7 @@ func openClient(cfg *Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	gate := guard.NewGate(cfg.Authorize, cfg.Audit)
+	gate := cfg.gate()
 	m := &Member{core: r, remote: r, certs: certs, closed: make(chan struct{})}
 	m.service = lockservice.New(lockservice.Config{ // only for HealthHandler
 		Backend: &probed{locks: r.Client()}, Gate: gate, Logger: cfg.Logger,

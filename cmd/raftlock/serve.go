@@ -18,7 +18,7 @@ all of them are up. For a cluster of one member, give --standalone instead.
 
 Members on several machines need TLS: --peer-cert, --peer-key and --peer-ca. To serve
 clients on other machines, give --client-cert, --client-key, --client-ca and --policy.
-On a network that you trust, --insecure replaces all of these.
+--secret-file replaces all of these. So does --insecure, on a network that you trust.
 
 When the member can serve, it prints one line on standard output:
 

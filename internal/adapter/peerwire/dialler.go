@@ -77,7 +77,7 @@ func (t *Transport) connect(ctx context.Context, addr string) (*link, error) {
 	}
 	if err := link.encrypt(ctx, dialConfig(t.tls.Config(), addr)); err != nil {
 		link.hangUp()
-		return nil, err
+		return nil, t.tls.Explain(err)
 	}
 	return link, nil
 }

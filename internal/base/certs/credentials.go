@@ -3,12 +3,16 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
 // Credentials returns gRPC credentials for a server or a client. failed, unless it is
@@ -26,6 +30,17 @@ func (s *Source) Failures() uint64 {
 	return s.failures.Load()
 }
 
+// Explain adds advice to the error of a handshake, if the certificates come from a secret and
+// one side has refused the other's.
+func (s *Source) Explain(err error) error {
+	_, refuses := errors.AsType[x509.UnknownAuthorityError](err)
+	op, ok := errors.AsType[*net.OpError](err)
+	if s.base.ServerName == secret.InstanceName && (refuses || ok && op.Op == "remote error") {
+		return fmt.Errorf("check that both sides have the same secret: %v", err) // not %w: logs show only the innermost error
+	}
+	return err
+}
+
 // reloading takes the configuration from its source at each handshake.
 type reloading struct {
 	credentials.TransportCredentials // for what is no handshake
@@ -35,7 +50,8 @@ type reloading struct {
 
 func (r *reloading) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	r.source.CheckExpiry(time.Now()) // a client has no goroutine that would
-	return credentials.NewTLS(r.source.Config()).ClientHandshake(ctx, authority, conn)
+	secured, info, err := credentials.NewTLS(r.source.Config()).ClientHandshake(ctx, authority, conn)
+	return secured, info, r.source.Explain(err)
 }
 
 func (r *reloading) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -48,7 +64,7 @@ func (r *reloading) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 	if err != nil && !isHangUp(err) {
 		r.source.failures.Add(1)
 		if r.failed != nil {
-			r.failed(raw.RemoteAddr(), err)
+			r.failed(raw.RemoteAddr(), r.source.Explain(err))
 		}
 	}
 	return conn, info, err

@@ -3,6 +3,7 @@ package guard
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -30,6 +31,8 @@ type Gate struct {
 	audit     *slog.Logger
 	auditing  chan struct{} // see maxAuditing
 	accounts  accounts
+
+	isInstance func(*x509.Certificate) bool // nil without a secret
 }
 
 // NewGate returns a gate. Without authorize, everybody may do everything. audit may be nil.
@@ -47,7 +50,7 @@ func (g *Gate) AdmitsAll() bool { return g.authorize == nil }
 type caller struct {
 	gate     *Gate
 	call     Call
-	identity string // "" without Authorize
+	identity string // "" without Authorize, and for an instance
 
 	mu     sync.Mutex
 	latest *access.Rights // nil without Authorize
@@ -79,8 +82,10 @@ func NameOf(ctx context.Context) string {
 // *client.ClientError around ErrPermissionDenied or ErrRateLimit.
 func (g *Gate) Admit(ctx context.Context, call Call) (context.Context, error) {
 	c, err := g.count(ctx, call)
-	if err == nil && !g.AdmitsAll() {
+	if err == nil && c.identity != "" {
 		err = c.refuse(c.check(c.latest))
+	} else if err == nil {
+		err = c.refuse(c.checkUnnamed())
 	}
 	if err != nil {
 		return nil, err
@@ -98,7 +103,7 @@ func (g *Gate) Count(ctx context.Context, call Call) error {
 // count finds out who calls, and counts the call against the limits of that identity.
 func (g *Gate) count(ctx context.Context, call Call) (*caller, error) {
 	c := &caller{gate: g, call: call}
-	if g.AdmitsAll() {
+	if g.AdmitsAll() || c.isInstance() {
 		// Health and reflection claim nothing: a host's check of credentials often misses them.
 		if !strings.HasPrefix(call.Method, "/grpc.") {
 			connlimit.Of(ctx).Claim(func() (func(), bool) { return func() {}, true })

@@ -23,6 +23,7 @@ type Flags struct {
 	endpoints             []string // each is a list; pflag's StringSlice would read only its first line
 	secure, insecure      bool
 	ca, cert, key, server string
+	secretFile            string
 	timeout               time.Duration // of each call; 0 is the client's own
 }
 
@@ -30,13 +31,14 @@ type Flags struct {
 func (c *Flags) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "client `addresses` of all members: host:port,host:port,...")
+	f.StringVar(&c.secretFile, "secret-file", "", "`file` with the cluster's secret, instead of certificates")
 	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")
 	f.StringVar(&c.cert, "cert", "", "PEM `file` with your client certificate")
 	f.StringVar(&c.key, "key", "", "PEM `file` with the key of --cert")
 	f.StringVar(&c.server, "server-name", "", "`name` that members' certificates must have; default: the endpoint's host")
 	f.BoolVar(&c.insecure, "insecure", false, "allow connections without TLS to other machines")
-	flags.FromEnvironment(cmd, "endpoints", "tls", "ca", "cert", "key", "server-name", "insecure")
+	flags.FromEnvironment(cmd, "endpoints", "secret-file", "tls", "ca", "cert", "key", "server-name", "insecure")
 }
 
 // RegisterTimeout adds the bound of a command that makes a call or two.
@@ -59,6 +61,10 @@ func (c *Flags) Config() (client.Config, error) {
 	}
 	if err := checkEndpoints(cfg.Endpoints); err != nil {
 		return client.Config{}, err
+	}
+	if c.secretFile != "" {
+		err := c.setSecret(&cfg)
+		return cfg, err
 	}
 	if c.secure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
 		err := c.setTLS(&cfg)

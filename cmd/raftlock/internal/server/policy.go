@@ -36,7 +36,7 @@ func (g *policyFlags) check(cfg *embed.Config) error {
 	switch {
 	case g.policy != "" && g.noPolicy:
 		return exit.Misuse("--policy and --no-policy exclude each other")
-	case g.policy != "" && cfg.ClientTLSFiles.CA == "":
+	case g.policy != "" && cfg.ClientTLSFiles.CA == "" && cfg.Secret == "":
 		return exit.Misuse("--policy needs --client-ca: it knows clients by their certificates")
 	case g.policy != "" || g.noPolicy || cfg.Insecure || connect.IsLoopback(cfg.ListenClient) || cfg.ClientTLSFiles.Cert == "":
 		return nil

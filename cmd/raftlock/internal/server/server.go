@@ -28,6 +28,7 @@ import (
 type Server struct {
 	cfg          embed.Config
 	cluster      string
+	secretFile   string
 	client, peer tlsFlags
 	guarding     policyFlags
 	health, http string
@@ -46,6 +47,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.StringVar(&s.cfg.ListenClient, "listen-client", "127.0.0.1:7001", "`address` to listen at for clients, host:port")
 	f.StringVar(&s.cfg.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this member, if it differs from --listen-client")
 	f.StringVar(&s.cfg.ListenPeer, "listen-peer", "", "`address` to listen at for the other members; default: this member's in --initial-cluster")
+	f.StringVar(&s.secretFile, "secret-file", "", "`file` with the output of raftlock secret; it replaces all certificate files")
 	s.client.register(cmd, "client", "clients")
 	s.peer.register(cmd, "peer", "other members")
 	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "what a peer's certificate must name: host, name (the member's name, too) or off; default: host")
@@ -60,7 +62,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.BoolVar(&s.cfg.PageRelease, "allow-page-release", false, "let the status page release locks by force")
 	f.StringVar(&s.level, "log-level", "info", "lowest `level` to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "`format` of the log: text or json")
-	flags.FromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "cluster-name", "listen-client", "advertise-client",
+	flags.FromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "cluster-name", "secret-file", "listen-client", "advertise-client",
 		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
 		"tick-interval", "election-ticks", "listen-health", "listen-http", "allow-page-release", "log-level", "log-format")
 }
@@ -96,11 +98,22 @@ func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 		return cfg, err
 	}
 	cfg.Audit = audit.With("log", "audit")
+	err = s.setTLS(&cfg)
+	return cfg, err
+}
+
+// setTLS reads the secret, and checks the certificate files.
+func (s *Server) setTLS(cfg *embed.Config) (err error) {
+	if s.secretFile != "" {
+		if cfg.Secret, _, err = connect.ReadSecret(s.secretFile); err != nil {
+			return err
+		}
+	}
 	if cfg.ClientTLSFiles, err = s.client.files("client"); err != nil {
-		return cfg, err
+		return err
 	}
 	cfg.PeerTLSFiles, err = s.peer.files("peer")
-	return cfg, err
+	return err
 }
 
 // checkAddresses finds a wrong address before the member starts.
@@ -140,7 +153,7 @@ func newLogger(out io.Writer, format, least string) (*slog.Logger, error) {
 // trustsClients reports whether only known clients are served. They may change the
 // members then: whoever has to replace a lost disk cannot first restart the others.
 func (s *Server) trustsClients() bool {
-	return s.client.ca != "" || connect.IsLoopback(s.cfg.ListenClient)
+	return s.client.ca != "" || connect.IsLoopback(s.cfg.ListenClient) || s.secretFile != ""
 }
 
 // Run runs the member until it fails, or the command's context ends.
@@ -216,7 +229,7 @@ func flagged(err error) error {
 		"config: Name:", "--name:", "config: ClusterName:", "--cluster-name:", "config: DataDir:", "--data-dir:",
 		"config: InitialCluster:", "--initial-cluster:", "config: Standalone:", "--standalone:",
 		"InitialCluster", "--initial-cluster", "set Standalone", "give --standalone", "Standalone", "--standalone",
-		"config: ListenPeer:", "--listen-peer:", "config: PeerCheck:", "--peer-check:",
+		"config: ListenPeer:", "--listen-peer:", "config: PeerCheck:", "--peer-check:", "config: Secret:", "--secret-file:",
 		"config: ListenClient:", "--listen-client:", "config: AdvertiseClient:", "--advertise-client:",
 		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:",
 		"config: TickInterval:", "--tick-interval:", "config: ElectionTicks:", "--election-ticks:",
@@ -227,7 +240,7 @@ func flagged(err error) error {
 // checkHTTP applies the rule of the client port to --listen-http.
 func (s *Server) checkHTTP() error {
 	switch {
-	case s.http == "" || s.cfg.Insecure || connect.IsLoopback(s.http):
+	case s.http == "" || s.secretFile != "" || s.cfg.Insecure || connect.IsLoopback(s.http):
 	case s.client.cert == "":
 		return exit.Misuse("--listen-http %s is not a loopback address, so it needs TLS: give --client-cert and --client-key, or --insecure", s.http)
 	case s.guarding.policy == "" && !s.guarding.noPolicy:

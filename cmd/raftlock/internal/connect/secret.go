@@ -1,0 +1,49 @@
+package connect
+
+import (
+	"os"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/secret"
+)
+
+// ReadSecret reads and checks the file of --secret-file.
+func ReadSecret(file string) (text string, keys *secret.Keyring, err error) {
+	switch {
+	case file == "":
+		return "", nil, exit.Misuse("--secret-file is required")
+	case strings.Contains(file, secret.Prefix): // the error of the file system would repeat it
+		return "", nil, exit.Misuse("--secret-file takes the name of a file, not the secret itself")
+	}
+	content, err := os.ReadFile(file)
+	if err == nil {
+		keys, err = secret.Parse(string(content))
+	}
+	if err != nil {
+		return "", nil, exit.Misuse("--secret-file: %w", err)
+	}
+	return string(content), keys, nil
+}
+
+// setSecret lets a client connect as an instance does.
+func (c *Flags) setSecret(cfg *client.Config) error {
+	if c.insecure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
+		return exit.Misuse("--secret-file replaces --ca, --cert, --key, --server-name and --insecure: give only one kind")
+	}
+	_, keys, err := ReadSecret(c.secretFile)
+	if err != nil {
+		return err
+	}
+	cfg.TLS = keys.TLS()
+	source, err := certs.Open(cfg.TLS, certs.Files{}, nil) // its errors name the secret
+	if err != nil {
+		return err
+	}
+	cfg.DialOptions, cfg.Stream = []grpc.DialOption{grpc.WithTransportCredentials(source.Credentials(nil))}, client.StreamOn
+	return nil
+}

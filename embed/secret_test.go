@@ -1,0 +1,97 @@
+package embed_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/secret"
+)
+
+func TestSecretRotatesByRollingRestarts(t *testing.T) {
+	t.Parallel()
+	old, next := secret.New(), secret.New()
+	s, text := newSite(t, names(3)...), old
+	s.adjust = func(cfg *embed.Config) { cfg.Secret = text }
+	members := s.start(names(3)...)
+	token := acquire(t, members["n1"], "a", "holder")
+	for _, text = range []string{old + "," + next, next + "," + old, next} {
+		for _, name := range names(3) {
+			wantError(t, "close", members[name].Close(), nil)
+			members[name] = s.start(name)[name]
+			if got := lockInfo(t, members[name], "a").Version; got != token {
+				t.Fatalf("token %d, want %d", got, token)
+			}
+		}
+	}
+	if s.log.says(secret.Prefix) || s.log.says("same secret") {
+		t.Error("the log has a secret, or a refusal")
+	}
+}
+
+func TestWrongSecretIsNamedOnBothSides(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, "n1", "n2")
+	s.adjust = func(cfg *embed.Config) { cfg.Secret = secret.New() }
+	first, second := s.open("n1"), s.open("n2")
+	eventually(t, "both errors", func() bool {
+		return s.log.says("refuse a connection", "same secret") && s.log.says("waits for another member", "same secret")
+	})
+	if first.Node().ClusterID() != "" || second.Node().ClusterID() != "" {
+		t.Error("a cluster was formed")
+	}
+}
+
+// clientTLS is the TLS of a program with the files of `raftlock cert`.
+func clientTLS(t *testing.T, text, name string) *tls.Config {
+	t.Helper()
+	keys, err := secret.Parse(text)
+	wantError(t, "parse", err, nil)
+	files, err := keys.Client(name, time.Now().Add(time.Hour))
+	wantError(t, "issue", err, nil)
+	pair, err := tls.X509KeyPair(files.Cert, files.Key)
+	wantError(t, "load", err, nil)
+	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM(files.CA)
+	return config
+}
+
+func TestSecretSeparatesInstancesFromPrograms(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, "n1", "n2"), secret.New()
+	s.adjust = func(cfg *embed.Config) {
+		cfg.Secret, cfg.ListenClient = text, "127.0.0.1:0"
+		cfg.Authorize = func(_ context.Context, call access.Call) (access.Rights, error) {
+			return access.Rights{Identity: call.Name(), Lock: []string{"invoices"}}, nil
+		}
+	}
+	members := s.start("n1", "n2", "extra")
+	release(t, members["n1"], "a", "holder", acquire(t, members["extra"], "a", "holder"))
+
+	config := clientTLS(t, text, "billing")
+	locks, err := client.Dial(client.Config{Endpoints: []string{members["n1"].ClientAddr()}, TLS: config})
+	wantError(t, "dial", err, nil)
+	defer locks.Close()
+	for lock, want := range map[string]error{"invoices": nil, "a": client.ErrPermissionDenied} {
+		wantError(t, lock, errorOf(locks.Acquire(t.Context(), &client.AcquireRequest{LockID: lock, ClientID: "c", TTL: longTTL})), want)
+	}
+	if owner := lockInfo(t, members["extra"], "invoices").OwnerID; owner != "billing::c" {
+		t.Errorf("the owner is %q", owner)
+	}
+
+	config = config.Clone()
+	config.ServerName = secret.InstanceName
+	source, _ := certs.Open(config, certs.Files{}, nil)
+	dialer := peerwire.NewDialer(source, peerwire.CheckHost, nil)
+	defer dialer.Close()
+	if _, err := dialer.Dial(t.Context(), members["n1"].PeerAddr()); err == nil {
+		t.Error("the peer port accepts a program's certificate")
+	}
+}

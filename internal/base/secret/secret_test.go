@@ -1,0 +1,36 @@
+package secret
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func parse(t *testing.T, text string) *Keyring {
+	t.Helper()
+	k, err := Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return k
+}
+
+func TestOnlyGeneratedSecretsAreAccepted(t *testing.T) {
+	good := New()
+	for _, text := range []string{",", "correct-horse", good[:len(good)-2], good + "00", good[len(Prefix):], Prefix + strings.Repeat("ab", 36), good + ",hunter2"} {
+		if _, err := Parse(text); err == nil || len(text) > 1 && strings.Contains(err.Error(), text[len(text)-7:]) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+	if k := parse(t, good+",\r\n"+New()+"\n"); len(k.authorities) != 2 {
+		t.Errorf("%d CAs, want 2", len(k.authorities))
+	}
+}
+
+func TestDerivationIsStable(t *testing.T) {
+	ca := parse(t, format(make([]byte, randomBytes))).authorities[0]
+	key, _ := ca.key.Bytes()
+	if got := fmt.Sprintf("%x %x %s", key[:8], ca.tagKey[:8], ca.cert.Subject.CommonName); got != "277661cd52beb29c f20445819a01291f raftlock CA 245341f68789e763" {
+		t.Errorf("got %s: instances of older builds would be refused", got)
+	}
+}

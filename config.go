@@ -28,6 +28,10 @@ type Config struct {
 	// has grown, its first member must name the others before it is ever started
 	// on an empty disk: it would make a second cluster.
 	InitialCluster map[string]string
+	// Readmit lets a member that has lost its disk come back by itself, under a new id, if a
+	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
+	// member's address can take its place.
+	Readmit bool
 	// ClientAddress is where this member serves programs that do not embed,
 	// told to the other members; empty when it serves nobody.
 	ClientAddress string

@@ -113,7 +113,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot, Stored: found.Committed(),
 		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
-		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval,
+		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit,
 	}
 	if cfg.Transport != nil {
 		network.Dial = func(ctx context.Context, addr string) (peers.Stream, error) { return cfg.Transport.Dial(ctx, addr) }

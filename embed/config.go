@@ -33,7 +33,7 @@ type Config struct {
 	// members give the same. Default "raftlock".
 	ClusterName string
 	// DataDir is where this member keeps its log, alone. It is made if it is
-	// missing. Losing it means losing the member: see raftlock.ErrDiskLost.
+	// missing. Losing it means losing the member: see raftlock.ErrDiskLost, and Readmit.
 	// A relative path counts from the working directory at the start.
 	DataDir string
 
@@ -51,6 +51,10 @@ type Config struct {
 	// start needs it. Remove it when the cluster gets a second member: on an empty
 	// DataDir it would make another cluster.
 	Standalone bool
+	// Readmit lets a member that has lost its disk come back by itself, under a new id, if a
+	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
+	// member's address can take its place.
+	Readmit bool
 
 	// Secret replaces all certificate files; see docs/secret.md. Make it with `raftlock secret`.
 	// Both ports then require TLS 1.3 and a certificate. Authorize does not apply to callers
@@ -237,7 +241,7 @@ func (c *Config) setDefaults() {
 // node is the part of the configuration that the node beneath gets.
 func (c *Config) node(storage *walstore.Store, transport *peerwire.Transport) raftlock.Config {
 	return raftlock.Config{
-		Name: c.Name, ClusterName: c.ClusterName, InitialCluster: c.InitialCluster,
+		Name: c.Name, ClusterName: c.ClusterName, InitialCluster: c.InitialCluster, Readmit: c.Readmit,
 		ClientAddress: c.AdvertiseClient, Storage: storage, Transport: transport,
 		Logger: c.Logger, TickInterval: c.TickInterval, ElectionTicks: c.ElectionTicks,
 		RequestTimeout: c.RequestTimeout, Limits: c.Limits, Snapshots: c.Snapshots,

@@ -24,6 +24,8 @@ type Member struct {
 	// PeerRefusals counts the connections of other members that this member refused,
 	// by reason.
 	PeerRefusals map[string]uint64
+	// Readmissions counts the members that this one, as the leader, let come back with an empty disk.
+	Readmissions uint64
 	// LocksLost counts the holds of clients in this process that ended with
 	// client.ErrLockLost.
 	LocksLost uint64

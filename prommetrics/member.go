@@ -117,6 +117,8 @@ func networkMetrics(t *table) {
 			s.count(n, reason)
 		}
 	}, "reason")
+	t.counter("peer_readmissions_total", "Members that came back with an empty disk while this member was the leader.",
+		func(s sample) { s.count(s.Readmissions) })
 	t.gauge("tls_certificate_expiry_timestamp_seconds", "When this member's certificate expires, in Unix time.", func(s sample) {
 		for side, tls := range s.TLS {
 			if !tls.CertificateEnd.IsZero() {

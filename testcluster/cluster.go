@@ -39,6 +39,7 @@ type Cluster struct {
 	network *memnet.Network
 	limits  raftlock.Limits
 	snaps   raftlock.Snapshots
+	readmit bool
 	roll    roll
 	front   *front     // nil unless WithGRPC
 	rest    *loop.Rest // nil outside of a bubble
@@ -109,6 +110,11 @@ func WithLimits(limits raftlock.Limits) Option {
 // your own: kilobytes make both happen within a test.
 func WithSnapshots(s raftlock.Snapshots) Option {
 	return func(c *Cluster) { c.snaps = s }
+}
+
+// WithReadmit lets a member come back by itself after LoseDisk and Restart.
+func WithReadmit() Option {
+	return func(c *Cluster) { c.readmit = true }
 }
 
 // New starts a cluster of size members (1 to 9) for the test and returns when
@@ -218,7 +224,7 @@ func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
 		m.mu.initial = present
 	}
 	return raftlock.Config{
-		Name: m.name, ClusterName: clusterName, InitialCluster: m.mu.initial,
+		Name: m.name, ClusterName: clusterName, InitialCluster: m.mu.initial, Readmit: c.readmit,
 		Storage: m.mu.hold, Transport: nic{m.mu.transport, m.mu.hold.process},
 		Logger:        slog.New(slog.NewTextHandler(&c.journal, nil)),
 		ClientAddress: c.clientAddress(i), TickInterval: c.tick, Limits: c.limits, Snapshots: c.snaps,

@@ -437,6 +437,9 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		if answer.Refusal != nil {
 			answer.Refusal.Unsure = !caughtUp
 		}
+		if caughtUp && p.cfg.Readmit && errors.Is(refused, bootstrap.ErrPeerDiskLost) {
+			answer.Refusal, refused = p.readmit(theirs)
+		}
 	}
 	if errors.Is(refused, bootstrap.ErrVacant) {
 		answer, refused = p.fillPlace(theirs)

@@ -42,6 +42,7 @@ type Config struct {
 	Recorder *observe.Recorder
 
 	ElectionTimeout time.Duration
+	Readmit         bool // see raftlock.Config
 }
 
 // Peers is a member's way to the other members. All methods may be called concurrently,
@@ -61,6 +62,8 @@ type Peers struct {
 	admitting atomic.Int32 // admissions that go on
 	looking   atomic.Bool  // a hello waits in lookForPlace
 
+	readmissions readmissions
+
 	logLimit, strangerLogLimit logLimiter
 	askLogLimit                logLimiter // a stranger at a member's address chooses these texts
 	certificateLogLimit        logLimiter // a stranger with a member's name can cause these
@@ -75,7 +78,7 @@ func New(cfg Config) *Peers {
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, bootstrap: cfg.Bootstrap,
 		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
 		askLogLimit: logLimiter{clock: cfg.Life.Clock}, certificateLogLimit: logLimiter{clock: cfg.Life.Clock},
-		clients: map[uint64]string{}, hellos: newHelloTurns(),
+		clients: map[uint64]string{}, hellos: newHelloTurns(), readmissions: readmissions{last: map[string]time.Time{}},
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p

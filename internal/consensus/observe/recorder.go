@@ -69,6 +69,9 @@ func (r *Recorder) NewLeader() { r.count(func(m *metrics.Member) { m.Raft.Leader
 // LockLost counts a hold of a client in this process that was lost.
 func (r *Recorder) LockLost() { r.count(func(m *metrics.Member) { m.LocksLost++ }) }
 
+// Readmitted counts a member that this leader has let come back with an empty disk.
+func (r *Recorder) Readmitted() { r.count(func(m *metrics.Member) { m.Readmissions++ }) }
+
 // PeerRefused counts a peer's connection that this member has refused.
 func (r *Recorder) PeerRefused(why Refusal) {
 	r.count(func(m *metrics.Member) { m.PeerRefusals[string(why)]++ })

@@ -26,6 +26,8 @@ func (r *Replica) Submit(c *Call) {
 // route gives a call that is not proposed to the part that takes it further.
 func (r *Replica) route(c *Call) {
 	switch {
+	case c.Change != nil && c.Change.Term != 0 && (c.Change.Term != r.term || !r.leads()):
+		r.answer(c, Reply{Failure: notNow("the leader has changed")})
 	case r.leads():
 		r.enqueue(c)
 	case c.from != 0:

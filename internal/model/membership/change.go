@@ -113,6 +113,9 @@ func DecodeChange(b []byte) (Change, error) {
 type Request struct {
 	Change   Change
 	Transfer string // the member that is to lead; then there is no change
+	// Term, unless it is 0, ties a leader's own request to the term in which it was decided.
+	// Such a request is never forwarded: the next leader may decide otherwise.
+	Term uint64
 }
 
 // Wanted reports whether a member may ask the leader for this. The leader logs the name

@@ -43,6 +43,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.StringVar(&s.cfg.DataDir, "data-dir", "", "`directory` for this member's data; created if it is missing")
 	f.StringVar(&s.cluster, "initial-cluster", "", "all members of the first start, this one included, and where peers reach them: `name=host:port,...`")
 	f.BoolVar(&s.cfg.Standalone, "standalone", false, "make a cluster of this member alone")
+	f.BoolVar(&s.cfg.Readmit, "readmit", false, "let a member with an empty data directory come back by itself, if a majority is up")
 	f.StringVar(&s.cfg.ClusterName, "cluster-name", "", "`name` that keeps clusters apart; default: raftlock")
 	f.StringVar(&s.cfg.ListenClient, "listen-client", "127.0.0.1:7001", "`address` to listen at for clients, host:port")
 	f.StringVar(&s.cfg.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this member, if it differs from --listen-client")
@@ -62,7 +63,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.BoolVar(&s.cfg.PageRelease, "allow-page-release", false, "let the status page release locks by force")
 	f.StringVar(&s.level, "log-level", "info", "lowest `level` to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "`format` of the log: text or json")
-	flags.FromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "cluster-name", "secret-file", "listen-client", "advertise-client",
+	flags.FromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "readmit", "cluster-name", "secret-file", "listen-client", "advertise-client",
 		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
 		"tick-interval", "election-ticks", "listen-health", "listen-http", "allow-page-release", "log-level", "log-format")
 }

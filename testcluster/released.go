@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 // RequireReleased has the test fail, at its end, if a lock is still held then: the
 // message names each lock with all its holders. Call it right after New. It looks when
 // the cleanups have run that were registered after New, and gives what is
 // released behind its caller's back, as by the end of a context, a moment. It
-// ignores the ":done" locks of client.Once, which nobody releases.
+// ignores the ":done" locks of client.Once and schedule.Run, which nobody releases.
 func (c *Cluster) RequireReleased() {
 	c.tb.Helper()
 	if !c.isAlive("RequireReleased") {
@@ -73,11 +74,16 @@ func heldLocks(cl *Client) (held []*client.LockInfo, err error) {
 		return nil, err
 	}
 	for _, l := range all.Locks {
-		if l.OwnerID != "" && l.Metadata["once_until"] == "" {
+		if l.OwnerID != "" && !isRecord(l) {
 			held = append(held, l)
 		}
 	}
 	return held, nil
+}
+
+func isRecord(l *client.LockInfo) bool {
+	_, err := jobrecord.Parse(l)
+	return err == nil || l.Metadata["once_until"] != ""
 }
 
 func describe(held []*client.LockInfo) string {

@@ -15,7 +15,8 @@ var layers = [][]string{
 	{"internal/consensus"},
 	{"internal/cluster"},
 	{"client", "access"},
-	{"history", "oteltrace", "prommetrics"},
+	{"internal/jobrecord"},
+	{"history", "oteltrace", "prommetrics", "schedule"},
 	{"internal/serve"},
 	{""},
 	{"internal/adapter"},
@@ -52,11 +53,11 @@ func TestImportsPointDownwards(t *testing.T) {
 func TestClientLinksNoServerCode(t *testing.T) {
 	t.Parallel()
 	for _, p := range modulePackages(t) {
-		if !within(p.name, "client", "access", "history", "oteltrace", "prommetrics") {
+		if !within(p.name, "client", "access", "history", "oteltrace", "prommetrics", "schedule") {
 			continue
 		}
 		for _, dep := range p.Deps {
-			if name, ours := inModule(dep); ours && !within(name, "client", "pb", "metrics", "internal/base", "internal/call") {
+			if name, ours := inModule(dep); ours && !within(name, "client", "pb", "metrics", "internal/base", "internal/call", "internal/jobrecord") {
 				t.Errorf("package %q links %q", p.name, name)
 			}
 		}
@@ -68,7 +69,7 @@ func TestClientLinksNoServerCode(t *testing.T) {
 // nothing else of this module.
 var unlinked = map[string][]string{
 	"pb":          {"go.etcd.io/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
-	"client":      {"go.etcd.io/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/", "github.com/google/btree"},
+	"client":      {"go.etcd.io/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/", "github.com/google/btree", "github.com/netresearch/go-cron"},
 	"":            {"go.etcd.io/etcd/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
 	"testcluster": {"go.etcd.io/etcd/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
 	"fence":       {"github.com/", "go.", "golang.org/", "google.golang.org/"}, // the standard library is all

@@ -1,0 +1,13 @@
+// Package jobrecord is the stored state of a scheduled job. Package schedule writes it. The
+// command, the status page and the metrics read it, and need no cron parser for that.
+//
+// A record is the metadata of a lock named NAME:job:RANDOM:done. Metadata cannot change, so
+// each change is a new lock. A job can have several records at a time, and the greatest by
+// Compare counts. Three rules keep that safe:
+//
+//   - A writer releases only smaller records, after the cluster has confirmed its own.
+//     So a crash at any point leaves the old state or the new one.
+//   - The contents decide the order, not the arrival. So a late or repeated write cannot undo
+//     progress, and neither can a record that only another identity may release.
+//   - Times are dates in the record. The TTL only removes abandoned jobs, so it may be paused.
+package jobrecord

@@ -1,0 +1,84 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+func TestPanicIsAFailedRun(t *testing.T) {
+	for _, end := range []func(){func() { panic("boom") }, runtime.Goexit} {
+		inCluster(t, func(f *fixture) {
+			errs, report := failures()
+			f.start(f.Client(), "@hourly", firstTime(func(context.Context) error { end(); return nil }), report)
+			f.wantRuns(90*time.Minute, "01:00 01:00")
+			if p, ok := errors.AsType[*PanicError](<-errs); !ok || !strings.Contains(string(p.Stack), "attempt_test.go") {
+				f.Errorf("the report is %v", p)
+			}
+		})
+	}
+}
+
+func TestInterruptedRunIsRepeatedAfterTheNextIsDue(t *testing.T) {
+	for _, cut := range []bool{false, true} {
+		inCluster(t, func(f *fixture) {
+			c := f.Client()
+			stop := f.start(c, "* * * * *", lasting(day), WithLock(client.WithClientID("web-1")))
+			sleepTo(90 * time.Second)
+			if s := f.status(); s.RunningOn != "web-1" || s.Overdue != 0 {
+				f.Errorf("status %+v", s)
+			}
+			f.start(f.Client(), "* * * * *", nil)
+			f.wantRuns(125*time.Second, "00:01")
+			if cut {
+				c.Cut()
+			} else {
+				stop()
+			}
+			f.wantRuns(179*time.Second, "00:01 00:01 00:02")
+		})
+	}
+}
+
+func TestHungRunDoesNotBlockTheOthers(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		errs, report := failures()
+		hang := firstTime(func(context.Context) error { <-f.Context().Done(); return nil })
+		for range 2 {
+			f.start(f.Client(), "@hourly", hang, report, WithLock(client.WithMaxHold(5*time.Minute)))
+		}
+		f.wantRuns(64*time.Minute, "01:00")
+		f.wantRuns(66*time.Minute, "01:00 01:00")
+		if s := f.status(); len(errs) != 1 || !errors.Is(<-errs, client.ErrMaxHold) || s.LastError == "" || s.Overdue != 0 {
+			f.Errorf("%d reports, status %+v", len(errs), s)
+		}
+		f.wantRuns(121*time.Minute, "01:00 01:00 02:00")
+	})
+}
+
+func TestSuccessIsRecordedAfterAnOutage(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		c := f.Client()
+		f.start(c, "@hourly", func(context.Context) error { c.Cut(); return nil })
+		sleepTo(65 * time.Minute)
+		c.Mend()
+		f.wantRuns(90*time.Minute, "01:00")
+	})
+}
+
+func TestLockThatEndsBeforeTheRunIsReported(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		errs, report := failures()
+		slow := spy{Client: f.Client(), before: func(any) { time.Sleep(10 * time.Millisecond) }}
+		f.start(slow, "@every 1s", nil, report, WithLock(client.WithMaxHold(time.Millisecond)))
+		f.wantRuns(10*time.Second, "")
+		if n := len(errs); n == 0 || n > 10 || !errors.Is(<-errs, client.ErrMaxHold) {
+			f.Errorf("%d reports", n)
+		}
+	})
+}

@@ -1,0 +1,126 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	cron "github.com/netresearch/go-cron"
+
+	"github.com/raftlock/raftlock/internal/jobrecord"
+)
+
+const (
+	allHours = 1<<24 - 1
+	// searchYears covers the longest gap between two leap days.
+	searchYears = 8
+)
+
+// expression is a parsed cron expression in a time zone. Its times are whole seconds.
+type expression struct {
+	text     string // as a record shows it
+	location *time.Location
+	every    int64 // seconds; zero if fields is set
+	fields   *cron.SpecSchedule
+}
+
+func parseExpression(text string, location *time.Location) (*expression, error) {
+	words := strings.Fields(text)
+	text = strings.Join(words, " ")
+	e := &expression{text: jobrecord.Text(text + " (" + location.String() + ")"), location: location}
+	if interval, ok := strings.CutPrefix(text, "@every "); ok {
+		d, err := time.ParseDuration(interval)
+		if err != nil || d <= 0 || d%time.Second != 0 {
+			return nil, fmt.Errorf("the interval %q must be a positive number of whole seconds, such as 90s or 5m", interval)
+		}
+		e.every = int64(d / time.Second)
+		return e, nil
+	}
+	parser := cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).WithMaxSearchYears(searchYears)
+	if strings.Contains(text, "TZ=") {
+		return nil, errors.New("give the time zone as an option, not in the expression")
+	}
+	parsed, err := parser.Parse(text)
+	if err != nil || slices.ContainsFunc(words, isEmptyList) {
+		return nil, nameField(parser, words, err)
+	}
+	if e.fields, _ = parsed.(*cron.SpecSchedule); e.fields == nil {
+		return nil, errors.New("it has no due times")
+	}
+	if e.next(time.Unix(0, 0)).IsZero() {
+		return nil, errors.New("the day of month does not exist in that month")
+	}
+	return e, nil
+}
+
+// isEmptyList finds a field that the parser accepts, and that matches no time.
+func isEmptyList(field string) bool { return strings.Trim(field, ",") == "" }
+
+// nameField finds the field that has caused err, by parsing each one alone.
+func nameField(parser cron.Parser, words []string, err error) error {
+	names := []string{"minute", "hour", "day of month", "month", "day of week"}
+	if len(words) != len(names) {
+		return fmt.Errorf("give five fields (%s), or a word such as @daily: %w", strings.Join(names, ", "), err)
+	}
+	for i, name := range names {
+		if isEmptyList(words[i]) {
+			return fmt.Errorf("the %s %q has no value", name, words[i])
+		}
+		alone := []string{"*", "*", "*", "*", "*"}
+		alone[i] = words[i]
+		if _, err := parser.Parse(strings.Join(alone, " ")); err != nil {
+			return fmt.Errorf("the %s %q is wrong: %w", name, words[i], err)
+		}
+	}
+	return err
+}
+
+// next returns the first due time after t. The parser's Next works in the zone of its argument.
+func (e *expression) next(t time.Time) time.Time {
+	if e.every > 0 {
+		return time.Unix((t.Unix()/e.every+1)*e.every, 0) // counted from 1970, so that all instances agree
+	}
+	if e.fields.Hour&allHours == allHours {
+		return e.fields.Next(t.In(e.location))
+	}
+	// In UTC, each reading of a wall clock exists exactly once.
+	for wall := e.fields.Next(t.UTC().Add(e.offset(t))); !wall.IsZero(); wall = e.fields.Next(wall) {
+		if due := e.reaches(wall); due.After(t) {
+			return due
+		}
+	}
+	return time.Time{}
+}
+
+// reaches returns the first instant at which the zone's clocks show wall, or jump over it.
+func (e *expression) reaches(wall time.Time) time.Time {
+	before, after := e.offset(wall.AddDate(0, 0, -1)), e.offset(wall.AddDate(0, 0, 1))
+	for _, offset := range []time.Duration{before, after} {
+		if t := wall.Add(-offset); e.offset(t) == offset {
+			return t
+		}
+	}
+	jump, _ := wall.Add(-before).In(e.location).ZoneBounds()
+	return jump
+}
+
+func (e *expression) offset(t time.Time) time.Duration {
+	_, seconds := t.In(e.location).Zone()
+	return time.Duration(seconds) * time.Second
+}
+
+// newest returns the last due time up to now, given an earlier one. It bisects, because
+// millions may lie between them.
+func (e *expression) newest(due, now time.Time) time.Time {
+	for end := now; !e.next(due).After(now); {
+		middle := due.Add(end.Sub(due) / 2)
+		if next := e.next(middle); next.After(now) {
+			end = middle
+		} else {
+			due = next
+		}
+	}
+	return due
+}

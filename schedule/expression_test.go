@@ -1,0 +1,74 @@
+package schedule
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestDueTimes(t *testing.T) {
+	const layout = "2006-01-02T15:04Z07:00"
+	for _, c := range []struct{ name, text, zone, times string }{
+		{"interval", "@every 5m", "UTC", "2026-01-01T00:03Z 2026-01-01T00:05Z 2026-01-01T00:10Z"},
+		{"half-hour zone", "@hourly", "Asia/Kolkata", "2026-01-01T00:00Z 2026-01-01T06:00+05:30"},
+		{"either day", "0 0 13 * FRI", "UTC", "2026-01-08T00:00Z 2026-01-09T00:00Z 2026-01-13T00:00Z"},
+		{"leap day", "0 0 29 2 *", "UTC", "2096-02-29T00:00Z 2104-02-29T00:00Z"},
+		{"summer time begins", "30 2 * * *", "Europe/Berlin", "2026-03-28T02:30+01:00 2026-03-29T03:00+02:00 2026-03-30T02:30+02:00"},
+		{"summer time ends", "30 2 * * *", "Europe/Berlin", "2026-10-24T02:30+02:00 2026-10-25T02:30+02:00 2026-10-26T02:30+01:00"},
+		{"from the repeated hour", "30 1 * * *", "America/New_York", "2026-11-01T01:10-05:00 2026-11-02T01:30-05:00"},
+		{"no midnight", "@daily", "America/Sao_Paulo", "2018-11-03T00:00-03:00 2018-11-04T01:00-02:00 2018-11-05T00:00-02:00"},
+		{"hourly in spring", "@hourly", "Europe/Berlin", "2026-03-29T01:00+01:00 2026-03-29T03:00+02:00"},
+		{"hourly in autumn", "@hourly", "Europe/Berlin", "2026-10-25T01:00+02:00 2026-10-25T02:00+02:00 2026-10-25T02:00+01:00 2026-10-25T03:00+01:00"},
+	} {
+		e, times := mustParse(t, c.text, c.zone), strings.Fields(c.times)
+		due, _ := time.Parse(layout, times[0])
+		for _, want := range times[1:] {
+			if due = e.next(due); due.In(e.location).Format(layout) != want {
+				t.Errorf("%s: got %v, want %s", c.name, due, want)
+			}
+		}
+	}
+}
+
+func TestNewestAgreesWithNext(t *testing.T) {
+	for _, zone := range []string{"America/Havana", "Australia/Lord_Howe", "America/Santiago"} {
+		for _, text := range []string{"15 0,2 * * *", "20 * * 3,4,8,10 0", "@every 17h"} {
+			e := mustParse(t, text, zone)
+			first := e.next(epoch)
+			for due := first; due.Year() <= epoch.Year(); due = e.next(due) {
+				if !e.next(due).After(due) {
+					t.Fatalf("%s: %v follows %v", e.text, e.next(due), due)
+				}
+				if got := e.newest(first, e.next(due).Add(-1)); !got.Equal(due) {
+					t.Fatalf("%s: got %v, want %v", e.text, got, due)
+				}
+			}
+		}
+	}
+}
+
+func TestBadExpressionNamesItsField(t *testing.T) {
+	for text, want := range map[string]string{
+		"60 * * * *": "the minute", "*/0 * * * *": "the minute", ", * * * *": "the minute", "0 24 * * *": "the hour", "0 0 32 * *": "the day of month",
+		"0 0 30 2 *": "the day of month", "0 0 1 13 *": "the month", "0 0 * * x": "the day of week",
+		"": "five fields", "* * * * * *": "five fields", "@often": "@often", "@manual": "no due times",
+		"@every 0s": "interval", "@every 1.5s": "interval", "TZ=UTC @daily": "time zone",
+	} {
+		if _, err := parseExpression(text, time.UTC); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func mustParse(t *testing.T, text, zone string) *expression {
+	t.Helper()
+	location, err := time.LoadLocation(zone)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e, err := parseExpression(text, location)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return e
+}

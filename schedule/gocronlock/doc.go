@@ -1,0 +1,17 @@
+// Package gocronlock has a Locker and an Elector for gocron v2. It is a module of its own, so
+// that raftlock does not depend on gocron.
+//
+//	locker, err := gocronlock.NewLocker(locks, "cron/", 30*time.Second)
+//	…
+//	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
+//
+// gocron's interfaces carry no due time, no result and no token. So:
+//
+//   - A run is lost if it fails, if its instance dies, or if the cluster is down at its time.
+//   - A job does not hear that its lock is lost. Then two runs can overlap.
+//   - A job has no fencing token.
+//   - A tick can run twice: with a Locker if the clocks differ too much, and with an Elector
+//     when the leader changes.
+//
+// If that matters, use package schedule.
+package gocronlock

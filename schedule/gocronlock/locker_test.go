@@ -1,0 +1,90 @@
+package gocronlock
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// everyMinute starts a real scheduler whose ticks come late by lag. Its job counts its runs.
+func everyMinute(t *testing.T, option gocron.SchedulerOption, lag, length time.Duration, runs *atomic.Int32) {
+	t.Helper()
+	scheduler, err := gocron.NewScheduler(option)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := scheduler.Shutdown(); err != nil {
+			t.Error(err)
+		}
+	})
+	task := gocron.NewTask(func(ctx context.Context) {
+		runs.Add(1)
+		select {
+		case <-time.After(length):
+		case <-ctx.Done():
+		}
+	})
+	first := gocron.WithStartDateTime(time.Now().Add(time.Minute + lag))
+	if _, err := scheduler.NewJob(gocron.DurationJob(time.Minute), task, gocron.WithName("report"), gocron.WithStartAt(first)); err != nil {
+		t.Fatal(err)
+	}
+	scheduler.Start()
+}
+
+func TestLockerRunsEachTickOnce(t *testing.T) {
+	for _, c := range []struct {
+		lag, length time.Duration
+		want        int32
+	}{
+		{0, 0, 10},
+		{50 * time.Millisecond, 0, 10},
+		{7 * time.Second, 0, 10},
+		{time.Second, 90 * time.Second, 5}, // every second tick finds the job running
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := testcluster.New(t, 3)
+			cluster.RequireReleased()
+			var runs atomic.Int32
+			for i := range 3 {
+				locker, err := NewLocker(cluster.ClientOn(i), "cron/", 30*time.Second)
+				if err != nil {
+					t.Fatal(err)
+				}
+				everyMinute(t, gocron.WithDistributedLocker(locker), time.Duration(i)*c.lag, c.length, &runs)
+			}
+			if time.Sleep(650 * time.Second); runs.Load() != c.want {
+				t.Errorf("%+v: %d runs", c, runs.Load())
+			}
+		})
+	}
+}
+
+func TestLockerGivesUpWithinItsWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Client()
+		locker, err := NewLocker(locks, "", 2*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		locks.Cut()
+		time.AfterFunc(2*time.Second, locks.Mend)
+		if _, err := locker.Lock(t.Context(), "report"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestLockerNeedsAWindow(t *testing.T) {
+	if _, err := NewLocker(new(testcluster.Client), "", 0); !errors.Is(err, client.ErrInvalidArgument) {
+		t.Error(err)
+	}
+}

@@ -70,7 +70,7 @@ A flag that the help shows with [$RAFTLOCK_...] can also come from that variable
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.AddCommand(
-		lockCommand(), onceCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
+		lockCommand(), onceCommand(), cronCommand(), jobsCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
 		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
 		secretCommand(), certCommand(),
 	)

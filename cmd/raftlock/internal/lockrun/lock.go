@@ -45,6 +45,7 @@ type Lock struct {
 	and      []string
 	share    sharing
 	command  []string
+	due      string // RAFTLOCK_DUE, under cron
 	ttl      time.Duration
 	wait     time.Duration
 	try      bool
@@ -82,15 +83,22 @@ func (l *Lock) Run(cmd *cobra.Command, _ []string) error { return l.run(cmd, l.r
 // registerFlags adds the flags that lock and once have in common.
 func (l *Lock) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
-	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; it is renewed at least three times in that time")
 	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, also during an outage; at most 24h; default: until it is granted or an outage ends the wait, with a new place in the queue every 24h")
 	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
+	flags.FromEnvironment(cmd, "wait")
+	l.registerHoldFlags(cmd)
+}
+
+// registerHoldFlags adds those that cron has, too.
+func (l *Lock) registerHoldFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
+	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; it is renewed at least three times in that time")
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
 	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; may be given several times")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: made of host, process and a random part")
 	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
-	flags.FromEnvironment(cmd, "ttl", "wait", "priority", "client-id", "kill-after")
+	flags.FromEnvironment(cmd, "ttl", "priority", "client-id", "kill-after")
 	l.conn.Register(cmd)
 }
 
@@ -320,6 +328,10 @@ func (l *Lock) environment(held holding) (env []string) {
 		if key, _, _ := strings.Cut(entry, "="); key != "RAFTLOCK_LOCK" && key != "RAFTLOCK_TOKEN" && key != "RAFTLOCK_FLOOR" {
 			env = append(env, entry)
 		}
+	}
+	if l.due != "" {
+		env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, "RAFTLOCK_DUE=") })
+		env = append(env, "RAFTLOCK_DUE="+l.due)
 	}
 	floor := held.Token()
 	if h, ok := held.(*client.Held); ok && len(l.and) == 0 {

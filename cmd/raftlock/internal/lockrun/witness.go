@@ -77,6 +77,9 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 		if _, needed := w.locks[req.LockID]; needed {
 			w.grants[req.LockID] = client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: res.Lock.Version}
 			w.releasing = time.Time{}
+			// cron takes grant after grant, and releases records in between.
+			maps.DeleteFunc(w.risks, func(r client.ReleaseRequest, _ int) bool { return w.grants[r.LockID].Version != r.Version })
+			maps.DeleteFunc(w.failed, func(lock string, _ error) bool { return lock == req.LockID || w.locks[lock] == 0 })
 		}
 	}
 	return res, err

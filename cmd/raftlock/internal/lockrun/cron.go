@@ -1,0 +1,107 @@
+package lockrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/schedule"
+)
+
+// Cron is the cron command.
+type Cron struct {
+	Lock
+	expression, zone, catchUp string
+	maxHold                   time.Duration
+}
+
+// Register adds the flags of cron to cmd.
+func (c *Cron) Register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&c.zone, "time-zone", "UTC", "the `zone` of EXPRESSION, such as Europe/Berlin")
+	f.StringVar(&c.catchUp, "catch-up", "newest", "`which` missed times run: newest, all or none")
+	f.DurationVar(&c.maxHold, "max-hold", 0, "end a run after this time, and count it as failed; default: no limit")
+	c.registerHoldFlags(cmd)
+}
+
+// Arguments reads NAME EXPRESSION -- COMMAND [ARG...].
+func (c *Cron) Arguments(cmd *cobra.Command, args []string) error {
+	if cmd.ArgsLenAtDash() != 2 || len(args) == 2 {
+		return fmt.Errorf(`give a name, an expression in quotes, and a command: %s NAME "0 2 * * *" -- COMMAND`, cmd.CommandPath())
+	}
+	c.name, c.expression, c.command = args[0], args[1], args[2:]
+	return nil
+}
+
+// Run runs the program at its due times, until a signal comes.
+func (c *Cron) Run(cmd *cobra.Command, _ []string) error {
+	location, err := time.LoadLocation(c.zone)
+	catchUp, known := map[string]schedule.CatchUp{"newest": schedule.Newest, "all": schedule.All, "none": schedule.None}[c.catchUp]
+	switch {
+	case err != nil:
+		return exit.Misuse("--time-zone %q is not known on this machine: give a name such as Europe/Berlin", c.zone)
+	case !known:
+		return exit.Misuse("--catch-up %q is not known: give newest, all or none", c.catchUp)
+	case c.maxHold < 0:
+		return exit.Misuse("--max-hold %v must not be negative", c.maxHold)
+	}
+	return c.run(cmd, func(s *invocation) error {
+		return c.runSchedule(s, schedule.WithLocation(location), schedule.WithCatchUp(catchUp))
+	})
+}
+
+func (c *Cron) runSchedule(s *invocation, opts ...schedule.Option) error {
+	ctx, stop := signal.NotifyContext(s.cmd.Context(), exit.Heeded(endings()...)...)
+	defer stop()
+	s.witness.reserve = c.grace + c.guard()
+	opts = append(opts, schedule.WithLock(c.options()...), schedule.OnError(c.report))
+	if c.maxHold > 0 {
+		opts = append(opts, schedule.WithLock(client.WithMaxHold(c.maxHold)))
+	}
+	err := schedule.Run(ctx, s.witness, c.name, c.expression, func(ctx context.Context, due time.Time, token int64) error {
+		c.due = due.Format(time.RFC3339)
+		return c.runCommand(s, &jobRun{ctx: ctx, token: token})
+	}, opts...)
+	c.releaseRest(s)
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case errors.Is(err, client.ErrInvalidArgument):
+		return exit.Misuse("%s", connect.Reason(err))
+	}
+	return connect.Explain(err)
+}
+
+// runCommand gives each run its own signals, so that none from between two runs is passed on.
+// A signal that ends cron ends the run's context, and so the command.
+func (c *Cron) runCommand(all *invocation, run *jobRun) error {
+	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
+	defer signal.Stop(s.signals)
+	result, err := c.supervise(s, run)
+	switch {
+	case err != nil:
+		return s.notRun(err)
+	case result.Reason != supervise.ByItself:
+		return c.ended(s, result, run)
+	case !result.State.Success():
+		return s.withInterrupt(result, errors.New(result.State.String()))
+	}
+	return nil
+}
+
+func (c *Cron) report(due time.Time, err error) {
+	if due.IsZero() {
+		c.warn("the job %s waits for the cluster: %s", c.name, connect.Reason(err))
+		return
+	}
+	c.warn("the job %s, due at %s, has failed: %s", c.name, due.Format(time.RFC3339), connect.Reason(err))
+}

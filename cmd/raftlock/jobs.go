@@ -1,0 +1,83 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/jobrecord"
+)
+
+func jobsCommand() *cobra.Command {
+	l := &jobListing{}
+	cmd := &cobra.Command{
+		Use:   "jobs [PATTERN]",
+		Short: "List scheduled jobs",
+		Long: `Lists the jobs of raftlock cron and of package schedule, sorted by name. Times are in
+this machine's time zone. PATTERN is as in raftlock ls.
+
+A job is overdue from a due time until a run succeeds. A first attempt that is still
+running has until the next due time.`,
+		Example: `  raftlock jobs
+  raftlock jobs 'report-*' --json`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: l.run,
+	}
+	cmd.Flags().BoolVar(&l.json, "json", false, "print a JSON array")
+	l.Register(cmd)
+	l.RegisterTimeout(cmd)
+	return cmd
+}
+
+type jobListing struct {
+	connect.Flags
+	json bool
+}
+
+func (l *jobListing) run(cmd *cobra.Command, args []string) (err error) {
+	locks, err := l.Dial()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, locks.Close()) }()
+	pattern := "*"
+	if len(args) == 1 && args[0] != "" {
+		pattern = args[0]
+	}
+	jobs, err := jobrecord.List(cmd.Context(), locks, pattern)
+	switch {
+	case err != nil:
+		return connect.Explain(err)
+	case l.json:
+		return view.PrintJSON(cmd.OutOrStdout(), jobs)
+	case len(jobs) == 0:
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no jobs")
+		return err
+	}
+	rows := [][]string{{"JOB", "SCHEDULE", "RUNNING ON", "NEXT", "OVERDUE", "LAST SUCCESS", "LAST ERROR"}}
+	for _, job := range jobs {
+		rows = append(rows, jobRow(job))
+	}
+	return view.Table(cmd.OutOrStdout(), rows)
+}
+
+func jobRow(job jobrecord.Status) []string {
+	when := func(t time.Time) string {
+		if t.IsZero() {
+			return "-"
+		}
+		return view.ClockTime(&t)
+	}
+	overdue, failure := "-", when(job.LastFailure)
+	if job.Overdue > 0 {
+		overdue = view.Span(job.Overdue)
+	}
+	if job.LastError != "" {
+		failure += " " + job.LastError
+	}
+	return []string{job.Name, job.Schedule, view.OrDash(job.RunningOn), when(job.Next), overdue, when(job.LastSuccess), failure}
+}

@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "The number of waiters has been growing for five minutes."
 
+      - alert: RaftlockJobOverdue
+        expr: max by (job, name) (raftlock_job_overdue_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scheduled job {{ $labels.name }} is more than five minutes overdue."
+
       - alert: RaftlockCertificateExpires
         expr: raftlock_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: warning}

@@ -196,3 +196,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: raftlock, instance: n1, side: client}
             exp_annotations: {summary: "TLS handshakes keep failing at the client port of n1."}
+
+  - interval: 1m
+    input_series:
+      - {series: 'raftlock_job_overdue_seconds{job="raftlock", instance="n1", name="report"}', values: 0+60x10}
+      - {series: 'raftlock_job_overdue_seconds{job="raftlock", instance="n2", name="report"}', values: 0+60x10}
+      - {series: 'raftlock_job_overdue_seconds{job="raftlock", instance="n1", name="backup"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: RaftlockJobOverdue, eval_time: 5m}
+      - alertname: RaftlockJobOverdue
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: report}
+            exp_annotations: {summary: "The scheduled job report is more than five minutes overdue."}

@@ -87,7 +87,7 @@ func TestProgramOfTheMonitoringPage(t *testing.T) {
 	member, mux, registry := openMember(t, newSite(t, "n1").config("n1")), http.NewServeMux(), prometheus.NewRegistry()
 
 	mux.Handle("/locks", member.StatusHandler())
-	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member))
+	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member), prommetrics.NewJobs(member.Client()))
 
 	request, answer := httptest.NewRequest("GET", "http://localhost/locks?format=json", nil), httptest.NewRecorder()
 	request.RemoteAddr = here

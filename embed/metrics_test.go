@@ -27,6 +27,7 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/prommetrics"
+	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -68,6 +69,7 @@ var documentedMetric = regexp.MustCompile("`((?:raftlock|grpc)_[a-z_]+)(?:\\{([a
 func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
 	synctest.Test(t, s.playFaults)
+	synctest.Test(t, s.playJob)
 	s.playNetwork(t)
 	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
 
@@ -96,6 +98,17 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 			t.Errorf("%s has not moved", series)
 		}
 	}
+}
+
+// playJob lets a job become overdue.
+func (s *scrapes) playJob(t *testing.T) {
+	locks := testcluster.New(t, 1).Client()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_ = schedule.Run(ctx, locks, "report", "@hourly", func(context.Context, time.Time, int64) error { return nil }) // it times out
+	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+	time.Sleep(2 * time.Hour)
+	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
 }
 
 // playFaults moves what needs faults, or time.

@@ -5,6 +5,10 @@
 //
 //	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member))
 //
+// For the jobs of package schedule:
+//
+//	registry.MustRegister(prommetrics.NewJobs(member.Client()))
+//
 // For a client over the network:
 //
 //	c, err := client.NewAdvancedClient(cfg)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/schedule"
 )
 
 // browser is a headless Chromium with one tab. It speaks the DevTools protocol over a
@@ -379,6 +381,37 @@ func TestLongScreenshots(t *testing.T) {
 	b.screenshot(filepath.Join(*screenshots, "page-trouble.png"))
 	b.emulate(390, 1180, "light")
 	b.screenshot(filepath.Join(*screenshots, "page-phone.png"))
+}
+
+func TestLongJobsInABrowser(t *testing.T) {
+	testsize.LongOnly(t)
+	b := newBrowser(t, needProgram(t, "chromium", "chromium-browser"))
+	c := newWatchedCrew(t)
+	var instance sync.WaitGroup
+	t.Cleanup(instance.Wait)
+	instance.Go(func() {
+		runs := 0
+		_ = schedule.Run(t.Context(), c.locks, "report", "@every 1s", func(ctx context.Context, _ time.Time, _ int64) error {
+			switch runs++; runs {
+			case 1:
+			case 2:
+				return errors.New("<b>no disk</b>")
+			default:
+				<-ctx.Done()
+			}
+			return nil
+		}, schedule.WithLock(client.WithClientID("web-1"))) // it ends with the test
+	})
+	b.emulate(1200, 1000, "light")
+	b.call("Page.navigate", object{"url": "http://" + c.http["n2"]}, nil)
+	for class, want := range map[string]string{
+		"name": "report", "schedule": "@every 1s", "holder": "web-1", "next": ":", "success": ":", "error": "<b>no disk</b>", "overdue": "overdue by",
+	} {
+		b.await("#jobs ."+class, want)
+	}
+	eventually(t, "the job has a metric", func() bool {
+		return strings.Contains(get(t, "http://"+c.http["n1"]+"/metrics"), `raftlock_job_overdue_seconds{name="report"}`)
+	})
 }
 
 func TestLongAlertRules(t *testing.T) {

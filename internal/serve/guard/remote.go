@@ -11,8 +11,9 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// readsOfAView are the status and two listings. NewRemote counts as one call for all of them.
-const readsOfAView = 3
+// readsOfAView are the status, two listings of locks and two of jobs.
+// NewRemote counts as one call for all of them.
+const readsOfAView = 5
 
 // Remote is an ordinary client for a caller that does not use gRPC, such as a browser. The
 // gate decides about each of its calls as about the gRPC call of the same name.

@@ -26,6 +26,7 @@ const (
 	farBehind = 1000 // log entries
 	longWait  = 30   // seconds
 	longQueue = 20   // waiters
+	lateJob   = 300  // seconds
 	// maxLockFindings keeps the findings about members in sight.
 	maxLockFindings = 3
 )
@@ -47,6 +48,7 @@ func judge(c Cluster, t Table) View {
 		v.judgeMember(m)
 	}
 	v.judgeLocks()
+	v.judgeJobs()
 	switch v.State {
 	case Warning:
 		v.Summary = "Locks work, but something needs attention"
@@ -112,6 +114,14 @@ func (v *View) judgeLocks() {
 			continue
 		}
 		room--
+	}
+}
+
+func (v *View) judgeJobs() {
+	for _, job := range v.Jobs[:min(len(v.Jobs), maxLockFindings)] {
+		if job.Overdue > lateJob {
+			v.find(Warning, "The job %q is overdue by %s.", job.Name, Span(job.Overdue))
+		}
 	}
 }
 

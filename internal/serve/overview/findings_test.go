@@ -3,12 +3,14 @@ package overview_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/schedule"
 )
 
 // expect plays a fault, which returns the finding that must name it.
@@ -74,6 +76,25 @@ func TestCandidatesOfLeadAreNoFinding(t *testing.T) {
 		}
 		if oldest := s.Node(s.leader).Metrics(ctx).Locks.OldestWait; oldest != 0 {
 			s.Errorf("the oldest waiter has waited for %v", oldest)
+		}
+	})
+}
+
+func TestOverdueJobComesFirstAndIsAFinding(t *testing.T) {
+	inScene(t, func(s scene) {
+		for job, expression := range map[string]string{"backup": "@daily", "report": "@hourly"} {
+			ctx, cancel := context.WithTimeout(s.Context(), time.Second)
+			_ = schedule.Run(ctx, s.Client(), job, expression, func(context.Context, time.Time, int64) error { return nil }) // it times out
+			cancel()
+		}
+		time.Sleep(70 * time.Minute)
+		if v := s.read(""); len(v.Jobs) != 2 || v.Jobs[0].Name != "report" || len(v.Findings) != 1 || !finds(v, `"report" is overdue by 10m`) {
+			s.Errorf("%+v", v)
+		}
+		for search, want := range map[string]int{"back": 1, strings.Repeat("a", 250): 0} {
+			if v := s.read(search); len(v.Jobs) != want || v.State != overview.OK {
+				s.Errorf("search %q: %+v", search, v)
+			}
 		}
 	})
 }

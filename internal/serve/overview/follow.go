@@ -59,6 +59,7 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 func (t Table) orElse(last Table) Table {
 	if t.LocksError != "" && last.Locks != nil {
 		t.Locks, t.Matching = last.Locks, last.Matching
+		t.Jobs, t.MatchingJobs = last.Jobs, last.MatchingJobs
 	}
 	return t
 }

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 // A view shows at most this much. A search finds the rest.
 const (
 	maxLocks  = 100
+	maxJobs   = 100
 	maxQueue  = 10
 	maxQueues = 1000 // that are compared to find the longest ones: one page of GetLocks
 )
@@ -77,6 +79,10 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 		t.LocksError = reason(err)
 		return t
 	}
+	if t.Jobs, t.MatchingJobs, err = readJobs(ctx, from, pattern); err != nil {
+		t.LocksError = reason(err)
+		return t
+	}
 	if contested.HasMore {
 		t.Unread = contested.TotalMatching - int32(len(contested.Locks))
 	}
@@ -90,6 +96,12 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 	}
 	t.Matching = max(held.TotalMatching, int32(len(t.Locks)))
 	return t
+}
+
+func readJobs(ctx context.Context, from Source, pattern string) (shown []jobrecord.Status, matching int, err error) {
+	jobs, err := jobrecord.List(ctx, from, pattern)
+	slices.SortStableFunc(jobs, func(a, b jobrecord.Status) int { return cmp.Compare(b.Overdue, a.Overdue) })
+	return jobs[:min(len(jobs), maxJobs)], len(jobs), err
 }
 
 // reason is the text of an error, without the parts that are meant for programs.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 // View is a cluster at one moment. The page serves it as JSON (docs/monitoring.md).
@@ -66,6 +67,10 @@ type Table struct {
 	Matching int32 `json:"matching"`
 	// Unread counts the queues that did not fit into the listing. One may be the longest.
 	Unread int32 `json:"unread_queues,omitempty"`
+	// Jobs has the scheduled jobs that match the search: the overdue ones first, then by name.
+	Jobs []jobrecord.Status `json:"jobs,omitempty"`
+	// MatchingJobs counts them, shown or not.
+	MatchingJobs int `json:"matching_jobs,omitempty"`
 	// LocksError says why Locks is missing or out of date.
 	LocksError string `json:"locks_error,omitempty"`
 }

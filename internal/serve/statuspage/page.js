@@ -93,6 +93,27 @@ function fillLock(row, lock) {
   button.onclick = () => release(lock);
 }
 
+const dateAndTime = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
+
+/** @param {string} [time] */
+const when = (time) => (time ? dateAndTime.format(new Date(time)) : "–");
+
+/**
+ * @param {HTMLElement} row
+ * @param {{name: string, schedule: string, running_on?: string, next?: string, overdue_seconds: number,
+ *   last_success?: string, last_failure?: string, last_error?: string}} job
+ */
+function fillJob(row, job) {
+  put($(".name", row), job.name);
+  put($(".schedule", row), job.schedule);
+  put($(".holder", row), job.running_on ?? "–");
+  put($(".next", row), when(job.next));
+  put($(".overdue", row), job.overdue_seconds ? `overdue by ${span(job.overdue_seconds)}` : "");
+  put($(".success", row), when(job.last_success));
+  put($(".error", row), job.last_error ?? "–");
+  put($(".failure", row), job.last_failure ? when(job.last_failure) : "");
+}
+
 function show(view) {
   document.body.className = view.locks_error ? "stale-locks" : "";
   showVerdict(view.state, view.summary, view.findings.map((finding) => finding.text));
@@ -102,6 +123,10 @@ function show(view) {
   }
   put($("#members-title"), view.members_hidden ? "This member" : "Members");
   list($("#members"), "#member", view.members, (member) => member.name, fillMember);
+  const jobs = view.jobs ?? [];
+  $("#scheduled").hidden = jobs.length === 0;
+  list($("#jobs"), "#job", jobs, (job) => job.name, fillJob);
+  put($("#jobs-shown"), view.matching_jobs > jobs.length ? `${jobs.length} of ${number(view.matching_jobs)}. Search to find others.` : "");
   list($("#locks"), "#lock", view.locks, (lock) => lock.name, fillLock);
   let shown = `${number(view.matching)} held`;
   if (view.matching > view.locks.length) shown = `${view.locks.length} of ${number(view.matching)}. Search to find others.`;

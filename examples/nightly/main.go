@@ -1,12 +1,13 @@
-// Command nightly is a service of three instances. Each calls client.Once at its start,
-// and one of them writes the report that was last due. A real service also calls it at 23:00 UTC.
+// Command nightly is a service of three instances. Each calls schedule.Run, and one of them
+// writes the report at 2:00 UTC, or at the times of SCHEDULE.
 // Instances that MEMBERS does not name run as clients. Start all three:
 //
-//	export MEMBERS=n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103
+//	export MEMBERS=n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 SCHEDULE='@every 2s'
 //	go run ./examples/nightly n1 & go run ./examples/nightly n2 & go run ./examples/nightly n3
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -16,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/schedule"
 )
 
 func main() {
@@ -35,13 +36,11 @@ func main() {
 		log.Fatal(err)
 	}
 	defer member.Close()
-	due := time.Now().UTC().Add(-23 * time.Hour).Format(time.DateOnly) // the date of the last 23:00 UTC
-	ran, err := client.Once(ctx, member.Client(), "report/"+due, 48*time.Hour, writeReport)
-	fmt.Println("ran here:", ran, "error:", err)
-	<-ctx.Done() // keep running: the others need this member
-}
-
-func writeReport(_ context.Context, token int64) error {
-	fmt.Println("this instance writes the report, with token", token)
-	return nil
+	when := cmp.Or(os.Getenv("SCHEDULE"), "0 2 * * *") // 2:00 UTC
+	err = schedule.Run(ctx, member.Client(), "report", when,
+		func(ctx context.Context, due time.Time, token int64) error {
+			fmt.Println(name, "writes the report for", due.Format(time.RFC3339), "with token", token)
+			return nil
+		})
+	log.Print(err) // Run returns when ctx ends
 }

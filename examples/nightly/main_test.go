@@ -1,15 +1,18 @@
 package main
 
 import (
-	"bufio"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestMain(m *testing.M) {
@@ -20,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-var readmeCommands = regexp.MustCompile("```sh\nexport MEMBERS=(\\S+)\n" +
+var readmeCommands = regexp.MustCompile("```sh\nexport MEMBERS=(\\S+) SCHEDULE='@every 2s'\n" +
 	`go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+)` + "\n```")
 
 // fromReadme returns the members and the names that README.md starts, with free ports.
@@ -38,39 +41,91 @@ func fromReadme(t *testing.T) (members string, names []string) {
 	return regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(found[1], reserve), found[2:]
 }
 
-// Three members are started at once, as README.md says, and one client. One
-// of them writes the report.
+// service is instances that all print to one file.
+type service struct {
+	*testing.T
+	members   string
+	names     []string
+	out       *os.File
+	instances map[string]*exec.Cmd
+}
+
+// newService starts three members at once, as README.md says.
+func newService(t *testing.T) *service {
+	out, err := os.OpenFile(filepath.Join(t.TempDir(), "out"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = out.Close() })
+	s := &service{T: t, out: out, instances: map[string]*exec.Cmd{}}
+	s.members, s.names = fromReadme(t)
+	for _, name := range s.names {
+		s.start(name)
+	}
+	return s
+}
+
+func (s *service) start(name string) {
+	instance := exec.CommandContext(s.Context(), os.Args[0], name)
+	instance.Env = append(os.Environ(), "NIGHTLY_INSTANCE=1", "MEMBERS="+s.members, "SCHEDULE=@every 2s")
+	instance.Dir, instance.Stdout, instance.Stderr = filepath.Dir(s.out.Name()), s.out, s.Output()
+	if err := instance.Start(); err != nil {
+		s.Fatal(err)
+	}
+	s.Cleanup(func() { _ = instance.Wait() }) // the context has killed it
+	s.instances[name] = instance
+}
+
+func (s *service) reports() []string {
+	text, err := os.ReadFile(s.out.Name())
+	if err != nil {
+		s.Fatal(err)
+	}
+	return regexp.MustCompile(`report for \S+Z`).FindAllString(string(text), -1)
+}
+
+// await waits for more reports. It checks the order of all, and how many were repeats.
+func (s *service) await(more, maxRepeats int) {
+	s.Helper()
+	reports, deadline := s.reports(), time.Now().Add(2*time.Minute)
+	for want, tick := len(reports)+more, time.Tick(700*time.Millisecond); len(reports) < want; reports = s.reports() {
+		if now := <-tick; now.After(deadline) {
+			s.Fatalf("no more reports after %q", reports)
+		}
+	}
+	if !slices.IsSorted(reports) || len(reports)-len(slices.Compact(slices.Clone(reports))) > maxRepeats {
+		s.Fatalf("the reports are out of order, or have more than %d repeats: %q", maxRepeats, reports)
+	}
+}
+
+// The fourth instance is a client.
 func TestFourInstances(t *testing.T) {
-	dir := t.TempDir()
-	members, names := fromReadme(t)
-	said := make(chan string, 4)
-	var instances []*exec.Cmd
-	for _, name := range append(names, "n4") {
-		instance := exec.CommandContext(t.Context(), os.Args[0], name)
-		instance.Dir, instance.Env, instance.Stderr = dir, append(os.Environ(), "NIGHTLY_INSTANCE=1", "MEMBERS="+members), t.Output()
-		out, err := instance.StdoutPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := instance.Start(); err != nil {
-			t.Fatal(err)
-		}
-		instances = append(instances, instance)
-		go func() {
-			line, _ := bufio.NewReader(out).ReadString('\n') // empty if it has failed
-			said <- line
-		}()
-	}
-	lines := <-said + <-said + <-said + <-said
-	if strings.Count(lines, "this instance writes the report") != 1 || strings.Count(lines, "ran here: false error: <nil>") != 3 {
-		t.Errorf("four instances say\n%s", lines)
-	}
-	for _, instance := range instances {
+	s := newService(t)
+	s.start("n4")
+	s.await(2, 0)
+	for _, instance := range s.instances {
 		_ = instance.Process.Signal(syscall.SIGTERM) // if it has ended, Wait says how
 	}
-	for _, instance := range instances {
+	for name, instance := range s.instances {
 		if err := instance.Wait(); err != nil {
-			t.Errorf("%s: %v", instance.Args[1], err)
+			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// A kill may repeat the run that it interrupts.
+func TestLongInstancesAreKilledInTurn(t *testing.T) {
+	testsize.LongOnly(t)
+	s := newService(t)
+	s.await(2, 0)
+	for i, name := range s.names {
+		if err := s.instances[name].Process.Kill(); err != nil {
+			t.Fatal(err)
+		}
+		_ = s.instances[name].Wait() // it reports the kill
+		s.await(2, i+1)
+		s.start(name)
+		s.await(1, i+1)
+	}
+	t.Log(strings.Join(s.reports(), "\n"))
 }

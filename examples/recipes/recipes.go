@@ -50,3 +50,10 @@ func Transfer(ctx context.Context, locks client.RaftLockClient, from, to string,
 		client.And("account/"+to),
 		client.WithWait(5*time.Second))
 }
+
+// Migrate is called by every instance at its start. up applies the migrations that are missing.
+func Migrate(ctx context.Context, locks client.RaftLockClient, up Work) error {
+	return client.Do(ctx, locks, "migrations", up,
+		client.WithWait(time.Hour),
+		client.WithMaxHold(30*time.Minute))
+}

@@ -204,3 +204,13 @@ func TestEncode(t *testing.T) {
 		}
 	})
 }
+
+func TestMigrate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var migrations crowd
+		together(t, 3, func(_ int, locks *testcluster.Client) error { return Migrate(t.Context(), locks, migrations.work) })
+		if migrations.all != 3 || migrations.most != 1 {
+			t.Errorf("%d instances have migrated, %d at a time", migrations.all, migrations.most)
+		}
+	})
+}

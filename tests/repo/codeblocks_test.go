@@ -32,6 +32,7 @@ var claims = []claim{
 	{page: "docs/recipes.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestShellRecipes"},
 	{page: "docs/stores.md", language: "sql", file: "fence/sqlrow/stores_linux_test.go", test: "TestPublishedRecipes"},
 	{page: "docs/stores.md", language: "lua", file: "fence/sqlrow/stores_linux_test.go", test: "TestPublishedRecipes"},
+	{page: "docs/jobs.md", source: "schedule/example_test.go", test: "TestProgramOfTheJobsPage"},
 	{page: "docs/tokens.md", source: "fence/sqlrow/example_test.go", test: "Example"},
 	{page: "docs/migration.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
 	{page: "docs/migration.md", prefix: "retry := ", source: "bench/migration_test.go", test: "TestRedisProgramOfMigration"},

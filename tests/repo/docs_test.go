@@ -64,8 +64,12 @@ func TestReadmeCommands(t *testing.T) {
 // TestReadmeGetsAPackage checks what go get would look for. TestLongGoGetAndGoInstall runs the command.
 func TestReadmeGetsAPackage(t *testing.T) {
 	readme := readText(t, "README.md")
-	if !slices.ContainsFunc(modulePackages(t), func(p *goPackage) bool { return strings.Contains(readme, "\ngo get "+p.ImportPath+"\n") }) {
-		t.Error("the go get of README.md names no package of this module")
+	_, rest, _ := strings.Cut(readme, "\ngo get ")
+	line, _, _ := strings.Cut(rest, "\n")
+	for name := range strings.SplitSeq(line, " ") {
+		if !slices.ContainsFunc(modulePackages(t), func(p *goPackage) bool { return p.ImportPath == name }) {
+			t.Errorf("the go get of README.md names %q, which is no package of this module", name)
+		}
 	}
 }
 

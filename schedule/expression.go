@@ -38,7 +38,7 @@ func parseExpression(text string, location *time.Location) (*expression, error) 
 		e.every = int64(d / time.Second)
 		return e, nil
 	}
-	parser := cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).WithMaxSearchYears(searchYears)
+	parser := cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).WithMaxSearchYears(searchYears)
 	if strings.Contains(text, "TZ=") {
 		return nil, errors.New("give the time zone as an option, not in the expression")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -49,6 +50,9 @@ func TestWaitersOutlastAnOutageOfAllMembersInOrder(t *testing.T) {
 		var waiters sync.WaitGroup
 		for i := range cap(order) {
 			cl, fn := dial(), func(context.Context, int64) error { order <- i; return nil }
+			if i == 2 {
+				cl.SetRetryPolicy(client.RetryPolicy(retry.InstancePolicy()))
+			}
 			waiters.Go(func() {
 				var err error
 				if i == 1 {

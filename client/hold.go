@@ -46,7 +46,7 @@ func WithTTL(ttl time.Duration) HoldOption {
 // WithWait sets how long Hold tries to get the lock, 24 h at most. The default is to wait in
 // the queue until the context ends, also through an outage of all members. Without WithWait,
 // an outage is an error only if the call has not reached the queue, or if the client's
-// RetryPolicy is not the default one.
+// RetryPolicy has limits of its own. A lock that the call has got already can expire in it: see And.
 //
 // With WithWait, Hold keeps trying during an outage. If a grant expires before Hold can return it, Hold
 // starts over. When the time is up, the error is ErrTimeout. If another client holds the lock,

@@ -51,7 +51,7 @@ type holder struct {
 	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager
 
 	discards discards
-	hedges   hedgedRenewals // of keep
+	hedges   hedgedRenewals // of renewWhenDue
 
 	mu struct {
 		sync.Mutex

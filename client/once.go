@@ -35,8 +35,8 @@ const (
 // After a success, fn does not run again for period, counted from the start of the run.
 // With one name for all runs, choose a period clearly shorter than the schedule: 20 h for a
 // nightly job. If the name has the date when the job was due, choose a longer one: 48 h.
-// Then a late run cannot
-// suppress the next. It is at least 1 s, and at most the cluster's longest TTL (ErrInvalidTTL).
+// Then a late run cannot suppress the next. The period is at least 1 s, and at most
+// the cluster's longest TTL (ErrInvalidTTL).
 //
 //	true, nil     fn ran here and succeeded
 //	false, nil    it had succeeded before, or succeeded elsewhere during this call

@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -141,11 +142,9 @@ func dialMembers(cfg *Config, own *certificates) (*remote, error) {
 func (c *Config) clientConfig(endpoints []string, own []grpc.DialOption) client.Config {
 	cfg := client.Config{
 		Endpoints: endpoints, NoLookup: true, RequestTimeout: c.RequestTimeout,
-		DialOptions: append(own, c.DialOptions...), Logger: c.Logger, Stream: c.Stream, RetryPolicy: client.DefaultRetryPolicy(),
+		DialOptions: append(own, c.DialOptions...), Logger: c.Logger, Stream: c.Stream,
+		RetryPolicy: client.RetryPolicy(retry.InstancePolicy()), EnableMetrics: true,
 	}
-	// A member keeps its own process's calls while there is no leader. So that all instances
-	// bear the same outage, a client repeats its calls for about half a minute.
-	cfg.RetryPolicy.MaxRetries, cfg.RetryPolicy.MaxBackoff = 30, time.Second
 	if cfg.Stream == client.StreamAuto && len(c.DialOptions) == 0 { // own has no interceptor
 		cfg.Stream = client.StreamOn
 	}

@@ -141,7 +141,7 @@ func (c *Call) record(ctx context.Context, f *failure.Failure, advice Advice) *f
 	if !f.Interrupted {
 		return f
 	}
-	if !c.Queued && c.Policy.isDefault() {
+	if !c.Queued && c.Policy.IsDefault() {
 		callctx.OptionsOf(ctx).Report.TellQueued()
 	}
 	c.Queued = true

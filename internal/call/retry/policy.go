@@ -3,7 +3,6 @@ package retry
 import (
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"time"
 
@@ -34,11 +33,20 @@ func (p Policy) Clone() *Policy {
 	return &p
 }
 
-// isDefault reports whether the user has left alone what limits the retries.
-func (p *Policy) isDefault() bool {
-	usual := DefaultPolicy()
-	usual.JitterFactor = p.JitterFactor
-	return reflect.DeepEqual(*p, usual)
+// InstancePolicy is the default of an embedded instance that is no member. A member keeps its own
+// process's calls while there is no leader. To outlast the same outage, this retries for half a minute.
+func InstancePolicy() Policy {
+	p := DefaultPolicy()
+	p.MaxRetries, p.MaxBackoff = 30, time.Second
+	return p
+}
+
+// IsDefault reports whether the user has left alone what limits the retries in an outage.
+func (p *Policy) IsDefault() bool {
+	return slices.ContainsFunc([]Policy{DefaultPolicy(), InstancePolicy()}, func(d Policy) bool {
+		return p.MaxRetries == d.MaxRetries && p.InitialBackoff == d.InitialBackoff && p.MaxBackoff == d.MaxBackoff &&
+			!slices.ContainsFunc(d.RetryableErrors, func(code pb.ErrorCode) bool { return !p.Lists(code) })
+	})
 }
 
 // Lists reports whether the code is one of RetryableErrors.

@@ -433,3 +433,27 @@ func withoutWaited(ctx context.Context, method string, req, reply any, conn *grp
 	}
 	return err
 }
+
+// Waits are sent again behind a proxy. That must change neither their order nor their errors.
+func TestWaitsBehindAProxy(t *testing.T) {
+	serve(t, func(t *testing.T, s *served) {
+		c := s.dialThrough(func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, req, reply, conn, opts...)
+			for _, opt := range opts {
+				if header, ok := opt.(grpc.HeaderCallOption); ok && err == nil {
+					header.HeaderAddr.Set("server", "nginx")
+				}
+			}
+			return err
+		})
+		acquired(t, s.Client(), "a", time.Hour)
+		time.AfterFunc(10*time.Second, func() {
+			must[*client.EnqueueResult](t)(c.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: "second"}))
+			time.Sleep(25 * time.Second)
+			equal(t, "the first waiter", info(t, c, "a").WaitersInfo[0].ClientID, "first")
+		})
+		_, err := c.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "first", Wait: true, WaitTimeout: 40 * time.Second})
+		is(t, "the wait", err, client.ErrTimeout)
+		isNot(t, "the wait", err, client.ErrOutcomeUnknown)
+	})
+}

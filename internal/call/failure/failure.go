@@ -62,6 +62,7 @@ type Failure struct {
 
 	Final        bool   // the cluster has decided, and no retry could change that
 	Sent         bool   // a member may have received the attempt
+	Arrived      bool   // it has reached the table, so it cannot overtake its retry
 	Closed       bool   // the member in this process is closed
 	ClientClosed bool   // the client is closed
 	Reason       string // what the caller's error says beside the code

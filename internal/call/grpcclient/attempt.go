@@ -162,8 +162,9 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 		return unanswered(pb.ErrorCode_UNAVAILABLE, sent || x.Wait > 0, why.Error())
 	}
 	if errors.Is(context.Cause(ctx), errResend) {
-		x.moveTo = x.at
-		return unanswered(pb.ErrorCode_UNAVAILABLE, true, errResend.Error())
+		f := unanswered(pb.ErrorCode_UNAVAILABLE, true, errResend.Error())
+		x.moveTo, f.Arrived = x.at, true
+		return f
 	}
 	f, unfit := failureOfStatus(err, sent)
 	timedOut := f.Code == pb.ErrorCode_TIMEOUT

@@ -66,6 +66,7 @@ type Call struct {
 	Unsure  bool  // an attempt may have been applied
 	Queued  bool  // an attempt has stood in the lock's queue
 
+	orderly    bool      // each such attempt has Arrived
 	round      Advice    // for the retry of this round
 	uncounted  int       // such rounds, one soon after the other
 	placeUntil time.Time // see HasPlace
@@ -137,6 +138,7 @@ func (c *Call) record(ctx context.Context, f *failure.Failure, advice Advice) *f
 		f.Outcome = failure.OutcomeNotProposed
 		return f
 	}
+	c.orderly = f.Arrived && (c.orderly || !c.Unsure)
 	c.Unsure, c.Attempt = true, min(c.Attempt, math.MaxInt32-1)+1
 	if !f.Interrupted {
 		return f

@@ -38,7 +38,10 @@ func uncertainty(ctx context.Context, answer *pb.AcquireResponse, remaining, too
 	if answer.GetWaited() == nil {
 		return 0, took > remaining/exactShare
 	}
-	waited := min(DurationOf(answer.GetWaited()), took)
+	waited := DurationOf(answer.GetWaited())
+	if waited-waited/driftShare > took {
+		return 0, true // the clock of this machine has stood still, and the grant may be long over
+	}
 	drift := waited / driftShare
 	passed = waited - drift
 	return passed, took-passed > remaining/roughShare || drift > remaining/exactShare && callctx.OptionsOf(ctx).Request == nil

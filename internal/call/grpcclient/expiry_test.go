@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	. "github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -481,6 +482,18 @@ func TestEarlierAttemptsCountAgainstTheRenewalForAnEnd(t *testing.T) {
 		_, err := f.client(nil, n1, n2).Acquire(t.Context(), acquireReq())
 		if took := time.Since(begun); err != nil || took > defaultRequestTimeout {
 			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}
+
+func TestGrantIsReadIfItsWaitWasLongerThanThisClockShows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, nil) // it shows another token
+		grant := granted(&pb.AcquireRequest{LockId: "l"}, 6)
+		grant.Waited = durationpb.New(time.Hour)
+		if end := f.client(nil, n1).Transport().ExpiryOf(t.Context(), grant, true, grpcclient.Timing{Sent: time.Now(), Took: time.Second}); !end.Over {
+			t.Errorf("the grant is believed: %+v", end)
 		}
 	})
 }

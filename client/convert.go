@@ -5,7 +5,6 @@ import (
 	"maps"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
@@ -15,9 +14,6 @@ import (
 // From the messages of package pb to the types of this package and back. What
 // comes from the wire may be anything: nothing here relies on a field being set
 // or sensible.
-
-// askDuration is a span for the wire. Zero is sent as well, as it always was.
-func askDuration(d time.Duration) *durationpb.Duration { return durationpb.New(d) }
 
 // timeOf is an instant of a member's wall clock, zero when there is none.
 func timeOf(t *timestamppb.Timestamp) time.Time {
@@ -34,8 +30,6 @@ func askTime(t *time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(*t)
 }
 
-func remainingOf(l *pb.Lock) time.Duration { return grpcclient.DurationOf(l.GetRemaining()) }
-
 // lockOf is a grant. Its end counts from the instant before the answered attempt
 // was sent: the member knew what was left only later.
 func lockOf(l *pb.Lock, sent time.Time) *Lock {
@@ -44,7 +38,7 @@ func lockOf(l *pb.Lock, sent time.Time) *Lock {
 		OwnerID:    l.GetOwnerId(),
 		Version:    l.GetVersion(),
 		AcquiredAt: timeOf(l.GetAcquiredAt()),
-		ExpiresAt:  sent.Add(remainingOf(l)),
+		ExpiresAt:  sent.Add(grpcclient.DurationOf(l.GetRemaining())),
 		Metadata:   maps.Clone(l.GetMetadata()),
 		Floor:      cmp.Or(l.GetFloor(), l.GetVersion()), // an older member grants locks alone
 	}

@@ -18,7 +18,7 @@ func TestWaitersEndsAreInOurTime(t *testing.T) {
 	sent := time.Now()
 	theirs := time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
 	info := infoOf(&pb.LockInfo{
-		OwnerId: "o", Remaining: askDuration(10 * time.Second), ExpiresAt: timestamppb.New(theirs.Add(10 * time.Second)),
+		OwnerId: "o", Remaining: durationpb.New(10 * time.Second), ExpiresAt: timestamppb.New(theirs.Add(10 * time.Second)),
 		WaitersInfo: []*pb.WaiterInfo{
 			{ClientId: "w", TimeoutAt: timestamppb.New(theirs.Add(time.Minute)), Position: 0},
 			{ClientId: "late", TimeoutAt: timestamppb.New(theirs.Add(-time.Minute)), Position: 1}, {ClientId: "none"},

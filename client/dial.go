@@ -63,28 +63,10 @@ func Dial(cfg Config) (Client, error) {
 }
 
 // NewRaftLockClient is Dial for a program that takes locks.
-func NewRaftLockClient(config Config) (RaftLockClient, error) {
-	c, err := Dial(config)
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
-}
+func NewRaftLockClient(config Config) (RaftLockClient, error) { return Dial(config) }
 
 // NewAdminClient is Dial for a program that looks at members.
-func NewAdminClient(config Config) (AdminClient, error) {
-	c, err := Dial(config)
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
-}
+func NewAdminClient(config Config) (AdminClient, error) { return Dial(config) }
 
 // NewAdvancedClient is Dial for a program that handles queues by hand.
-func NewAdvancedClient(config Config) (AdvancedClient, error) {
-	c, err := Dial(config)
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
-}
+func NewAdvancedClient(config Config) (AdvancedClient, error) { return Dial(config) }

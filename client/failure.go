@@ -108,11 +108,7 @@ func isRefusal(err error) bool {
 
 // endedError is the error of a call that did nothing because ctx ended.
 func endedError(op string, ctx context.Context) *ClientError {
-	why, code := ErrUnavailable, pb.ErrorCode_UNAVAILABLE
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		why, code = ErrTimeout, pb.ErrorCode_TIMEOUT
-	}
-	return NewClientError(op, fmt.Errorf("%w: %w", why, ctx.Err()), code, nil)
+	return publicErrors.Of(op, failure.EndedBy(ctx.Err(), failure.OutcomeRefused)) // its details name no outcome
 }
 
 // badArgument is the error of an argument that nothing was sent with.
@@ -166,4 +162,16 @@ func withoutCancel(err error) error {
 		return fmt.Errorf("%w: %w", ErrUnavailable, ErrOutcomeUnknown)
 	}
 	return nil
+}
+
+// unlessDone is the error of a Renew or Release. An answer that neither succeeds nor says why
+// breaks the client's contract, and is an error.
+func unlessDone(op string, done bool, why *ErrorDetail, err error) error {
+	switch {
+	case err != nil || done:
+		return err
+	case why == nil:
+		return NewClientError(op, ErrUnavailable, pb.ErrorCode_ERROR_CODE_UNSPECIFIED, nil)
+	}
+	return NewClientError(op, ErrorFromCode(why.Code), why.Code, why.Details)
 }

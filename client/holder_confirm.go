@@ -87,21 +87,14 @@ func (l *holder) refresh(ctx context.Context, o *offer) error {
 		case repeated || isPermanent(err):
 			return nil // it is still of use
 		default:
-			brief, cancel := l.clock.WithTimeout(ctx, l.usable(ctx, o)/4)
+			usable := o.Usable(l.clock.Mark())
+			left, _ := l.clock.Left(ctx)
+			brief, cancel := l.clock.WithTimeout(ctx, min(usable, cmp.Or(left, usable))/4)
 			defer cancel()
 			call, repeated = brief, true
 		}
 	}
 	return nil
-}
-
-// usable is how long it is until an offer is of no use, or until ctx ends.
-func (l *holder) usable(ctx context.Context, o *offer) time.Duration {
-	usable := o.Usable(l.clock.Mark())
-	if left, ok := l.clock.Left(ctx); ok {
-		return min(usable, left)
-	}
-	return usable
 }
 
 // confirm renews an offer once. A renewal never shortens a grant. So its answer tells the true end,

@@ -1,13 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/lease"
-	"github.com/raftlock/raftlock/pb"
 )
 
 // How a holder gives a lease back. If that fails, the lease is discarded: see holder_discard.go.
@@ -76,7 +76,9 @@ func (l *holder) tryRelease(ctx context.Context) error {
 	if !needed {
 		return outcome
 	}
-	err := l.askToRelease(ctx)
+	res, err := l.client.Release(ctx, &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
+	res = cmp.Or(res, &ReleaseResult{})
+	err = unlessDone("Release", res.Released, res.Error, err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.mu.state
@@ -111,21 +113,6 @@ func (l *holder) isSettled() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.state.Phase == lease.Settled
-}
-
-// askToRelease makes the call. An answer that neither releases nor says why breaks
-// the client's contract, and is an error.
-func (l *holder) askToRelease(ctx context.Context) error {
-	res, err := l.client.Release(ctx, &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
-	switch {
-	case err != nil:
-		return err
-	case res == nil || !res.Released && res.Error == nil:
-		return NewClientError("Release", ErrUnavailable, pb.ErrorCode_ERROR_CODE_UNSPECIFIED, nil)
-	case !res.Released:
-		return NewClientError("Release", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
-	}
-	return nil
 }
 
 // isLeftOver reports whether a release has failed with err, and another may succeed.

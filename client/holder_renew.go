@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,17 +59,12 @@ func (l *holder) renew(ctx context.Context, ttl time.Duration) error {
 	return fmt.Errorf("%w: %w", over, err)
 }
 
-// askToRenew makes the call. An answer that neither renews nor says why breaks
-// the client's contract, and is an error.
+// askToRenew makes the call.
 func (l *holder) askToRenew(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	res, err := l.client.Renew(ctx, &RenewRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version, NewTTL: ttl})
-	switch {
-	case err != nil:
+	res = cmp.Or(res, &RenewResult{})
+	if err = unlessDone("Renew", res.Renewed, res.Error, err); err != nil {
 		return nil, err
-	case res == nil || !res.Renewed && res.Error == nil:
-		return nil, NewClientError("Renew", ErrUnavailable, pb.ErrorCode_ERROR_CODE_UNSPECIFIED, nil)
-	case !res.Renewed:
-		return nil, NewClientError("Renew", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
 	}
 	return res.Lock, nil
 }

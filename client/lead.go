@@ -92,7 +92,7 @@ type candidate struct {
 	options *holdOptions
 	client  RaftLockClient
 	clock   clock.Clock
-	notices callctx.CloseNotices
+	notice  callctx.CloseNotice
 	failure error     // the last one
 	warned  time.Time // when the last warning was logged
 }
@@ -100,10 +100,9 @@ type candidate struct {
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
 	for failures := 0; ctx.Err() == nil; failures++ {
-		call, closed, stop := c.notices.Next(callctx.Options{EndOnClose: true}.In(ctx))
+		call := callctx.Options{EndOnClose: true, Notice: &c.notice}.In(ctx)
 		h, err := c.options.hold(call, ctx, c.client, c.clock.Now(), nil)
 		if err == nil || isPermanent(err) {
-			stop()
 			return h, err
 		}
 		if ctx.Err() == nil {
@@ -112,8 +111,7 @@ func (c *candidate) await(ctx context.Context) (*Held, error) {
 		} else if c.failure == nil || waitIsOver(err) {
 			c.failure = err
 		}
-		c.clock.Sleep(closed, retry.Backoff(failures))
-		stop()
+		c.notice.Sleep(ctx, c.clock, retry.Backoff(failures))
 	}
 	switch {
 	case c.failure == nil:

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -88,7 +90,7 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest, continues bool)
 		IncludeWaiters: req.IncludeWaiters, StartAfter: req.StartAfter, After: req.After,
 	}
 	if req.After != 0 && req.Wait > 0 {
-		ask.Wait = askDuration(req.Wait)
+		ask.Wait = durationpb.New(req.Wait)
 	}
 	timing, f := c.Invoke(ctx, grpcclient.Options{Continues: continues}, ask, answer)
 	if f != nil {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
@@ -49,7 +51,7 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *pb.Ac
 	defer c.Withdrawals.Finish(&call)
 	timing, f := c.call(ctx, op, checkAcquire(req), &pb.AcquireRequest{
 		LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID, Asker: call.Asker, Attempt: req.Attempt,
-		Ttl: askDuration(req.TTL), Wait: req.Wait, WaitTimeout: askDuration(req.WaitTimeout),
+		Ttl: durationpb.New(req.TTL), Wait: req.Wait, WaitTimeout: durationpb.New(req.WaitTimeout),
 		Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
 	}, answer)
 	if f == nil {
@@ -123,7 +125,7 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	}
 	answer := new(pb.RenewResponse)
 	timing, f := c.call(ctx, op, checkIDs(req.LockID, req.ClientID), &pb.RenewRequest{
-		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: askDuration(req.NewTTL),
+		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: durationpb.New(req.NewTTL),
 	}, answer)
 	if f != nil {
 		detail, err := refusalOf(op, f)
@@ -140,7 +142,7 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 	}
 	answer := new(pb.EnqueueWaiterResponse)
 	_, f := c.call(ctx, op, cmp.Or(checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority)), &pb.EnqueueWaiterRequest{
-		LockId: req.LockID, ClientId: req.ClientID, Timeout: askDuration(req.Timeout), Priority: req.Priority, Version: req.Version,
+		LockId: req.LockID, ClientId: req.ClientID, Timeout: durationpb.New(req.Timeout), Priority: req.Priority, Version: req.Version,
 	}, answer)
 	if f != nil {
 		detail, err := refusalOf(op, f)

@@ -71,7 +71,7 @@ type watcher struct {
 	known    map[string]lockState // what the loop was told last; free locks may be missing
 	stale    bool                 // the loop is to be told all locks, also those that it knows
 	failures int                  // in a row
-	notices  callctx.CloseNotices
+	notice   callctx.CloseNotice
 }
 
 // lockState is what a change of a lock changes.
@@ -101,16 +101,14 @@ func (w *watcher) run(ctx context.Context, yield func(*LockInfo, error) bool) {
 
 // round makes one call, yields what it tells, and pauses. It reports whether the loop goes on.
 func (w *watcher) round(ctx context.Context, yield func(*LockInfo, error) bool) bool {
-	call, closed, stop := w.notices.Next(ctx)
-	defer stop()
 	asked := w.clock.Now()
-	locks, err := w.next(call)
+	locks, err := w.next(callctx.Options{Notice: &w.notice}.In(ctx))
 	if err != nil {
 		if ctx.Err() != nil || !yield(nil, err) || isPermanent(err) {
 			return false
 		}
 		w.revision, w.stale = 0, true
-		w.clock.Sleep(closed, retry.Backoff(w.failures))
+		w.notice.Sleep(ctx, w.clock, retry.Backoff(w.failures))
 		w.failures++
 		return true
 	}
@@ -120,7 +118,7 @@ func (w *watcher) round(ctx context.Context, yield func(*LockInfo, error) bool) 
 			return false
 		}
 	}
-	w.rest(closed, asked)
+	w.notice.Sleep(ctx, w.clock, w.interval()-w.clock.Now().Sub(asked))
 	return true
 }
 
@@ -130,13 +128,6 @@ func (w *watcher) interval() time.Duration {
 		return pollInterval
 	}
 	return watchInterval
-}
-
-// rest keeps the calls apart.
-func (w *watcher) rest(ctx context.Context, asked time.Time) {
-	if left := w.interval() - w.clock.Now().Sub(asked); left > 0 {
-		w.clock.Sleep(ctx, left)
-	}
 }
 
 // next makes one call, and returns the locks to yield.

@@ -2,61 +2,48 @@ package callctx
 
 import (
 	"context"
-	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
-type closeNotice struct {
-	closed context.Context
-	tell   context.CancelFunc
-
-	mu      sync.Mutex
-	watches []func() bool // each ends a watch of the last call's client
+// CloseNotice ends the pause of a loop when the client that has got its last call is closed. The
+// zero value is ready.
+type CloseNotice struct {
+	open atomic.Pointer[[2]<-chan struct{}]
+	told bool // in the last pause
 }
 
-// CloseNotices is for a loop that pauses after each call. The zero value is ready.
-type CloseNotices struct {
-	told bool // in the last round
-}
-
-// Next begins a round. closed ends with ctx, and when the client that has got the last call is
-// closed. The caller must call stop after its pause.
-//
-// No two rounds in a row get a notice. A wrapper may close a client after each call, and the loop would spin.
-func (c *CloseNotices) Next(ctx context.Context) (call, closed context.Context, stop context.CancelFunc) {
-	if c.told {
-		c.told = false
-		return ctx, ctx, func() {}
-	}
-	n := new(closeNotice)
-	n.closed, n.tell = context.WithCancel(ctx)
-	opts := OptionsOf(ctx)
-	opts.notice = n
-	return opts.In(ctx), n.closed, func() {
-		c.told = n.closed.Err() != nil
-		n.tell()
-		n.watch(nil)
-	}
-}
-
-// NotifyOfClose tells the caller of a call when one of open ends, if it has asked for that. A client
-// that is closed already tells nothing: behind a wrapper that hides its error, the caller would spin.
+// NotifyOfClose is for a client that is closed when one of up to two contexts ends. One that is
+// closed already tells nothing: behind a wrapper that hides its error, the caller would spin.
 func NotifyOfClose(call context.Context, open ...context.Context) {
-	if n := OptionsOf(call).notice; n != nil {
-		n.watch(open)
+	if n := OptionsOf(call).Notice; n != nil {
+		var done [2]<-chan struct{}
+		for i, ctx := range open {
+			if ctx.Err() == nil {
+				done[i] = ctx.Done()
+			}
+		}
+		n.open.Store(&done)
 	}
 }
 
-// watch replaces the earlier watches: a long wait can have any number of calls.
-func (n *closeNotice) watch(open []context.Context) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, stop := range n.watches {
-		stop()
+// Sleep waits for d, or until ctx ends or the client is closed. No two pauses in a row end by a
+// Close: a wrapper may close a client after each call, and the loop would spin.
+func (n *CloseNotice) Sleep(ctx context.Context, clk clock.Clock, d time.Duration) {
+	open := n.open.Swap(nil)
+	if open == nil || n.told {
+		open, n.told = new([2]<-chan struct{}), false
 	}
-	n.watches = nil
-	for _, ctx := range open {
-		if ctx.Err() == nil && n.closed.Err() == nil {
-			n.watches = append(n.watches, context.AfterFunc(ctx, n.tell))
-		}
+	timer := clk.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-open[0]:
+		n.told = true
+	case <-open[1]:
+		n.told = true
+	case <-timer.C:
+	case <-ctx.Done():
 	}
 }

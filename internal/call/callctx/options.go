@@ -27,7 +27,7 @@ type Options struct {
 	// Only sends a Renew to that endpoint alone.
 	Only Endpoint
 
-	notice *closeNotice
+	Notice *CloseNotice
 }
 
 // Endpoint is one member as a client over the network knows it. It is comparable.

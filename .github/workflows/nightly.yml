@@ -15,7 +15,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # checks of compatibility build older commits
+          fetch-depth: 0 # make upgrade and make compare build older commits
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

@@ -128,10 +128,9 @@
 // segment lasts. Naming a snapshot and letting go are the log's business again, and
 // final.
 //
-// etcd's code tries only once to allocate the next segment. If the disk is full then, it
-// logs "failed to preallocate space". The store fails when the present segment is full,
-// even if the disk has room again by then. So make room, and restart the member.
-// The store also fails that late if no descriptor was free at that try. Nothing logs that.
+// If the disk has no room for the next segment, the store logs "failed to preallocate space".
+// It tries again before each write, and fails only if there is still no room when the present
+// segment is full.
 //
 // If the process runs out of descriptors while etcd's code opens or makes the log, that
 // code can leave its files and its goroutine behind. The log may then give

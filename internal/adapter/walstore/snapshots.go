@@ -51,7 +51,7 @@ func (s *Store) saveSnapshot(m mark) error {
 	if s.wal == nil {
 		return errors.New("no log yet")
 	}
-	if err := s.checkOwner(); err != nil {
+	if err := s.prepareWrite(); err != nil {
 		return err
 	}
 	if m.index <= s.newest().index {
@@ -92,7 +92,7 @@ func (s *Store) installSnapshot(m mark, hard *raftpb.HardState) error {
 	if s.wal == nil {
 		return errors.New("no log yet")
 	}
-	if err := s.checkOwner(); err != nil {
+	if err := s.prepareWrite(); err != nil {
 		return err
 	}
 	if err := s.committed(m); err != nil {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/raft/v3"
@@ -71,6 +72,8 @@ type Store struct {
 	named    uint64             // the last snapshot that the log named at the start; it may be damaged
 	released []segment          // the first ones of wal, which nothing needs any more
 
+	allocationFailed atomic.Bool // wal has no next segment: see prepareWrite
+
 	// check judges a snapshot file from its beginning to its end.
 	check func(io.Reader) (*raftpb.SnapshotMetadata, error)
 
@@ -124,11 +127,11 @@ func openDir(cfg Config) (*Store, error) {
 	s := &Store{
 		dir:   cfg.Dir,
 		log:   cfg.Logger,
-		zap:   newZap(cfg.Logger),
 		lock:  lock,
 		check: checkSnapshot,
 		trace: func(string) {},
 	}
+	s.zap = newZap(cfg.Logger, &s.allocationFailed)
 	return s, nil
 }
 
@@ -287,7 +290,7 @@ func (s *Store) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 }
 
 func (s *Store) append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
-	if err := s.checkOwner(); err != nil { // any write may begin a new segment
+	if err := s.prepareWrite(); err != nil { // any write may begin a new segment
 		return err
 	}
 	if raft.IsEmptyHardState(hard) {
@@ -319,6 +322,9 @@ func (s *Store) save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 		return err
 	}
 	if err := s.wal.Save(hard, entries); err != nil {
+		if isSegmentNotCreated(err) && s.hasRoomForSegment() {
+			return s.reopenWAL()
+		}
 		return fmt.Errorf("save to the log in %s: %w", s.walDir(), err) // a failed fsync names no file
 	}
 	return nil
@@ -344,6 +350,7 @@ func (s *Store) closeWAL() error {
 	if s.wal == nil {
 		return nil
 	}
+	defer s.allocationFailed.Store(false)
 	w := s.wal
 	s.wal = nil
 	s.mu.Lock()

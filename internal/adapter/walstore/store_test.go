@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -333,7 +334,7 @@ func TestLoggerHearsOfARepair(t *testing.T) {
 func TestGuardStopsPanicAndFatal(t *testing.T) {
 	var out bytes.Buffer
 	for _, log := range []*slog.Logger{slog.New(slog.DiscardHandler), slog.New(slog.NewTextHandler(&out, nil))} {
-		zap := newZap(log)
+		zap := newZap(log, new(atomic.Bool))
 		for name, call := range map[string]func(){
 			"fatal": func() { zap.Fatal("the end") },
 			"panic": func() { zap.Panic("the end") },

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -14,20 +15,23 @@ const noNextSegment = "failed to preallocate space when creating a new WAL"
 
 // newZap returns the logger that etcd's code gets. What it calls fatal must not
 // end the process: Fatal panics like Panic does, and guard turns both into
-// errors. (zap's own silent logger exits.)
-func newZap(log *slog.Logger) *zap.Logger {
-	return zap.New(slogCore{log: log}, zap.WithFatalHook(zapcore.WriteThenPanic))
+// errors. (zap's own silent logger exits.) It sets allocationFailed at noNextSegment.
+func newZap(log *slog.Logger, allocationFailed *atomic.Bool) *zap.Logger {
+	return zap.New(slogCore{log, allocationFailed}, zap.WithFatalHook(zapcore.WriteThenPanic))
 }
 
 // slogCore passes zap's entries on to slog.
-type slogCore struct{ log *slog.Logger }
+type slogCore struct {
+	log              *slog.Logger
+	allocationFailed *atomic.Bool
+}
 
 func (c slogCore) Enabled(level zapcore.Level) bool {
-	return c.log.Enabled(context.Background(), slogLevel(level))
+	return level >= zapcore.ErrorLevel || c.log.Enabled(context.Background(), slogLevel(level))
 }
 
 func (c slogCore) With(fields []zapcore.Field) zapcore.Core {
-	return slogCore{log: c.log.With(slogArgs(fields)...)}
+	return slogCore{c.log.With(slogArgs(fields)...), c.allocationFailed}
 }
 
 func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zapcore.CheckedEntry {
@@ -40,7 +44,8 @@ func (c slogCore) Check(entry zapcore.Entry, checked *zapcore.CheckedEntry) *zap
 func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	message := "wal: " + entry.Message
 	if entry.Message == noNextSegment {
-		message += "; make room, and restart this member, or it ends when its present segment is full"
+		c.allocationFailed.Store(true)
+		message += "; make room, or this member ends when its present segment is full"
 	}
 	c.log.Log(context.Background(), slogLevel(entry.Level), message, slogArgs(fields)...)
 	return nil

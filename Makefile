@@ -71,8 +71,8 @@ race-long: ## run every test under the race detector
 	RAFTLOCK_LONG=1 $(GO) test -race -cpu 1 -timeout 120m ./...
 
 .PHONY: nightly
-nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants and the full race run (hours)
-	$(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade race-long FROM=f3fc9f5c SEEDS=5000 FUZZTIME=1m
+nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
+	$(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade windows race-long FROM=f3fc9f5c SEEDS=5000 FUZZTIME=1m
 
 .PHONY: short20
 short20: ## run the short tests of every package 20 times: finds flaky ones
@@ -121,6 +121,10 @@ cross: ## build and vet for macOS and Windows (minutes)
 	for system in darwin windows; do \
 		export GOOS=$$system CGO_ENABLED=0; $(GO) build -trimpath ./...; $(GO) vet -trimpath ./...; \
 	done
+
+.PHONY: windows
+windows: ## run the Windows build under Wine, which it installs (minutes)
+	scripts/windows.sh
 
 .PHONY: vuln
 vuln: ## fail if a dependency's package has a known vulnerability; STRICT=yes: also Go's own

@@ -1,9 +1,11 @@
 package walstore
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -51,6 +53,23 @@ func copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(target, source)
+	content := io.Reader(source)
+	if filepath.Ext(from) == ".wal" {
+		content = aroundLock(source)
+	}
+	_, err = io.Copy(target, content)
 	return errors.Join(err, target.Close())
+}
+
+// aroundLock returns a segment's content without reading its first byte. A running member has
+// locked that byte, and Windows then lets nobody else read it. It is the size of the first
+// record, which the record itself tells, too.
+func aroundLock(segment io.ReaderAt) io.Reader {
+	var body [8]byte                           // a record with only a checksum
+	n, _ := segment.ReadAt(body[:], frameSize) // the copy meets the same error
+	_, size, err := readBody(body[:n])
+	if err != nil {
+		return io.NewSectionReader(segment, 0, math.MaxInt64) // Load says what is wrong with it
+	}
+	return io.MultiReader(bytes.NewReader([]byte{byte(size)}), io.NewSectionReader(segment, 1, math.MaxInt64-1))
 }

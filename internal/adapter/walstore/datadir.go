@@ -94,7 +94,7 @@ func lockDir(dir string) (dirLock, error) {
 }
 
 func tryLockDir(dir string) (dirLock, error) {
-	file, err := fileutil.TryLockFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR, fileutil.PrivateFileMode)
+	file, err := tryLockFile(filepath.Join(dir, lockName), os.O_CREATE|os.O_RDWR)
 	if err != nil {
 		return dirLock{}, err
 	}
@@ -129,7 +129,7 @@ func (s *Store) refuseOpenLog() error {
 	_, err := lockSoon(func() (none struct{}, _ error) {
 		segments, _ := listSegments(s.walDir()) // the scan reports what is wrong with them
 		for _, seg := range segments {
-			file, err := fileutil.TryLockFile(seg.path, os.O_RDWR, 0)
+			file, err := tryLockFile(seg.path, os.O_RDWR)
 			if errors.Is(err, fileutil.ErrLocked) {
 				return none, err
 			}

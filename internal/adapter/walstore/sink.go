@@ -125,6 +125,9 @@ func (k *sink) commit(ctx context.Context) error {
 	if at, err := s.readBack(untilDone{ctx, k.file}, k.mark); err != nil {
 		return fmt.Errorf("%s does not read back: offset %d: %w", filepath.Base(k.path), at, err)
 	}
+	if err := k.file.Close(); err != nil { // Windows renames no open file
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.usableLocked(); err != nil {
@@ -142,9 +145,8 @@ func (k *sink) commit(ctx context.Context) error {
 		return errors.Join(err, s.remove(path))
 	}
 	s.mu.files[k.mark.index] = k.mark
-	file := k.file
 	k.file = nil
-	return file.Close()
+	return nil
 }
 
 // untilDone reads until ctx ends.
@@ -167,6 +169,9 @@ func (k *sink) Discard() error {
 		return nil
 	}
 	err := k.file.Close()
+	if errors.Is(err, fs.ErrClosed) { // by a commit that has failed
+		err = nil
+	}
 	k.file = nil
 	k.store.mu.Lock()
 	defer k.store.mu.Unlock()

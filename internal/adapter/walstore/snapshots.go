@@ -185,7 +185,9 @@ const removeAtOnce = 4
 // removeReleased removes segments that are released, at most so many.
 func (s *Store) removeReleased(most int) error {
 	for ; most > 0 && len(s.released) > 0; most-- {
-		if err := s.remove(s.released[0].path); err != nil {
+		if err := s.remove(s.released[0].path); isInUse(err) {
+			return nil // the next append tries again
+		} else if err != nil {
 			return err
 		}
 		if err := s.syncDir(s.walDir()); err != nil {
@@ -249,8 +251,8 @@ func (s *Store) removeFiles(stays func(mark) bool) error {
 		if !ok || stays(m) {
 			continue
 		}
-		if err := s.remove(filepath.Join(s.snapshotDir(), file.Name())); err != nil {
-			return err
+		if err := s.remove(filepath.Join(s.snapshotDir(), file.Name())); err != nil && !isInUse(err) {
+			return err // a file that is in use goes with the next snapshot
 		}
 		if s.mu.files[m.index].term == m.term {
 			delete(s.mu.files, m.index)

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# Runs the Windows build under Wine: the demo, serve, the directory's lock, backup, and the
+# tests of the log and the snapshots.
+set -euo pipefail
+
+scripts/install-tools.sh wine wineserver:wine64 x86_64-w64-mingw32-ld:binutils-mingw-w64-x86-64
+root=$PWD work=$(mktemp -d)
+export WINEPREFIX=$work/wine WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml='
+trap 'wineserver -k || true; wineserver -w; rm -rf "$work"' EXIT # only the server of this prefix
+
+export GOOS=windows GOARCH=amd64 CGO_ENABLED=0
+"${GO:-go}" build -o "$work" ./cmd/raftlock
+"${GO:-go}" test -vet=off -c -o "$work" ./internal/adapter/walstore
+cd "$work"
+wineboot --init
+
+# Go needs ProcessPrng, which Wine 8 lacks. An older function does the same.
+dll=$WINEPREFIX/drive_c/windows/system32/bcryptprimitives.dll
+if [[ ! -e $dll ]]; then
+	printf 'LIBRARY bcryptprimitives\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n' >prng.def
+	x86_64-w64-mingw32-as -o empty.o /dev/null
+	x86_64-w64-mingw32-ld --shared --entry 0 -o "$dll" empty.o prng.def
+fi
+
+raftlock() { timeout 300 wine raftlock.exe "$@" </dev/null; }
+serve() { raftlock serve --standalone --name n1 --listen-client 127.0.0.1:0 --data-dir "$1"; }
+
+# start DIRECTORY starts a member, and asks for its status.
+start() {
+	local address
+	exec {out}< <(serve "$1")
+	read -r _ _ address _ <&"$out"
+	raftlock status --endpoints "${address#client=}"
+}
+
+raftlock demo
+start n1
+serve n1 2>second.log && exit 1
+grep 'data directory is in use' second.log
+raftlock backup --data-dir n1 locks.backup
+raftlock restore --name n1 --data-dir restored --pause 1s --from locks.backup
+wineserver -k # as a crash
+wineserver -w
+start n1
+start restored
+
+cd "$root/internal/adapter/walstore"
+wine "$work/walstore.test.exe" -test.short -test.timeout 10m </dev/null

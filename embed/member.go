@@ -53,10 +53,11 @@ type Member struct {
 	remote   *remote        // nil in a member
 	peerAddr string
 	page     page
-	logSize  *logSize // nil in a client
+	logSize  *diskGauge // nil in a client
+	host     *resources // nil in a client
 	service  *lockservice.Service
 	certs    *certificates
-	watching sync.WaitGroup // the goroutine that watches certs
+	watching sync.WaitGroup // the goroutines that watch certs and host
 	outlet   *outlet        // nil when nobody is served outside of the process
 
 	closing sync.Once
@@ -107,7 +108,8 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 	logStart(&cfg, addr)
 	cfg.PeerListener = nil // the transport closes it from now on
 	nodeConfig := cfg.node(storage, transport)
-	nodeConfig.Warnings = faults.warnings
+	host := newResources(&cfg)
+	nodeConfig.Warnings = func() []string { return append(faults.warnings(), host.warnings()...) }
 	if cfg.peersNeedTLS() {
 		nodeConfig.Transport = loopbackOnly{transport}
 	}
@@ -120,10 +122,11 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}
-	m := &Member{core: node, node: node, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
-	m.certs, m.logSize = certs, &logSize{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
+	m := &Member{core: node, node: node, host: host, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
+	m.certs, m.logSize = certs, &diskGauge{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
 	m.openPage(&cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(node.Done()) })
+	m.watching.Go(func() { host.watch(node.Done()) })
 	if cfg.ClientListener != nil {
 		m.outlet = newOutlet(&cfg, m.service, certs)
 		go m.outlet.serve(m.fail) // last: it may close the member at once

@@ -260,7 +260,6 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// etcd's log never tries again to allocate its next segment. So making room is not enough.
 func TestLogWarnsOfADiskWithoutRoomForTheNextSegment(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, int(testsize.Segment()*3/2))
@@ -268,8 +267,37 @@ func TestLogWarnsOfADiskWithoutRoomForTheNextSegment(t *testing.T) {
 	s.adjust = func(cfg *embed.Config) { cfg.DataDir = filepath.Join(disk, "n1") }
 	s.open("n1") // it may end soon
 	eventually(t, "the log warns", func() bool {
-		return s.log.says("level=ERROR", "no space left on device", "make room, and restart this member")
+		return s.log.says("level=ERROR", "no space left on device", "make room, or this member ends")
 	})
+}
+
+func TestMemberOutlivesADiskThatWasFull(t *testing.T) {
+	t.Parallel()
+	disk, log := smallDisk(t, 200<<20), &logBook{}
+	cfg := aloneConfig(filepath.Join(disk, "n1"), log)
+	cfg.Snapshots = raftlock.Snapshots{} // they would make room
+	m := openMember(t, cfg)
+	awaitReady(t, "n1", m)
+	kept := acquire(t, m, "kept", "me")
+	large := map[string]string{}
+	for i := range 32 {
+		large[fmt.Sprint(i)] = strings.Repeat("v", 256)
+	}
+	writeUpTo := func(segment int) {
+		for !log.says("created a new WAL segment", fmt.Sprintf("%016x-", segment)) {
+			if err := client.Do(t.Context(), m.Client(), "job", func(context.Context, int64) error { return nil }, client.WithMetadata(large)); err != nil {
+				t.Fatal(err, m.Err())
+			}
+		}
+	}
+	makeRoom := fill(t, disk, testsize.Segment()/2)
+	writeUpTo(1)
+	eventually(t, "the log warns", func() bool { return log.says("failed to preallocate") && log.says("the disk is almost full") })
+	makeRoom()
+	writeUpTo(2)
+	if info := lockInfo(t, m, "kept"); info.Version != kept {
+		t.Errorf("the lock is now %+v", info)
+	}
 }
 
 // writeUntil fills the members' logs until stop is closed.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/metrics"
@@ -22,6 +23,7 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 	_, expired := m.certs.health()
 	all.Ready = all.Ready && !expired
 	all.Disk.Bytes = m.logSize.get(ctx)
+	all.Disk.Free, all.SchedulingDelay = m.host.free.Load(), time.Duration(m.host.delay.Load())
 	all.RPCs = m.service.RPCs()
 	all.TLS = map[string]metrics.TLS{}
 	for _, port := range m.TLSStatus() {

@@ -13,6 +13,9 @@ type Member struct {
 	// Running is false before the cluster's first start, after the member's end, and
 	// when the member did not answer in time. Then Raft, Locks and Peers are empty.
 	Running bool
+	// SchedulingDelay is how long the member waits for a processor: the median of the last
+	// seconds. Only members of package embed fill it.
+	SchedulingDelay time.Duration
 
 	Raft      Raft
 	Locks     Locks
@@ -86,6 +89,8 @@ type Disk struct {
 	Hung bool
 	// Bytes is the size of the log's files. Only members of package embed fill it.
 	Bytes int64
+	// Free is how many bytes the disk has left; -1 if that is unknown. It is filled only if Bytes is.
+	Free int64
 	// Syncs has the duration of each write with its fsync.
 	Syncs Histogram
 }

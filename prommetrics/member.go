@@ -43,6 +43,8 @@ func processMetrics(t *table) {
 		s.value(1, s.Version)
 	}, "version")
 	t.gauge("ready", "1 if this member can serve calls now.", func(s sample) { s.flag(s.Ready) })
+	t.gauge("scheduling_delay_seconds", "How long this member waits for a processor: the median of the last seconds.",
+		func(s sample) { s.value(s.SchedulingDelay.Seconds()) })
 	t.counter("local_locks_lost_total", "Locks that ended while a holder in this member's process still needed them.",
 		func(s sample) { s.count(s.LocksLost) })
 }
@@ -90,6 +92,11 @@ func lockMetrics(t *table) {
 func diskMetrics(t *table) {
 	t.gauge("disk_hung", "1 if a write has been running for two election timeouts.", func(s sample) { s.flag(s.Disk.Hung) })
 	t.gauge("wal_size_bytes", "Size of the files of the write-ahead log.", func(s sample) { s.value(float64(s.Disk.Bytes)) })
+	t.gauge("disk_free_bytes", "Room that is left on the disk of the data directory.", func(s sample) {
+		if s.Disk.Bytes > 0 && s.Disk.Free >= 0 {
+			s.value(float64(s.Disk.Free))
+		}
+	})
 	t.histogram("wal_fsync_duration_seconds", "Time to write log entries and fsync them.", func(s sample) { s.histogram(&s.Disk.Syncs) })
 	t.counter("snapshots_total", "Snapshots that this member took, sent or received.", func(s sample) {
 		for direction, r := range map[string]metrics.Results{"taken": s.Snapshots.Taken, "sent": s.Snapshots.Sent, "received": s.Snapshots.Received} {

@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// logSize measures the log's files in a goroutine of its own. A file system that hangs
+// diskGauge measures a size on the disk in a goroutine of its own. A file system that hangs
 // must not hold up the metrics: they tell the operator about it.
-type logSize struct {
+type diskGauge struct {
 	measure func() int64
 
 	mu      sync.Mutex
@@ -16,7 +16,7 @@ type logSize struct {
 }
 
 // get returns the size. If ctx ends first, it returns the last one that was measured.
-func (s *logSize) get(ctx context.Context) int64 {
+func (s *diskGauge) get(ctx context.Context) int64 {
 	select {
 	case <-s.start():
 	case <-ctx.Done():
@@ -27,7 +27,7 @@ func (s *logSize) get(ctx context.Context) int64 {
 }
 
 // start begins a measurement, unless one is running: each one that hangs keeps a thread.
-func (s *logSize) start() (ended <-chan struct{}) {
+func (s *diskGauge) start() (ended <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.running == nil {

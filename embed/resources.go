@@ -1,0 +1,103 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+)
+
+const (
+	sampleInterval = 500 * time.Millisecond
+	// The scheduling delay is the median of delaySamples, so a single pause does not count.
+	delaySamples = 9
+	// From busyDelay on, a member warns. See "A busy host" in docs/operations.md.
+	busyDelay = 50 * time.Millisecond
+	// Below lowDisk, a member warns. That is room for the log between two snapshots, four times over.
+	lowDisk = 256 << 20
+	// warnAgain is how often the log repeats a shortage.
+	warnAgain = 5 * time.Minute
+)
+
+// resources watches what a member needs from its host: a processor, and room on the disk.
+type resources struct {
+	log  *slog.Logger
+	disk diskGauge // measures the free bytes
+
+	delay, free atomic.Int64 // as in metrics.Member
+
+	// These belong to watch.
+	delays                 [delaySamples]time.Duration // the newest first
+	warnedBusy, warnedDisk time.Time
+}
+
+func newResources(cfg *Config) *resources {
+	r := &resources{log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("member", cfg.Name)}
+	r.disk.measure = func() int64 { return walstore.FreeBytes(cfg.DataDir) }
+	r.disk.bytes = r.disk.measure()
+	r.free.Store(r.disk.bytes)
+	return r
+}
+
+// watch takes samples until done is closed.
+func (r *resources) watch(done <-chan struct{}) {
+	for {
+		due := time.Now().Add(sampleInterval)
+		select {
+		case <-time.After(sampleInterval):
+		case <-done:
+			return
+		}
+		runtime.Gosched() // a timer's goroutine skips the queue, but one that the network wakes does not
+		delay := time.Since(due)
+		ctx, cancel := context.WithTimeout(context.Background(), sampleInterval)
+		r.record(time.Now(), delay, r.disk.get(ctx))
+		cancel()
+	}
+}
+
+func (r *resources) record(now time.Time, delay time.Duration, free int64) {
+	copy(r.delays[1:], r.delays[:])
+	r.delays[0] = delay
+	sorted := r.delays
+	slices.Sort(sorted[:])
+	r.delay.Store(int64(sorted[delaySamples/2]))
+	r.free.Store(free)
+	r.warn(now, &r.warnedBusy, r.busyWarning())
+	r.warn(now, &r.warnedDisk, r.diskWarning())
+}
+
+func (r *resources) warn(now time.Time, last *time.Time, warning string) {
+	if warning != "" && now.Sub(*last) >= warnAgain {
+		*last = now
+		r.log.Warn(warning)
+	}
+}
+
+// warnings returns the present shortages.
+func (r *resources) warnings() []string {
+	return slices.DeleteFunc([]string{r.busyWarning(), r.diskWarning()}, func(w string) bool { return w == "" })
+}
+
+func (r *resources) busyWarning() string {
+	delay := time.Duration(r.delay.Load())
+	if delay < busyDelay {
+		return ""
+	}
+	return fmt.Sprintf("the host is busy: this member waits %v for a processor, so holders may lose their locks; "+
+		"lower the load, or run the members apart", delay.Round(time.Millisecond))
+}
+
+func (r *resources) diskWarning() string {
+	free := r.free.Load()
+	if free < 0 || free >= lowDisk {
+		return ""
+	}
+	return fmt.Sprintf("the disk is almost full: %d MiB are free; make room, or this member will end", free>>20)
+}

@@ -1,0 +1,54 @@
+package embed
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
+)
+
+func TestShortagesAreReportedWhileTheyLast(t *testing.T) {
+	var log strings.Builder
+	r := newResources(&Config{DataDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	for _, step := range []struct {
+		what            string
+		samples         int
+		delay           time.Duration
+		free            int64
+		warnings, lines int
+	}{
+		{"one pause, unknown room", 1, time.Minute, -1, 0, 0},
+		{"a busy host", delaySamples, busyDelay, lowDisk, 1, 1},
+		{"a full disk, too", delaySamples, busyDelay, 0, 2, 2},
+		{"both are over", delaySamples, time.Millisecond, lowDisk, 0, 2},
+	} {
+		for range step.samples {
+			r.record(time.Now(), step.delay, step.free)
+		}
+		if got := r.warnings(); len(got) != step.warnings || strings.Count(log.String(), "\n") != step.lines {
+			t.Errorf("%s: warnings %q, log:\n%s", step.what, got, &log)
+		}
+	}
+}
+
+func TestStatusAndMetricsTellOfABusyHost(t *testing.T) {
+	t.Parallel()
+	m, err := Start(t.Context(), Config{Name: "n1", DataDir: t.TempDir(), Standalone: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	testwait.Until(t, time.Minute, 10*time.Millisecond, "the member measures", func() bool {
+		got := m.Metrics(t.Context())
+		return got.SchedulingDelay > 0 && got.Disk.Free > 0
+	})
+	testwait.Until(t, time.Minute, 10*time.Millisecond, "the status warns", func() bool {
+		m.host.delay.Store(int64(time.Second)) // until the next sample
+		status, err := m.Client().GetStatus(t.Context(), &client.GetStatusRequest{IncludeMembers: true})
+		return err == nil && strings.Contains(strings.Join(status.Members[0].Warnings, ""), "waits 1s for a processor")
+	})
+}

@@ -118,7 +118,7 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
 	served := lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
-	served.Problem, served.Gate = faults.health, cfg.gate()
+	served.Problem, served.Gate, served.Memory = faults.health, cfg.gate(), cfg.Memory
 	if cfg.ServeMembers {
 		served.Members = membership{node}
 	}

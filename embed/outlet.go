@@ -57,7 +57,7 @@ func listenClient(cfg *Config, bind listenFunc) error {
 
 // newOutlet makes the server. Call serve next.
 func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *outlet {
-	creds := counting{insecure.NewCredentials(), connmem.New(cfg.Logger), connlimit.NewTurns()}
+	creds := counting{insecure.NewCredentials(), connmem.New(cfg.Memory, cfg.Logger), connlimit.NewTurns()}
 	if certs.client != nil {
 		creds.TransportCredentials = certs.client.Credentials(certs.handshakeFailed)
 	}
@@ -66,7 +66,7 @@ func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *
 	options := append([]grpc.ServerOption{grpc.ConnectionTimeout(greetLimit), grpc.Creds(creds), pool}, cfg.ServerOptions...)
 	options = append(options, grpc.WriteBufferSize(connmem.WriteBuffer)) // with less, slow readers would not count
 	o := &outlet{
-		listener: connlimit.New(cfg.ClientListener, cfg.Logger),
+		listener: connlimit.New(cfg.ClientListener, cfg.Logger).Within(cfg.Memory),
 		server:   lockservice.NewServer(service, nil, options...),
 		served:   make(chan struct{}),
 	}
@@ -131,7 +131,7 @@ func (c counting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 
 // metered returns watched, and lets the calls on its streams count against its budget.
 func metered(accepted *connlimit.Conn, watched connmem.Conn) net.Conn {
-	accepted.MeterWith(watched.CountCalls)
+	accepted.MeterWith(watched)
 	return watched
 }
 

@@ -121,7 +121,7 @@ func TestBufferOfAnUnpackedRequestIsCounted(t *testing.T) {
 			t.Fatalf("%d calls have taken %d MiB, and go on", calls, taken>>20)
 		}
 		for range 20 {
-			a.call(acquire, "grpc-encoding", "gzip")
+			a.call(renew, "grpc-encoding", "gzip")
 			a.send(message(1, zipped.Bytes()), 16<<10)
 		}
 	}

@@ -45,15 +45,15 @@ func TestHostileClients(t *testing.T) {
 		calls  int // between two looks at the memory
 		strike func(*attacker)
 	}{
-		"calls without requests": {100, func(a *attacker) { a.call(acquire) }},
-		"unfinished requests":    {10, func(a *attacker) { a.call(acquire); a.send(large[:200_000], 16<<10) }},
-		"frames of one byte":     {2, func(a *attacker) { a.call(acquire); a.send(large[:10_000], 1) }},
-		"frames in large pools":  {10, func(a *attacker) { a.call(acquire); a.send(large[:100_000], 4097) }},
+		"calls without requests": {100, func(a *attacker) { a.call(renew) }},
+		"unfinished requests":    {10, func(a *attacker) { a.call(renew); a.send(large[:200_000], 16<<10) }},
+		"frames of one byte":     {2, func(a *attacker) { a.call(renew); a.send(large[:10_000], 1) }},
+		"frames in large pools":  {10, func(a *attacker) { a.call(renew); a.send(large[:100_000], 4097) }},
 		"compressed requests": {1, func(a *attacker) {
-			a.call(acquire, "grpc-encoding", "gzip")
+			a.call(renew, "grpc-encoding", "gzip")
 			a.send(message(1, zipped.Bytes()), 16<<10)
 		}},
-		"compressed headers": {20, func(a *attacker) { a.call(acquire, repeated...) }},
+		"compressed headers": {20, func(a *attacker) { a.call(renew, repeated...) }},
 		"unread answers": {100, func(a *attacker) {
 			a.call(pb.RaftLock_Ping_FullMethodName)
 			_ = a.WriteData(a.stream, true, encode(&pb.PingRequest{}))

@@ -28,6 +28,7 @@ const (
 	worst = 4
 
 	acquire    = pb.RaftLock_Acquire_FullMethodName
+	renew      = pb.RaftLock_Renew_FullMethodName // unlike acquire, it is not refused when the budget runs low
 	reflection = reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName
 )
 

@@ -2,6 +2,7 @@ package hostile
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -53,25 +54,24 @@ func waitOnAStream(t *testing.T, m *member, creds credentials.TransportCredentia
 	if _, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "held", ClientID: "holder", TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
-	stream, err := pb.NewCallsClient(dialGRPC(t, m, creds)).Open(t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	stream, err := pb.NewCallsClient(dialGRPC(t, m, creds)).Open(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range int64(waits) {
-		_ = stream.Send(&pb.Requests{Items: waitItem("held", i)}) // the connection is meant to be closed
+		_ = stream.Send(&pb.Requests{Items: waitItem("held", i)}) // Recv gets the error
 	}
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
-	for limit := time.After(time.Minute); m.Metrics(t.Context()).Locks.Waiters < waits; {
-		select {
-		case <-m.full:
-			return
-		case <-look.C:
-		case <-limit:
-			t.Fatal("the calls neither wait, nor is their connection closed")
+	defer time.AfterFunc(time.Minute, cancel).Stop()
+	for declined := false; !declined; { // the lock is held, so there is no other reply
+		replies, err := stream.Recv()
+		if err != nil {
+			t.Fatalf("no call was declined within a budget of %d MiB: %v", budget>>20, err)
 		}
+		declined = len(replies.GetItems()) > 0
 	}
-	t.Errorf("%d calls wait within a budget of %d MiB", waits, budget>>20)
+	m.mustHaveClosed(t, false)
 }
 
 // renewals is a message that renews a lock n times, with the tags from the first-th on.

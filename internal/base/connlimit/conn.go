@@ -31,7 +31,7 @@ type Conn struct {
 	claimed  atomic.Bool
 	gone     chan struct{}
 	markGone func()
-	meter    func(calls int64) (open bool) // may be nil
+	meter    Meter // may be nil
 
 	// These belong to the listener's mutex.
 	group  string
@@ -166,11 +166,29 @@ func (c *Conn) Claim(count func() (closed func(), ok bool)) bool {
 	return ok
 }
 
-// MeterWith says who counts the memory of the connection's calls. Call it before the first call.
-func (c *Conn) MeterWith(countCalls func(n int64) (open bool)) { c.meter = countCalls }
+// Meter counts the memory of a connection's calls. connmem.Conn describes the methods.
+type Meter interface {
+	CountCalls(n int64) (open bool)
+	HasRoom() bool
+	Limit() int64
+}
 
-// CountCalls calls the function of MeterWith. Without one, and for a nil Conn, it returns true.
-func (c *Conn) CountCalls(n int64) (open bool) { return c == nil || c.meter == nil || c.meter(n) }
+// MeterWith sets the connection's meter. Call it before the first call.
+func (c *Conn) MeterWith(meter Meter) { c.meter = meter }
+
+// CountCalls counts calls in or out, and reports whether there is room for them. Without a
+// meter, and for a nil Conn, there always is.
+func (c *Conn) CountCalls(n int64) (hasRoom bool) {
+	return c == nil || c.meter == nil || c.meter.CountCalls(n) && c.meter.HasRoom()
+}
+
+// Full reports whether the meter has no room for new work, and then also its limit. c may be nil.
+func (c *Conn) Full() (limit int64, full bool) {
+	if c == nil || c.meter == nil || c.meter.HasRoom() {
+		return 0, false
+	}
+	return c.meter.Limit(), true
+}
 
 // Gone is closed with the connection.
 func (c *Conn) Gone() <-chan struct{} { return c.gone }

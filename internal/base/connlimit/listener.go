@@ -15,6 +15,8 @@ const (
 	// MaxOpen is how many connections of one listener may be open. An idle one
 	// takes some 50 kB.
 	MaxOpen = 32_768
+	// connMemory is what a connection takes while it is in use.
+	connMemory = 100 << 10
 	// maxKept is how many files are kept for others than clients: a member has at
 	// most 256 connections from peers, and some files of its log.
 	maxKept = 512
@@ -83,6 +85,15 @@ func newListener(listener net.Listener, logger *slog.Logger, maxOpen int) *Liste
 	return l
 }
 
+// Within allows only as many connections as fit into memory, unless that is 0. Call it before
+// Accept. It returns l.
+func (l *Listener) Within(memory int64) *Listener {
+	if memory > 0 {
+		l.max = int(min(int64(l.max), memory/connMemory))
+	}
+	return l
+}
+
 // GroupByHost puts each new connection into the group of its host: see Conn.Group. Call it
 // before Accept. It returns l. A wrapped connection joins that group only in Conn.FindHost.
 func (l *Listener) GroupByHost() *Listener {
@@ -147,7 +158,7 @@ func (l *Listener) place(accepted net.Conn) (_ *Conn, refusals []refusal) {
 		why := "this process has few files left to open: raise its limit (ulimit -n), or look for clients that open too many connections"
 		return nil, append(refusals, refusal{accepted, why, []any{"file_limit", files.limit, "open_connections", open}})
 	case open >= l.max:
-		return nil, append(refusals, refusal{accepted, "too many are open: look for clients that open too many", []any{"open_connections", open}})
+		return nil, append(refusals, refusal{accepted, "too many are open: look for clients that open too many, or raise --memory if it is set", []any{"open_connections", open}})
 	}
 	c := &Conn{Conn: accepted, listener: l, gone: make(chan struct{})}
 	c.markGone = sync.OnceFunc(func() { close(c.gone) })

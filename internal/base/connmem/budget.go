@@ -34,23 +34,25 @@ type Budget struct {
 
 	unpackers sync.Pool // of *gzip.Reader
 
-	mu     sync.Mutex // comes before the mutex of a conn
-	conns  map[*conn]struct{}
-	logged time.Time
+	mu      sync.Mutex // comes before the mutex of a conn
+	conns   map[*conn]struct{}
+	callers map[string]int // how many of conns each has
+	logged  time.Time
 }
 
-// New returns a budget of 1 GiB, or of a quarter of GOMEMLIMIT if that is less. logger may be nil.
-func New(logger *slog.Logger) *Budget {
+// New returns a budget of 1 GiB, or of a quarter of memory or of GOMEMLIMIT if that is less.
+// memory may be 0, and logger nil.
+func New(memory int64, logger *slog.Logger) *Budget {
 	sample := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(sample)
-	return newBudget(int64(min(maxBudget, sample[0].Value.Uint64()/4)), logger)
+	return newBudget(int64(min(maxBudget, uint64(cmp.Or(memory/4, maxBudget)), sample[0].Value.Uint64()/4)), logger)
 }
 
 func newBudget(limit int64, logger *slog.Logger) *Budget {
 	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	return &Budget{
-		limit: limit, what: "calls under way", log: logger, conns: map[*conn]struct{}{},
-		handshakes: &Budget{limit: limit, what: "TLS handshakes", log: logger, conns: map[*conn]struct{}{}},
+		limit: limit, what: "calls under way", log: logger, conns: map[*conn]struct{}{}, callers: map[string]int{},
+		handshakes: &Budget{limit: limit, what: "TLS handshakes", log: logger, conns: map[*conn]struct{}{}, callers: map[string]int{}},
 		unpackers:  sync.Pool{New: func() any { return new(gzip.Reader) }},
 	}
 }
@@ -69,13 +71,20 @@ func (b *Budget) watch(plain net.Conn, socket io.Closer, caller string, chain in
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.conns[c] = struct{}{}
+	b.callers[caller]++
 	return c
 }
 
 func (b *Budget) remove(c *conn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if _, ok := b.conns[c]; !ok {
+		return
+	}
 	delete(b.conns, c)
+	if b.callers[c.caller]--; b.callers[c.caller] <= 0 {
+		delete(b.callers, c.caller)
+	}
 }
 
 // share is what a connection had booked at one moment.

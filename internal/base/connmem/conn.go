@@ -42,6 +42,10 @@ type Conn interface {
 	// CountCalls counts calls in, or out if n is negative. It is for calls that have no frames
 	// of their own, because they share a stream. It reports whether the connection is still open.
 	CountCalls(n int64) (open bool)
+	// HasRoom reports whether the server should take new work from this connection.
+	HasRoom() bool
+	// Limit is the size of the budget, in bytes.
+	Limit() int64
 }
 
 // conn implements Conn.
@@ -85,6 +89,7 @@ type conn struct {
 	mostCalls, largestBlock int
 
 	unmeasured []packedRequest // of the read under way; only Read uses it
+	paced      int             // the open calls that pace does not wait for; only Read uses it
 }
 
 // packedRequest is a message that the host's compressor must unpack.
@@ -109,7 +114,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	if confirmed > 0 {
 		return confirmed, nil
 	}
-	n, err := c.Conn.Read(p)
+	n, err := c.Conn.Read(c.pace(p))
 	if err := c.follow(&c.in, p[:n], (*requests)(c)); err != nil {
 		return 0, err
 	}

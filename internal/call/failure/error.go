@@ -47,7 +47,7 @@ func (a API[E, V]) reason(f *Failure) error {
 		err = fmt.Errorf("%w: %w", err, closedMember{a.Closed})
 	}
 	reason := f.Reason
-	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Details[DetailUpgrade] != "" || f.Details[DetailRecovery] != "" {
+	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Code == pb.ErrorCode_WAIT_QUEUE_FULL || f.Details[DetailUpgrade] != "" || f.Details[DetailRecovery] != "" {
 		reason = a.ReasonOf(f) // these may come from the leader, and a Reason does not travel
 	}
 	if field := f.Details["field"]; field != "" {

@@ -19,7 +19,7 @@ const diskHangs = "the disk of this member does not answer: ask another member"
 var (
 	NoLeader     = New(pb.ErrorCode_NO_LEADER, OutcomeNotProposed, "no leader is known")
 	NotProposed  = New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the leader did not propose the call in time")
-	Overloaded   = New(pb.ErrorCode_RATE_LIMITED, OutcomeNotProposed, "too many calls are under way")
+	Overloaded   = New(pb.ErrorCode_RATE_LIMITED, OutcomeNotProposed, "too many calls are under way (Limits.Pending, --max-pending or --memory)")
 	TimedOut     = New(pb.ErrorCode_TIMEOUT, OutcomeUnknown, "no answer within the request time-out")
 	ReadTimedOut = New(pb.ErrorCode_TIMEOUT, OutcomeNotProposed, "no answer within the request time-out")
 	LeaderLost   = New(pb.ErrorCode_UNAVAILABLE, OutcomeUnknown, "the leader was lost before it answered")

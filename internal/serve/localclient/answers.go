@@ -3,7 +3,9 @@ package localclient
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -38,7 +40,7 @@ func refuse(op retry.Op, f *failure.Failure) (*client.ErrorDetail, error) {
 }
 
 // refusalIn is the table's refusal in a reply, with its details.
-func refusalIn(rep *replica.Reply, cmd *command.Command) *failure.Failure {
+func refusalIn(rep *replica.Reply, cmd *command.Command, limits *replica.Limits) *failure.Failure {
 	res := &rep.Result
 	f := &failure.Failure{Code: res.Code, Final: true, Details: map[string]string{}}
 	version := strconv.FormatInt(res.Lock.Version, 10)
@@ -52,6 +54,7 @@ func refusalIn(rep *replica.Reply, cmd *command.Command) *failure.Failure {
 	case pb.ErrorCode_LOCK_NOT_HELD:
 		f.Details["last_version"] = version
 	case pb.ErrorCode_WAIT_QUEUE_FULL:
+		f.Reason = fmt.Sprintf("the limit is %d waiters for one lock (Limits.LockWaiters, --max-lock-waiters)", res.Limit)
 		f.Details["depth"] = strconv.Itoa(int(res.Lock.Waiters))
 		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
 	case pb.ErrorCode_TIMEOUT:
@@ -64,14 +67,29 @@ func refusalIn(rep *replica.Reply, cmd *command.Command) *failure.Failure {
 			f.Details["owner_id"] = cmd.Client
 		}
 	case pb.ErrorCode_RATE_LIMITED:
-		if res.Position == command.TableFull {
-			f.Cause = callctx.ErrTableFull
-		}
 		f.Message = "no room for another lock or waiter"
+		if res.Position == command.TableFull {
+			f.Cause = fmt.Errorf("%w: the limit is %d %s", callctx.ErrTableFull, res.Limit, nameOfLimit(res.Limit, limits))
+		}
 		f.Outcome = failure.OutcomeNotAcquired
 		f.Details["limit"] = strconv.FormatInt(res.Limit, 10)
 	}
 	return f
+}
+
+// nameOfLimit says what a limit of the table counts, and what sets it. The table tells only the value.
+func nameOfLimit(value int64, limits *replica.Limits) string {
+	var names []string
+	if value == int64(limits.Locks) {
+		names = append(names, "locks (Limits.Locks, --max-locks)")
+	}
+	if value == int64(limits.Waiters) {
+		names = append(names, "waiters (Limits.Waiters, --max-waiters or --memory)")
+	}
+	if value == limits.Bytes {
+		names = append(names, "bytes (Limits.Bytes, --max-table-bytes or --memory)")
+	}
+	return cmp.Or(strings.Join(names, " or "), "in the leader's Limits, which differ from this member's")
 }
 
 // lockOf is the grant in a reply. Its end counts from an instant before the

@@ -7,11 +7,14 @@ import (
 
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // maxListings is how many listings a member makes at a time. Each takes the processor and
 // keeps a copy of the table: thousands at once would leave the loop without time.
 const maxListings = 4
+
+var tooManyListings = failure.New(pb.ErrorCode_RATE_LIMITED, failure.OutcomeNotProposed, "too many listings are under way")
 
 // beginListing waits for a place among the listings. Its results are those of loop.Await.
 // After a success, call endListing with the same identity.
@@ -53,7 +56,7 @@ func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
 	case <-since.Outdated():
 		return failure.NotProposed
 	default:
-		return failure.Overloaded
+		return tooManyListings
 	}
 }
 

@@ -79,9 +79,9 @@ func (p *proposal) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 		return nil, retry.Never
 	case code == pb.ErrorCode_TIMEOUT && p.cmd.Request == "" && p.Unsure && p.cmd.Attempt <= 1 && p.WaitLeft() > retry.MinWait:
 		// Calls without a RequestID share a waiter, and a retry does not extend the one that it finds.
-		return refusalIn(&a.Reply, &p.cmd), retry.AtOnce
+		return refusalIn(&a.Reply, &p.cmd, m.cfg.Limits), retry.AtOnce
 	}
-	return refusalIn(&a.Reply, &p.cmd), retry.Never
+	return refusalIn(&a.Reply, &p.cmd, m.cfg.Limits), retry.Never
 }
 
 // newAttempt makes the next attempt. A retry gets only the rest of the request timeout. A wait

@@ -135,6 +135,13 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 
 // GetLockInfo describes a lock.
 func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (*pb.GetLockInfoResponse, error) {
+	if req.GetIncludeWaiters() {
+		end, err := s.listings.begin(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer end()
+	}
 	answer := new(pb.GetLockInfoResponse)
 	err := s.carryAboutGrant(ctx, func(ctx context.Context) error {
 		info, err := s.locks.GetLockInfo(ctx, &client.GetLockInfoRequest{
@@ -174,6 +181,13 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 	}
 	if ask.Limit == 0 {
 		ask.Limit = largestPage
+	}
+	if ask.Wait == 0 {
+		end, err := s.listings.begin(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer end()
 	}
 	answer, begun := new(pb.GetLocksResponse), s.clock.Now()
 	err = s.carry(ctx, ask.Wait > 0, func(ctx context.Context) error {

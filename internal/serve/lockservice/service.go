@@ -67,7 +67,10 @@ type Config struct {
 	// Gate admits each call. nil admits all, and keeps no audit log.
 	Gate *guard.Gate
 
-	// Logger gets what no caller can mend: panics. nil is silent.
+	// Memory is embed.Config.Memory. It may be 0.
+	Memory int64
+
+	// Logger gets what no caller can mend: panics and overload. nil is silent.
 	Logger *slog.Logger
 }
 
@@ -83,8 +86,9 @@ type Service struct {
 
 	defaultTTL string // for ttlHeader; "" if Config.Backend does not tell it
 
-	logger *slog.Logger
-	panics loglimit.Limiter // a caller may be able to repeat one
+	logger    *slog.Logger
+	panics    loglimit.Limiter // a caller may be able to repeat one
+	overloads loglimit.Limiter
 
 	// leaving ends when the member is about to close: the waits of callers go
 	// elsewhere.
@@ -95,6 +99,7 @@ type Service struct {
 	watch  healthWatch
 	unread *unread // on a server of the host's own, a listing counts only while its call runs
 
+	listings  listings
 	successes atomic.Int64 // see brake
 	unary     brakes
 
@@ -121,7 +126,8 @@ func New(cfg Config) *Service {
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()
 	s.watch.init()
-	s.unread = newUnread()
+	s.listings = listings{limit: cfg.Memory / listingMemory, open: map[string]int64{}}
+	s.unread = newUnread(cfg.Memory)
 	cfg.Backend.SetRetryPolicy(onceMore)
 	return s
 }
@@ -180,6 +186,9 @@ func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) g
 				s.sign(ctx)
 			}
 		}()
+		if err := s.checkRoom(ctx, name); err != nil {
+			return nil, err
+		}
 		return s.serve(ctx, name, &known, func(ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 			return handle(srv, ctx, decode, i)
 		}, decode, interceptor)

@@ -1,6 +1,7 @@
 package lockservice
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
@@ -11,7 +12,6 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -19,14 +19,12 @@ import (
 // maxUnread is how many bytes of listings may wait in a server for callers to read them.
 // One caller leaves a quarter to the others. Its listings can stay for minutes after it has
 // gone, until the garbage is collected.
-const (
-	maxUnread      = 64 << 20
-	maxUnreadOfOne = maxUnread * 3 / 4
-)
+const maxUnread = 64 << 20
 
 // unread counts these bytes. gRPC keeps an answer until its caller takes it, which may be
 // never, and one connection may have thousands of calls.
 type unread struct {
+	limit    int64
 	reserved sync.Map // from a listing that is not encoded yet to its *load
 
 	mu       sync.Mutex
@@ -34,7 +32,9 @@ type unread struct {
 	byCaller map[string]int64 // by guard.NameOf; "" has no limit of its own
 }
 
-func newUnread() *unread { return &unread{byCaller: map[string]int64{}} }
+func newUnread(memory int64) *unread {
+	return &unread{limit: min(maxUnread, cmp.Or(memory/16, maxUnread)), byCaller: map[string]int64{}}
+}
 
 // Marshal implements encoding.CodecV2. It does not use gRPC's pool: a buffer from there can be
 // 32 times as large as the answer that waits in it.
@@ -78,7 +78,7 @@ func keepPlain(ctx context.Context) {
 func (u *unread) admit(ctx context.Context, listing proto.Message) error {
 	l := &load{caller: guard.NameOf(ctx), of: u}
 	if !l.reserve(int64(proto.Size(listing))) {
-		return noRoomForListing()
+		return u.noRoom()
 	}
 	call, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ Context() context.Context })
 	if !ok { // an interceptor has replaced ctx, so the end of the call is not known
@@ -101,11 +101,9 @@ func (u *unread) takeReserved(listing proto.Message) *load {
 	return &load{of: u}
 }
 
-func noRoomForListing() error {
-	return statusOf(&pb.ErrorDetail{
-		Code: pb.ErrorCode_RATE_LIMITED, Message: "too many listings have not been read by those who asked for them",
-		Details: failure.OutcomeNotProposed.Details(),
-	})
+func (u *unread) noRoom() error {
+	return rateLimited("too many listings have not been read by those who asked for them: "+
+		"the limit is %d MiB (a sixteenth of Memory or --memory, at most %d MiB)", u.limit>>20, maxUnread>>20)
 }
 
 // load is one listing among the bytes that are counted.
@@ -120,7 +118,7 @@ func (l *load) reserve(bytes int64) bool {
 	u := l.of
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.bytes >= maxUnread || l.caller != "" && u.byCaller[l.caller] >= maxUnreadOfOne {
+	if u.bytes >= u.limit || l.caller != "" && u.byCaller[l.caller] >= u.limit*3/4 {
 		return false
 	}
 	l.count(bytes)

@@ -26,7 +26,7 @@ type tlsListener struct {
 func listenTLS(plain *connlimit.Listener, config *tls.Config, log *slog.Logger) net.Listener {
 	open, end := context.WithCancelCause(context.Background())
 	l := &tlsListener{
-		Listener: plain, config: config, turns: connlimit.NewTurns(), memory: connmem.New(log),
+		Listener: plain, config: config, turns: connlimit.NewTurns(), memory: connmem.New(0, log),
 		greeted: make(chan net.Conn), open: open,
 	}
 	go func() {

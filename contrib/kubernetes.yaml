@@ -79,6 +79,7 @@ spec:
             - {name: RAFTLOCK_CLIENT_KEY, value: "/tls/tls.key"}
             - {name: RAFTLOCK_CLIENT_CA, value: "/tls/ca.crt"}
             - {name: RAFTLOCK_POLICY, value: "/policy/policy.json"}
+            - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources below with it
             # For commands that you run with kubectl exec.
             - {name: RAFTLOCK_ENDPOINTS, value: "raftlock-0.$(DOMAIN):7001,raftlock-1.$(DOMAIN):7001,raftlock-2.$(DOMAIN):7001"}
             - {name: RAFTLOCK_CERT, value: "/tls/tls.crt"}
@@ -104,7 +105,8 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            requests: {cpu: 100m, memory: 256Mi}
+            requests: {cpu: 100m, memory: 320Mi}
+            limits: {memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

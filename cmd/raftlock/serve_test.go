@@ -421,7 +421,7 @@ func TestServeRefusesOpenHTTPForOtherMachines(t *testing.T) {
 }
 
 // busyMachine are the warnings that are true when other tests take all processors and the disk.
-var busyMachine = regexp.MustCompile(`paused|slow|disk: `)
+var busyMachine = regexp.MustCompile(`paused|busy|slow|disk: `)
 
 func TestFirstStartLogsWhatRunsAndNoWarning(t *testing.T) {
 	t.Parallel()

@@ -10,7 +10,7 @@ trap 'wineserver -k || true; wineserver -w; rm -rf "$work"' EXIT # only the serv
 
 export GOOS=windows GOARCH=amd64 CGO_ENABLED=0
 "${GO:-go}" build -o "$work" ./cmd/raftlock
-"${GO:-go}" test -vet=off -c -o "$work" ./internal/adapter/walstore
+"${GO:-go}" test -vet=off -tags wine -ldflags=-checklinkname=0 -c -o "$work" ./internal/adapter/walstore
 cd "$work"
 wineboot --init
 

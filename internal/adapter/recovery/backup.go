@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/dirtree"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -53,7 +54,7 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	defer func() { err = errors.Join(err, dirtree.Remove(scratch)) }()
 	var s *state
 	for attempt := 0; attempt < copyAttempts && s == nil && ctx.Err() == nil; attempt++ {
 		s, err = readCopy(dir, filepath.Join(scratch, "copy"))
@@ -77,14 +78,14 @@ func removeStale(parent string) {
 			continue
 		}
 		if info, err := entry.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
-			_ = os.RemoveAll(filepath.Join(parent, entry.Name()))
+			_ = dirtree.Remove(filepath.Join(parent, entry.Name()))
 		}
 	}
 }
 
 // readCopy reads a directory that may be in use, by way of a copy.
 func readCopy(dir, scratch string) (*state, error) {
-	if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil {
+	if err := errors.Join(dirtree.Remove(scratch), os.Mkdir(scratch, 0o700)); err != nil {
 		return nil, err
 	}
 	if err := walstore.Copy(dir, scratch); err != nil {

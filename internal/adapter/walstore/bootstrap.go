@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/dirtree"
 )
 
 // Bootstrap implements raftlock.Storage. The log is made aside and put in its
@@ -86,7 +87,7 @@ func (s *Store) removeUnfinished() error {
 		}
 	}
 	for _, name := range names {
-		if err := os.RemoveAll(filepath.Join(s.dir, name)); err != nil {
+		if err := dirtree.Remove(filepath.Join(s.dir, name)); err != nil {
 			return err
 		}
 		s.trace("removed " + name)

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/raftlock/raftlock/internal/base/dirtree"
 )
 
 // Create opens a directory that a restore will fill. Open refuses the directory from now
@@ -64,7 +66,7 @@ func (s *Store) beginRestore() error {
 		return err
 	}
 	for _, path := range []string{s.identityPath(), s.snapshotDir()} {
-		if err := os.RemoveAll(path); err != nil {
+		if err := dirtree.Remove(path); err != nil {
 			return err
 		}
 	}

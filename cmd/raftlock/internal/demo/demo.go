@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/poll"
+	"github.com/raftlock/raftlock/internal/base/dirtree"
 )
 
 // demoLimit is when the demo gives up. It usually takes three seconds.
@@ -39,7 +40,7 @@ func Run(ctx context.Context, out io.Writer) (err error) {
 		return fmt.Errorf("make a temporary directory: %w", err)
 	}
 	defer func() {
-		if e := os.RemoveAll(dir); e != nil {
+		if e := dirtree.Remove(dir); e != nil {
 			err = errors.Join(err, fmt.Errorf("remove the temporary directory: %w", e))
 		}
 	}()

@@ -18,7 +18,7 @@ const (
 	// The scheduling delay is the median of delaySamples, so a single pause does not count.
 	delaySamples = 9
 	// From busyDelay on, a member warns. See "A busy host" in docs/operations.md.
-	busyDelay = 50 * time.Millisecond
+	busyDelay = 200 * time.Millisecond
 	// Below lowDisk, a member warns. That is room for the log between two snapshots, four times over.
 	lowDisk = 256 << 20
 	// warnAgain is how often the log repeats a shortage.

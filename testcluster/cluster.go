@@ -363,8 +363,8 @@ func (c *Cluster) wait(what string, holds func() bool) {
 	}
 }
 
-// Crash stops member i as a power cut would: nobody is told, nothing is handed
-// over; its disk keeps what was durable.
+// Crash stops member i at once: nothing is handed over, and its disk keeps what was durable.
+// The others find its connections reset, as after kill -9. For a silent death, isolate it first.
 func (c *Cluster) Crash(i int) {
 	c.tb.Helper()
 	if !c.isAlive("Crash") {

@@ -45,4 +45,6 @@ start n1
 start restored
 
 cd "$root/internal/adapter/walstore"
-wine "$work/walstore.test.exe" -test.short -test.timeout 10m </dev/null
+# Many other tests delete or copy the files of a running store, which Windows forbids.
+tests='^Test(StoreKeepsTheContract|OpenRefusesASecondHold|.*LockThatLingers|GoldenDirectoryOpens|InterruptedInstallation)'
+wine "$work/walstore.test.exe" -test.run "$tests" -test.short -test.timeout 10m </dev/null

@@ -215,7 +215,7 @@ func (s *Store) removeUnnamed(found *scan) error {
 	}
 	for _, file := range left {
 		if filepath.Ext(file.Name()) == tmpSuffix {
-			if err := s.remove(filepath.Join(s.snapshotDir(), file.Name())); err != nil {
+			if err := s.remove(filepath.Join(s.snapshotDir(), file.Name())); err != nil && !isInUse(err) {
 				return err
 			}
 		}

@@ -204,6 +204,7 @@ func unnamedIsGone(t *testing.T, disk Disk) {
 	holds(t, s, Meta(50, 2), "of the leader")
 	open, err := s.CreateSnapshot(Meta(6, 2))
 	must(t, "CreateSnapshot", err)
+	defer func() { _ = open.Discard() }() // Windows cannot clean up an open file
 	WriteSnapshot(t, open, Meta(6, 2), "not committed")
 	hasNone(t, s, 6)
 	s = reload(t, s, disk, state(Hard(2, 7, 8), entries...))

@@ -109,7 +109,9 @@ func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, b
 func (g Client) Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return as(ctx, req.LockID, req.ClientID, func(c *caller, owner string) (*client.AcquireResult, error) {
 		if c.identity == "" {
-			return g.locks.Acquire(ctx, remote(asker), req)
+			by := remote(asker)
+			by.Quota = c.call.proxied.Quota
+			return g.locks.Acquire(ctx, by, req)
 		}
 		own := *req
 		own.ClientID = owner

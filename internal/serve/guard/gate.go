@@ -78,13 +78,25 @@ func NameOf(ctx context.Context) string {
 	return cmp.Or(c.name(), host)
 }
 
+// IdentityOf is an admitted caller's name in the policy, or "" if it has none.
+func IdentityOf(ctx context.Context) string {
+	if c, err := callerOf(ctx); err == nil {
+		return c.identity
+	}
+	return ""
+}
+
 // Admit decides about a call. It returns the context to make it with, or a
 // *client.ClientError around ErrPermissionDenied or ErrRateLimit.
 func (g *Gate) Admit(ctx context.Context, call Call) (context.Context, error) {
 	c, err := g.count(ctx, call)
-	if err == nil && c.identity != "" {
+	switch {
+	case err != nil:
+	case call.proxied.Unchecked && !g.AdmitsAll():
+		err = c.refuse(deny(pb.ErrorCode_PERMISSION_DENIED, "the instance that passes this call on has no policy: give it that of the members"))
+	case c.identity != "":
 		err = c.refuse(c.check(c.latest))
-	} else if err == nil {
+	default:
 		err = c.refuse(c.checkUnnamed())
 	}
 	if err != nil {

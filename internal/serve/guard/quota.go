@@ -17,7 +17,7 @@ func (c *caller) quota() command.Quota {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limits := c.latest.Limits
-	return command.Quota{Locks: limits.Locks, Waiters: limits.Waiters, Bytes: limits.Bytes}
+	return c.call.proxied.Tighten(command.Quota{Locks: limits.Locks, Waiters: limits.Waiters, Bytes: limits.Bytes})
 }
 
 // overQuota says which limit of the identity was reached, and writes that to the audit log.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -86,6 +87,8 @@ type Call struct {
 	Force   bool // a Release of somebody else's grant
 	metrics bool // it reads the counts over all locks
 	counted bool // an earlier call has counted for it in calls_per_second
+
+	proxied backend.Restriction
 }
 
 func (c *Call) rule() (r rule, ok bool) {
@@ -101,7 +104,7 @@ func (c *Call) rule() (r rule, ok bool) {
 
 // CallOf describes a gRPC call. request is nil if it has none, or a broken one.
 func CallOf(ctx context.Context, method string, request any) Call {
-	call := Call{Call: access.Call{Method: method}}
+	call := Call{Call: access.Call{Method: method}, proxied: backend.RestrictionOf(ctx)}
 	if named, ok := request.(interface{ GetLockId() string }); ok {
 		call.Lock = named.GetLockId()
 	}

@@ -276,7 +276,10 @@ type AcquireRequest struct {
 	// Kept with the grant and shown to whoever looks at the lock.
 	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Names one call over all its attempts. Together with `client_id` it is the
-	// identity that holds or waits; empty is an identity too.
+	// identity that holds or waits.
+	//
+	// WARNING: send a new random value for each call. If it is empty, all calls
+	// of one `client_id` are one holder, and all get the lock at the same time.
 	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Which attempt of the call this is, counted from 1; 0 is unknown.
 	Attempt int32 `protobuf:"varint,100,opt,name=attempt,proto3" json:"attempt,omitempty"`

@@ -21,6 +21,7 @@ type page struct {
 	gate     *guard.Gate
 	locks    backend.Backend
 	handler  http.Handler
+	instance string // see httpapi.Handler
 }
 
 func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
@@ -70,7 +71,7 @@ func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 }
 
 // StatusTLS returns the TLS configuration of the client port, for an HTTP/1.1 server of
-// StatusHandler. It follows renewed files. It is nil if clients use no TLS.
+// StatusHandler or APIHandler. It follows renewed files. It is nil if clients use no TLS.
 //
 // Your server makes the handshakes, so the limits of the client port do not apply. A stranger's
 // handshake can take over 100 ms of a processor, and a flood can starve the member. Keep strangers
@@ -94,9 +95,16 @@ func (m *Member) StatusTLS() *tls.Config {
 
 // clientOf returns a client with the permissions of a request's sender.
 func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote, error) {
-	var who guard.Call
+	who, err := m.identify(w, r)
+	if err != nil {
+		return guard.Remote{}, err
+	}
+	return guard.NewRemote(r.Context(), m.page.gate, m.page.locks, who)
+}
+
+// identify returns a request's sender, if the rules of the client port accept it.
+func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Call, err error) {
 	who.From = r.RemoteAddr
-	var err error
 	switch {
 	case m.certs.client != nil:
 		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS, w.Header())
@@ -108,10 +116,7 @@ func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote,
 	default:
 		who.SetTLS(r.TLS) // as on a gRPC server of the host
 	}
-	if err != nil {
-		return guard.Remote{}, err
-	}
-	return guard.NewRemote(r.Context(), m.page.gate, m.page.locks, who)
+	return who, err
 }
 
 // verifyClient checks a connection by the rules of the client port. The host's HTTP server

@@ -95,15 +95,16 @@ func openClient(cfg *Config) (*Member, error) {
 	}
 	gate := cfg.gate()
 	m := &Member{core: r, remote: r, certs: certs, closed: make(chan struct{})}
-	m.service = lockservice.New(lockservice.Config{ // only for HealthHandler
-		Backend: &probed{locks: r.Client()}, Gate: gate, Logger: cfg.Logger,
-		Cluster: func() string { return "" }, Leader: func() (string, string) { return "", "" },
+	m.service = lockservice.New(lockservice.Config{ // for HealthHandler and APIHandler
+		Backend: &probed{Proxy: cfg.proxy(r.Client())}, Gate: gate, Logger: cfg.Logger,
+		Cluster: func() string { return "" },
+		Leader:  func() (string, string) { return "unknown", "" }, // the client finds it, so no wait ends for lack of one
 		Problem: func() (string, bool) {
 			problem, fatal := certs.health()
 			return strings.TrimSuffix(*r.warning.Load()+"; "+problem, "; "), fatal
 		},
 	})
-	m.page = page{insecure: cfg.Insecure, gate: gate}
+	m.page = page{insecure: cfg.Insecure, gate: gate, instance: cfg.proxyInstance()}
 	m.page.handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "this instance is a client: open the page at a member", http.StatusNotFound)
 	})
@@ -252,18 +253,14 @@ func (sharedClient) Close() error { return nil }
 // Logger is for client.Lead.
 func (c sharedClient) Logger() *slog.Logger { return c.log }
 
-// probed is the host's client, as the health service uses it.
+// probed is a backend whose health probes share their calls.
 type probed struct {
-	backend.Backend // nil: only health is served
-	locks           client.Client
+	backend.Proxy
 
 	mu     sync.Mutex
 	asked  time.Time
 	answer func() (*client.HealthStatus, error) // of the latest call; it waits for that call
 }
-
-// SetRetryPolicy keeps the health service from changing how the host's calls are repeated.
-func (*probed) SetRetryPolicy(client.RetryPolicy) {}
 
 // Health shares a recent call. Anybody may send probes, and each call counts against the limits
 // of this instance's identity.
@@ -271,7 +268,7 @@ func (p *probed) Health(ctx context.Context, req *client.HealthRequest) (*client
 	p.mu.Lock()
 	if time.Since(p.asked) >= probeLife {
 		p.asked = time.Now()
-		p.answer = sync.OnceValues(func() (*client.HealthStatus, error) { return p.locks.Health(ctx, req) })
+		p.answer = sync.OnceValues(func() (*client.HealthStatus, error) { return p.Client.Health(ctx, req) })
 	}
 	answer := p.answer
 	p.mu.Unlock()

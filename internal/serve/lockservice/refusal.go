@@ -156,7 +156,7 @@ func codeOf(err error) pb.ErrorCode {
 
 // unavailable refuses a call that another member may serve.
 func unavailable(why string) error {
-	return statusOf(&pb.ErrorDetail{Code: pb.ErrorCode_UNAVAILABLE, Message: why, Details: failure.OutcomeNotProposed.Details()})
+	return refusal{&pb.ErrorDetail{Code: pb.ErrorCode_UNAVAILABLE, Message: why, Details: failure.OutcomeNotProposed.Details()}}
 }
 
 // badField is the refusal of a message before any client has seen it.

@@ -120,8 +120,8 @@ func New(cfg Config) *Service {
 	if s.gate == nil {
 		s.gate = guard.NewGate(nil, nil)
 	}
-	if member, ok := cfg.Backend.(interface{ DefaultTTL() time.Duration }); ok {
-		s.defaultTTL = member.DefaultTTL().String()
+	if ttl := s.DefaultTTL(); ttl != 0 {
+		s.defaultTTL = ttl.String()
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()

@@ -24,6 +24,21 @@ const MaxPageHeaders, MaxProbeHeaders = 32 << 10, 4 << 10
 // Listen serves handler at addr, if there is one, until it is stopped.
 // secure is nil for plain HTTP.
 func Listen(flag, addr string, secure *tls.Config, maxHeaders int, handler http.Handler, log *slog.Logger) (stop func(), err error) {
+	// A flood here must not take all files of the process, and keep clients out of their port.
+	return listen(flag, addr, secure, maxHeaders, handler, log, connlimit.NewSide)
+}
+
+// ListenAPI is Listen for the HTTP API. Each waiting request has a connection, so the port
+// takes as many as the client port. memory is the member's, or 0.
+func ListenAPI(flag, addr string, secure *tls.Config, memory int64, handler http.Handler, log *slog.Logger) (stop func(), err error) {
+	return listen(flag, addr, secure, MaxProbeHeaders, handler, log, func(l net.Listener, log *slog.Logger) *connlimit.Listener {
+		return connlimit.New(l, log).GroupByHost()
+	})
+}
+
+func listen(flag, addr string, secure *tls.Config, maxHeaders int, handler http.Handler, log *slog.Logger,
+	limit func(net.Listener, *slog.Logger) *connlimit.Listener,
+) (stop func(), err error) {
 	if addr == "" {
 		return func() {}, nil
 	}
@@ -31,8 +46,7 @@ func Listen(flag, addr string, secure *tls.Config, maxHeaders int, handler http.
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s: %w", flag, err)
 	}
-	// A flood here must not take all files of the process, and keep clients out of their port.
-	limited := connlimit.NewSide(plain, log)
+	limited := limit(plain, log)
 	l, scheme := net.Listener(limited), "http://"
 	if secure != nil {
 		l, scheme = listenTLS(limited, secure, log), "https://"

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type Server struct {
 	client, peer tlsFlags
 	guarding     policyFlags
 	health, http string
+	api          string
 	level        string
 	logFormat    string
 }
@@ -60,12 +62,13 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader before an election begins; default: 10")
 	f.StringVar(&s.health, "listen-health", "", "`address` for HTTP health checks; it answers 200 or 503, and at /livez always 200")
 	f.StringVar(&s.http, "listen-http", "", "`address` to serve the status page, /metrics and /health at; with the TLS and the policy of clients")
+	f.StringVar(&s.api, "listen-api", "", "`address` to serve locks over HTTP and JSON at; with the TLS and the policy of clients")
 	f.BoolVar(&s.cfg.PageRelease, "allow-page-release", false, "let the status page release locks by force")
 	f.StringVar(&s.level, "log-level", "info", "lowest `level` to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "`format` of the log: text or json")
 	flags.FromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "readmit", "cluster-name", "secret-file", "listen-client", "advertise-client",
 		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
-		"tick-interval", "election-ticks", "listen-health", "listen-http", "allow-page-release", "log-level", "log-format")
+		"tick-interval", "election-ticks", "listen-health", "listen-http", "listen-api", "allow-page-release", "log-level", "log-format")
 }
 
 // config completes the member's configuration from what the flags say.
@@ -88,7 +91,7 @@ func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 				strings.Join(slices.Sorted(maps.Keys(cfg.InitialCluster)), ", ")))
 		}
 	}
-	if err := s.checkHTTP(); err != nil {
+	if err := cmp.Or(s.checkHTTP("--listen-http", s.http), s.checkHTTP("--listen-api", s.api)); err != nil {
 		return cfg, err
 	}
 	if cfg.Logger, err = newLogger(errOut, s.logFormat, s.level); err != nil {
@@ -121,7 +124,7 @@ func (s *Server) setTLS(cfg *embed.Config) (err error) {
 func (s *Server) checkAddresses() error {
 	for _, f := range []struct{ flag, value string }{
 		{"--listen-client", s.cfg.ListenClient}, {"--advertise-client", strings.TrimSpace(s.cfg.AdvertiseClient)},
-		{"--listen-peer", s.cfg.ListenPeer}, {"--listen-health", s.health}, {"--listen-http", s.http},
+		{"--listen-peer", s.cfg.ListenPeer}, {"--listen-health", s.health}, {"--listen-http", s.http}, {"--listen-api", s.api},
 	} {
 		_, port, err := net.SplitHostPort(f.value)
 		if err == nil {
@@ -195,6 +198,11 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	defer stopHTTP()
+	stopAPI, err := httpserver.ListenAPI("--listen-api", s.api, m.StatusTLS(), cfg.Memory, m.APIHandler(), cfg.Logger)
+	if err != nil {
+		return exit.New(exit.Failed, errors.Join(err, m.Close()))
+	}
+	defer stopAPI()
 	if err := announceAndWait(ctx, cmd.OutOrStdout(), cfg.Name, m); err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
@@ -238,14 +246,14 @@ func flagged(err error) error {
 	).Replace(withLimitFlags(err.Error())))
 }
 
-// checkHTTP applies the rule of the client port to --listen-http.
-func (s *Server) checkHTTP() error {
+// checkHTTP applies the rule of the client port to an HTTP port.
+func (s *Server) checkHTTP(flag, addr string) error {
 	switch {
-	case s.http == "" || s.secretFile != "" || s.cfg.Insecure || connect.IsLoopback(s.http):
+	case addr == "" || s.secretFile != "" || s.cfg.Insecure || connect.IsLoopback(addr):
 	case s.client.cert == "":
-		return exit.Misuse("--listen-http %s is not a loopback address, so it needs TLS: give --client-cert and --client-key, or --insecure", s.http)
+		return exit.Misuse("%s %s is not a loopback address, so it needs TLS: give --client-cert and --client-key, or --insecure", flag, addr)
 	case s.guarding.policy == "" && !s.guarding.noPolicy:
-		return exit.Misuse("--listen-http %s is not a loopback address, so it needs --policy: without it, every client sees every lock (or give --no-policy)", s.http)
+		return exit.Misuse("%s %s is not a loopback address, so it needs --policy: without it, every client sees every lock (or give --no-policy)", flag, addr)
 	}
 	return nil
 }

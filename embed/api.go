@@ -1,0 +1,39 @@
+package embed
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/httpapi"
+)
+
+// APIHandler serves locks over HTTP and JSON, for programs in other languages. Mount it at
+// /v1/, or elsewhere with http.StripPrefix. docs/http.md describes the requests.
+//
+// It has the rules of StatusHandler for TLS and for callers from other machines. Authorize,
+// Audit and the metrics see each request as the gRPC call of the same name. Interceptors in
+// ServerOptions do not see it: if they authenticate, wrap this handler to do the same.
+// Your server must limit its connections. Its WriteTimeout does not end a wait.
+//
+// An instance that is no member checks the caller, and passes the call on. A caller gets only
+// what both it and the instance may do. With Authorize and without a Secret, the members count
+// such grants as the instance's, and their leases work only at that instance.
+func (m *Member) APIHandler() http.Handler {
+	return &httpapi.Handler{Service: m.service, Identify: m.identify, Instance: m.page.instance}
+}
+
+// proxy is the backend of an instance that is no member.
+func (c *Config) proxy(locks client.Client) backend.Proxy {
+	return backend.Proxy{Client: locks, Unchecked: c.Authorize == nil, TTL: cmp.Or(c.Limits.DefaultTTL, 30*time.Second)}
+}
+
+// proxyInstance is httpapi.Handler.Instance for an instance that is no member.
+func (c *Config) proxyInstance() string {
+	if c.Authorize == nil || c.keys != nil { // it has no identity at the members
+		return ""
+	}
+	return c.Name
+}

@@ -1,0 +1,217 @@
+package embed_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/base/secret"
+)
+
+// askAPI sends a request from this machine, which is a GET without a body.
+func askAPI(t *testing.T, m *embed.Member, from *tls.ConnectionState, path, body string, status int) (answer map[string]any) {
+	t.Helper()
+	r, w := httptest.NewRequest("POST", "http://localhost/v1/"+path, strings.NewReader(body)), httptest.NewRecorder()
+	if body == "" {
+		r.Method = "GET"
+	}
+	r.RemoteAddr, r.TLS = "127.0.0.1:1", from
+	r.Header.Set("Content-Type", "application/json")
+	m.APIHandler().ServeHTTP(w, r)
+	if err := json.Unmarshal(w.Body.Bytes(), &answer); err != nil || w.Code != status {
+		t.Fatalf("%s %s: got %d, want %d: %s", path, body, w.Code, status, w.Body)
+	}
+	return answer
+}
+
+func leaseBody(grant map[string]any) string { return fmt.Sprintf(`{"lease": %q}`, grant["lease"]) }
+
+func TestAPIAtAnInstanceThatIsNoMember(t *testing.T) {
+	t.Parallel()
+	all := newService(t, "n1").start("n1", "web")
+	for at, other := range map[string]string{"n1": "web", "web": "n1"} {
+		held := leaseBody(askAPI(t, all[at], nil, "acquire", `{"lock": "a"}`, 200))
+		askAPI(t, all[other], nil, "acquire", `{"lock": "a", "wait": "10ms"}`, 409)
+		askAPI(t, all[other], nil, "renew", held, 200)
+		askAPI(t, all[other], nil, "release", held, 200)
+		askAPI(t, all[at], nil, "renew", held, 410)
+	}
+}
+
+func TestAPIDoesNotLendTheRightsOfItsInstance(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"web": {"lock": ["*"], "look": ["*"]}, "lax": {"lock": ["*"], "look": ["*"]},
+		"ada": {"lock": ["b*"], "look": ["b*"], "limits": {"locks": 1}}}`, func(cfg *embed.Config) {
+		if cfg.Standalone = cfg.Name == "n1"; cfg.Name == "lax" {
+			cfg.Authorize = nil
+		}
+	})
+	member, others := g.members["n1"], g.start("web", "lax")
+	ada, eve := connectionOf(t, g.ca, "ada"), connectionOf(t, g.ca, "eve")
+	for _, hidden := range []string{"a1", "a2", "c"} {
+		acquire(t, member, hidden, "host")
+	}
+	for m, other := range map[*embed.Member]*embed.Member{member: others["web"], others["web"]: member} {
+		askAPI(t, m, nil, "acquire", `{"lock": "b"}`, 403)
+		askAPI(t, m, eve, "acquire", `{"lock": "b"}`, 403)
+		askAPI(t, m, ada, "acquire", `{"lock": "d"}`, 403)
+		askAPI(t, m, ada, "locks?lock=c", "", 403)
+		held := leaseBody(askAPI(t, m, ada, "acquire", `{"lock": "b", "ttl": "1h"}`, 200))
+		askAPI(t, m, ada, "acquire", `{"lock": "b2"}`, 429)
+		if page := askAPI(t, m, ada, "locks?limit=1", "", 200); page["next"] != nil || !strings.Contains(fmt.Sprint(page), "lock:b ") {
+			t.Errorf("ada sees %v", page)
+		}
+		askAPI(t, other, ada, "release", held, 421)
+		askAPI(t, m, ada, "renew", held, 200)
+		askAPI(t, m, ada, "release", held, 200)
+	}
+	askAPI(t, others["lax"], eve, "acquire", `{"lock": "b"}`, 403)
+	askAPI(t, others["lax"], eve, "locks", "", 403)
+	if !g.audit.says("refused", "identity=ada", "lock=d") {
+		t.Errorf("the audit log has:\n%s", g.audit)
+	}
+}
+
+func TestAPILeasesWorkAtAllInstancesWithASecret(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, "n1", "n2"), secret.New()
+	s.adjust = func(cfg *embed.Config) {
+		cfg.Secret, cfg.ListenClient = text, "127.0.0.1:0"
+		cfg.Authorize = func(_ context.Context, call access.Call) (access.Rights, error) {
+			return access.Rights{Identity: call.Name(), Lock: []string{"b*"}, Limits: access.Limits{Locks: 1}}, nil
+		}
+	}
+	all := s.start("n1", "n2", "web")
+	ada := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{clientTLS(t, text, "ada").Certificates[0].Leaf}}
+	ada.VerifiedChains = [][]*x509.Certificate{ada.PeerCertificates}
+	for at, other := range map[string]string{"n1": "web", "web": "n1"} {
+		askAPI(t, all[at], nil, "acquire", `{"lock": "b"}`, 403)
+		askAPI(t, all[at], ada, "acquire", `{"lock": "a"}`, 403)
+		held := leaseBody(askAPI(t, all[at], ada, "acquire", `{"lock": "b", "ttl": "1h"}`, 200))
+		askAPI(t, all[other], ada, "acquire", `{"lock": "b2"}`, 429)
+		askAPI(t, all[other], ada, "renew", held, 200)
+		askAPI(t, all[other], ada, "release", held, 200)
+	}
+}
+
+// startWaiting sends a request for the lock "a", and leaves its connection open.
+func startWaiting(tb testing.TB, server *httptest.Server) net.Conn {
+	conn, err := net.Dial("tcp", server.Listener.Addr().String())
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { _ = conn.Close() })
+	const body = `{"lock": "a", "wait": "1h"}`
+	fmt.Fprintf(conn, "POST /v1/acquire HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+	return conn
+}
+
+func TestAPIWaitEndsWithItsConnection(t *testing.T) {
+	t.Parallel()
+	all := newService(t, "n1").start("n1", "web")
+	acquire(t, all["n1"], "a", "host")
+	for _, m := range all {
+		server := httptest.NewServer(m.APIHandler())
+		t.Cleanup(server.Close)
+		conn := startWaiting(t, server)
+		eventually(t, "a waiter", func() bool { return lockInfo(t, m, "a").WaiterCount == 1 })
+		_ = conn.Close()
+		eventually(t, "no waiter", func() bool { return lockInfo(t, m, "a").WaiterCount == 0 })
+	}
+}
+
+func serveAPI(b *testing.B, size int) (*embed.Member, *httptest.Server) {
+	s := newSite(b, names(size)...)
+	s.adjust = func(cfg *embed.Config) { cfg.ListenClient, cfg.TickInterval = "127.0.0.1:0", 0 }
+	members := s.start(names(size)...)
+	m := members[leaderOf(b, members)]
+	server := httptest.NewServer(m.APIHandler())
+	b.Cleanup(server.Close)
+	return m, server
+}
+
+// BenchmarkAPIPairs lets 64 callers acquire and release, in turn over HTTP and with unary gRPC calls.
+func BenchmarkAPIPairs(b *testing.B) {
+	const callers, pairs = 64, 20
+	m, server := serveAPI(b, 3)
+	server.Client().Transport.(*http.Transport).MaxIdleConnsPerHost = callers
+	post := func(path, body string) (answer map[string]any) {
+		res, err := server.Client().Post(server.URL+path, "application/json", strings.NewReader(body))
+		if err != nil {
+			b.Error(err)
+			return nil
+		}
+		defer res.Body.Close()
+		if text, _ := io.ReadAll(res.Body); res.StatusCode != 200 || json.Unmarshal(text, &answer) != nil {
+			b.Errorf("%s: %s", path, text)
+		}
+		return answer
+	}
+	unary, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}, Stream: client.StreamOff})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer unary.Close()
+	round := func(pair func(lock string)) float64 {
+		var running sync.WaitGroup
+		begun := time.Now()
+		for i := range callers {
+			running.Go(func() {
+				for range pairs {
+					pair(fmt.Sprint("lock-", i))
+				}
+			})
+		}
+		running.Wait()
+		return time.Since(begun).Seconds()
+	}
+	var overHTTP, overGRPC float64
+	for b.Loop() {
+		overHTTP += round(func(lock string) { post("/v1/release", leaseBody(post("/v1/acquire", `{"lock": "`+lock+`"}`))) })
+		overGRPC += round(func(lock string) {
+			got, err := unary.Acquire(b.Context(), &client.AcquireRequest{LockID: lock, ClientID: "go"})
+			if err == nil {
+				_, err = unary.Release(b.Context(), &client.ReleaseRequest{LockID: lock, ClientID: "go", Version: got.Lock.Version})
+			}
+			if err != nil {
+				b.Error(err)
+			}
+		})
+	}
+	b.ReportMetric(float64(b.N*callers*pairs)/overHTTP, "pairs/s")
+	b.ReportMetric(overGRPC/overHTTP, "http/grpc")
+}
+
+// BenchmarkAPIWaiter measures the heap and the stacks of a waiting request with its connection.
+func BenchmarkAPIWaiter(b *testing.B) {
+	const waiters = 500
+	m, server := serveAPI(b, 1)
+	acquire(b, m, "a", "host")
+	used := func() float64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return float64(stats.HeapAlloc + stats.StackInuse)
+	}
+	before := used()
+	for range waiters {
+		startWaiting(b, server)
+	}
+	eventually(b, "all wait", func() bool { return lockInfo(b, m, "a").WaiterCount == waiters })
+	b.ReportMetric((used()-before)/waiters/1024, "KiB/waiter")
+	b.ReportMetric(0, "ns/op")
+}

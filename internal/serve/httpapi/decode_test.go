@@ -1,0 +1,30 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"testing"
+)
+
+// What the decoder accepts must mean the same to encoding/json.
+func FuzzDecode(f *testing.F) {
+	f.Add(`{"lock": "a", "ttl": "30s", "wait": "1s", "priority": -1, "metadata": {"a": "b"}, "shared": false, "permits": 1, "limit": 2}`)
+	f.Add(leaseOf(object{"lease": lease{Lock: "a", Client: clientPrefix, Token: 1}}))
+	f.Add("prefix=a&after=b&limit=5")
+	f.Fuzz(func(t *testing.T, text string) {
+		var plain struct{ Lock, Lease string }
+		err := json.Unmarshal([]byte(text), &plain)
+		if ask, p := decodeAcquire([]byte(text)); p != nil {
+			if p.Status != 400 || p.Detail == "" || len(p.Detail) > 1024 {
+				t.Errorf("refused with %+v", p)
+			}
+		} else if err != nil || ask.LockID != plain.Lock || ask.LockID == "" || ask.TTL < 0 || ask.Weight > ask.Limit {
+			t.Errorf("accepted as %+v", ask)
+		}
+		if l, p := decodeLease([]byte(text)); p == nil && (err != nil || l.String() != plain.Lease) {
+			t.Errorf("accepted as %#v", l)
+		}
+		if _, list, _ := decodeQuery(text); list != nil && (list.Limit < 1 || list.Limit > maxPage) {
+			t.Errorf("accepted as %+v", list)
+		}
+	})
+}

@@ -107,6 +107,10 @@ lint-size:
 lint-shell:
 	shellcheck .ci/run scripts/*.sh
 
+.PHONY: lint-examples
+lint-examples: ## ruff, mypy, Biome and tsc for the Python and JavaScript examples (needs python3 and npm)
+	scripts/lint-examples.sh
+
 .PHONY: lint-workflows
 lint-workflows:
 	$(GO) run $(ACTIONLINT) .github/workflows/*.yml

@@ -1,0 +1,2 @@
+// Package http has clients of the HTTP API for Python, Node.js and curl. docs/http.md explains them.
+package http

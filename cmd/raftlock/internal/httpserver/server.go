@@ -32,7 +32,7 @@ func Listen(flag, addr string, secure *tls.Config, maxHeaders int, handler http.
 // takes as many as the client port. memory is the member's, or 0.
 func ListenAPI(flag, addr string, secure *tls.Config, memory int64, handler http.Handler, log *slog.Logger) (stop func(), err error) {
 	return listen(flag, addr, secure, MaxProbeHeaders, handler, log, func(l net.Listener, log *slog.Logger) *connlimit.Listener {
-		return connlimit.New(l, log).GroupByHost()
+		return connlimit.New(l, log).Within(memory).GroupByHost()
 	})
 }
 

@@ -3,12 +3,14 @@ package schedule
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 )
 
 func TestPanicIsAFailedRun(t *testing.T) {
@@ -22,6 +24,24 @@ func TestPanicIsAFailedRun(t *testing.T) {
 			}
 		})
 	}
+}
+
+type loggingClient struct {
+	client.RaftLockClient
+	log testlog.Buffer
+}
+
+func (c *loggingClient) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(&c.log, nil)) }
+
+func TestPanicIsLoggedWithItsStack(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		c := &loggingClient{RaftLockClient: f.Client()}
+		f.start(c, "* * * * *", firstTime(func(context.Context) error { panic("boom") }))
+		f.wantRuns(90*time.Second, "00:01 00:01")
+		if log := c.log.String(); !strings.Contains(log, "panic: boom") || !strings.Contains(log, "attempt_test.go") {
+			f.Errorf("the log is %s", log)
+		}
+	})
 }
 
 func TestInterruptedRunIsRepeatedAfterTheNextIsDue(t *testing.T) {

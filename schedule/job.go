@@ -174,7 +174,11 @@ func (j *job) report(due time.Time, err error) {
 	case due.IsZero():
 		logs.Logger().Warn("cannot use the record of a scheduled job; trying again", "job", j.name, "error", err)
 	default:
-		logs.Logger().Warn("a run of a scheduled job has failed", "job", j.name, "due", due, "error", err)
+		log := logs.Logger()
+		if p, ok := err.(*PanicError); ok && p != nil { // errors.As would panic at a typed nil
+			log = log.With("stack", string(p.Stack))
+		}
+		log.Warn("a run of a scheduled job has failed", "job", j.name, "due", due, "error", err)
 	}
 }
 

@@ -41,6 +41,7 @@ func WithLocation(location *time.Location) Option { return func(o *options) { o.
 // OnError has Run call report for each run that fails on this instance, or loses its lock.
 // If the job's record cannot be read or written, due is zero, and Run tries again.
 // Run waits for report. The default logs a warning, if the client has a logger.
+// A panic is a *PanicError, and that warning has its stack.
 func OnError(report func(due time.Time, err error)) Option {
 	return func(o *options) { o.onError = report }
 }

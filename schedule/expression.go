@@ -9,6 +9,7 @@ import (
 
 	cron "github.com/netresearch/go-cron"
 
+	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
@@ -31,7 +32,7 @@ func parseExpression(text string, location *time.Location) (*expression, error) 
 	text = strings.Join(words, " ")
 	e := &expression{text: jobrecord.Text(text + " (" + location.String() + ")"), location: location}
 	if interval, ok := strings.CutPrefix(text, "@every "); ok {
-		d, err := time.ParseDuration(interval)
+		d, err := parse.Duration(interval)
 		if err != nil || d <= 0 || d%time.Second != 0 {
 			return nil, fmt.Errorf("the interval %q must be a positive number of whole seconds, such as 90s or 5m", interval)
 		}

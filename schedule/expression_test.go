@@ -10,6 +10,7 @@ func TestDueTimes(t *testing.T) {
 	const layout = "2006-01-02T15:04Z07:00"
 	for _, c := range []struct{ name, text, zone, times string }{
 		{"interval", "@every 5m", "UTC", "2026-01-01T00:03Z 2026-01-01T00:05Z 2026-01-01T00:10Z"},
+		{"interval in days", "@every 1d", "UTC", "2026-01-01T00:03Z 2026-01-02T00:00Z 2026-01-03T00:00Z"},
 		{"half-hour zone", "@hourly", "Asia/Kolkata", "2026-01-01T00:00Z 2026-01-01T06:00+05:30"},
 		{"either day", "0 0 13 * FRI", "UTC", "2026-01-08T00:00Z 2026-01-09T00:00Z 2026-01-13T00:00Z"},
 		{"leap day", "0 0 29 2 *", "UTC", "2096-02-29T00:00Z 2104-02-29T00:00Z"},

@@ -70,3 +70,11 @@ func TestModuleCanBeInstalledByVersion(t *testing.T) {
 		t.Errorf("go.mod has the directive %s", found)
 	}
 }
+
+// A user's go get ignores the replace directive of gocronlock, and fetches the version that it requires.
+func TestGocronlockRequiresNoPlaceholderVersion(t *testing.T) {
+	placeholder := regexp.MustCompile(regexp.QuoteMeta(module) + ` v0\.0\.0(\s|-00010101)`)
+	if found := placeholder.FindString(readText(t, "schedule/gocronlock/go.mod")); found != "" {
+		t.Errorf("schedule/gocronlock/go.mod requires %q: name a published version", found)
+	}
+}

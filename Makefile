@@ -50,7 +50,7 @@ test-modules:
 	$(GO) -C $(STRANGER) test -vet=off ./...
 
 .PHONY: stores
-stores: ## run docs/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
+stores: ## run docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
 	$(GO) -C $(SQLROW) test -vet=off -run TestPublishedRecipes . -servers
 
 .PHONY: long
@@ -166,7 +166,7 @@ bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare
-compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/benchmarks.md (6 minutes; ARGS=flags)
+compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (6 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
 # It starts no system, so CI can run it beside other tests. compare-check finds its results in Go's cache.
@@ -177,7 +177,7 @@ compare-build: ## compile and vet the module bench
 	$(GO) -C bench vet ./...
 
 .PHONY: compare-check
-compare-check: compare-build ## test the module bench: a short make compare, and the programs of docs/migration.md
+compare-check: compare-build ## test the module bench: a short make compare, and the programs of docs/guides/migration.md
 	$(GO) -C bench test -vet=off
 
 .PHONY: fuzz

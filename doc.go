@@ -44,7 +44,7 @@
 // of this package, catches signals, writes to a standard stream, or leaves a
 // goroutine behind; it keeps no global state, so that any number of members may
 // share a process. What ends a member shows in Node.Done and Node.Err.
-// docs/linking.md lists the names that an import registers globally.
+// docs/reference/linking.md lists the names that an import registers globally.
 //
 // # What it refuses
 //
@@ -70,6 +70,6 @@
 // network. The table (statemachine*.go and waitqueue.go) uses no clock, no I/O, no goroutine
 // and no configuration. So all members that apply the same log have the same table.
 //
-// docs/locktable.md specifies the table. docs/design.md says how it all works.
-// docs/guarantees.md names the tests of each promise.
+// docs/internals/locktable.md specifies the table. docs/design.md says how it all works.
+// docs/reference/guarantees.md names the tests of each promise.
 package raftlock

@@ -13,5 +13,5 @@
 //		return access.Rights{Identity: tenant, Lock: []string{tenant + "/*"}}, err
 //	}
 //
-// docs/security.md explains the verbs, the limits and the policy file.
+// docs/guides/security.md explains the verbs, the limits and the policy file.
 package access

@@ -5,7 +5,7 @@
 //	go run . -targets follower,failover -profiles /tmp/profiles
 //
 // It is a module of its own, so that raftlock does not depend on the other systems.
-// docs/benchmarks.md says how it measures.
+// docs/reference/benchmarks.md says how it measures.
 package main
 
 import (
@@ -44,7 +44,7 @@ func run(ctx context.Context) (err error) {
 	flag.IntVar(&p.rounds, "rounds", 5, "how often a figure for a target is measured; the others skip every second round")
 	flag.DurationVar(&p.duration, "duration", 2*time.Second, "how long one measurement for a target takes; the others take a fifth")
 	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; it must be on a real disk")
-	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has benchmarks.md")
+	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has reference/benchmarks.md and pictures/")
 	flag.StringVar(&p.profiles, "profiles", "", "write a CPU profile of each measurement into this `directory`")
 	profile := flag.String("cpuprofile", "", "write a CPU profile of the whole run to this `file`")
 	flag.Parse()

@@ -22,7 +22,7 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
-// These three are the programs of docs/migration.md. TestEveryCodeBlockIsRun compares them with the page.
+// These three are the programs of docs/guides/migration.md. TestEveryCodeBlockIsRun compares them with the page.
 
 func withRedis(ctx context.Context, rdb *redis.Client, work func(context.Context) error) error {
 	retry := &redislock.Options{RetryStrategy: redislock.LinearBackoff(100 * time.Millisecond)}
@@ -102,13 +102,13 @@ func TestConsulProgramOfMigration(t *testing.T) {
 }
 
 func TestMigrationNamesTheTestedVersions(t *testing.T) {
-	page, modules := readFile(t, "../docs/migration.md"), readFile(t, "go.mod")
+	page, modules := readFile(t, "../docs/guides/migration.md"), readFile(t, "go.mod")
 	for name, module := range map[string]string{
 		"redislock": "github.com/bsm/redislock", "etcd": "go.etcd.io/etcd/client/v3", "Consul's API": "github.com/hashicorp/consul/api",
 	} {
 		m := regexp.MustCompile(module + ` (v\S+)`).FindStringSubmatch(modules)
 		if m == nil || !strings.Contains(page, name+" "+m[1]) {
-			t.Errorf("docs/migration.md does not name the version of %s in go.mod", module)
+			t.Errorf("docs/guides/migration.md does not name the version of %s in go.mod", module)
 		}
 	}
 }

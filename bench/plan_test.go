@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -17,17 +16,14 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	docs, data := t.TempDir(), t.TempDir()
-	if err := os.WriteFile(filepath.Join(docs, "benchmarks.md"), []byte(readFile(t, "../docs/benchmarks.md")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	docs, data := copyOfDocs(t), t.TempDir()
 	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms", docs, data)
 	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
 	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
 	if out, err := compare.CombinedOutput(); err != nil {
 		t.Fatalf("make compare: %v\n%s", err, out)
 	}
-	page := readFile(t, docs, "benchmarks.md")
+	page := readFile(t, docs, "reference/benchmarks.md")
 	wantAll(t, page, "1 × 20ms", "p50 / p99", "| hand-overs", "| failover")
 	if readFile(t, docs, "do-pairs-4-round1.pprof") == "" {
 		t.Error("the profile is empty")
@@ -41,8 +37,8 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.label) + ` +(\| +[0-9.]+k? ±0% ){3}\|`).MatchString(page) {
 			t.Errorf("%s does not have three rates in:\n%s", s.label, page)
 		}
-		wantAll(t, readFile(t, docs, "bench-bars.svg"), s.label)
-		wantAll(t, readFile(t, docs, "bench-curves.svg"), s.label)
+		wantAll(t, readFile(t, docs, "pictures/bench-bars.svg"), s.label)
+		wantAll(t, readFile(t, docs, "pictures/bench-curves.svg"), s.label)
 	}
 	if left, err := os.ReadDir(data); err != nil || len(left) > 0 {
 		t.Errorf("the run left %v behind (error: %v)", left, err)

@@ -236,9 +236,9 @@ func table(rows [][]string) string {
 	return strings.Join(lines, "|\n") + "|\n"
 }
 
-// writeDocs replaces the tables in benchmarks.md, and the charts beside it.
+// writeDocs replaces the tables in benchmarks.md, and the charts in pictures/.
 func (r *report) writeDocs(dir string) error {
-	name := filepath.Join(dir, "benchmarks.md")
+	name := filepath.Join(dir, "reference/benchmarks.md")
 	page, err := os.ReadFile(name)
 	if err != nil {
 		return err
@@ -249,9 +249,9 @@ func (r *report) writeDocs(dir string) error {
 		return fmt.Errorf("%s needs the line %s, and below it %s", name, beginMarker, endMarker)
 	}
 	for file, text := range map[string]string{
-		"benchmarks.md":    before + beginMarker + "\n\n" + r.summary() + "\n" + endMarker + after,
-		"bench-bars.svg":   r.bars(),
-		"bench-curves.svg": r.curves(),
+		"reference/benchmarks.md":   before + beginMarker + "\n\n" + r.summary() + "\n" + endMarker + after,
+		"pictures/bench-bars.svg":   r.bars(),
+		"pictures/bench-curves.svg": r.curves(),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {
 			return err

@@ -76,21 +76,31 @@ func readFile(t *testing.T, path ...string) string {
 }
 
 func TestWriteDocsReplacesOnlyTheTables(t *testing.T) {
-	page, dir, r := readFile(t, "../docs/benchmarks.md"), t.TempDir(), example()
-	if err := os.WriteFile(filepath.Join(dir, "benchmarks.md"), []byte(page), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	page, dir, r := readFile(t, "../docs/reference/benchmarks.md"), copyOfDocs(t), example()
 	if err := r.writeDocs(dir); err != nil {
 		t.Fatal(err)
 	}
 	want := page[:strings.Index(page, beginMarker)] + beginMarker + "\n\n" + r.summary() + "\n" + page[strings.Index(page, endMarker):]
-	if got := readFile(t, dir, "benchmarks.md"); got != want {
+	if got := readFile(t, dir, "reference/benchmarks.md"); got != want {
 		t.Errorf("the page is:\n%s\nwant:\n%s", got, want)
 	}
-	for _, name := range []string{"bench-bars.svg", "bench-curves.svg"} {
+	for _, name := range []string{"pictures/bench-bars.svg", "pictures/bench-curves.svg"} {
 		wantAll(t, page, "]("+name+")")
 		if err := xml.Unmarshal([]byte(readFile(t, dir, name)), new(struct{})); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// copyOfDocs returns a directory with the reference pages, and an empty folder for the charts.
+func copyOfDocs(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(filepath.Join(dir, "reference"), os.DirFS("../docs/reference")); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(filepath.Join(dir, "pictures"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/monitoring.md says what to do about each one.
+# Alerts for Prometheus. docs/guides/monitoring.md says what to do about each one.
 # They assume one job for each cluster. Test them: promtool test rules alerts_test.yml
 groups:
   - name: raftlock

@@ -1,4 +1,4 @@
-# Runs raftlock recover on one volume. Follow "Most volumes are lost" in docs/deployment.md.
+# Runs raftlock recover on one volume. Follow "Most volumes are lost" in docs/guides/deployment.md.
 apiVersion: batch/v1
 kind: Job
 metadata:

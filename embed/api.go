@@ -11,7 +11,7 @@ import (
 )
 
 // APIHandler serves locks over HTTP and JSON, for programs in other languages. Mount it at
-// /v1/, or elsewhere with http.StripPrefix. docs/http.md describes the requests.
+// /v1/, or elsewhere with http.StripPrefix. docs/guides/http.md describes the requests.
 //
 // It has the rules of StatusHandler for TLS and for callers from other machines. Authorize,
 // Audit and the metrics see each request as the gRPC call of the same name. Interceptors in

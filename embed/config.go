@@ -56,7 +56,7 @@ type Config struct {
 	// member's address can take its place.
 	Readmit bool
 
-	// Secret replaces all certificate files; see docs/secret.md. Make it with `raftlock secret`.
+	// Secret replaces all certificate files; see docs/guides/secret.md. Make it with `raftlock secret`.
 	// Both ports then require TLS 1.3 and a certificate. Authorize does not apply to callers
 	// that have the secret. To rotate it, give several, separated by commas: the first one
 	// signs, and all are trusted.
@@ -164,7 +164,7 @@ type Config struct {
 	// time in a lock's queue. Default 30 s, at least 10 ms.
 	RequestTimeout time.Duration
 	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
-	// of Limits and Snapshots, and the room for clients: see "Memory" in docs/operations.md.
+	// of Limits and Snapshots, and the room for clients: see "Memory" in docs/guides/operations.md.
 	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
 	// double the figure. Zero keeps the defaults, which need several GiB.
 	Memory int64

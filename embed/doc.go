@@ -24,6 +24,6 @@
 //
 // A process may run any number of members. The package sets no signal handler,
 // and writes to no standard stream. But it links etcd's write-ahead log, which registers
-// Prometheus collectors and protobuf files globally. docs/linking.md lists them, and has the
+// Prometheus collectors and protobuf files globally. docs/reference/linking.md lists them, and has the
 // remedy for the panic `proto: file "auth.proto" is already registered`.
 package embed

@@ -13,7 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
-// startWithPolicy is the program of docs/security.md.
+// startWithPolicy is the program of docs/guides/security.md.
 func startWithPolicy(ctx context.Context, cfg embed.Config, logger, audit *slog.Logger) (*embed.Member, error) {
 	policy, err := access.OpenPolicy("policy.json")
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/prommetrics"
 )
 
-// startInstance is the program of docs/first-steps.md.
+// startInstance is the program of docs/guides/first-steps.md.
 func startInstance(ctx context.Context, name, dir, list, peerAddr, clientAddr string, files embed.TLSFiles) (*embed.Member, error) {
 	members, err := embed.ParseCluster(list) // "n1=10.0.0.1:7101,n2=10.0.0.2:7101,n3=10.0.0.3:7101"
 	if err != nil {

@@ -17,7 +17,7 @@ const (
 	sampleInterval = 500 * time.Millisecond
 	// The scheduling delay is the median of delaySamples, so a single pause does not count.
 	delaySamples = 9
-	// From busyDelay on, a member warns. See "A busy host" in docs/operations.md.
+	// From busyDelay on, a member warns. See "A busy host" in docs/guides/operations.md.
 	busyDelay = 200 * time.Millisecond
 	// Below lowDisk, a member warns. That is room for the log between two snapshots, four times over.
 	lowDisk = 256 << 20

@@ -13,5 +13,5 @@
 // Runs hold a lock, so they do not overlap. But a lock cannot stop a paused process. So send
 // the token with every read and write: see package fence.
 //
-// docs/jobs.md has all rules.
+// docs/guides/jobs.md has all rules.
 package schedule

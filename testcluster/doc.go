@@ -82,5 +82,5 @@
 //
 // Call t.Run and t.Parallel outside the bubble. A test that hangs there usually waits for
 // a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints.
-// docs/first-steps.md has a first test.
+// docs/guides/first-steps.md has a first test.
 package testcluster

@@ -17,7 +17,7 @@
 //	raftlock version                 the version of this build
 //	raftlock help                    all of it
 //
-// --help describes every command. docs/command.md has the exit codes, and
+// --help describes every command. docs/reference/command.md has the exit codes, and
 // what the watchdog of lock promises. Exit code 0 means that what was asked for
 // is done, 64 that the command line makes no sense, 69 that no cluster can be
 // reached, 130 an interrupt; otherwise it is 1, but for lock, which exits as its

@@ -18,17 +18,17 @@ import (
 
 var crontab = regexp.MustCompile(`(?m)^0 2 \* \* \*  raftlock (once .* -- \./report)$`)
 
-// The line for the crontab in docs/recipes.md, on three machines at once, runs the report
+// The line for the crontab in docs/guides/recipes.md, on three machines at once, runs the report
 // once. No machine prints anything: cron would mail it.
 func TestCrontabRecipe(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/recipes.md")
+	page, err := os.ReadFile("../../docs/guides/recipes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	line := crontab.FindSubmatch(page)
 	if line == nil {
-		t.Fatal("docs/recipes.md has no such line")
+		t.Fatal("docs/guides/recipes.md has no such line")
 	}
 	f, dir := newFleet(t, 3, nil), t.TempDir()
 	// A link, because a script that was just written may be "busy" while other tests fork.
@@ -145,13 +145,13 @@ func TestLongDeploymentPage(t *testing.T) {
 	if version, _ := exec.Command("openssl", "version").Output(); !strings.HasPrefix(string(version), "OpenSSL 3") {
 		t.Skip("needs OpenSSL 3")
 	}
-	blocks := shellBlocks(t, "../../docs/deployment.md")
+	blocks := shellBlocks(t, "../../docs/guides/deployment.md")
 	if len(blocks) != len(afterBlock)+1 {
 		t.Fatalf("the page has %d shell blocks, and the test knows %d", len(blocks), len(afterBlock)+1)
 	}
 	contrib, err := filepath.Abs("../../contrib")
 	noError(t, err)
-	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocks(t, "../../docs/security.md")[0]
+	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocks(t, "../../docs/guides/security.md")[0]
 
 	t.Run("Kubernetes", func(t *testing.T) {
 		t.Parallel()
@@ -183,7 +183,7 @@ func TestLongDeploymentPage(t *testing.T) {
 	})
 }
 
-// machines makes three directories look like the machines of docs/disasters.md. It starts
+// machines makes three directories look like the machines of docs/guides/disasters.md. It starts
 // a cluster, and notes a token.
 const machines = `
 export RAFTLOCK_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
@@ -235,7 +235,7 @@ var disasters = map[string]string{
 func TestLongDisastersPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/disasters.md")
+	page, err := os.ReadFile("../../docs/guides/disasters.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,7 +293,7 @@ func runScript(t *testing.T, script string) {
 	}
 }
 
-// workdir is a directory in which the shell lines of docs/recipes.md can run.
+// workdir is a directory in which the shell lines of docs/guides/recipes.md can run.
 type workdir struct {
 	*fleet
 	dir string
@@ -329,13 +329,13 @@ func (k workdir) log() string {
 }
 
 func shellRecipes(t *testing.T) (nightly, deploy, script string) {
-	page, err := os.ReadFile("../../docs/recipes.md")
+	page, err := os.ReadFile("../../docs/guides/recipes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 3 {
-		t.Fatalf("docs/recipes.md has %d shell programs, and 3 have a test", len(blocks))
+		t.Fatalf("docs/guides/recipes.md has %d shell programs, and 3 have a test", len(blocks))
 	}
 	return strings.TrimPrefix(blocks[0][1], "0 2 * * *"), blocks[1][1], blocks[2][1]
 }
@@ -383,10 +383,10 @@ func TestShellRecipes(t *testing.T) {
 	}
 }
 
-// securityScript is all commands of docs/security.md, for three members on this machine.
+// securityScript is all commands of docs/guides/security.md, for three members on this machine.
 func securityScript(t *testing.T) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/security.md")
+	page, err := os.ReadFile("../../docs/guides/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func TestPagesNameCommandsAndFlagsThatExist(t *testing.T) {
 	root := rootCommand()
 	quoted, flags := regexp.MustCompile("`((?:raftlock |--)[^`\n]*)`"), regexp.MustCompile(`--([a-z][a-z-]*)`)
 	foreign := map[string]bool{"help": true, "no-block": true} // of cobra and systemctl
-	for _, name := range strings.Fields("command deployment disasters first-steps migration monitoring operations recipes security tokens troubleshooting") {
+	for _, name := range strings.Fields("reference/command guides/deployment guides/disasters guides/first-steps guides/migration guides/monitoring guides/operations guides/recipes guides/security guides/tokens guides/troubleshooting") {
 		page, err := os.ReadFile("../../docs/" + name + ".md")
 		noError(t, err)
 		for _, quote := range quoted.FindAllStringSubmatch(string(page), -1) {

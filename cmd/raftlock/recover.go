@@ -50,7 +50,7 @@ func recoverCommand() *cobra.Command {
 and run it on ONE of them. Then start all as usual, the others with empty directories.
 
 Holders that this member knows keep their locks. It may not know all of them. So the
-new cluster grants nothing for --pause. docs/disasters.md has the steps.
+new cluster grants nothing for --pause. docs/guides/disasters.md has the steps.
 
 If the command is interrupted, run it again.`,
 		Example: "  raftlock recover --data-dir /var/lib/raftlock --dry-run\n  raftlock recover --data-dir /var/lib/raftlock --pause 30s",

@@ -26,7 +26,7 @@ func restoreCommand() *cobra.Command {
 and run it on ONE of them. Then start all as usual, the others with empty directories.
 
 The new cluster grants nothing for --pause, and its tokens are greater than all
-before. docs/disasters.md has the steps.
+before. docs/guides/disasters.md has the steps.
 
 If the command is interrupted, run it again before you start any member.`,
 		Example: "  raftlock restore --from locks.backup --name n1 --data-dir /var/lib/raftlock --pause 30s",

@@ -178,14 +178,14 @@ func TestEveryAlertIsTestedAndExplained(t *testing.T) {
 		noError(t, err)
 		return string(text)
 	}
-	rules, tests, page := read("contrib/alerts.yml"), read("contrib/alerts_test.yml"), read("docs/monitoring.md")
+	rules, tests, page := read("contrib/alerts.yml"), read("contrib/alerts_test.yml"), read("docs/guides/monitoring.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	if explained := strings.Count(page, "\n| `Raftlock"); len(alerts) == 0 || len(alerts) != explained {
 		t.Errorf("%d alerts, and %d are explained", len(alerts), explained)
 	}
 	for _, m := range alerts {
 		if !strings.Contains(tests, "alertname: "+m[1]+"\n") || !regexp.MustCompile("\n\\| `"+m[1]+"` \\| [^|]").MatchString(page) {
-			t.Errorf("%s lacks a test, or a row in docs/monitoring.md", m[1])
+			t.Errorf("%s lacks a test, or a row in docs/guides/monitoring.md", m[1])
 		}
 	}
 	for _, name := range regexp.MustCompile(`raftlock_\w+`).FindAllString(rules, -1) {

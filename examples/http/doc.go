@@ -1,2 +1,2 @@
-// Package http has clients of the HTTP API for Python, Node.js and curl. docs/http.md explains them.
+// Package http has clients of the HTTP API for Python, Node.js and curl. docs/guides/http.md explains them.
 package http

@@ -1,4 +1,4 @@
-// Package recipes has the programs of docs/recipes.md. Its tests run each of them on
+// Package recipes has the programs of docs/guides/recipes.md. Its tests run each of them on
 // several instances.
 package recipes
 

@@ -17,7 +17,7 @@ import (
 // Each Go program of the page is one of this package. The tests of its shell lines are
 // in cmd/raftlock.
 func TestPageShowsThesePrograms(t *testing.T) {
-	page, err := os.ReadFile("../../docs/recipes.md")
+	page, err := os.ReadFile("../../docs/guides/recipes.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// serve is the service that docs/first-steps.md tests. It works until it is told to stop.
+// serve is the service that docs/guides/first-steps.md tests. It works until it is told to stop.
 func serve(ctx context.Context, locks client.RaftLockClient) error {
 	return client.Do(ctx, locks, "invoices", func(ctx context.Context, _ int64) error {
 		<-ctx.Done()

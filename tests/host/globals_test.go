@@ -25,7 +25,7 @@ import (
 	_ "github.com/raftlock/raftlock/prommetrics"
 )
 
-const page = "../../docs/linking.md"
+const page = "../../docs/reference/linking.md"
 
 // With HOST_PROTO, this program registers a file of that path, as generated code does.
 func init() {

@@ -74,17 +74,16 @@ func TestReadmeGetsAPackage(t *testing.T) {
 }
 
 // documents returns the names of the Markdown files in the root and in docs.
-func documents(t *testing.T) []string {
+func documents(t *testing.T) (all []string) {
 	t.Helper()
-	root, err := filepath.Glob("*.md")
-	if err != nil {
-		t.Fatal(err)
+	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
+		names, err := fs.Glob(os.DirFS("."), pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, names...)
 	}
-	docs, err := fs.Glob(os.DirFS("."), "docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return append(root, docs...)
+	return all
 }
 
 var (
@@ -185,18 +184,18 @@ var (
 )
 
 // TestTroubleshootingMentions checks that the code has each error and log line in the
-// first column of docs/troubleshooting.md. An ellipsis stands for a part that varies.
+// first column of docs/guides/troubleshooting.md. An ellipsis stands for a part that varies.
 func TestTroubleshootingMentions(t *testing.T) {
 	literals := productStrings(t)
-	cells := quotedCell.FindAllStringSubmatch(readText(t, "docs/troubleshooting.md"), -1)
+	cells := quotedCell.FindAllStringSubmatch(readText(t, "docs/guides/troubleshooting.md"), -1)
 	if len(cells) == 0 {
-		t.Fatal("docs/troubleshooting.md quotes nothing")
+		t.Fatal("docs/guides/troubleshooting.md quotes nothing")
 	}
 	for _, cell := range cells {
 		for _, quote := range quotedText.FindAllStringSubmatch(cell[1], -1) {
 			for part := range strings.SplitSeq(quote[1], "…") {
 				if !strings.Contains(literals, strings.TrimSpace(part)) {
-					t.Errorf("docs/troubleshooting.md quotes %q, but no string in the code has %q", quote[1], part)
+					t.Errorf("docs/guides/troubleshooting.md quotes %q, but no string in the code has %q", quote[1], part)
 				}
 			}
 		}
@@ -208,7 +207,7 @@ var (
 	testDecl     = regexp.MustCompile(`(?m)^func (Test[A-Za-z0-9]+)\(t \*testing\.T\) \{(?: //.*)?\n((?:\t.*\n|\n)*)`)
 )
 
-// TestContractNamesTests holds docs/contract*.md and docs/guarantees.md: every
+// TestContractNamesTests holds docs/reference/contract*.md and docs/reference/guarantees.md: every
 // sentence of a table has a test, the tests exist, and those that are marked run at
 // every place.
 func TestContractNamesTests(t *testing.T) {
@@ -225,11 +224,11 @@ func TestContractNamesTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages, err := filepath.Glob("docs/contract*.md")
+	pages, err := filepath.Glob("docs/reference/contract*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages of the contract: %v", err)
 	}
-	text := readText(t, "docs/guarantees.md")
+	text := readText(t, "docs/reference/guarantees.md")
 	for _, page := range pages {
 		text += readText(t, page)
 	}

@@ -110,7 +110,7 @@ func compile(root, system, arch string) ([]byte, error) {
 
 // documents are all that an archive has besides the program.
 func documents(root string, info *buildinfo.BuildInfo) ([]file, error) {
-	files, err := collect(root, "", "LICENSE", "README.md", "CHANGELOG.md", "docs/*", "contrib/*", "pb/*.proto")
+	files, err := collect(root, "", "LICENSE", "README.md", "CHANGELOG.md", "docs/*.md", "docs/*/*", "contrib/*", "pb/*.proto")
 	if err != nil {
 		return nil, err
 	}

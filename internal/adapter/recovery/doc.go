@@ -19,5 +19,5 @@
 // only peers that it has dialed. If its roster names no running member of the new cluster, it
 // only logs a warning. With a majority of its old roster, it may then still grant locks.
 //
-// docs/disasters.md is the page for operators.
+// docs/guides/disasters.md is the page for operators.
 package recovery

@@ -28,7 +28,7 @@ func (o obstacle) Unwrap() error { return errNotYet }
 
 func (o obstacle) Error() string {
 	return "the first start waits for the right data directories: " + o.what +
-		"; empty all data directories if no member has ever served, or see docs/disasters.md"
+		"; empty all data directories if no member has ever served, or see docs/guides/disasters.md"
 }
 
 // Obstacle says why the first start cannot go on although the others answer; "" if it can.

@@ -313,14 +313,14 @@ var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost
 func diskLostRemedy(name string) string {
 	return fmt.Sprintf("put that directory back, or call ReplaceMember(%q) at a member that runs "+
 		"(raftlock member replace %s) and start this one again, with an empty data directory; "+
-		"if most disks are lost, use raftlock recover instead (docs/disasters.md)", name, name)
+		"if most disks are lost, use raftlock recover instead (docs/guides/disasters.md)", name, name)
 }
 
 // anotherDirectory says of the first start that a disk was lost in it, see isVoid.
 func anotherDirectory(name string) string {
 	return fmt.Sprintf("member %q has another data directory than when this first start began; the first start begins anew by itself "+
 		"when all members are up; if it does not, more than half of the directories are other ones: "+
-		"empty all data directories if no member has ever served, or see docs/disasters.md", name)
+		"empty all data directories if no member has ever served, or see docs/guides/disasters.md", name)
 }
 
 // Answer is the hello that answers theirs, and the error that its refusal says.

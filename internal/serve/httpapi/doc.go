@@ -1,4 +1,4 @@
-// Package httpapi serves locks over HTTP and JSON. docs/openapi.json describes the requests.
+// Package httpapi serves locks over HTTP and JSON. docs/reference/openapi.json describes the requests.
 //
 //	handler := &httpapi.Handler{Service: service, Identify: identify}
 //

@@ -98,7 +98,7 @@ func (a *api) want(status, member int, path, body string, headers ...string) obj
 }
 
 func (a *api) schema(pointer string) *jsonschema.Schema {
-	return a.spec.MustCompile("../../../docs/openapi.json#/" + pointer)
+	return a.spec.MustCompile("../../../docs/reference/openapi.json#/" + pointer)
 }
 
 func (a *api) conforms(pointer, body string) (value object) {

@@ -6,5 +6,5 @@
 //	locks := localclient.New(cfg).NewClient()
 //
 // answers.go makes the results and errors that callers see. The sentences of those errors
-// are in client/errors.go and in package failure. docs/contract.md says what each call means.
+// are in client/errors.go and in package failure. docs/reference/contract.md says what each call means.
 package localclient

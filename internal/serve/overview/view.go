@@ -9,7 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// View is a cluster at one moment. The page serves it as JSON (docs/monitoring.md).
+// View is a cluster at one moment. The page serves it as JSON (docs/guides/monitoring.md).
 type View struct {
 	// State is the most severe level among the findings, or OK.
 	State    Level     `json:"state"`

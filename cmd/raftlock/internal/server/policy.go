@@ -24,7 +24,7 @@ type policyFlags struct {
 
 func (g *policyFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&g.policy, "policy", "", "JSON `file` that says which client may do what (docs/security.md); changes apply within a second")
+	f.StringVar(&g.policy, "policy", "", "JSON `file` that says which client may do what (docs/guides/security.md); changes apply within a second")
 	f.BoolVar(&g.noPolicy, "no-policy", false, "let clients of other machines take, see and force every lock, and change the members (see --allow-member-changes)")
 	f.StringVar(&g.audit, "audit-log", "", "`file` to append forced releases, changes and refusals to, as JSON; default: standard error")
 	flags.FromEnvironment(cmd, "policy", "no-policy", "audit-log")

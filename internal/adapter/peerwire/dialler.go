@@ -117,7 +117,7 @@ func dialConfig(config *tls.Config, addr string) *tls.Config {
 	}
 	// Members can share a ServerName. A session of one would show its certificate at another.
 	config.ClientSessionCache = nil
-	config.NextProtos = []string{alpn} // the acceptor could prefer any other
+	config.NextProtos = []string{alpn, peerMark} // the acceptor could prefer any other
 	return config
 }
 

@@ -39,6 +39,9 @@ type Config struct {
 	// MaxUntrusted returns how many connections may be open that are not trusted yet. It is
 	// asked for each new one. With nil, only the limit on all connections applies.
 	MaxUntrusted func() int
+
+	// MaxAccepted replaces the limit on all accepted connections, unless it is 0.
+	MaxAccepted int
 	// Logger is told of connections that are refused and of a listener that
 	// fails; nil means nobody is.
 	Logger *slog.Logger
@@ -123,6 +126,7 @@ func newTransport(cfg Config, limits limits) (*Transport, error) {
 
 func build(cfg Config, limits limits) *Transport {
 	limits.untrusted, limits.strangers = cfg.UntrustedBytes, cfg.MaxUntrusted
+	limits.accepted = cmp.Or(cfg.MaxAccepted, limits.accepted)
 	t := &Transport{listener: cfg.Listener, tls: cfg.TLS, check: cfg.Check, log: cfg.Logger, limits: limits}
 	if t.log == nil {
 		t.log = slog.New(slog.DiscardHandler)
@@ -255,13 +259,17 @@ func (t *Transport) isClosed() bool {
 	return t.mu.closed
 }
 
-// admit makes a link of a fresh connection, unless it is one too many.
-func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
+func tuneTCP(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		// A connection without them works, it only dies more slowly.
 		_ = tcp.SetKeepAliveConfig(tcpKeepAlive)
 		_ = setUserTimeout(tcp, ackTimeout)
 	}
+}
+
+// admit makes a link of a fresh connection, unless it is one too many.
+func (t *Transport) admit(conn net.Conn, accepted bool) (*link, error) {
+	tuneTCP(conn)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {

@@ -75,6 +75,7 @@ func newPool(cfg *Config, tap *wiretap) (*pool, error) {
 // them is connected or none can be. With itself set only configured endpoints
 // count, the leader like any other.
 func (p *pool) choose(ctx context.Context, l lane, itself, again bool) []*endpoint {
+	again = again || len(p.hosts.names) > 0 && p.leader() != "" && !p.connected() // all instances may have been replaced since the last call
 	p.hosts.lookUp(ctx, p.clock, p.cfg.DialTimeout, again, p.spread)
 	list := p.snapshot()
 	for _, e := range list {
@@ -273,6 +274,9 @@ func (p *pool) at(address string) []*endpoint {
 // follow notes a new leader. One that was not configured gets an endpoint, and
 // the one before it, if that was not configured either, goes. p.mu is held.
 func (p *pool) follow(leader string) {
+	if p.mu.leader != leader {
+		p.hosts.outdate()
+	}
 	p.mu.leader = leader
 	if p.mu.closed {
 		return

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -20,8 +21,8 @@ type lookupFunc func(ctx context.Context, host string) ([]string, error)
 // with several is several endpoints.
 type hosts struct {
 	lookup lookupFunc
-	all    []string // host:port, as configured
-	names  []string // those of them that are names, and not addresses
+	all    atomic.Pointer[[]string] // host:port, as configured
+	names  []string                 // those of them that are names, and not addresses
 
 	mu struct {
 		sync.Mutex
@@ -38,7 +39,8 @@ type hosts struct {
 const lookupInterval = 5 * time.Second
 
 func newHosts(configured []string, lookup lookupFunc) *hosts {
-	h := &hosts{lookup: lookup, all: configured}
+	h := &hosts{lookup: lookup}
+	h.all.Store(&configured)
 	for _, name := range configured {
 		host, _, _ := net.SplitHostPort(name)
 		if _, err := netip.ParseAddr(host); err != nil {
@@ -48,7 +50,14 @@ func newHosts(configured []string, lookup lookupFunc) *hosts {
 	return h
 }
 
-func (h *hosts) configured(name string) bool { return slices.Contains(h.all, name) }
+func (h *hosts) configured(name string) bool { return slices.Contains(*h.all.Load(), name) }
+
+// outdate allows the next look-up at once. A new leader may mean that instances are being replaced.
+func (h *hosts) outdate() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.mu.asked = time.Time{}
+}
 
 // lookUp looks up the names that need it, all at once, and hands on the addresses
 // of those that were found. All callers wait for the first look-up. Later ones are made

@@ -1,0 +1,71 @@
+package autopilot
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// ErrMet refuses a founding for good.
+var ErrMet = errors.New("a cluster exists, or has existed")
+
+// Answer is what came of asking one address behind Join.
+type Answer struct {
+	Address string
+	Report  Report
+	Err     error
+}
+
+// Verdict is the result of Founding.
+type Verdict struct {
+	// Promise must be stored before it is reported. It is "" if there is nothing to promise.
+	Promise string
+	// Obstacle says why no cluster may be founded now. If it is nil, only Founder may do that.
+	Obstacle error
+	Founder  Report
+	// AutoPause is the longest of all instances; 0 unless all have AutoInit.
+	AutoPause time.Duration
+}
+
+// Founding decides whether a new cluster may begin. All addresses of one look-up must have been
+// asked after that look-up. The founder must not promise anything else before it has founded.
+//
+// It assumes that a look-up lists every instance that runs. founding.pml checks the rules.
+func Founding(self uint64, answers []Answer) Verdict {
+	if i := slices.IndexFunc(answers, func(a Answer) bool { return a.Report.Met }); i >= 0 {
+		return Verdict{Obstacle: fmt.Errorf("%w: %s has met it", ErrMet, answers[i].Report.Name)}
+	}
+	byID, names := map[uint64]Report{}, map[string]bool{}
+	for _, a := range answers {
+		if a.Err != nil {
+			return Verdict{Obstacle: fmt.Errorf("%s has not answered: %w", a.Address, a.Err)}
+		}
+		if twin, ok := byID[a.Report.ID]; ok && twin.Address != a.Report.Address {
+			return Verdict{Obstacle: fmt.Errorf("%s and %s have copies of one data directory", twin.Address, a.Report.Address)}
+		}
+		byID[a.Report.ID], names[a.Report.Name] = a.Report, true
+	}
+	ids := slices.Sorted(maps.Keys(byID))
+	switch {
+	case !slices.Contains(ids, self):
+		return Verdict{Obstacle: errors.New("the addresses behind Join do not include this instance")}
+	case len(names) != len(ids):
+		return Verdict{Obstacle: errors.New("two instances have the same name")}
+	case len(ids) < MinVoters:
+		return Verdict{Obstacle: fmt.Errorf("a cluster needs %d instances, and Join lists %d", MinVoters, len(ids))}
+	}
+	v := Verdict{Promise: fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, ids))), Founder: byID[ids[0]]}
+	var pauses []time.Duration
+	for _, id := range ids {
+		if pauses = append(pauses, byID[id].AutoPause); byID[id].Promise != v.Promise {
+			v.Obstacle = fmt.Errorf("%s does not see the same instances yet", byID[id].Name)
+		}
+	}
+	if slices.Min(pauses) > 0 {
+		v.AutoPause = slices.Max(pauses)
+	}
+	return v
+}

@@ -1,0 +1,61 @@
+package autopilot
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+)
+
+func TestFoundingNeedsEveryRule(t *testing.T) {
+	for want, change := range map[string]func(a []Answer){
+		"<nil>":            func([]Answer) {},
+		"has met it":       func(a []Answer) { a[2].Report.Met = true },
+		"has not answered": func(a []Answer) { a[2].Err = io.EOF },
+		"Join lists 2":     func(a []Answer) { a[2] = a[0] },
+		"do not include":   func(a []Answer) { a[1].Report.ID = 9 },
+		"same name":        func(a []Answer) { a[2].Report.Name = "1" },
+		"copies":           func(a []Answer) { a[2].Report.ID = 1 },
+		"same instances":   func(a []Answer) { a[2].Report.Promise = "other" },
+	} {
+		var answers []Answer
+		for id := uint64(1); id <= 3; id++ {
+			answers = append(answers, Answer{Report: Report{ID: id, Name: fmt.Sprint(id), Address: fmt.Sprint(id), AutoPause: time.Duration(id)}})
+		}
+		for i := range answers {
+			answers[i].Report.Promise = Founding(2, answers).Promise
+		}
+		change(answers)
+		if v := Founding(2, answers); !strings.Contains(fmt.Sprint(v.Obstacle), want) || v.Obstacle == nil && (v.Founder.ID != 1 || v.AutoPause != 3) {
+			t.Errorf("%+v, want %q", v, want)
+		}
+	}
+}
+
+// Two of three instances may found here, which allows more than three of three.
+func TestLongFoundingModel(t *testing.T) {
+	testsize.LongOnly(t)
+	if _, err := exec.LookPath("spin"); err != nil {
+		t.Skip("spin is not installed")
+	}
+	model, _ := filepath.Abs("founding.pml")
+	for _, without := range []string{"nothing", "ALL_ANSWER", "NONE_MET", "SAME_SET"} {
+		rules := strings.Replace("-DN=3 -DMIN=2 -DALL_ANSWER=1 -DNONE_MET=1 -DSAME_SET=1", without+"=1", without+"=0", 1)
+		search := exec.Command("sh", "-c", "spin "+rules+` -a "$0" && gcc -DSAFETY -o pan pan.c && ./pan -m1000000 -w20`, model)
+		search.Dir = t.TempDir()
+		out, err := search.CombinedOutput()
+		want := "assertion violated (met==0)"
+		if without == "nothing" {
+			want = "errors: 0"
+		}
+		if err != nil || !bytes.Contains(out, []byte(want)) || bytes.Contains(out, []byte("too small")) {
+			t.Errorf("without %s: %v, want %q:\n%s", without, err, want, out)
+		}
+	}
+}

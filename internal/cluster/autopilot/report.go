@@ -1,0 +1,26 @@
+package autopilot
+
+import (
+	"time"
+)
+
+// Report is what an instance says about itself. Instances of different builds exchange its JSON.
+type Report struct {
+	ID      uint64 `json:"id,string"` // random, made with the data directory
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Zone    string `json:"zone,omitempty"`
+	Closing bool   `json:"closing,omitempty"`
+	// Node is its id in raft, also before its admission. It is 0 in a client.
+	Node  uint64 `json:"node,string,omitempty"`
+	Voter bool   `json:"voter,omitempty"`
+
+	// Met: it has met a cluster, or an instance that has. That is never taken back.
+	Met bool `json:"met,omitempty"`
+	// Cluster is the only one that it works with; 0 until it has heard a leader.
+	Cluster uint64 `json:"cluster,string,omitempty"`
+	// Promise stands for the set of instances with which it would found a cluster.
+	Promise string `json:"promise,omitempty"`
+	// AutoPause is its InitPause; 0 without AutoInit.
+	AutoPause time.Duration `json:"auto_pause_ns,omitempty"`
+}

@@ -1,0 +1,248 @@
+package autopilot
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// MinVoters is the fewest voters that survive a failure.
+const MinVoters = 3
+
+// catchUpLimit is how long a learner that answers may take to become a voter. Its disk may hang.
+const catchUpLimit = 10 * time.Minute
+
+// State is what a leader observes.
+type State struct {
+	Want     int           // voters
+	Grace    time.Duration // a voter that is silent for so long is dead
+	Patience time.Duration // an instance that runs is heard within this time
+	Leader   string
+	Seats    []Seat
+	// Instances have reported lately. Of equal candidates, the first one is chosen.
+	Instances []Report
+}
+
+// Seat is a place in the roster.
+type Seat struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Node    uint64 `json:"node,string"` // 0 while it is vacant
+	Voter   bool   `json:"voter"`
+
+	Live   bool          `json:"-"` // raft hears it
+	Silent time.Duration `json:"-"` // since it was last live, or first seen by this leader
+	Age    time.Duration `json:"-"` // since it was first seen in this role
+}
+
+// Action is a kind of step. The values are those of a metric's label.
+type Action string
+
+// The actions.
+const (
+	None     Action = ""
+	Wait     Action = "wait"
+	Add      Action = "add"
+	Remove   Action = "remove"
+	Replace  Action = "replace"
+	Transfer Action = "transfer"
+)
+
+// Reason says why a step is taken, or has to wait. The values are those of a metric's label.
+type Reason string
+
+// The reasons.
+const (
+	TooFew      Reason = "too_few_voters"
+	TooMany     Reason = "too_many_voters"
+	Closing     Reason = "closing"
+	Dead        Reason = "dead"
+	DiskLost    Reason = "disk_lost"
+	Zones       Reason = "zones"
+	Stalled     Reason = "stalled"
+	Silent      Reason = "silent"
+	CatchingUp  Reason = "catching_up"
+	NoReport    Reason = "no_report"
+	NoSuccessor Reason = "no_successor"
+)
+
+// Step is the next change. Name is the member that it changes, and About the one that causes it.
+type Step struct {
+	Action  Action `json:"action,omitempty"`
+	Name    string `json:"name,omitempty"`
+	Address string `json:"address,omitempty"` // for Add
+	Reason  Reason `json:"reason,omitempty"`
+	About   string `json:"about,omitempty"`
+}
+
+// Why is the reason in words.
+func (s Step) Why() string {
+	return strings.TrimSpace(s.About + " " + map[Reason]string{
+		TooFew: "the cluster has too few voters", TooMany: "is one voter too many", Closing: "is closing", Dead: "is dead",
+		DiskLost: "has lost its data", Zones: "shares its zone with another voter", Stalled: "has not caught up in time",
+		Silent: "is silent", CatchingUp: "is catching up", NoReport: "has not reported: it may run without Join",
+		NoSuccessor: "no instance is free to become a voter: start one",
+	}[s.Reason])
+}
+
+// Next returns the leader's next step. It adds before it removes, and removes silent voters
+// before live ones, so a live majority stays. It never goes below MinVoters, with one exception:
+// a silent voter whose name is back with an empty disk loses its vote until it has caught up.
+func Next(s *State) Step {
+	newcomer := s.newcomerStep()
+	if newcomer.Action == Remove {
+		return newcomer
+	}
+	voters := s.votersWorstFirst()
+	if len(voters) > s.Want {
+		return s.remove(voters)
+	}
+	if newcomer.Action == Wait {
+		return newcomer
+	}
+	need := Step{Reason: TooFew}
+	if i := slices.IndexFunc(voters, voter.mustGo); i >= 0 {
+		need = Step{Reason: voters[i].fault, About: voters[i].Name}
+	} else if len(voters) == s.Want {
+		return s.balance(voters)
+	}
+	switch next, _ := s.candidate(voters); {
+	case next != nil:
+		need.Action, need.Name, need.Address = Add, next.Name, next.Address
+		return need
+	case need.Reason != TooFew && len(voters) > MinVoters:
+		return s.remove(voters)
+	case need.Reason == DiskLost:
+		return voters[0].step(Replace)
+	}
+	return Step{Action: Wait, Reason: NoSuccessor}
+}
+
+// Holder returns the instance that has a seat, or may take a vacant one; nil if none has reported.
+func (s *State) Holder(seat Seat) *Report {
+	return s.find(func(r Report) bool { return r.Name == seat.Name && (r.Node == seat.Node || seat.Node == 0) })
+}
+
+func (s *State) find(fits func(Report) bool) *Report {
+	if i := slices.IndexFunc(s.Instances, fits); i >= 0 {
+		return &s.Instances[i]
+	}
+	return nil
+}
+
+// newcomerStep looks at the seats without a vote. The replica promotes them by itself.
+func (s *State) newcomerStep() (step Step) {
+	for _, seat := range s.Seats {
+		switch holder := s.Holder(seat); {
+		case seat.Voter:
+		case holder != nil && holder.Closing:
+			return Step{Action: Remove, Name: seat.Name, Reason: Closing, About: seat.Name}
+		case holder == nil && seat.Silent > s.Patience, seat.Silent > 4*s.Patience, seat.Age > catchUpLimit:
+			return Step{Action: Remove, Name: seat.Name, Reason: Stalled, About: seat.Name}
+		default:
+			step = Step{Action: Wait, Reason: CatchingUp, About: seat.Name}
+		}
+	}
+	return step
+}
+
+type voter struct {
+	Seat
+	zone  string
+	fault Reason // "" if it has none
+}
+
+func (v voter) mustGo() bool { return v.fault == DiskLost || v.fault == Dead || v.fault == Closing }
+
+func (v voter) step(action Action) Step {
+	return Step{Action: action, Name: v.Name, Reason: cmp.Or(v.fault, TooMany), About: v.Name}
+}
+
+func (s *State) judge(seat Seat) voter {
+	v, holder := voter{Seat: seat}, s.Holder(seat)
+	if holder != nil {
+		v.zone = holder.Zone
+	}
+	gone := holder == nil && seat.Silent >= s.Patience
+	switch {
+	case gone && s.find(func(r Report) bool { return r.Name == seat.Name && !r.Closing }) != nil:
+		v.fault = DiskLost
+	case seat.Silent >= s.Grace, gone && s.find(func(r Report) bool { return r.Address == seat.Address }) != nil:
+		v.fault = Dead
+	case !seat.Live:
+		v.fault = Silent
+	case holder == nil:
+		v.fault = NoReport
+	case holder.Closing:
+		v.fault = Closing
+	}
+	return v
+}
+
+// votersWorstFirst returns the voters in the order in which they should go.
+func (s *State) votersWorstFirst() (voters []voter) {
+	for _, seat := range s.Seats {
+		if seat.Voter {
+			voters = append(voters, s.judge(seat))
+		}
+	}
+	faults, inZone, leads := []Reason{DiskLost, Dead, Silent, Closing, NoReport, ""}, countZones(voters), map[string]int{s.Leader: 1}
+	slices.SortStableFunc(voters, func(a, b voter) int {
+		return cmp.Or(slices.Index(faults, a.fault)-slices.Index(faults, b.fault), inZone[b.zone]-inZone[a.zone], leads[a.Name]-leads[b.Name])
+	})
+	return voters
+}
+
+func countZones(voters []voter) map[string]int {
+	inZone := map[string]int{}
+	for _, v := range voters {
+		if !v.mustGo() {
+			inZone[v.zone]++
+		}
+	}
+	return inZone
+}
+
+// remove takes the worst voter out. A new leader first waits to hear from it.
+func (s *State) remove(voters []voter) Step {
+	worst := voters[0]
+	step := worst.step(Remove)
+	switch {
+	case worst.fault == NoReport, worst.fault == Silent && worst.Silent < s.Patience:
+		step.Action = Wait
+	case worst.Name == s.Leader:
+		step.Action, step.Name = Transfer, voters[len(voters)-1].Name
+	}
+	return step
+}
+
+// balance adds a voter if that spreads the voters over more zones. A later step removes another.
+func (s *State) balance(voters []voter) Step {
+	worst := voters[0]
+	if worst.fault != "" {
+		return worst.step(Wait)
+	}
+	if next, inZone := s.candidate(voters); next != nil && inZone[next.Zone]+1 < inZone[worst.zone] {
+		return Step{Action: Add, Name: next.Name, Address: next.Address, Reason: Zones, About: worst.Name}
+	}
+	return Step{}
+}
+
+// candidate returns a free instance in the zone with the fewest voters, or nil.
+func (s *State) candidate(voters []voter) (best *Report, inZone map[string]int) {
+	inZone = countZones(voters)
+	for i, r := range s.Instances {
+		seated := slices.ContainsFunc(s.Seats, func(seat Seat) bool { return seat.Name == r.Name })
+		if !seated && !r.Closing && (best == nil || inZone[r.Zone] < inZone[best.Zone]) {
+			best = &s.Instances[i]
+		}
+	}
+	return best, inZone
+}
+
+// MayBeRelieved reports whether a voter that closes has a reason to wait for its removal.
+func MayBeRelieved(voters int, others []Report) bool {
+	staying := slices.DeleteFunc(slices.Clone(others), func(r Report) bool { return r.Closing })
+	return voters > MinVoters || len(staying) >= MinVoters || slices.ContainsFunc(staying, func(r Report) bool { return !r.Voter })
+}

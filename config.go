@@ -117,6 +117,12 @@ const (
 	tenYears = 10 * 365 * 24 * time.Hour
 )
 
+// WithDefaults returns the configuration as Open would use it.
+func (c Config) WithDefaults() Config {
+	c.setDefaults()
+	return c
+}
+
 func (c *Config) setDefaults() {
 	setDefault(&c.ClusterName, defaultClusterName)
 	setDefault(&c.TickInterval, defaultTickInterval)

@@ -95,9 +95,10 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, nil, err
 	}
+	manager, managed := cfg.Transport.(peers.Manager)
 	boot := &bootstrap.Config{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, InitialCluster: cfg.InitialCluster, ClientAddress: cfg.ClientAddress,
-		Storage: cfg.Storage, Clock: clock.Of(cfg.Storage).Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine,
+		Storage: cfg.Storage, Clock: clock.Of(cfg.Storage).Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine, JoinOnly: managed,
 	}
 	start, found, err := bootstrap.Open(boot)
 	if err != nil {
@@ -113,12 +114,15 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot, Stored: found.Committed(),
 		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
-		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit,
+		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit, Manager: manager,
 	}
 	if cfg.Transport != nil {
 		network.Dial = func(ctx context.Context, addr string) (peers.Stream, error) { return cfg.Transport.Dial(ctx, addr) }
 	}
 	n.peers = peers.New(network)
+	if managed {
+		manager.Attach(n.loop, start)
+	}
 	n.watchers = watchlog.New(n.life, cfg.Limits.Pending, match)
 	n.local = localclient.New(localclient.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),

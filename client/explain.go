@@ -41,7 +41,7 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	case details["upgrade"] != "":
 		text += ": shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
 	case details["recovery"] != "":
-		text += ": the cluster was recovered, and grants nothing for another " + details["recovery"]
+		text += ": the cluster was recovered or is new, and grants nothing for another " + details["recovery"]
 	case errors.Is(err, ErrRateLimit): // also if it was repeated until the deadline
 		text += ": " + reasonOf(err)
 	case late && outcomeOf(err) == failure.OutcomeNotAcquired:

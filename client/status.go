@@ -25,7 +25,7 @@ type MemberStatus struct {
 	Name string
 
 	// Role is Leader, Follower, Candidate or Learner. It is empty if the member does
-	// not answer.
+	// not answer. With Join, an instance that is no member has the role Client.
 	Role string
 
 	// Answers reports whether it answered the member that was asked.

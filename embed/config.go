@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -23,8 +24,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// Config says who a member is and where it lives. Name and DataDir are
-// required, and InitialCluster or Standalone.
+// Config says who a member is and where it lives. DataDir is required. So is Join,
+// or else Name with InitialCluster or Standalone.
 type Config struct {
 	// Name is this member's name, unique in the cluster and the same at every
 	// start: 1 to 64 bytes of UTF-8 without control characters.
@@ -55,6 +56,33 @@ type Config struct {
 	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
 	// member's address can take its place.
 	Readmit bool
+
+	// Join lets the cluster choose its voters among any number of instances; see docs/guides/join.md.
+	// It is a DNS name that lists all instances, or their addresses, each as host:port. An entry
+	// may be a list with commas. Off the loopback interface, it needs Secret or PeerTLS.
+	//
+	// Name and ListenPeer then have defaults, and DataDir may be lost with its instance. Without
+	// ListenClient, the peer port also serves clients. At the first start, instances wait for
+	// `raftlock init`, unless AutoInit is set.
+	Join []string
+	// AdvertisePeer is where other instances reach this one. Default: the address that it listens
+	// at, or its IP address on the route to the others. It needs Join, as the next six fields do.
+	AdvertisePeer string
+	// Zone names what can fail together with this instance. Voters are spread over zones.
+	Zone string
+	// Voters is 3 or 5. Default 3. The leader's value counts.
+	Voters int
+	// VoterGrace is how long a voter may be silent before it is replaced. Default 10 s.
+	VoterGrace time.Duration
+	// LeaveTimeout is how long Close waits for the successor of a voter. Default 20 s.
+	LeaveTimeout time.Duration
+	// AutoInit founds a cluster when all addresses behind Join answer, they are at least three
+	// instances, and none has ever met a cluster. It is safe only if Join lists every instance that
+	// still runs. Otherwise a partition can make two clusters.
+	AutoInit bool
+	// InitPause is required with AutoInit. A new cluster grants nothing for so long, because
+	// holders of a lost one may still work. Give the longest TTL that your programs use.
+	InitPause time.Duration
 
 	// Secret replaces all certificate files; see docs/guides/secret.md. Make it with `raftlock secret`.
 	// Both ports then require TLS 1.3 and a certificate. Authorize does not apply to callers
@@ -229,6 +257,12 @@ func (c *Config) setDefaults() {
 	if c.Audit == nil && c.Logger != nil {
 		c.Audit = c.Logger.With("log", "audit")
 	}
+	if len(c.Join) > 0 {
+		if c.Join = parse.List(strings.Join(c.Join, ",")); len(c.Join) == 0 {
+			c.Join = []string{""} // an empty variable: validateJoin names it
+		}
+		return
+	}
 	if c.ListenPeer != "" || c.PeerListener != nil {
 		return
 	}
@@ -255,15 +289,8 @@ func (c *Config) validate() error {
 	fault := func(field, format string, args ...any) {
 		errs = append(errs, fmt.Errorf("config: %s: %s", field, fmt.Sprintf(format, args...)))
 	}
-	if c.DataDir == "" {
-		fault("DataDir", "is required: give each member a directory of its own that survives a restart")
-	}
-	if !canListen(c.PeerTLS, c.PeerTLSFiles) {
-		fault("PeerTLS", "has no certificate: set PeerTLSFiles.Cert and Key, or PeerTLS.Certificates")
-	}
-	if c.PeerTLSFiles.Cert != "" && c.PeerTLSFiles.CA == "" {
-		fault("PeerTLSFiles", "CA is required: it decides who may be a member")
-	}
+	c.validateCommon(fault)
+	c.validateWithoutJoin(fault)
 	for _, name := range slices.Sorted(maps.Keys(c.InitialCluster)) {
 		addr := c.InitialCluster[name]
 		if _, _, err := net.SplitHostPort(addr); err != nil {
@@ -277,15 +304,28 @@ func (c *Config) validate() error {
 	if _, named := c.InitialCluster[c.Name]; !named && len(c.InitialCluster) > 0 && !c.Standalone {
 		fault("InitialCluster", "correct Name, or set ListenClient on all instances to run this one as a client")
 	}
+	c.validateStandalone(fault)
+	c.validateListener(fault)
+	return errors.Join(errs...)
+}
+
+// validateCommon checks what does not depend on Join.
+func (c *Config) validateCommon(fault func(field, format string, args ...any)) {
+	if c.DataDir == "" {
+		fault("DataDir", "is required: give each member a directory of its own that survives a restart")
+	}
+	if !canListen(c.PeerTLS, c.PeerTLSFiles) {
+		fault("PeerTLS", "has no certificate: set PeerTLSFiles.Cert and Key, or PeerTLS.Certificates")
+	}
+	if c.PeerTLSFiles.Cert != "" && c.PeerTLSFiles.CA == "" {
+		fault("PeerTLSFiles", "CA is required: it decides who may be a member")
+	}
 	if c.Stream < client.StreamAuto || c.Stream > client.StreamOff {
 		fault("Stream", "must be client.StreamAuto, client.StreamOn or client.StreamOff")
 	}
-	c.validateMemory(fault)
 	c.validatePeerCheck(fault)
-	c.validateStandalone(fault)
-	c.validateListener(fault)
 	c.validateClient(fault)
-	return errors.Join(errs...)
+	c.validateMemory(fault)
 }
 
 // validateStandalone refuses a cluster of one that nobody has asked for. A data
@@ -377,7 +417,7 @@ func (c *Config) advertise(addr net.Addr) string {
 	if err != nil || !isWildcard(host) {
 		return addr.String()
 	}
-	host, _, err = net.SplitHostPort(c.InitialCluster[c.Name])
+	host, _, err = net.SplitHostPort(cmp.Or(c.AdvertisePeer, c.InitialCluster[c.Name]))
 	if err != nil || isWildcard(host) {
 		return "" // nothing is better than an address that means another machine to each
 	}

@@ -15,6 +15,8 @@
 // Any number of instances can have this configuration, each with its own Name, if it also
 // sets ListenClient. Those that InitialCluster does not name run as clients of the members.
 //
+// If instances have no fixed names or lasting disks, set Join and Secret instead: see docs/guides/join.md.
+//
 // For a cluster of one member, set Standalone instead of InitialCluster.
 //
 // With ListenClient (and ClientTLS) the member serves programs that do not embed, over

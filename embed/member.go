@@ -14,9 +14,11 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -49,13 +51,16 @@ type core interface {
 // IsMember). All methods may be called concurrently.
 type Member struct {
 	core     core
-	node     *raftlock.Node // nil in a client
-	remote   *remote        // nil in a member
+	node     *raftlock.Node     // nil in a client, and with Join
+	joined   *instance.Instance // nil without Join
+	name     string
+	remote   *remote // nil in a member
 	peerAddr string
 	page     page
 	logSize  *diskGauge // nil in a client
 	host     *resources // nil in a client
 	service  *lockservice.Service
+	api      *lockservice.Service // replaces service for APIHandler; nil without Join
 	certs    *certificates
 	watching sync.WaitGroup // the goroutines that watch certs and host
 	outlet   *outlet        // nil when nobody is served outside of the process
@@ -82,6 +87,9 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 	cfg.setDefaults()
 	if err := cfg.applySecret(); err != nil {
 		return nil, closeListeners(&cfg, err)
+	}
+	if len(cfg.Join) > 0 {
+		return openJoining(&cfg, bind)
 	}
 	if cfg.isClient() {
 		return openClient(&cfg)
@@ -117,21 +125,39 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 	if err != nil {
 		return nil, closeListeners(&cfg, err) // the node has closed its own
 	}
-	served := lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Logger: cfg.Logger}
+	m := &Member{core: node, node: node, host: host, name: cfg.Name, peerAddr: addr}
+	m.serve(&cfg, faults, lockservice.Config{Backend: m.backend(), Cluster: node.ClusterID, Leader: node.Leader})
+	return m, nil
+}
+
+// backend returns what carries out the calls of a server.
+func (m *Member) backend() backend.Backend {
+	if m.joined != nil {
+		return m.joined.Backend()
+	}
+	return localclient.BackendOf(m.node.Client())
+}
+
+// serve completes a member whose core runs.
+func (m *Member) serve(cfg *Config, faults problems, served lockservice.Config) {
+	certs := faults.certs
+	served.Logger = cfg.Logger
 	served.Problem, served.Gate, served.Memory = faults.health, cfg.gate(), cfg.Memory
 	if cfg.ServeMembers {
-		served.Members = membership{node}
+		served.Members = membership{m}
 	}
-	m := &Member{core: node, node: node, host: host, peerAddr: addr, closed: make(chan struct{}), service: lockservice.New(served)}
+	m.closed, m.service = make(chan struct{}), lockservice.New(served)
 	m.certs, m.logSize = certs, &diskGauge{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
-	m.openPage(&cfg, served.Gate)
-	m.watching.Go(func() { certs.watch(node.Done()) })
-	m.watching.Go(func() { host.watch(node.Done()) })
+	if m.joined != nil {
+		m.api = cfg.joinedAPI(m.joined, served.Gate)
+	}
+	m.openPage(cfg, served.Gate)
+	m.watching.Go(func() { certs.watch(m.Done()) })
+	m.watching.Go(func() { m.host.watch(m.Done()) })
 	if cfg.ClientListener != nil {
-		m.outlet = newOutlet(&cfg, m.service, certs)
+		m.outlet = newOutlet(cfg, m.service, certs)
 		go m.outlet.serve(m.fail) // last: it may close the member at once
 	}
-	return m, nil
 }
 
 func listen(cfg *Config, certs *certificates, bind listenFunc) (*peerwire.Transport, *peerListener, error) {
@@ -143,10 +169,14 @@ func listen(cfg *Config, certs *certificates, bind listenFunc) (*peerwire.Transp
 		}
 	}
 	peers := &peerListener{Listener: connlimit.Retry(listener, cfg.Logger)}
+	accepted := 0
+	if len(cfg.Join) > 0 {
+		accepted = maxInstanceConns
+	}
 	transport, err := peerwire.New(peerwire.Config{
 		Listener: peers, Logger: cfg.Logger,
 		TLS: certs.peer, Check: peerChecks[cfg.PeerCheck], UntrustedBytes: helloBytes,
-		MaxUntrusted: connlimit.MaxStrangers,
+		MaxUntrusted: connlimit.MaxStrangers, MaxAccepted: accepted,
 	})
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
@@ -202,12 +232,12 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 
 // notReady is the error of a start that has run into its context.
 func (m *Member) notReady(ended error) error {
-	if !m.IsMember() {
+	if m.remote != nil {
 		return fmt.Errorf("no member serves: %s; %s: %w", *m.remote.problem.Load(), *m.remote.warning.Load(), ended)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
 	defer cancel()
-	health, err := m.Client().Health(ctx, &client.HealthRequest{})
+	health, err := m.backend().Health(ctx, &client.HealthRequest{})
 	if err == nil {
 		return ended // it has become ready at this moment
 	}
@@ -217,14 +247,28 @@ func (m *Member) notReady(ended error) error {
 // IsMember reports whether InitialCluster names this instance. If it does not, the instance
 // is a client of the members: it listens nowhere, and writes nothing to DataDir. Its calls
 // go over the network with the certificate of ClientTLS, and Authorize applies to them.
-func (m *Member) IsMember() bool { return m.node != nil }
+//
+// With Join, it reports whether this instance is a voter or a learner at this moment.
+func (m *Member) IsMember() bool { return m.Node() != nil }
+
+// Name is Config.Name, or the name that an instance with Join has chosen.
+func (m *Member) Name() string { return m.name }
 
 // Client returns a client of this member, in process; see raftlock.Node.Client. In an
 // instance that is no member, all callers share one client, and its Close does nothing.
+//
+// With Join, it is such a shared client in every role. Its holds and waits outlast a change of
+// the role, and Authorize does not apply to it.
 func (m *Member) Client() client.Client { return m.core.Client() }
 
 // Node returns the node beneath. It is nil unless IsMember.
-func (m *Member) Node() *raftlock.Node { return m.node }
+// With Join, do not keep or close it: it ends when this instance becomes a client.
+func (m *Member) Node() *raftlock.Node {
+	if m.joined != nil {
+		return m.joined.Node()
+	}
+	return m.node
+}
 
 // Ready is closed when the member can serve.
 func (m *Member) Ready() <-chan struct{} { return m.core.Ready() }
@@ -259,11 +303,12 @@ func (m *Member) ClientAddr() string {
 // What the host should set on it, so that clients that ping every
 // 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
 // PermitWithoutStream: true}. An instance that is no member registers nothing.
+// With Join, every instance registers it. While it is a client, it refuses calls, and names the leader.
 //
 // The member cannot limit the connections, open calls or unread answers of that server.
 // A hostile client can fill its memory, so let only your programs connect.
 func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
-	if m.IsMember() {
+	if m.remote == nil {
 		m.service.Register(registrar)
 	}
 }
@@ -279,8 +324,13 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 // leadership to another member, fails what is pending, and lets go of the
 // listeners and the data directory. It takes at most 5 s, may be called again,
 // and releases no lock: release first what you hold.
+//
+// With Join, a voter first waits up to LeaveTimeout for a successor, and serves meanwhile.
 func (m *Member) Close() error {
 	m.closing.Do(func() {
+		if m.joined != nil {
+			m.joined.Leave()
+		}
 		go func() {
 			defer close(m.closed)
 			m.err = m.close()
@@ -300,6 +350,9 @@ func (m *Member) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
 	defer cancel()
 	_ = m.service.Drain(ctx) // calls that are late are failed by the node
+	if m.api != nil {
+		_ = m.api.Drain(ctx) // likewise
+	}
 	err := m.core.Close()
 	if m.outlet != nil {
 		m.outlet.close()

@@ -8,12 +8,16 @@ import (
 )
 
 // membership shows a node to the service of the members.
-type membership struct{ node *raftlock.Node }
+type membership struct{ member *Member }
 
 var _ lockservice.Membership = membership{}
 
 func (m membership) List(ctx context.Context) ([]lockservice.Member, error) {
-	members, err := m.node.Members(ctx)
+	var members []raftlock.Member
+	err := m.atNode(func(n *raftlock.Node) (err error) {
+		members, err = n.Members(ctx)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -28,17 +32,24 @@ func (m membership) List(ctx context.Context) ([]lockservice.Member, error) {
 }
 
 func (m membership) Add(ctx context.Context, name, peerAddress string) error {
-	return m.node.AddMember(ctx, name, peerAddress)
+	return m.atNode(func(n *raftlock.Node) error { return n.AddMember(ctx, name, peerAddress) })
 }
 
 func (m membership) Remove(ctx context.Context, name string) error {
-	return m.node.RemoveMember(ctx, name)
+	return m.atNode(func(n *raftlock.Node) error { return n.RemoveMember(ctx, name) })
 }
 
 func (m membership) Replace(ctx context.Context, name string) error {
-	return m.node.ReplaceMember(ctx, name)
+	return m.atNode(func(n *raftlock.Node) error { return n.ReplaceMember(ctx, name) })
 }
 
 func (m membership) Transfer(ctx context.Context, name string) error {
-	return m.node.TransferLeadership(ctx, name)
+	return m.atNode(func(n *raftlock.Node) error { return n.TransferLeadership(ctx, name) })
+}
+
+func (m membership) atNode(call func(*raftlock.Node) error) error {
+	if node := m.member.Node(); node != nil {
+		return call(node)
+	}
+	return m.member.joined.NoMember("Members")
 }

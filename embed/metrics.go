@@ -16,10 +16,14 @@ import (
 // prommetrics.NewMember to export that to Prometheus. It also works after Close, and
 // returns when ctx ends.
 func (m *Member) Metrics(ctx context.Context) metrics.Member {
-	if !m.IsMember() {
+	if m.remote != nil {
 		return metrics.Member{Client: true}
 	}
-	all := m.node.Metrics(ctx)
+	measure := m.node.Metrics
+	if m.joined != nil {
+		measure = m.joined.Metrics
+	}
+	all := measure(ctx)
 	_, expired := m.certs.health()
 	all.Ready = all.Ready && !expired
 	all.Disk.Bytes = m.logSize.get(ctx)

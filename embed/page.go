@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/internal/serve/statuspage"
 )
@@ -25,7 +24,7 @@ type page struct {
 }
 
 func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
-	m.page = page{insecure: cfg.Insecure, gate: gate, locks: localclient.BackendOf(m.node.Client())}
+	m.page = page{insecure: cfg.Insecure, gate: gate, locks: m.backend()}
 	m.page.handler = statuspage.New(statuspage.Config{
 		ClientOf:     func(w http.ResponseWriter, r *http.Request) (overview.Source, error) { return m.clientOf(w, r) },
 		AllowRelease: cfg.PageRelease, Done: m.Done(),

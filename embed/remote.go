@@ -94,7 +94,7 @@ func openClient(cfg *Config) (*Member, error) {
 		return nil, err
 	}
 	gate := cfg.gate()
-	m := &Member{core: r, remote: r, certs: certs, closed: make(chan struct{})}
+	m := &Member{core: r, remote: r, name: cfg.Name, certs: certs, closed: make(chan struct{})}
 	m.service = lockservice.New(lockservice.Config{ // for HealthHandler and APIHandler
 		Backend: &probed{Proxy: cfg.proxy(r.Client())}, Gate: gate, Logger: cfg.Logger,
 		Cluster: func() string { return "" },

@@ -27,7 +27,7 @@ func (c *Config) applySecret() (err error) {
 
 // hosts are the names and addresses by which clients may know this instance.
 func (c *Config) hosts() []string {
-	addrs := []string{c.AdvertiseClient, c.ListenClient, c.InitialCluster[c.Name]}
+	addrs := append([]string{c.AdvertiseClient, c.AdvertisePeer, c.ListenClient, c.InitialCluster[c.Name]}, c.Join...)
 	if c.ClientListener != nil {
 		addrs = append(addrs, c.ClientListener.Addr().String())
 	}

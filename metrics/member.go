@@ -38,6 +38,24 @@ type Member struct {
 	TLS map[string]TLS
 	// RPCs has the gRPC methods that clients over the network can call.
 	RPCs []RPC
+
+	// Instance is filled only with embed.Config.Join.
+	Instance Instance
+}
+
+// Instance describes an instance of a cluster that chooses its voters.
+type Instance struct {
+	// Role is "client", "learner" or "voter".
+	Role string
+	// Waiting is why a change of the voters is pending, or "". Only the leader knows it.
+	Waiting string
+	// Changes counts those that this instance has made as the leader.
+	Changes map[Change]uint64
+}
+
+// Change is a kind of change of the voters, such as "remove" because of "dead".
+type Change struct {
+	Action, Reason string
 }
 
 // Raft is the member's view of the raft group.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: sim.sh SEEDS [FIRST]
 # Simulates SEEDS clusters of replicas, in two halves at once, and a tenth as many of the whole
-# stack. The replicas' seeds begin at FIRST, or are random.
+# stack, with and without Join. The replicas' seeds begin at FIRST, or are random.
 # With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour: two hours in all.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -28,10 +28,12 @@ mkdir -p bin
 rm -f bin/sim-*.log
 "$GO" test -c -o bin/replicas.test ./internal/consensus/simulation
 "$GO" test -c -o bin/stack.test ./tests/integration
+"$GO" test -c -o bin/join.test ./tests/join
 
 status=0
 RAFTLOCK_SIM_SEED=${first:+$((first + half))} simulate 2 bin/replicas.test "$half" '^TestSimulation' &
 simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
 RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
+RAFTLOCK_SIM_FIRST=${first:-$RANDOM$RANDOM} simulate join bin/join.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
 wait $! || status=1
 exit "$status"

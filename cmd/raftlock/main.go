@@ -72,7 +72,7 @@ A flag that the help shows with [$RAFTLOCK_...] can also come from that variable
 	root.AddCommand(
 		lockCommand(), onceCommand(), cronCommand(), jobsCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
 		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
-		secretCommand(), certCommand(),
+		secretCommand(), certCommand(), initCommand(),
 	)
 	flags.UseParsers(root)
 	return root

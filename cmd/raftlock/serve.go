@@ -10,11 +10,14 @@ import (
 func serveCommand() *cobra.Command {
 	s := &server.Server{}
 	cmd := &cobra.Command{
-		Use:   "serve --name NAME --data-dir DIR (--initial-cluster MEMBERS | --standalone)",
+		Use:   "serve --data-dir DIR (--join ADDRESS | --name NAME (--initial-cluster MEMBERS | --standalone))",
 		Short: "Run a member of a cluster for programs that do not embed one",
 		Long: `Runs one member of a lock cluster. Use the same command line for the first start and
 for restarts. Give all members the same --initial-cluster. The first start waits until
 all of them are up. For a cluster of one member, give --standalone instead.
+
+With --join, any number of instances choose their voters themselves, and serve clients
+at the same port. At the first start they wait for raftlock init.
 
 Members on several machines need TLS: --peer-cert, --peer-key and --peer-ca. To serve
 clients on other machines, give --client-cert, --client-key, --client-ca and --policy.

@@ -65,6 +65,7 @@ type memberView struct {
 	Uptime   float64             `json:"uptime_seconds,omitempty"`
 	Version  string              `json:"version,omitempty"`
 	Peers    map[string]peerView `json:"peers,omitempty"`
+	Roles    map[string]string   `json:"roles,omitempty"` // of all instances, if some are clients
 
 	refused  bool // it has answered, but not with its status
 	answered bool
@@ -100,7 +101,7 @@ func (s *asking) run(cmd *cobra.Command, _ []string) error {
 	if s.json {
 		err = view.PrintJSON(cmd.OutOrStdout(), views)
 	} else {
-		err = s.print(cmd.OutOrStdout(), views)
+		err = errors.Join(s.print(cmd.OutOrStdout(), views), printRoles(cmd.OutOrStdout(), views))
 	}
 	if err != nil {
 		return err
@@ -138,6 +139,7 @@ func (v *memberView) addMembers(ctx context.Context, endpoint client.Client) {
 	if err != nil {
 		return
 	}
+	v.Roles = rolesOf(status.Members)
 	for _, m := range status.Members {
 		switch peer, known := v.Peers[m.Name]; {
 		case m.Name == v.Member:
@@ -210,6 +212,31 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 		return err
 	}
 	return view.Table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS", "VERSION"}}, behind...))
+}
+
+// rolesOf returns nil unless some instances are clients.
+func rolesOf(members []*client.MemberStatus) map[string]string {
+	if !slices.ContainsFunc(members, func(m *client.MemberStatus) bool { return m.Role == "Client" }) {
+		return nil
+	}
+	roles := map[string]string{}
+	for _, m := range members {
+		roles[m.Name] = m.Role
+	}
+	return roles
+}
+
+func printRoles(out io.Writer, views []memberView) error {
+	i := slices.IndexFunc(views, func(v memberView) bool { return v.Roles != nil })
+	if i < 0 {
+		return nil
+	}
+	rows := [][]string{{"INSTANCE", "ROLE"}}
+	for _, name := range slices.Sorted(maps.Keys(views[i].Roles)) {
+		rows = append(rows, []string{name, view.OrDash(views[i].Roles[name])})
+	}
+	_, err := fmt.Fprintln(out)
+	return errors.Join(err, view.Table(out, rows))
 }
 
 // ifKnown prints a number, or a dash if the member did not tell it.

@@ -8,4 +8,6 @@
 //
 // Nothing is cached, so a member may come back at another client address. The peer port
 // answers this one question, and gives no access to locks.
+//
+// For an instance with Join, Resolve finds the others, and OwnHost its own address.
 package locate

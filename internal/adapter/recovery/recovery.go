@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -23,10 +22,7 @@ const (
 	// record the limits, and a grant that the survivor has not heard of may have any TTL.
 	DefaultPause = 31 * 24 * time.Hour
 
-	// tokenLead is how far the first token is ahead of the clock, in µs: one day.
-	tokenLead = int64(24 * time.Hour / time.Microsecond)
-	// maxToken keeps tokens exact in JSON, with room to grow.
-	maxToken = int64(1) << 52
+	tokenLead, maxToken = fsm.TokenLead, fsm.MaxTokenFloor
 	// indexSpread is what the clock adds to an index in a second.
 	indexSpread = uint64(time.Second / time.Microsecond)
 )
@@ -159,13 +155,7 @@ func vacated(old *membership.Roster, name string, self storage.MemberID, index u
 // not know that lock, so the snapshot gets a format that they refuse.
 func (s *state) pause(d time.Duration, now time.Time) {
 	s.header.Format = max(s.header.Format, fsm.PauseFormat)
-	s.table.ApplyEach(&command.Entry{
-		Format: s.header.Format, Stamp: s.table.Now(), Wall: now.UnixMicro(),
-		Bounds: command.Bounds{Locks: math.MaxInt64, Bytes: math.MaxInt64},
-		Commands: []command.Command{{
-			Kind: command.Acquire, Lock: fsm.PauseLock, Client: "recovery", TTL: command.Span(d), Arrival: s.table.Now(),
-		}},
-	}, nil)
+	fsm.Pause(s.table, s.header.Format, command.Span(d), now.UnixMicro())
 }
 
 // install puts the state in place of a storage's log, as a snapshot from a leader would be.

@@ -54,7 +54,7 @@ const DetailRecovery = "recovery"
 // Paused is the refusal of a new grant by a cluster that was recovered.
 func Paused(left time.Duration) *Failure {
 	left = (left + time.Second - 1).Truncate(time.Second)
-	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the cluster was recovered, and grants nothing for another %v", left)
+	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the cluster was recovered or is new, and grants nothing for another %v", left)
 	f.Details[DetailRecovery] = left.String()
 	return f
 }

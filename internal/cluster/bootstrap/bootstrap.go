@@ -36,7 +36,8 @@ type Bootstrap struct {
 	strays  []string // as the last round has met them, see isVoid
 	// doubted is the members of a member that was found to be a second cluster, see MarkSplit.
 	// It is nil in all others.
-	doubted *membership.Roster
+	doubted  *membership.Roster
+	joinOnly bool
 
 	mu struct {
 		sync.Mutex
@@ -56,7 +57,7 @@ var errNotYet = errors.New("not all members are here")
 // New returns the bootstrap of a member with this identity. Open calls it.
 func New(cfg *Config, id storage.Identity) *Bootstrap {
 	a := &Bootstrap{
-		clock: cfg.Clock, storage: cfg.Storage,
+		clock: cfg.Clock, storage: cfg.Storage, joinOnly: cfg.JoinOnly,
 		hello: Hello{
 			Protocol: NewestProtocol, Entries: int(cfg.Newest),
 			Initial: membership.Names(cfg.InitialCluster), ClientAddress: cfg.ClientAddress,
@@ -412,6 +413,9 @@ func (a *Bootstrap) forget(mine storage.Identity) error {
 // form gives this member the cluster: that of a member that has one, or a new
 // one if it is for this member to make it.
 func (a *Bootstrap) form(mine storage.Identity, met map[string]Hello) error {
+	if a.joinOnly {
+		return errNotYet
+	}
 	formed := mine
 	formed.Members = map[string]storage.MemberID{mine.Name: {NodeID: mine.Incarnation, Incarnation: mine.Incarnation}}
 	for name, theirs := range met {

@@ -809,3 +809,15 @@ func TestNoClusterIsMadeOfImpossibleIDs(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinOnlyMemberFormsNoCluster(t *testing.T) {
+	for _, joinOnly := range []bool{false, true} {
+		a, _, err := Open(&Config{Name: "n1", InitialCluster: map[string]string{"n1": ""}, Storage: storage.NewMemoryStorage(), JoinOnly: joinOnly})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := a.round(t.Context(), replies{}.of); a.Identity().Started == joinOnly {
+			t.Errorf("JoinOnly %t: %+v, %v", joinOnly, a.Identity(), err)
+		}
+	}
+}

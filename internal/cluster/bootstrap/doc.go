@@ -19,6 +19,7 @@
 //     nobody back to an earlier cluster. Only members whose disks are all new can know nothing.
 //   - A member believes that it has lost its disk only from a peer that it has dialed itself.
 //     Anybody could connect and say so.
+//   - A member with JoinOnly never forms a cluster. Package instance founds those.
 //   - The peer first asks a majority: the member may have been replaced meanwhile.
 //   - A member ends as a second cluster only if it is alone (isSplitFrom). If both clusters have
 //     several members, nothing tells which is the second. A wrong address must not stop a cluster.

@@ -31,6 +31,8 @@ type Config struct {
 	Clock    clock.Clock
 	Newest   command.Format     // the newest that this build reads and writes
 	NewTable func() fsm.Machine // makes an empty lock table
+	// JoinOnly: the member never forms a cluster, and InitialCluster need not fit the members.
+	JoinOnly bool
 }
 
 // Open reads the storage, and gives an empty one an identity. It refuses a storage
@@ -257,7 +259,7 @@ func (a *Bootstrap) Excuses(r *Recovered, theirs *Hello) bool {
 // during a change has the old list. The last change counts as made and as not made: the
 // operator may know that it is committed when this member, after a power cut, does not.
 func (r *Recovered) CheckNames(cfg *Config) error {
-	if r.now == nil || r.removed != nil {
+	if r.now == nil || r.removed != nil || cfg.JoinOnly {
 		return r.removed
 	}
 	names, first := membership.Names(cfg.InitialCluster), firstNames(r.Identity)

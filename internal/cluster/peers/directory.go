@@ -138,6 +138,11 @@ func (p *Peers) NoteRemoval(name string) {
 // Address is where a peer is reached: where the configuration says, or what the
 // log has for a name that the configuration lacks, or that was added again since.
 func (p *Peers) Address(name string) (string, error) {
+	if p.cfg.Manager != nil {
+		if addr := p.cfg.Manager.AddressOf(name); addr != "" {
+			return addr, nil
+		}
+	}
 	d, configured := p.directory.Load(), p.cfg.Boot.InitialCluster[name]
 	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m) || p.cameBackUnseen(m)) {
 		if m.Since > snapshot.FirstIndex {

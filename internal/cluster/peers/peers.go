@@ -42,7 +42,8 @@ type Config struct {
 	Recorder *observe.Recorder
 
 	ElectionTimeout time.Duration
-	Readmit         bool // see raftlock.Config
+	Readmit         bool    // see raftlock.Config
+	Manager         Manager // nil unless the cluster chooses its voters
 }
 
 // Peers is a member's way to the other members. All methods may be called concurrently,

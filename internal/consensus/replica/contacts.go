@@ -11,6 +11,8 @@ type Contacts struct {
 	Leads  bool // it serves as the leader; otherwise the fields below are empty
 	// Settled: it has led long enough to have heard all members that are up.
 	Settled bool
+	// Changing: a request is under way, so the roster may be about to change.
+	Changing bool
 	// Heard has the nodes that have spoken within two election timeouts, and this one.
 	Heard map[uint64]bool
 }
@@ -21,6 +23,7 @@ func (r *Replica) Contacts() Contacts {
 	if !c.Leads {
 		return c
 	}
+	c.Changing = !r.changes.idle()
 	limit := 2 * r.cfg.ElectionTicks
 	c.Settled, c.Heard = r.ticks-r.leader.since > limit, map[uint64]bool{r.cfg.Self: true}
 	for node := range r.links.heard {

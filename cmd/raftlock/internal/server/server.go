@@ -56,6 +56,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "what a peer's certificate must name: host, name (the member's name, too) or off; default: host")
 	s.guarding.register(cmd)
 	s.registerLimits(cmd)
+	s.registerJoin(cmd)
 	f.BoolVar(&s.cfg.Insecure, "insecure", false, "allow connections from other machines without TLS and without a policy")
 	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca) or are on this machine")
 	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "length of a tick; a longer one slows failover and needs longer TTLs; default: 50ms")
@@ -75,7 +76,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 	cfg = s.cfg
 	for _, f := range []struct{ flag, value string }{{"--name", cfg.Name}, {"--data-dir", cfg.DataDir}} {
-		if f.value == "" {
+		if f.value == "" && (f.flag != "--name" || len(cfg.Join) == 0) {
 			return cfg, exit.Misuse("%s is required", f.flag)
 		}
 	}
@@ -162,6 +163,7 @@ func (s *Server) trustsClients() bool {
 
 // Run runs the member until it fails, or the command's context ends.
 func (s *Server) Run(cmd *cobra.Command, _ []string) error {
+	s.applyJoin(cmd)
 	cfg, err := s.config(cmd.ErrOrStderr())
 	if err != nil {
 		return err
@@ -203,7 +205,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	defer stopAPI()
-	if err := announceAndWait(ctx, cmd.OutOrStdout(), cfg.Name, m); err != nil {
+	if err := announceAndWait(ctx, cmd.OutOrStdout(), m.Name(), m); err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	if err := m.Close(); err != nil {
@@ -243,7 +245,7 @@ func flagged(err error) error {
 		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:",
 		"config: TickInterval:", "--tick-interval:", "config: ElectionTicks:", "--election-ticks:",
 		"(or set Insecure)", "(or give --insecure)",
-	).Replace(withLimitFlags(err.Error())))
+	).Replace(withJoinFlags(withLimitFlags(err.Error()))))
 }
 
 // checkHTTP applies the rule of the client port to an HTTP port.

@@ -1,0 +1,120 @@
+package embed
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/adapter/locate"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+)
+
+// maxInstanceConns bounds the connections of other instances. Each has three to the leader.
+const maxInstanceConns = 2048
+
+// openJoining is Open with Join.
+func openJoining(cfg *Config, bind listenFunc) (*Member, error) {
+	if err := cfg.validateJoin(); err != nil {
+		return nil, closeListeners(cfg, err)
+	}
+	if err := listenJoining(cfg, bind); err != nil {
+		return nil, closeListeners(cfg, err)
+	}
+	cfg.setJoinTLS()
+	certs, err := openCertificates(cfg)
+	if err != nil {
+		return nil, closeListeners(cfg, err)
+	}
+	disk, err := walstore.OpenInstanceDir(walstore.Config{Dir: cfg.DataDir, Logger: cfg.Logger})
+	if err != nil {
+		return nil, closeListeners(cfg, fmt.Errorf("open data directory: %w", err))
+	}
+	transport, peers, err := listen(cfg, certs, bind)
+	cfg.PeerListener = nil // the transport closes it from now on
+	if err != nil {
+		return nil, errors.Join(closeListeners(cfg, err), disk.Close())
+	}
+	faults, node := problems{certs, peers}, cfg.node(nil, nil)
+	host := newResources(cfg)
+	node.Warnings = func() []string { return append(faults.warnings(), host.warnings()...) }
+	in, err := instance.Open(instance.Config{
+		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Audit: cfg.Audit,
+		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
+		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },
+	})
+	if err != nil {
+		return nil, closeListeners(cfg, err)
+	}
+	certs.log.Info("raftlock starts", "instance", in.Name(), "version", buildinfo.Version(), "join", strings.Join(cfg.Join, ","),
+		"peer_address", cfg.AdvertisePeer, "client_address", cmp.Or(cfg.AdvertiseClient, "none"), "data_dir", cfg.DataDir)
+	m := &Member{core: in, joined: in, host: host, name: in.Name(), peerAddr: peers.Addr().String()}
+	m.serve(cfg, faults, lockservice.Config{Backend: in.Backend(), Cluster: in.ClusterID, Leader: in.Leader})
+	return m, nil
+}
+
+// listenJoining leaves the listeners, and the addresses to tell, in the configuration.
+func listenJoining(cfg *Config, bind listenFunc) (err error) {
+	if cfg.PeerListener == nil {
+		if cfg.PeerListener, err = listenByJoin(cfg, bind); err != nil {
+			return fmt.Errorf("listen for peers: %w", err)
+		}
+	}
+	if cfg.AdvertisePeer == "" {
+		if cfg.AdvertisePeer, err = ownAddress(cfg); err != nil {
+			return fmt.Errorf("config: AdvertisePeer: is required: %w", err)
+		}
+	}
+	// A port that has TLS for peers must not serve clients without it.
+	if cfg.ListenClient == "" && cfg.ClientListener == nil && (cfg.hasClientTLS() || !cfg.hasPeerTLS()) {
+		cfg.PeerListener, cfg.ClientListener = peerwire.Split(connlimit.Retry(cfg.PeerListener, cfg.Logger))
+		cfg.AdvertiseClient = cmp.Or(cfg.AdvertiseClient, cfg.AdvertisePeer)
+	}
+	return listenClient(cfg, bind)
+}
+
+// listenByJoin listens at the port of Join. Instances on one machine each take a free entry.
+func listenByJoin(cfg *Config, bind listenFunc) (l net.Listener, err error) {
+	switch {
+	case cfg.ListenPeer != "":
+		return bind(cfg.ListenPeer)
+	case isLoopback(cfg.AdvertisePeer):
+		return bind(cfg.AdvertisePeer)
+	case cfg.AdvertisePeer != "" || slices.ContainsFunc(cfg.Join, isElsewhere):
+		_, port, _ := net.SplitHostPort(cmp.Or(cfg.AdvertisePeer, cfg.Join[0]))
+		return bind(":" + port)
+	}
+	for _, addr := range cfg.Join {
+		if l, err = net.Listen("tcp", addr); err == nil {
+			return l, nil
+		}
+	}
+	return nil, fmt.Errorf("no address in Join is free: add one for this instance: %w", err)
+}
+
+func ownAddress(cfg *Config) (string, error) {
+	host, port, err := net.SplitHostPort(cfg.PeerListener.Addr().String())
+	if err == nil && isWildcard(host) {
+		ctx, cancel := context.WithTimeout(context.Background(), readyLimit)
+		defer cancel()
+		host, err = locate.OwnHost(ctx, cfg.Join)
+	}
+	return net.JoinHostPort(host, port), err
+}
+
+func hostName() string {
+	name, err := os.Hostname()
+	if err != nil || name == "" || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "instance"
+	}
+	return name
+}

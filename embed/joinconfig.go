@@ -1,0 +1,93 @@
+package embed
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/adapter/locate"
+	"github.com/raftlock/raftlock/internal/base/parse"
+)
+
+// validateJoin is validate with Join.
+func (c *Config) validateJoin() error {
+	node := c.node(nil, nil)
+	node.Name, node.InitialCluster = cmp.Or(c.Name, "unnamed"), nil
+	errs := []error{node.Validate()}
+	fault := func(field, format string, args ...any) {
+		errs = append(errs, fmt.Errorf("config: %s: %s", field, fmt.Sprintf(format, args...)))
+	}
+	for _, rule := range []struct {
+		broken      bool
+		field, text string
+	}{
+		{len(c.InitialCluster) > 0 || c.Standalone, "Join", "replaces InitialCluster and Standalone: set only one of them"},
+		{c.Voters != 0 && c.Voters != 3 && c.Voters != 5, "Voters", "must be 3 or 5"},
+		{c.AutoInit && c.InitPause == 0, "InitPause", "is required with AutoInit: give the longest TTL that your programs use"},
+		{!c.AutoInit && c.InitPause != 0, "InitPause", "needs AutoInit: without it, give --pause to `raftlock init`"},
+		{c.VoterGrace < 0, "VoterGrace", "must not be negative"},
+		{c.LeaveTimeout < 0, "LeaveTimeout", "must not be negative"},
+		{len(c.Zone) > 64 || !utf8.ValidString(c.Zone), "Zone", "must be at most 64 bytes of UTF-8"},
+		{c.ListenPeer != "" && c.PeerListener != nil, "ListenPeer", "is set, and so is PeerListener: set only one"},
+	} {
+		if rule.broken {
+			fault(rule.field, "%s", rule.text)
+		}
+	}
+	if err := (instance.InitRequest{Pause: c.InitPause}).Validate(); err != nil {
+		fault("InitPause", "%v", err)
+	}
+	c.validateJoinAddresses(fault)
+	c.validateCommon(fault)
+	return errors.Join(errs...)
+}
+
+func (c *Config) validateJoinAddresses(fault func(field, format string, args ...any)) {
+	check := func(field, addr string) {
+		if host, port, err := parse.Address(addr); err != nil || port == 0 || isWildcard(host) {
+			fault(field, "%.100q is not a host and a port, like billing-peers:7101", addr)
+		}
+	}
+	for _, addr := range c.Join {
+		check("Join", addr)
+	}
+	if c.AdvertisePeer != "" {
+		check("AdvertisePeer", c.AdvertisePeer)
+	}
+	all := append([]string{c.AdvertisePeer, c.ListenPeer}, c.Join...)
+	if c.PeerListener != nil {
+		all = append(all, c.PeerListener.Addr().String())
+	}
+	if i := slices.IndexFunc(all, isElsewhere); i >= 0 && !c.hasPeerTLS() {
+		fault("Secret", "is required, because %.100q is no loopback address: make one with `raftlock secret`, or use TLS between the peers", all[i])
+	}
+}
+
+// validateWithoutJoin refuses settings that would have no effect.
+func (c *Config) validateWithoutJoin(fault func(field, format string, args ...any)) {
+	if c.AdvertisePeer != "" || c.Zone != "" || c.Voters != 0 || c.AutoInit || c.InitPause != 0 || c.VoterGrace != 0 || c.LeaveTimeout != 0 {
+		fault("Join", "is required for AdvertisePeer, Zone, Voters, VoterGrace, LeaveTimeout, AutoInit and InitPause")
+	}
+}
+
+func isElsewhere(addr string) bool { return addr != "" && !isLoopback(addr) }
+
+func (c *Config) hasPeerTLS() bool   { return c.PeerTLS != nil || c.PeerTLSFiles.Cert != "" }
+func (c *Config) hasClientTLS() bool { return c.ClientTLS != nil || c.ClientTLSFiles.Cert != "" }
+
+// setJoinTLS completes the TLS, once this instance knows its address.
+func (c *Config) setJoinTLS() {
+	host, _, _ := net.SplitHostPort(c.Join[0])
+	switch {
+	case c.keys != nil:
+		c.ClientTLS = c.keys.TLS(c.hosts()...)
+	case c.hasPeerTLS() && len(c.Join) == 1 && locate.IsName(host): // no certificate knows the next instance's address
+		c.PeerTLS = cmp.Or(c.PeerTLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
+		c.PeerTLS.ServerName = cmp.Or(c.PeerTLS.ServerName, host)
+	}
+}

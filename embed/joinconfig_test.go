@@ -1,0 +1,30 @@
+package embed_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+)
+
+func TestJoinRefusesBadSettings(t *testing.T) {
+	local := []string{testport.Reserve(t)}
+	for want, cfg := range map[string]embed.Config{
+		"Secret: is required":    {Join: []string{"peers.invalid:7101"}, Insecure: true},
+		"not a host and a port":  {Join: []string{""}},
+		"must be 3 or 5":         {Join: local, Voters: 4},
+		"InitPause: is required": {Join: local, AutoInit: true},
+		"needs AutoInit":         {Join: local, InitPause: time.Second},
+		"set only one":           {Join: local, Standalone: true},
+		"passphrase":             {Join: local, Secret: "hunter2"},
+		"Join: is required":      {Name: "n1", Standalone: true, Zone: "a"},
+	} {
+		cfg.DataDir = t.TempDir()
+		if _, err := embed.Open(cfg); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

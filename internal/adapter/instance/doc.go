@@ -1,0 +1,19 @@
+// Package instance runs one instance of a cluster that chooses its own voters.
+//
+//	in, err := instance.Open(cfg)
+//	locks := in.Client()
+//	in.Leave() // lets a successor take its seat
+//	err = in.Close()
+//
+// An instance owns a transport and a disk. While it has a seat, it lends both to a raftlock.Node.
+// Each seat begins on an erased disk, under a new raft id.
+//
+// Every instance reports to the leader, which answers with its view (contacts.go). The leader
+// changes the roster as package autopilot says (pilot.go). An instance that finds its name there
+// starts a node (seat.go). Such a node never forms a cluster: only founding.go does.
+//
+// The host's calls always go through one dialled client, over the transport (tunnel.go). So their
+// owner, rights and retries do not depend on the role, and they never reach a second cluster.
+//
+// Its tests run whole deployments: see testcluster.Deployment, and tests/join.
+package instance

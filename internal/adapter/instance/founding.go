@@ -1,0 +1,207 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
+)
+
+// InitRequest has the operator's decisions about a new cluster.
+type InitRequest struct {
+	Pause      time.Duration `json:"pause_ns"`
+	TokenAbove int64         `json:"token_above,omitempty"`
+}
+
+// Validate refuses values that no cluster can begin with.
+func (r InitRequest) Validate() error {
+	const maxPause = 10 * 365 * 24 * time.Hour // as for a TTL
+	switch {
+	case r.Pause < 0 || r.Pause > maxPause:
+		return fmt.Errorf("the pause %v is not within 0 and 10 years", r.Pause)
+	case r.TokenAbove < 0 || r.TokenAbove > fsm.MaxTokenFloor:
+		return fmt.Errorf("the token %d is not within 0 and %d", r.TokenAbove, fsm.MaxTokenFloor)
+	}
+	return nil
+}
+
+type initCall struct {
+	request InitRequest
+	verdict chan autopilot.Verdict
+}
+
+// Init asks the instances at addrs in turn to found a cluster, and waits until that serves. It
+// retries until ctx ends, except after autopilot.ErrMet.
+func Init(ctx context.Context, transport raftlock.Transport, addrs []string, req InitRequest) error {
+	question, why := &message{Init: &req}, errors.New("no answer")
+	for i := 0; ctx.Err() == nil; i++ {
+		addr := addrs[i%len(addrs)]
+		answer, err := askOnce(ctx, transport, addr, question)
+		switch {
+		case errors.Is(err, autopilot.ErrMet):
+			return err
+		case err == nil && answer.Ready:
+			return nil
+		case err == nil:
+			question, why = &message{}, errors.New("the cluster is founded, but does not have its voters yet")
+		case ctx.Err() == nil && question.Init != nil:
+			why = fmt.Errorf("%s: %w", addr, err)
+		}
+		clock.Clock{}.Sleep(ctx, 200*time.Millisecond)
+	}
+	return fmt.Errorf("%w: %w", why, ctx.Err())
+}
+
+func askOnce(ctx context.Context, transport raftlock.Transport, addr string, question *message) (*message, error) {
+	s, err := transport.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = s.Close() }() // the answer is here, or the error that matters
+	return exchange(ctx, s, question)
+}
+
+// serveInit founds a cluster. With relay, it may ask the founder to.
+func (in *Instance) serveInit(req InitRequest, relay bool) error {
+	if err := req.Validate(); err != nil {
+		return err
+	}
+	call := initCall{req, make(chan autopilot.Verdict, 1)}
+	select {
+	case in.inits <- call:
+	case <-in.life.Ctx.Done():
+	}
+	var verdict autopilot.Verdict
+	select {
+	case verdict = <-call.verdict:
+	case <-in.life.Ctx.Done():
+		return context.Cause(in.life.Ctx)
+	}
+	switch {
+	case verdict.Obstacle != nil || verdict.Founder.ID == in.now().ID:
+		return verdict.Obstacle
+	case !relay:
+		return errors.New("the instances have just changed")
+	}
+	question := in.message()
+	question.Init = &req
+	s, _, err := in.dial(in.life.Ctx, verdict.Founder.Address, question)
+	if err != nil {
+		return err
+	}
+	return s.Close()
+}
+
+// tryFounding makes one round of the founding. req is nil unless an operator asks. The error is
+// one of the disk.
+func (in *Instance) tryFounding(req *InitRequest) (autopilot.Verdict, error) {
+	verdict := in.judgeFounding()
+	if err := in.store(func(s *state) { s.Promise = cmp.Or(verdict.Promise, s.Promise) }); err != nil {
+		return verdict, err
+	}
+	obstacle := ""
+	switch {
+	case verdict.Obstacle != nil:
+		obstacle = verdict.Obstacle.Error()
+	case verdict.AutoPause > 0:
+		req = cmp.Or(req, &InitRequest{Pause: verdict.AutoPause})
+	case in.cfg.InitPause > 0:
+		obstacle = "not all instances have AutoInit"
+	}
+	in.surveyed = time.Now()
+	in.update(func(k *knowledge) { k.obstacle = obstacle })
+	if req == nil || verdict.Obstacle != nil || verdict.Founder.ID != in.stored.ID {
+		return verdict, nil
+	}
+	err := in.found(*req)
+	if errors.Is(err, autopilot.ErrMet) {
+		return autopilot.Verdict{Obstacle: err}, nil
+	}
+	return verdict, err
+}
+
+func (in *Instance) judgeFounding() autopilot.Verdict {
+	if in.now().Met {
+		return autopilot.Verdict{Obstacle: autopilot.ErrMet}
+	}
+	addrs, err := in.resolve(in.life.Ctx)
+	if err != nil {
+		return autopilot.Verdict{Obstacle: err}
+	}
+	return autopilot.Founding(in.stored.ID, in.survey(in.life.Ctx, addrs, func(r autopilot.Report) bool { return r.Met }))
+}
+
+// found makes this instance the only voter of a new cluster. The pilot adds the others.
+func (in *Instance) found(req InitRequest) error {
+	if err := errors.Join(in.erase(), in.setDiscard(true)); err != nil {
+		return err
+	}
+	disk, err := in.cfg.Disk.Open()
+	if err != nil {
+		return err
+	}
+	cluster := bootstrap.RandomID()
+	if err := errors.Join(in.writeFirstState(disk, cluster, req), disk.Close()); err != nil {
+		return fmt.Errorf("found a cluster: %w", err)
+	}
+	in.update(func(k *knowledge) {
+		if !k.Met {
+			k.Met, k.Cluster, k.Pause, k.Discard = true, cluster, req.Pause, false
+		}
+	})
+	if in.now().Cluster != cluster {
+		return autopilot.ErrMet
+	}
+	if err := in.flush(); err != nil {
+		return err
+	}
+	in.cfg.Audit.Info("init", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", cluster), "pause", req.Pause, "token_above", req.TokenAbove)
+	return in.openSeat(nil, false)
+}
+
+// writeFirstState writes what a restore without a backup would.
+func (in *Instance) writeFirstState(disk raftlock.Storage, cluster uint64, req InitRequest) error {
+	const index = snapshot.FirstIndex + 1
+	node, now := bootstrap.RandomID(), time.Now().UnixMicro()
+	if now > fsm.MaxTokenFloor {
+		return errors.New("the clock is absurd: set it right")
+	}
+	header := snapshot.Header{
+		Format: fsm.PauseFormat, Cluster: cluster, Index: index, Term: 2, Conf: snapshot.Conf{Voters: []uint64{node}},
+		Members: membership.Roster{Index: index, Members: []membership.Member{
+			{Name: in.Name(), Since: index, Node: node, Incarnation: node, Voter: true, Address: in.cfg.Address},
+		}},
+	}
+	table := raftlock.NewStateMachine().Recovered(max(now+fsm.TokenLead, req.TokenAbove))
+	if req.Pause > 0 {
+		fsm.Pause(table, header.Format, command.Span(req.Pause), now)
+	}
+	id := raftlock.Identity{Name: in.Name(), ClusterName: in.cfg.Node.ClusterName, Incarnation: node}
+	if _, err := disk.Load(); err != nil {
+		return err
+	}
+	if err := disk.SaveIdentity(id); err != nil {
+		return err
+	}
+	id.ClusterID, id.Members = cluster, map[string]raftlock.MemberID{id.Name: {NodeID: node, Incarnation: node}}
+	id.Started, id.Joined, id.JoinedAt = true, true, index
+	if err := disk.Join(id); err != nil {
+		return err
+	}
+	if _, err := fsm.Save(in.life.Ctx, disk, &header, table.View()); err != nil {
+		return err
+	}
+	return disk.InstallSnapshot(header.Meta(), &raftpb.HardState{Term: new(header.Term), Commit: new(header.Index)})
+}

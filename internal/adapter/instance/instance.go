@@ -1,0 +1,265 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+// Config is what an instance is made from. embed.Config explains the settings, and their defaults.
+type Config struct {
+	// Node is the configuration of each seat, without members, storage and transport.
+	Node raftlock.Config
+	// Host begins the instance's name, if Node has none. It must be ASCII.
+	Host          string
+	Address, Zone string
+	Voters        int
+	// InitPause is 0 without AutoInit.
+	Grace, LeaveTimeout, InitPause time.Duration
+	Audit                          *slog.Logger
+
+	// The instance owns Disk and Transport from the call of Open on.
+	Disk      Disk
+	Transport raftlock.Transport
+	// Resolve returns the addresses behind Join. With an error, some are missing.
+	// It may be called concurrently.
+	Resolve func(context.Context) ([]string, error)
+}
+
+func (c *Config) setDefaults() {
+	c.Voters = cmp.Or(c.Voters, autopilot.MinVoters)
+	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
+	c.Node = c.Node.WithDefaults()
+	c.Audit = cmp.Or(c.Audit, c.Node.Logger)
+}
+
+// Instance is a client, a learner or a voter. All methods may be called concurrently.
+type Instance struct {
+	cfg  Config
+	life *lifetime.Lifetime
+	log  *slog.Logger
+	// An instance reports once an interval. An answer may take patience, and counts for as long.
+	interval, patience time.Duration
+
+	tunnels     *tunnels
+	wake        chan struct{}
+	inits       chan initCall
+	ready, done chan struct{}
+	closeErr    error // set before done is closed
+
+	longTTLs, refusals loglimit.Limiter
+
+	// These belong to the goroutine of run.
+	stored           state
+	polls            map[string]context.CancelFunc // by address
+	pilot            *pilot                        // of the last term that it has led
+	surveyed, warnAt time.Time
+	waitsAsMet       bool // Met, when the present wait began
+
+	mu struct {
+		sync.Mutex
+		knowledge
+		heard   map[uint64]contact // by the instance's ID
+		changes map[metrics.Change]uint64
+	}
+}
+
+// knowledge can be copied: what it points to is replaced, and not changed.
+type knowledge struct {
+	state
+	seat      *seat              // nil in a client
+	policy    client.RetryPolicy // for the client of each seat
+	closing   bool
+	view      view
+	viewAt    time.Time
+	listed    []string // by the last look-up
+	obstacle  string   // to a founding
+	unreached string   // the last address that did not answer, and why
+}
+
+func (in *Instance) now() knowledge {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.mu.knowledge
+}
+
+func (in *Instance) update(change func(*knowledge)) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	change(&in.mu.knowledge)
+}
+
+// hasLeader reports whether a leader's view has come lately.
+func (in *Instance) hasLeader(k *knowledge) bool { return time.Since(k.viewAt) < in.patience }
+
+// Open starts an instance, and does not wait for others. On an error nothing stays open.
+func Open(cfg Config) (*Instance, error) {
+	cfg.setDefaults()
+	election := time.Duration(cfg.Node.ElectionTicks) * cfg.Node.TickInterval
+	in := &Instance{
+		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, patience: max(4*election, 2*time.Second),
+		wake: make(chan struct{}, 1), inits: make(chan initCall), ready: make(chan struct{}), done: make(chan struct{}),
+		polls: map[string]context.CancelFunc{},
+	}
+	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
+	if err := in.open(); err != nil {
+		in.life.End(err)
+		return nil, errors.Join(err, in.release())
+	}
+	in.life.Go("look up the instances", in.lookUp)
+	go func() {
+		defer close(in.done)
+		if in.life.End(in.life.Guard(in.run)); in.Err() != nil {
+			in.log.Error("instance has failed", "error", in.Err())
+		}
+		in.closeErr = in.release()
+	}()
+	return in, nil
+}
+
+func (in *Instance) open() error {
+	seated, err := in.load()
+	if err != nil {
+		return fmt.Errorf("open data directory: %w", err)
+	}
+	in.log, in.warnAt = in.cfg.Node.Logger.With("instance", in.Name()), time.Now().Add(in.patience)
+	if in.tunnels, err = openTunnels(in); err != nil {
+		return err
+	}
+	if seated {
+		if err := in.resumeSeat(); err != nil {
+			return err
+		}
+	}
+	if err := in.flush(); err != nil {
+		return err
+	}
+	return in.cfg.Transport.Serve(func(s raftlock.PeerStream) {
+		_ = in.life.Guard(func() error { in.accept(s); return nil }) // it logs a panic
+	})
+}
+
+// run alone changes the disk and the role.
+func (in *Instance) run() error {
+	ticker := time.NewTicker(in.interval)
+	defer ticker.Stop()
+	for {
+		if err := in.turn(); err != nil {
+			return err
+		}
+		select {
+		case <-ticker.C:
+		case <-in.wake:
+		case call := <-in.inits:
+			verdict, err := in.tryFounding(&call.request)
+			if err != nil {
+				return err
+			}
+			call.verdict <- verdict
+		case <-in.life.Ctx.Done():
+			return context.Cause(in.life.Ctx)
+		}
+	}
+}
+
+func (in *Instance) turn() error {
+	in.lead()
+	k := in.now()
+	if err := in.flush(); err != nil { // a cluster is on disk before it is used
+		return err
+	}
+	in.choosePolls(&k)
+	in.tunnels.follow(&k)
+	if err := in.followRoster(&k); err != nil {
+		return err
+	}
+	serves := in.hasLeader(&k) && !k.view.holdsBack(in.report(&k)) || k.seat.serves() && k.seat.resumed
+	if serves && !isClosed(in.ready) {
+		close(in.ready)
+	}
+	in.warnOfWait()
+	if k.Met || time.Since(in.surveyed) < 2*in.interval {
+		return nil
+	}
+	_, err := in.tryFounding(nil)
+	return err
+}
+
+// hurry makes the next turn begin now.
+func (in *Instance) hurry() {
+	select {
+	case in.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Name is the configured name, or the one that the instance has chosen.
+func (in *Instance) Name() string { return in.cfg.Node.Name }
+
+// Client is the host's client. All callers share it, and its Close does nothing.
+func (in *Instance) Client() client.Client { return sharedClient{in.tunnels.locks, in.log} }
+
+// Node is the node of the present seat; nil in a client.
+func (in *Instance) Node() *raftlock.Node {
+	if s := in.now().seat; s != nil {
+		return s.node
+	}
+	return nil
+}
+
+// Ready is closed when the instance has first found a cluster that serves.
+func (in *Instance) Ready() <-chan struct{} { return in.ready }
+
+// Done is closed when the instance has ended.
+func (in *Instance) Done() <-chan struct{} { return in.done }
+
+// Err is what has ended the instance, unless that was Close.
+func (in *Instance) Err() error {
+	if err := context.Cause(in.life.Ctx); !errors.Is(err, raftlock.ErrClosed) {
+		return err
+	}
+	return nil
+}
+
+// Close ends the instance. Without Leave, it keeps its seat.
+func (in *Instance) Close() error {
+	err := in.tunnels.locks.Close() // first: its withdrawals may need this member
+	in.life.End(raftlock.ErrClosed)
+	<-in.done
+	return errors.Join(err, in.closeErr)
+}
+
+func (in *Instance) release() error {
+	var errs []error
+	if node := in.Node(); node != nil {
+		in.tunnels.drain()
+		errs = append(errs, node.Close())
+	}
+	if in.tunnels != nil {
+		errs = append(errs, in.tunnels.close())
+	}
+	errs = append(errs, in.cfg.Transport.Close())
+	in.life.Wait()
+	return errors.Join(append(errs, in.cfg.Disk.Close())...)
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

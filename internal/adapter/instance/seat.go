@@ -1,0 +1,145 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
+)
+
+// seat is a node, from its start until its removal.
+type seat struct {
+	*lent
+	node    *raftlock.Node
+	locks   backend.Backend
+	resumed bool // it was on the disk at the start
+}
+
+// serves reports whether calls can go to the node. s may be nil.
+func (s *seat) serves() bool { return s != nil && isClosed(s.node.Ready()) && s.node.Err() == nil }
+
+// openSeat starts a node on what the disk holds. An empty one asks others for its admission.
+func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {
+	s, cfg := &seat{lent: lend(in), resumed: resumed}, in.cfg.Node
+	cfg.Transport, cfg.Warnings, cfg.Readmit = s.lent, in.warnings, false // the pilot readmits
+	cfg.InitialCluster = map[string]string{cfg.Name: in.cfg.Address}
+	for _, other := range others {
+		if other.Voter && other.Address != "" {
+			cfg.InitialCluster[other.Name] = other.Address
+		}
+	}
+	if cfg.Storage, err = in.cfg.Disk.Open(); err != nil {
+		return fmt.Errorf("open data directory: %w", err)
+	}
+	if s.node, err = raftlock.Open(cfg); err != nil {
+		return err
+	}
+	s.locks = localclient.BackendOf(s.node.Client())
+	s.locks.SetRetryPolicy(in.now().policy)
+	in.update(func(k *knowledge) { k.seat, k.Cluster = s, cmp.Or(k.Cluster, s.identity().ClusterID) })
+	return nil
+}
+
+func (in *Instance) resumeSeat() error {
+	in.update(func(k *knowledge) { k.Met = true })
+	err := in.openSeat(nil, true)
+	if errors.Is(err, raftlock.ErrRemoved) {
+		return in.erase()
+	}
+	return err
+}
+
+// followRoster takes a seat that the leader offers, or gives up one that it has taken away.
+func (in *Instance) followRoster(k *knowledge) error {
+	place, listed := k.view.seat(in.Name())
+	if k.seat == nil {
+		if listed && place.Node == 0 && place.Address == in.cfg.Address && in.hasLeader(k) && !k.closing {
+			return in.takeSeat(&k.view)
+		}
+		return nil
+	}
+	id, ended := k.seat.identity(), k.seat.node.Err()
+	own := listed && (place.Node == id.Incarnation || place.Node == 0 && !id.Started)
+	switch {
+	case errors.Is(ended, raftlock.ErrRemoved), errors.Is(ended, raftlock.ErrDiskLost) && !id.Started:
+	case ended != nil:
+		return ended
+	case id.Started && id.ClusterID != k.Cluster:
+		return fmt.Errorf("%w: the data directory has a member of another cluster than this instance has met", raftlock.ErrWrongCluster)
+	case own || k.view.Index <= id.JoinedAt: // an older view cannot know of this seat
+		return nil
+	}
+	if err := k.seat.node.Close(); err != nil {
+		return err
+	}
+	in.update(func(k *knowledge) { k.seat = nil })
+	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "client", "why", "it was removed from the members")
+	return in.erase()
+}
+
+func (in *Instance) takeSeat(v *view) error {
+	if err := in.erase(); err != nil {
+		return err
+	}
+	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "member", "why", "the leader has chosen it")
+	return in.openSeat(v.Seats, false)
+}
+
+// Leave announces that the instance closes, and waits up to LeaveTimeout until it has no seat.
+// It does not wait if there is no successor. The host's calls work meanwhile, and afterwards.
+func (in *Instance) Leave() {
+	in.update(func(k *knowledge) { k.closing = true })
+	in.hurry()
+	ctx, cancel := context.WithTimeout(in.life.Ctx, in.cfg.LeaveTimeout)
+	defer cancel()
+	if k := in.now(); in.hasLeader(&k) {
+		in.ask(ctx, k.view.Leader) // or the leader could choose this instance after its end
+	}
+	for in.hasSeat() && ctx.Err() == nil {
+		if !in.mayBeRelieved(ctx) {
+			in.log.Info("this instance closes, and keeps its seat: it has no successor")
+			return
+		}
+		_ = in.life.Pause(ctx, in.interval) // its error is the loop's condition
+	}
+	if in.Node() != nil && in.life.Ctx.Err() == nil {
+		in.log.Warn("this instance closes, and keeps its seat: no successor was ready in time", "timeout", in.cfg.LeaveTimeout)
+	}
+}
+
+// hasSeat includes a seat that is offered: its node may be starting.
+func (in *Instance) hasSeat() bool {
+	k := in.now()
+	place, listed := k.view.seat(k.Name)
+	return k.seat != nil || listed && !place.Voter && in.hasLeader(&k)
+}
+
+// mayBeRelieved asks all instances before it says no: a new leader has not heard of them yet.
+func (in *Instance) mayBeRelieved(ctx context.Context) bool {
+	byView := func() bool {
+		k := in.now()
+		return in.hasLeader(&k) && (!in.report(&k).Voter || autopilot.MayBeRelieved(k.view.voters(), k.view.Instances))
+	}
+	if byView() {
+		return true
+	}
+	addrs, _ := in.resolve(ctx) // those that it finds have to do
+	k := in.now()
+	for _, r := range k.view.Instances {
+		addrs = append(addrs, r.Address)
+	}
+	others := map[uint64]autopilot.Report{}
+	for _, a := range in.survey(ctx, addrs, func(r autopilot.Report) bool { return !r.Closing && !r.Voter }) {
+		if a.Err == nil {
+			others[a.Report.ID] = a.Report
+		}
+	}
+	return byView() || autopilot.MayBeRelieved(0, slices.Collect(maps.Values(others)))
+}

@@ -1,0 +1,94 @@
+package instance
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+)
+
+// Disk is an instance's data directory. One goroutine uses it at a time.
+type Disk interface {
+	// Load returns what Save has stored last, or nil. Save is atomic and durable.
+	Load() ([]byte, error)
+	Save([]byte) error
+	// Member returns the name of the stored member, or "" if none belongs to a cluster.
+	Member() (string, error)
+	// Open opens the member's storage. Erase empties it, while it is closed.
+	Open() (raftlock.Storage, error)
+	Erase() error
+	Close() error
+}
+
+// state outlasts an instance's seats. Its JSON is part of the disk format. autopilot.Report
+// explains most fields.
+type state struct {
+	ID      uint64        `json:"id,string"`
+	Name    string        `json:"name"`
+	Met     bool          `json:"met,omitempty"`
+	Cluster uint64        `json:"cluster,string,omitempty"`
+	Promise string        `json:"promise,omitempty"`
+	Pause   time.Duration `json:"pause_ns,omitempty"` // of the cluster's founding
+	// Discard: the member's storage is half made or half erased, and must not be started.
+	Discard bool `json:"discard,omitempty"`
+}
+
+// load reads the disk, and reports whether it has a member.
+func (in *Instance) load() (seated bool, err error) {
+	text, err := in.cfg.Disk.Load()
+	if err != nil {
+		return false, err
+	}
+	if text != nil {
+		if err := json.Unmarshal(text, &in.stored); err != nil {
+			return false, fmt.Errorf("%w: the state of the instance: %w", raftlock.ErrCorrupt, err)
+		}
+	}
+	s, member := in.stored, ""
+	if !s.Discard {
+		if member, err = in.cfg.Disk.Member(); err != nil {
+			return false, err
+		}
+	}
+	s.ID = cmp.Or(s.ID, bootstrap.RandomID())
+	s.Name = cmp.Or(in.cfg.Node.Name, member, s.Name, fmt.Sprintf("%.57s-%06x", in.cfg.Host, s.ID&0xffffff))
+	in.mu.state, in.cfg.Node.Name = s, s.Name
+	return member != "", nil
+}
+
+// store saves the state with a change, and only then lets others hear of the change.
+// Only the goroutine of run calls it, and Open before that.
+func (in *Instance) store(change func(*state)) error {
+	next := in.now().state
+	if change(&next); next != in.stored {
+		text, err := json.Marshal(next)
+		if err == nil {
+			err = in.cfg.Disk.Save(text)
+		}
+		if err != nil {
+			return fmt.Errorf("save the state of the instance: %w", err)
+		}
+		in.stored = next
+	}
+	in.update(func(k *knowledge) { change(&k.state) })
+	return nil
+}
+
+// flush saves what this instance has heard.
+func (in *Instance) flush() error { return in.store(func(*state) {}) }
+
+func (in *Instance) setDiscard(on bool) error { return in.store(func(s *state) { s.Discard = on }) }
+
+// erase empties the member's storage.
+func (in *Instance) erase() error {
+	if err := in.setDiscard(true); err != nil {
+		return err
+	}
+	if err := in.cfg.Disk.Erase(); err != nil {
+		return fmt.Errorf("erase the data of a former member: %w", err)
+	}
+	return in.setDiscard(false)
+}

@@ -1,0 +1,171 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+// warnInterval is how often the log repeats that there is no cluster.
+const warnInterval = 10 * time.Second
+
+// Role is "client", "learner" or "voter".
+func (in *Instance) Role() string {
+	switch r := in.message().From; {
+	case r.Voter:
+		return "voter"
+	case r.Node != 0:
+		return "learner"
+	}
+	return "client"
+}
+
+// problem says why this instance has no cluster that serves, and what to do; "" if it has one.
+func (in *Instance) problem(k *knowledge) string {
+	var text, detail string
+	switch {
+	case in.life.Ctx.Err() != nil:
+		return "this instance has ended"
+	case in.hasLeader(k), k.seat.serves() && k.seat.loop.Leader().Lead != 0:
+		return ""
+	case k.Met:
+		text, detail = "no leader answers: bring most voters back; if they are gone for good, stop all instances, "+
+			"empty their data directories, and found a new cluster as docs/guides/join.md says", k.unreached
+	case in.cfg.InitPause > 0:
+		text, detail = "no cluster was found, and none can be founded yet", k.obstacle
+	default:
+		text, detail = "no cluster was found: if this is the first start, run `raftlock init` once", k.obstacle
+	}
+	if detail != "" {
+		text += " (" + input.Printable(detail, 1000) + ")"
+	}
+	return text
+}
+
+// warnOfWait says nothing at first: a leader may be near.
+func (in *Instance) warnOfWait() {
+	k := in.now()
+	if why := in.problem(&k); why == "" || in.waitsAsMet != k.Met {
+		in.warnAt, in.waitsAsMet = time.Now().Add(in.patience), k.Met
+	} else if in.life.Ctx.Err() == nil && time.Now().After(in.warnAt) {
+		in.log.Warn("this instance waits for a cluster", "reason", why)
+		in.warnAt = time.Now().Add(warnInterval)
+	}
+}
+
+// notes say what the cluster waits for, and why it has changed. Only the leader tells the latter.
+func (in *Instance) notes() (notes []string) {
+	k := in.now()
+	if why := in.problem(&k); why != "" {
+		return []string{why}
+	}
+	if k.view.LeaderName != k.Name || !in.hasLeader(&k) {
+		return nil
+	}
+	if next := k.view.Next; next.Action != autopilot.None {
+		notes = append(notes, "a change of the voters is waiting: "+next.Why())
+	}
+	if last := k.view.Last; last.Action != autopilot.None && last.Reason != autopilot.TooFew { // growth needs no attention
+		notes = append(notes, fmt.Sprintf("the last change was to %s %s, because %s", last.Action, last.Name, last.Why()))
+	}
+	return notes
+}
+
+// warnings is raftlock.Config.Warnings.
+func (in *Instance) warnings() []string {
+	if host := in.cfg.Node.Warnings; host != nil {
+		return append(in.notes(), host()...)
+	}
+	return in.notes()
+}
+
+func (in *Instance) annotate(health *client.HealthStatus) {
+	if health != nil {
+		health.Message = strings.Join(append([]string{health.Message}, in.notes()...), "; ")
+	}
+}
+
+// Health is that of the node. An instance without one is healthy while it hears a leader.
+func (s served) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
+	k, ready := s.in.now(), isClosed(s.in.ready)
+	if k.seat.serves() && ready {
+		health, err := k.seat.locks.Health(ctx, req)
+		s.in.annotate(health)
+		return health, err
+	}
+	health := &client.HealthStatus{Status: client.HealthStatusServing, Message: "serving", RaftTerm: k.view.Term, LastHealthCheckAt: time.Now()}
+	_, health.RaftLeaderAddress = s.in.Leader()
+	why := s.in.problem(&k)
+	if why == "" && ready {
+		return health, nil
+	}
+	health.Status = client.HealthStatusNotServing
+	health.Message = cmp.Or(why, "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique"))
+	return health, unavailable("Health", health.Message)
+}
+
+// GetStatus also lists the instances that are clients.
+func (s served) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+	k := s.in.now()
+	if !k.seat.serves() {
+		return s.ownStatus(ctx, &k, req.IncludeMembers), nil
+	}
+	status, err := k.seat.locks.GetStatus(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if s.in.annotate(status.Health); !req.IncludeMembers || !s.in.hasLeader(&k) {
+		return status, nil
+	}
+	for _, r := range k.view.Instances {
+		if !r.Closing && !slices.ContainsFunc(status.Members, func(m *client.MemberStatus) bool { return m.Name == r.Name }) {
+			status.Members = append(status.Members, &client.MemberStatus{Name: r.Name, Role: "Client", Answers: true})
+		}
+	}
+	slices.SortFunc(status.Members, func(a, b *client.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	return status, nil
+}
+
+// ownStatus is the status of an instance without a node that serves.
+func (s served) ownStatus(ctx context.Context, k *knowledge, withMembers bool) *client.ClusterStatus {
+	role := map[string]string{"client": "Client", "learner": "Learner", "voter": "Follower"}[s.in.Role()]
+	status := &client.ClusterStatus{RaftStatus: &client.RaftStatus{NodeID: k.Name, Role: role, Term: k.view.Term}}
+	status.Health, _ = s.Health(ctx, &client.HealthRequest{}) // the status has the error's text
+	if s.in.hasLeader(k) {
+		status.RaftStatus.LeaderID = k.view.LeaderName
+	}
+	if withMembers {
+		status.Members = []*client.MemberStatus{{Name: k.Name, Role: role, Answers: true, Problem: s.in.problem(k), Version: buildinfo.Version()}}
+	}
+	return status
+}
+
+// Metrics are those of the node, which begin anew with each seat, and those of the instance.
+func (in *Instance) Metrics(ctx context.Context) metrics.Member {
+	k, all := in.now(), metrics.Member{Version: buildinfo.Version()}
+	if k.seat != nil {
+		all = k.seat.node.Metrics(ctx)
+	}
+	if !k.seat.serves() {
+		all.Ready = in.problem(&k) == ""
+		all.Raft.HasLeader = all.Ready
+	}
+	all.LocksLost = in.tunnels.locks.GetMetrics().(metrics.ClientSource).Measured().LocksLost
+	if all.Instance.Role = in.Role(); all.Raft.IsLeader {
+		all.Instance.Waiting = string(k.view.Next.Reason)
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	all.Instance.Changes = maps.Clone(in.mu.changes)
+	return all
+}

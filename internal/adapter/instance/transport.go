@@ -1,0 +1,133 @@
+package instance
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+)
+
+// lent is the instance's transport as one node has it. Its Close ends only that node's streams.
+type lent struct {
+	in   *Instance
+	ctx  context.Context
+	stop context.CancelFunc
+
+	// raftlock.Open sets these, before the seat is published.
+	loop     *loop.Loop
+	identity func() raftlock.Identity
+	accept   func(raftlock.PeerStream)
+
+	mu       sync.Mutex // orders accepted.Add before Close
+	accepted sync.WaitGroup
+}
+
+var _ peers.Manager = (*lent)(nil)
+
+func lend(in *Instance) *lent {
+	l := &lent{in: in}
+	l.ctx, l.stop = context.WithCancel(context.Background())
+	return l
+}
+
+func (l *lent) Attach(to *loop.Loop, start *bootstrap.Bootstrap) {
+	l.loop, l.identity = to, start.Identity
+}
+
+func (l *lent) AddressOf(name string) string { return l.in.addressOf(name) }
+
+// BadAddress makes Node.AddMember refuse all: the leader would undo the change.
+func (*lent) BadAddress(string) string {
+	return "cannot be added by hand: with Join, the cluster chooses its members"
+}
+
+func (l *lent) Serve(accept func(raftlock.PeerStream)) error {
+	l.accept = accept
+	return nil
+}
+
+func (l *lent) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	if l.ctx.Err() != nil {
+		return nil, net.ErrClosed
+	}
+	s, err := l.in.cfg.Transport.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return bind(l.ctx, s), nil
+}
+
+// handOver gives the node a stream whose first frame was read already.
+func (l *lent) handOver(s raftlock.PeerStream, first []byte) {
+	l.mu.Lock()
+	if l.ctx.Err() != nil {
+		l.mu.Unlock()
+		return
+	}
+	l.accepted.Add(1)
+	l.mu.Unlock()
+	defer l.accepted.Done()
+	bound := bind(l.ctx, s)
+	defer bound.unbind()
+	bound.first = first
+	l.accept(bound)
+}
+
+func (l *lent) Close() error {
+	l.mu.Lock()
+	l.stop()
+	l.mu.Unlock()
+	l.accepted.Wait()
+	return nil
+}
+
+// stream ends with a context. It passes on the optional methods of a transport's streams.
+type stream struct {
+	raftlock.PeerStream
+	first  []byte
+	unbind func() bool
+}
+
+func bind(ctx context.Context, s raftlock.PeerStream) *stream {
+	return &stream{PeerStream: s, unbind: context.AfterFunc(ctx, func() { _ = s.Close() })}
+}
+
+func (s *stream) Recv() ([]byte, error) {
+	if first := s.first; first != nil {
+		s.first = nil
+		return first, nil
+	}
+	return s.PeerStream.Recv()
+}
+
+func (s *stream) Close() error {
+	s.unbind()
+	return s.PeerStream.Close()
+}
+
+func (s *stream) Trust()                            { trust(s.PeerStream) }
+func (s *stream) SpeaksFor(name, addr string) error { return speaksFor(s.PeerStream, name, addr) }
+
+func (s *stream) Gone() <-chan struct{} {
+	if watched, ok := s.PeerStream.(interface{ Gone() <-chan struct{} }); ok {
+		return watched.Gone()
+	}
+	return nil
+}
+
+func trust(s raftlock.PeerStream) {
+	if limited, ok := s.(interface{ Trust() }); ok {
+		limited.Trust()
+	}
+}
+
+func speaksFor(s raftlock.PeerStream, name, addr string) error {
+	if certified, ok := s.(interface{ SpeaksFor(name, addr string) error }); ok {
+		return certified.SpeaksFor(name, addr)
+	}
+	return nil
+}

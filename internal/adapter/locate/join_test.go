@@ -1,0 +1,29 @@
+package locate
+
+import (
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+)
+
+func TestOwnHostIsThatOfTheRoute(t *testing.T) {
+	if host, err := OwnHost(t.Context(), []string{testport.Reserve(t)}); host != "127.0.0.1" {
+		t.Errorf("%q, %v", host, err)
+	}
+}
+
+func TestOwnHostIsNotGuessedAmongSeveral(t *testing.T) {
+	for ips, want := range map[string]string{
+		"127.0.0.1 fe80::1 192.0.2.1 2001:db8::1": "192.0.2.1", "::1 2001:db8::1": "2001:db8::1", "192.0.2.1 192.0.2.2": "", "127.0.0.1": "",
+	} {
+		var own []net.Addr
+		for ip := range strings.FieldsSeq(ips) {
+			own = append(own, &net.IPNet{IP: net.ParseIP(ip)})
+		}
+		if got, err := onlyHost(own); got != want || (err == nil) != (want != "") {
+			t.Errorf("%s: %q, %v", ips, got, err)
+		}
+	}
+}

@@ -1,0 +1,109 @@
+package walstore
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/raftlock/raftlock"
+)
+
+// An instance's own files lie in a subdirectory. Part of the disk format, do not change.
+const (
+	instanceName      = "instance"
+	instanceStateName = "state.json"
+)
+
+// InstanceDir is the data directory of an instance that is a member only at times. It implements
+// instance.Disk.
+type InstanceDir struct {
+	cfg Config
+	own *Store // only holds the lock of the subdirectory
+}
+
+// OpenInstanceDir locks a directory against other instances.
+func OpenInstanceDir(cfg Config) (*InstanceDir, error) {
+	own, err := openDir(Config{Dir: filepath.Join(cfg.Dir, instanceName)})
+	if err != nil {
+		return nil, err
+	}
+	return &InstanceDir{cfg, own}, nil
+}
+
+// Load returns the JSON that Save has stored, or nil.
+func (d *InstanceDir) Load() ([]byte, error) {
+	path := filepath.Join(d.own.dir, instanceStateName)
+	file, err := readWhole(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var wrapper identityFile
+	switch {
+	case json.Unmarshal(file, &wrapper) != nil || wrapper.Checksum != identityChecksum(wrapper.Format, wrapper.Identity):
+		return nil, fmt.Errorf("%w: %s is damaged: if the cluster serves, empty the directory", raftlock.ErrCorrupt, path)
+	case wrapper.Format != identityFormat:
+		return nil, fmt.Errorf("%w: %s has format %d", raftlock.ErrUnknownFormat, path, wrapper.Format)
+	}
+	return wrapper.Identity, nil
+}
+
+// Save stores compact JSON, with the checksum that an identity has.
+func (d *InstanceDir) Save(state []byte) error {
+	file, err := wrapIdentity(state)
+	if err != nil {
+		return err
+	}
+	return replaceFile(filepath.Join(d.own.dir, instanceStateName), file, d.own.trace)
+}
+
+// Member returns the name of the stored member. It does not take a damaged directory for an empty one.
+func (d *InstanceDir) Member() (string, error) {
+	if name := Owner(d.cfg.Dir); name != "" && HasCluster(d.cfg.Dir) {
+		return name, nil
+	}
+	s, err := d.Open()
+	if err != nil {
+		return "", err
+	}
+	_, err = s.Load()
+	return "", errors.Join(err, s.Close())
+}
+
+// Open opens the member's storage.
+func (d *InstanceDir) Open() (raftlock.Storage, error) { return Open(d.cfg) }
+
+// Erase removes the member's files, and no others. The identity goes first: if the process dies
+// then, no member starts on the rest.
+func (d *InstanceDir) Erase() error {
+	s, err := openDir(d.cfg)
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.erase(), s.Close())
+}
+
+func (s *Store) erase() error {
+	if err := errors.Join(os.RemoveAll(s.identityPath()), syncDir(s.dir)); err != nil {
+		return err
+	}
+	files, err := os.ReadDir(s.snapshotDir())
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	for _, file := range files {
+		if strings.Contains(file.Name(), snapshotSuffix) {
+			err = errors.Join(err, os.Remove(filepath.Join(s.snapshotDir(), file.Name())), syncDir(s.snapshotDir()))
+		}
+	}
+	_ = os.Remove(s.snapshotDir()) // it stays if it has other files
+	return errors.Join(err, s.removeUnfinished(), syncDir(s.dir))
+}
+
+// Close unlocks the directory.
+func (d *InstanceDir) Close() error { return d.own.Close() }

@@ -1,0 +1,269 @@
+package testcluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/testutil/memnet"
+)
+
+// DeploymentConfig has the settings of embed.Config that a Deployment knows, with the same defaults.
+type DeploymentConfig struct {
+	Voters     int
+	VoterGrace time.Duration
+	// InitPause, unless it is 0, sets AutoInit. Otherwise call Init.
+	InitPause time.Duration
+	// DNS lists an instance from ListAfter after its start, until UnlistAfter after its end.
+	// ListAfter breaks what AutoInit assumes.
+	ListAfter, UnlistAfter time.Duration
+}
+
+// Deployment is instances of a service that use embed.Config.Join, on disks and a network in memory.
+// It has the timing of production, so use it in a testing/synctest bubble:
+//
+//	d := testcluster.Deploy(t, 5)
+//	for _, old := range d.Instances() {
+//		d.Replace(old)
+//	}
+//
+// Call its methods from the test's goroutine. The test's cleanup ends all instances, and checks
+// what their clients have seen by the rules of package history.
+type Deployment struct {
+	tb       testing.TB
+	cfg      DeploymentConfig
+	network  *memnet.Network
+	journal  journal
+	recorder *history.Recorder
+	running  []*Instance
+	started  int
+
+	mu     sync.Mutex
+	listed map[string]listing // by address
+}
+
+type listing struct{ from, until time.Time }
+
+// Instance is one run of an instance of a Deployment. Its methods may be called concurrently.
+type Instance struct {
+	core      *instance.Instance
+	zone      string
+	disk      *instanceDisk
+	transport *memnet.Transport
+	locks     client.Client
+}
+
+// Name is the name that the instance has chosen.
+func (i *Instance) Name() string { return i.core.Name() }
+
+// Role is "client", "learner" or "voter", as far as the instance knows.
+func (i *Instance) Role() string { return i.core.Role() }
+
+// Client is what embed.Member.Client returns.
+func (i *Instance) Client() client.Client { return i.locks }
+
+// Node is what embed.Member.Node returns. Make no lock calls through it: they would not be recorded.
+func (i *Instance) Node() *raftlock.Node { return i.core.Node() }
+
+// Ready is closed when embed.Start would return.
+func (i *Instance) Ready() <-chan struct{} { return i.core.Ready() }
+
+// Deploy starts at least three instances, founds a cluster, and waits until it has its voters.
+func Deploy(tb testing.TB, instances int) *Deployment {
+	tb.Helper()
+	d := NewDeployment(tb, DeploymentConfig{})
+	for range instances {
+		d.Start("")
+	}
+	if err := d.Init(0); err != nil {
+		tb.Fatalf("testcluster: init: %v", err)
+	}
+	d.Settle()
+	return d
+}
+
+// NewDeployment returns a deployment without instances.
+func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
+	tb.Helper()
+	if cfg.Voters = cmp.Or(cfg.Voters, 3); cfg.Voters != 3 && cfg.Voters != 5 || min(cfg.VoterGrace, cfg.InitPause) < 0 {
+		tb.Fatalf("testcluster: Voters must be 3 or 5, and no duration may be negative: %+v", cfg)
+	}
+	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: history.New(), listed: map[string]listing{}}
+	tb.Cleanup(func() {
+		d.Heal()
+		d.Kill(d.Instances()...)
+		if err := d.recorder.History().Check(history.Bounds{Late: time.Hour}).Err(); err != nil {
+			tb.Errorf("testcluster: the cluster has broken a promise to its clients: %v", err)
+		}
+		d.journal.show(tb)
+	})
+	return d
+}
+
+// Instances returns those that run, the oldest first.
+func (d *Deployment) Instances() []*Instance { return slices.Clone(d.running) }
+
+// Start starts an instance with a new name, address and disk. It does not wait. zone may be empty.
+func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, newInstanceDisk()) }
+
+// Restart starts an instance that has ended at a new address, with its name and its disk.
+func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(), old.zone, old.disk) }
+
+// RestartEmpty is Restart with an empty disk.
+func (d *Deployment) RestartEmpty(old *Instance) *Instance {
+	return d.start(old.Name(), old.zone, newInstanceDisk())
+}
+
+func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
+	if slices.ContainsFunc(d.running, func(i *Instance) bool { return i.disk == disk }) {
+		d.tb.Fatalf("testcluster: instance %s runs already", name)
+	}
+	d.started++
+	host := fmt.Sprintf("i%04d", d.started)
+	addr := host + ".invalid:7101"
+	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr)}
+	d.mu.Lock()
+	d.listed[addr] = listing{from: time.Now().Add(d.cfg.ListAfter)}
+	d.mu.Unlock()
+	var err error
+	i.core, err = instance.Open(instance.Config{
+		Node: raftlock.Config{Name: name, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
+		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
+		Disk: disk, Transport: i.transport, Resolve: d.resolve,
+	})
+	if err != nil {
+		d.tb.Fatalf("testcluster: start an instance: %v", err)
+	}
+	i.locks = d.recorder.Client(i.core.Client(), host)
+	d.running = append(d.running, i)
+	return i
+}
+
+func (d *Deployment) resolve(context.Context) (addrs []string, _ error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for addr, l := range d.listed {
+		if !l.until.IsZero() && time.Since(l.until) >= 0 {
+			delete(d.listed, addr)
+		} else if time.Since(l.from) >= 0 {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, nil
+}
+
+// Init does what `raftlock init --pause` does. It gives up after 30 s.
+func (d *Deployment) Init(pause time.Duration) error {
+	if len(d.running) == 0 {
+		return errors.New("testcluster: no instance runs")
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	at := d.running[0].transport
+	return instance.Init(ctx, at, []string{at.Addr()}, instance.InitRequest{Pause: pause})
+}
+
+// Replace is one step of a rolling update: it starts an instance, waits until that is ready, and stops old.
+func (d *Deployment) Replace(old *Instance) *Instance {
+	d.tb.Helper()
+	next := d.Start(old.zone)
+	d.await("ready instance", func() bool { return isClosed(next.Ready()) })
+	d.Stop(old)
+	return next
+}
+
+// Stop closes instances at the same moment, and waits for their end. Voters wait for successors.
+func (d *Deployment) Stop(instances ...*Instance) {
+	d.end(instances, func(i *Instance) { i.core.Leave() })
+}
+
+// Kill ends instances without a word to the others.
+func (d *Deployment) Kill(instances ...*Instance) {
+	d.end(instances, func(i *Instance) { _ = i.transport.Close() }) // in memory: no error
+}
+
+func (d *Deployment) end(instances []*Instance, first func(*Instance)) {
+	var all sync.WaitGroup
+	for _, i := range instances {
+		all.Go(func() {
+			first(i)
+			if err := errors.Join(i.core.Close(), i.core.Err()); err != nil {
+				d.tb.Errorf("testcluster: instance %s has failed: %v", i.Name(), err)
+			}
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.listed[i.transport.Addr()] = listing{until: time.Now().Add(d.cfg.UnlistAfter)}
+		})
+	}
+	all.Wait()
+	d.running = slices.DeleteFunc(d.running, func(i *Instance) bool { return slices.Contains(instances, i) })
+}
+
+// Partition cuts the links between some instances and all others that run now, until Heal.
+func (d *Deployment) Partition(side ...*Instance) {
+	for _, a := range side {
+		for _, b := range d.running {
+			if !slices.Contains(side, b) {
+				d.network.Cut(a.transport.Addr(), b.transport.Addr())
+				d.network.Cut(b.transport.Addr(), a.transport.Addr())
+			}
+		}
+	}
+}
+
+// Heal ends all partitions.
+func (d *Deployment) Heal() { d.network.Heal() }
+
+// Settle waits until all instances are ready, all voters run, and no change is possible. It
+// returns the voters, the leader first.
+func (d *Deployment) Settle() (voters []*Instance) {
+	d.tb.Helper()
+	d.await("settled cluster", func() bool {
+		voters = d.settledVoters()
+		return voters != nil
+	})
+	return voters
+}
+
+func (d *Deployment) settledVoters() (voters []*Instance) {
+	want, led := min(d.cfg.Voters, len(d.running)), false
+	for _, i := range d.running {
+		m := i.core.Metrics(context.Background())
+		switch waiting := autopilot.Reason(m.Instance.Waiting); {
+		case !m.Ready || !isClosed(i.Ready()) || waiting != "" && waiting != autopilot.NoSuccessor:
+			return nil
+		case m.Instance.Role == "client":
+		case m.Instance.Role != "voter" || m.Raft.Voters != want || m.Raft.Learners != 0:
+			return nil
+		case m.Raft.IsLeader:
+			voters, led = slices.Insert(voters, 0, i), true
+		default:
+			voters = append(voters, i)
+		}
+	}
+	if !led || len(voters) != want {
+		return nil
+	}
+	return voters
+}
+
+func (d *Deployment) await(what string, holds func() bool) {
+	d.tb.Helper()
+	limit := 2*patience + d.cfg.VoterGrace
+	for begun := time.Now(); !holds(); <-time.After(100 * time.Millisecond) {
+		if time.Since(begun) > limit {
+			d.tb.Fatalf("testcluster: no %s within %v", what, limit)
+		}
+	}
+}

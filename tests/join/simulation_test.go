@@ -1,0 +1,169 @@
+package join
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+func number(variable string, usual int) int {
+	if n, err := strconv.Atoi(os.Getenv(variable)); err == nil {
+		return n
+	}
+	return usual
+}
+
+// A seed chooses the faults. The order of goroutines, and the ids, differ from run to run.
+func TestSimulation(t *testing.T) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", 2) {
+		seed := number("RAFTLOCK_SIM_FIRST", 1) + i
+		t.Run(fmt.Sprint("RAFTLOCK_SIM_FIRST=", seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { simulate(t, rand.New(rand.NewPCG(uint64(seed), 0))) })
+		})
+	}
+}
+
+type world struct {
+	*testcluster.Deployment
+	t       *testing.T
+	dice    *rand.Rand
+	ctx     context.Context
+	workers sync.WaitGroup
+	stop    map[*testcluster.Instance]context.CancelFunc
+	down    []*testcluster.Instance // their disks are kept
+	cluster atomic.Value
+	grants  atomic.Int64
+}
+
+func simulate(t *testing.T, dice *rand.Rand) {
+	ctx, cancel := context.WithCancel(t.Context())
+	w := &world{t: t, dice: dice, ctx: ctx, stop: map[*testcluster.Instance]context.CancelFunc{}}
+	defer w.workers.Wait()
+	defer cancel()
+	cfg := testcluster.DeploymentConfig{Voters: 3 + 2*dice.IntN(2), VoterGrace: time.Second + w.span(), UnlistAfter: 2 * w.span(), InitPause: time.Second}
+	if dice.IntN(3) == 0 { // without AutoInit, DNS may also lack instances
+		cfg.InitPause, cfg.ListAfter = 0, w.span()
+	}
+	w.Deployment = testcluster.NewDeployment(t, cfg)
+	for range 3 + dice.IntN(4) {
+		w.add()
+	}
+	if cfg.InitPause == 0 {
+		check(t, w.Init(0))
+	}
+	w.rage()
+	verify := keepsLock(t, w.Deployment)
+	w.loseDisk()
+	w.rage()
+	w.loseDisk()
+	if verify(); w.grants.Load() == 0 {
+		t.Error("nothing was granted")
+	}
+}
+
+func (w *world) span() time.Duration { return time.Duration(w.dice.Int64N(int64(2 * time.Second))) }
+
+func (w *world) add() { w.employ(w.Start(fmt.Sprint("zone", w.dice.IntN(3)))) }
+
+// employ lets an instance contend for a lock, and watch for a second cluster.
+func (w *world) employ(i *testcluster.Instance) {
+	ctx, stop := context.WithCancel(w.ctx)
+	w.stop[i] = stop
+	w.workers.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(time.Second) {
+			if held, err := client.Hold(ctx, i.Client(), "contended", client.WithTTL(time.Second)); err == nil {
+				w.grants.Add(1)
+				time.Sleep(400 * time.Millisecond)
+				_ = held.Release(ctx) // the history has the result
+			}
+		}
+	})
+	w.workers.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+			if n := i.Node(); n != nil && n.ClusterID() != "" && !w.cluster.CompareAndSwap(nil, n.ClusterID()) && w.cluster.Load() != n.ClusterID() {
+				w.t.Errorf("%s is in a second cluster", i.Name())
+				return
+			}
+		}
+	})
+}
+
+func (w *world) some(most int) []*testcluster.Instance {
+	all := w.Instances()
+	w.dice.Shuffle(len(all), func(a, b int) { all[a], all[b] = all[b], all[a] })
+	return all[:min(len(all), 1+w.dice.IntN(most))]
+}
+
+func (w *world) end(how func(...*testcluster.Instance), instances ...*testcluster.Instance) {
+	how(instances...)
+	for _, i := range instances {
+		w.stop[i]()
+	}
+}
+
+// rage makes faults that overlap, and then ends them. A disk that will return counts as an
+// instance that runs, so before the first settling, a killed instance restarts at once.
+func (w *world) rage() {
+	founded := w.cluster.Load() != nil && w.grants.Load() > 0
+	for range 5 {
+		switch fault := w.dice.IntN(6); {
+		case fault == 0:
+			w.Partition(w.some(3)...)
+		case fault == 1:
+			w.Heal()
+		case fault == 2:
+			w.add()
+		case fault == 3 && len(w.down) > 0:
+			w.restart()
+		case !founded:
+			victim := w.some(1)[0]
+			w.end(w.Kill, victim)
+			w.employ(w.Restart(victim))
+		case len(w.down) == 0: // so one stays that has met the cluster
+			w.down = w.some(2)
+			w.end([]func(...*testcluster.Instance){w.Kill, w.Stop}[fault%2], w.down...)
+		}
+		time.Sleep(w.span())
+	}
+	w.Heal()
+	w.restart()
+}
+
+func (w *world) restart() {
+	for _, old := range w.down {
+		w.employ(w.Restart(old))
+	}
+	w.down = nil
+}
+
+// loseDisk takes voters away for good, as many as the cluster must survive.
+func (w *world) loseDisk() {
+	voters := w.Settle()
+	victim := voters[w.dice.IntN(len(voters))]
+	switch w.dice.IntN(3) {
+	case 0:
+		w.end(w.Kill, victim)
+		w.employ(w.RestartEmpty(victim))
+	case 1:
+		w.end(w.Kill, victim)
+		w.add()
+	default:
+		for len(w.Instances()) < len(voters)+3 {
+			w.add()
+		}
+		w.Settle()
+		w.end(w.Stop, voters...)
+	}
+	w.Settle()
+}

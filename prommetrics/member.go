@@ -22,7 +22,7 @@ const scrapeLimit = 3 * time.Second
 // NewMember returns a collector of a member's metrics. They are listed in
 // docs/guides/monitoring.md. The collector also works after the member has ended.
 func NewMember(member Member) prometheus.Collector {
-	return newTable(member, "raftlock_", processMetrics, raftMetrics, lockMetrics, diskMetrics, networkMetrics)
+	return newTable(member, "raftlock_", processMetrics, raftMetrics, lockMetrics, diskMetrics, networkMetrics, instanceMetrics)
 }
 
 // NewGRPC returns a collector of the calls that clients make to a member over the
@@ -47,6 +47,24 @@ func processMetrics(t *table) {
 		func(s sample) { s.value(s.SchedulingDelay.Seconds()) })
 	t.counter("local_locks_lost_total", "Locks that ended while a holder in this member's process still needed them.",
 		func(s sample) { s.count(s.LocksLost) })
+}
+
+func instanceMetrics(t *table) {
+	t.gauge("instance_role", "The role of an instance with Join. The value is always 1.", func(s sample) {
+		if s.Instance.Role != "" {
+			s.value(1, s.Instance.Role)
+		}
+	}, "role")
+	t.gauge("voter_change_waiting", "1 while a change of the voters is pending. Only the leader reports it.", func(s sample) {
+		if s.Instance.Waiting != "" {
+			s.value(1, s.Instance.Waiting)
+		}
+	}, "reason")
+	t.counter("voter_changes_total", "Changes of the voters that this instance made as the leader.", func(s sample) {
+		for change, n := range s.Instance.Changes {
+			s.count(n, change.Action, change.Reason)
+		}
+	}, "action", "reason")
 }
 
 func raftMetrics(t *table) {

@@ -1,9 +1,11 @@
 // Command nightly is a service of three instances. Each calls schedule.Run, and one of them
 // writes the report at 2:00 UTC, or at the times of SCHEDULE.
-// Instances that MEMBERS does not name run as clients. Start all three:
+// Start all three, and found their cluster once:
 //
-//	export MEMBERS=n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103 SCHEDULE='@every 2s'
-//	go run ./examples/nightly n1 & go run ./examples/nightly n2 & go run ./examples/nightly n3
+//	export PEERS=127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103 SCHEDULE='@every 2s'
+//	export LOCK_SECRET=$(go run ./cmd/raftlock secret)
+//	go run ./examples/nightly n1 & go run ./examples/nightly n2 & go run ./examples/nightly n3 &
+//	echo $LOCK_SECRET | go run ./cmd/raftlock init --endpoints $PEERS --secret-file /dev/stdin --pause 0s --timeout 2m
 package main
 
 import (
@@ -24,14 +26,10 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	name := os.Args[1]                                       // n1, n2, n3, …
-	members, err := embed.ParseCluster(os.Getenv("MEMBERS")) // the same for all instances
-	if err != nil {
-		log.Fatal(err)
-	}
+	name := os.Args[1] // n1, n2, n3, …
 
-	member, err := embed.Start(ctx, embed.Config{Name: name, DataDir: "locks-" + name,
-		InitialCluster: members, ListenClient: "127.0.0.1:0", Logger: slog.Default()})
+	member, err := embed.Start(ctx, embed.Config{Join: []string{os.Getenv("PEERS")},
+		Secret: os.Getenv("LOCK_SECRET"), DataDir: "locks-" + name, Logger: slog.Default()})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,20 +12,24 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("NIGHTLY_INSTANCE") != "" { // not MEMBERS: a reader of README.md has exported that
+	if os.Getenv("NIGHTLY_INSTANCE") != "" { // not PEERS: a reader of README.md has exported that
 		main()
 		return
 	}
 	os.Exit(m.Run())
 }
 
-var readmeCommands = regexp.MustCompile("```sh\nexport MEMBERS=(\\S+) SCHEDULE='@every 2s'\n" +
-	`go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+)` + "\n```")
+var readmeCommands = regexp.MustCompile("```sh\nexport PEERS=(\\S+) SCHEDULE='@every 2s'\nexport LOCK_SECRET=.*\n" +
+	`go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+)` + " &\n.* init .*--pause 0s.*\n```")
 
 // fromReadme returns the members and the names that README.md starts, with free ports.
 func fromReadme(t *testing.T) (members string, names []string) {
@@ -45,6 +50,7 @@ func fromReadme(t *testing.T) (members string, names []string) {
 type service struct {
 	*testing.T
 	members   string
+	secret    string
 	names     []string
 	out       *os.File
 	instances map[string]*exec.Cmd
@@ -57,17 +63,34 @@ func newService(t *testing.T) *service {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = out.Close() })
-	s := &service{T: t, out: out, instances: map[string]*exec.Cmd{}}
+	s := &service{T: t, out: out, secret: secret.New(), instances: map[string]*exec.Cmd{}}
 	s.members, s.names = fromReadme(t)
 	for _, name := range s.names {
 		s.start(name)
 	}
+	s.found()
 	return s
+}
+
+// found does what raftlock init does.
+func (s *service) found() {
+	keys, err := secret.Parse(s.secret)
+	if err != nil {
+		s.Fatal(err)
+	}
+	source, _ := certs.Open(keys.TLS(), certs.Files{}, nil)
+	dialer := peerwire.NewDialer(source, peerwire.CheckHost, nil)
+	defer dialer.Close()
+	ctx, cancel := context.WithTimeout(s.Context(), 2*time.Minute)
+	defer cancel()
+	if err := instance.Init(ctx, dialer, strings.Split(s.members, ","), instance.InitRequest{}); err != nil {
+		s.Fatal(err)
+	}
 }
 
 func (s *service) start(name string) {
 	instance := exec.CommandContext(s.Context(), os.Args[0], name)
-	instance.Env = append(os.Environ(), "NIGHTLY_INSTANCE=1", "MEMBERS="+s.members, "SCHEDULE=@every 2s")
+	instance.Env = append(os.Environ(), "NIGHTLY_INSTANCE=1", "PEERS="+s.members, "LOCK_SECRET="+s.secret, "SCHEDULE=@every 2s")
 	instance.Dir, instance.Stdout, instance.Stderr = filepath.Dir(s.out.Name()), s.out, s.Output()
 	if err := instance.Start(); err != nil {
 		s.Fatal(err)
@@ -101,6 +124,7 @@ func (s *service) await(more, maxRepeats int) {
 // The fourth instance is a client.
 func TestFourInstances(t *testing.T) {
 	s := newService(t)
+	s.members += "," + testport.Reserve(t)
 	s.start("n4")
 	s.await(2, 0)
 	for _, instance := range s.instances {

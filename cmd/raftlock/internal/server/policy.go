@@ -57,7 +57,7 @@ func (g *policyFlags) start(cfg *embed.Config) (stop func(), err error) {
 		cfg.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("at", cfg.Name)
 	}
 	if g.policy == "" {
-		if cfg.ServeMembers {
+		if cfg.ServeMembers && cfg.Secret == "" { // with a secret, only those may who have it
 			cfg.Logger.Warn("every client may add and remove members: give --policy, or --allow-member-changes=false", "clients_at", cfg.ListenClient)
 		}
 		return func() {}, nil

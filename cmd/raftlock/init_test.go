@@ -19,7 +19,7 @@ import (
 func TestInitFoundsOnceAndOnlyWithTheSecret(t *testing.T) {
 	file, text := newSecretFile(t)
 	addrs := strings.Join([]string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}, ",")
-	m, err := embed.Open(embed.Config{Join: []string{addrs}, Secret: text, DataDir: t.TempDir()})
+	m, err := embed.Open(embed.Config{Join: []string{addrs}, Secret: text, DataDir: t.TempDir(), ServeMembers: true})
 	noError(t, err)
 	defer m.Close()
 	ctx, stop := context.WithCancel(t.Context())
@@ -46,6 +46,11 @@ func TestInitFoundsOnceAndOnlyWithTheSecret(t *testing.T) {
 		var out bytes.Buffer
 		return run(ctx, []string{"status", at, with}, &out, io.Discard) == 0 && strings.Contains(out.String(), "INSTANCE")
 	})
+	for addr := range strings.SplitSeq(addrs, ",") { // one of them is a client
+		eventually(t, "the members at "+addr, func() bool {
+			return run(ctx, []string{"member", "list", "--endpoints", addr, with}, io.Discard, io.Discard) == 0
+		})
+	}
 }
 
 func TestJoinManifestSetsOnlyKnownVariables(t *testing.T) {

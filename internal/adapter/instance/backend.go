@@ -42,12 +42,16 @@ func (in *Instance) Leader() (name, clientAddress string) {
 // NoMember is the error of an operation that needs a node.
 func (in *Instance) NoMember(op string) error {
 	k := in.now()
-	return unavailable(op, cmp.Or(in.problem(&k), fmt.Sprintf("%s is no member now: ask the leader %s at %s",
+	return in.unavailable(op, cmp.Or(in.problem(&k), fmt.Sprintf("%s is no member now: ask the leader %s at %s",
 		k.Name, k.view.LeaderName, cmp.Or(k.view.LeaderClients, k.view.Leader))))
 }
 
-func unavailable(op, why string) error {
-	return localclient.ErrorOf(op, failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "%s", why), nil)
+func (in *Instance) unavailable(op, why string) error {
+	f := failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "%s", why)
+	if _, leader := in.Leader(); leader != "" {
+		f.Details = map[string]string{"leader_address": leader}
+	}
+	return localclient.ErrorOf(op, f, nil)
 }
 
 type served struct{ in *Instance }

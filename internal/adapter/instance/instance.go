@@ -47,9 +47,10 @@ func (c *Config) setDefaults() {
 
 // Instance is a client, a learner or a voter. All methods may be called concurrently.
 type Instance struct {
-	cfg  Config
-	life *lifetime.Lifetime
-	log  *slog.Logger
+	cfg     Config
+	life    *lifetime.Lifetime
+	log     *slog.Logger
+	started time.Time
 	// An instance reports once an interval. An answer may take patience, and counts for as long.
 	interval, patience time.Duration
 
@@ -111,7 +112,7 @@ func Open(cfg Config) (*Instance, error) {
 	in := &Instance{
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, patience: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), inits: make(chan initCall), ready: make(chan struct{}), done: make(chan struct{}),
-		polls: map[string]context.CancelFunc{},
+		polls: map[string]context.CancelFunc{}, started: time.Now(),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
 	if err := in.open(); err != nil {

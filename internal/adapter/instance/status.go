@@ -104,6 +104,7 @@ func (s served) Health(ctx context.Context, req *client.HealthRequest) (*client.
 		return health, err
 	}
 	health := &client.HealthStatus{Status: client.HealthStatusServing, Message: "serving", RaftTerm: k.view.Term, LastHealthCheckAt: time.Now()}
+	health.Uptime = time.Since(s.in.started)
 	_, health.RaftLeaderAddress = s.in.Leader()
 	why := s.in.problem(&k)
 	if why == "" && ready {
@@ -111,7 +112,7 @@ func (s served) Health(ctx context.Context, req *client.HealthRequest) (*client.
 	}
 	health.Status = client.HealthStatusNotServing
 	health.Message = cmp.Or(why, "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique"))
-	return health, unavailable("Health", health.Message)
+	return health, s.in.unavailable("Health", health.Message)
 }
 
 // GetStatus also lists the instances that are clients.

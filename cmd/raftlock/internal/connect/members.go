@@ -92,6 +92,7 @@ func (c *Flags) ask(ctx context.Context, call memberCall) error {
 		if last.silent && i < len(cfg.Endpoints) {
 			queue = append(queue, queue[i])
 		}
+		queue = last.withLeader(queue)
 	}
 	return tried.noEndpoint()
 }
@@ -197,6 +198,14 @@ func (a *attempt) mayBeMade() bool {
 		return !a.answered.Load()
 	}
 	return true
+}
+
+// withLeader adds the leader to the endpoints, if an instance that is no member has named it.
+func (a *attempt) withLeader(endpoints []string) []string {
+	if leader := detailOf(a.said, "leader_address"); leader != "" && !slices.Contains(endpoints, leader) {
+		return append(endpoints, leader)
+	}
+	return endpoints
 }
 
 // isVerdict reports whether the cluster has judged a change. Other members would say the same.

@@ -218,7 +218,7 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 		if leaving != 0 {
 			r.Leave(c, leaving)
 		} else if forwarded {
-			recycleForwarded(c)
+			r.recycleForwarded(c)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -15,14 +14,11 @@ import (
 
 // The way of calls between members: a follower sends them, and the leader answers.
 
-// spareCalls has zeroed calls, for the commands that other members forward.
-var spareCalls = sync.Pool{New: func() any { return new(Call) }}
-
 // recycleForwarded takes a forwarded call that has got its result. One that has failed may
 // still be in a list.
-func recycleForwarded(c *Call) {
+func (r *Replica) recycleForwarded(c *Call) {
 	*c = Call{}
-	spareCalls.Put(c)
+	r.spareCalls.Put(c)
 }
 
 // forwardCalls sends the calls that wait to the leader, or routes them again if
@@ -48,7 +44,10 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	}
 	switch m.Kind {
 	case frame.Call:
-		c := spareCalls.Get().(*Call)
+		c, ok := r.spareCalls.Get().(*Call)
+		if !ok {
+			c = new(Call)
+		}
 		c.Cmd, c.from, c.session, c.id, c.Patience = m.Cmd, from, session, m.ID, HoldLimit
 		if c.Cmd.Kind == command.Detach {
 			c.Patience = r.unheardPatience()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -71,7 +72,9 @@ type Replica struct {
 	raw   *raft.RawNode
 	log   *logStore
 	table fsm.Machine
-	clock clusterClock
+
+	spareCalls sync.Pool // zeroed, for the commands that other members forward
+	clock      clusterClock
 
 	moment        // of this turn
 	raftState     // as raft told it last

@@ -50,7 +50,7 @@ func TestDemo(t *testing.T) {
 }
 
 func TestDemoInterrupted(t *testing.T) {
-	words := []string{"Four more ask", "1. Start", "dies", "old stops"}
+	words := []string{"Four more ask", "1. Start", "dies", "job-1 freezes"}
 	for _, word := range words[:testsize.Pick(1, 4)] {
 		ctx, cancel := context.WithCancel(t.Context())
 		out := watched{word: word, then: func() error { cancel(); return nil }}

@@ -49,7 +49,7 @@ func Run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	s.line(s.paint(bold, "raftlock demo") + ": three members of a lock cluster, in this one process")
-	s.line("Their disks are " + dir + "/{" + strings.Join(trio.names, ",") + "}, their connections TCP on 127.0.0.1.")
+	s.line("They store their data in " + dir + "/{" + strings.Join(trio.names, ",") + "}, and connect over TCP on 127.0.0.1.")
 	d := &demo{stage: s, trio: trio}
 	err = d.play(ctx)
 	if err != nil && context.Cause(ctx) == errTooSlow { // which the error of a call would not say
@@ -60,7 +60,7 @@ func Run(ctx context.Context, out io.Writer) (err error) {
 	}
 	if err == nil {
 		s.line("")
-		s.line(s.good("All of it held.") + fmt.Sprintf(" It took %s; the directory is removed.", took(time.Since(begun))))
+		s.line(s.good("All checks passed.") + fmt.Sprintf(" It took %s; the directory is removed.", took(time.Since(begun))))
 	}
 	return errors.Join(err, s.err)
 }
@@ -105,8 +105,8 @@ func (d *demo) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.say("%s have met, formed a cluster and elected %s, in %s.", strings.Join(d.trio.names, ", "), leader, took(time.Since(begun)))
-	d.aside("Each has a log of its own. Nothing is answered before two of the three have it fsynced.")
+	d.say("%s formed a cluster and elected %s as the leader in %s.", strings.Join(d.trio.names, ", "), leader, took(time.Since(begun)))
+	d.aside("A lock is granted only after two of the three members have written it to disk.")
 	return nil
 }
 
@@ -155,7 +155,7 @@ func (d *demo) refused(ctx context.Context, c client.Client, who, lock string) e
 	if !errors.Is(err, client.ErrLockHeld) {
 		return errors.Join(fmt.Errorf("%s asked for %s, which is held, and was not refused for it", who, lock), err)
 	}
-	d.say("%s asks for %s, too:     %s, held by %s; advised to come back in %s", who, lock, d.bad("refused"),
+	d.say("%s asks for %s, too:     %s, held by %s; it may retry in %s", who, lock, d.bad("refused"),
 		res.Error.Details["owner_id"], took(res.BackoffAdvice.InitialBackoff))
 	return nil
 }
@@ -175,7 +175,7 @@ func (d *demo) measure(ctx context.Context, c client.Client) error {
 		}
 	}
 	slices.Sort(times)
-	d.aside("An acquire at the leader took %s (the median of %d): one write to two disks at least.", took(times[len(times)/2]), len(times))
+	d.aside("An acquire at the leader took %s (the median of %d), including the disk writes.", took(times[len(times)/2]), len(times))
 	return nil
 }
 
@@ -218,7 +218,7 @@ func (d *demo) queue(ctx context.Context) error {
 	if err := line.wait(); err != nil {
 		return err
 	}
-	d.say("worker-1 releases it. Each of the four gives it back as soon as it has it:")
+	d.say("worker-1 releases it. Each of the four gets the lock, and releases it at once:")
 	return d.tell(line.granted, expected, time.Since(begun))
 }
 
@@ -235,7 +235,7 @@ func (d *demo) tell(granted []turn, expected []string, all time.Duration) error 
 	if !slices.Equal(order, expected) {
 		return fmt.Errorf("the queue was %v, but the lock went to %v", expected, order)
 	}
-	d.say("%s: the order of the queue, in %s for all four.", d.good("In turn"), took(all))
+	d.say("%s: by priority, then by arrival. All four took %s.", d.good("Served in order"), took(all))
 	return nil
 }
 
@@ -320,9 +320,9 @@ func (d *demo) failover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.say("deployer, at %s, holds the lock deploy: %s. next, at %s, waits for it.", left[0], d.token(lock.Version), left[1])
+	d.say("deployer, at %s, holds the lock deploy: %s. standby, at %s, waits for it.", left[0], d.token(lock.Version), left[1])
 	line := &relay{}
-	line.run(ctx, there, place{who: "next"}, "deploy")
+	line.run(ctx, there, place{who: "standby"}, "deploy")
 	if err := d.waitFor(ctx, "deploy", 1); err != nil {
 		return errors.Join(err, line.stop())
 	}
@@ -339,7 +339,7 @@ func (d *demo) failover(ctx context.Context) error {
 	if err := line.wait(); err != nil {
 		return err
 	}
-	d.say("deployer releases it, next has it %s later: %s.", took(time.Since(begun)), d.token(line.granted[0].version))
+	d.say("deployer releases it, and standby gets it %s later: %s.", took(time.Since(begun)), d.token(line.granted[0].version))
 	if err := d.grown(line.granted[0].version); err != nil {
 		return err
 	}
@@ -348,7 +348,7 @@ func (d *demo) failover(ctx context.Context) error {
 
 // gap kills the leader and measures how long nothing is granted.
 func (d *demo) gap(ctx context.Context, leader string, c client.Client) error {
-	d.say("%s, the leader, %s: its connections break, it hands nothing over.", leader, d.loud("dies"))
+	d.say("%s, the leader, %s without warning.", leader, d.loud("dies"))
 	d.aside("(All three share this process, so it cannot be killed with -9: the demo cuts every")
 	d.aside("connection of %s, then stops it. The others see what they would see after a kill.)", leader)
 	death := time.Now()
@@ -362,7 +362,7 @@ func (d *demo) gap(ctx context.Context, leader string, c client.Client) error {
 	if err != nil {
 		return err
 	}
-	d.say("%s is elected. From the death to the next grant: %s. It has %s, still growing.", heir, d.good(took(gap)), d.token(lock.Version))
+	d.say("%s is the new leader. It grants a lock %s after the crash, with the greater %s.", heir, d.good(took(gap)), d.token(lock.Version))
 	return nil
 }
 
@@ -398,7 +398,7 @@ func (d *demo) revive(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	d.say("%s is started again on its disk and has caught up in %s. At log index %d all three", name, caughtUp, index)
+	d.say("%s restarts with its data, and catches up in %s. At log index %d all three", name, caughtUp, index)
 	d.say("lock tables have the same hash, %016x.", hash)
 	return nil
 }
@@ -410,38 +410,38 @@ func (d *demo) fence(ctx context.Context) error {
 	old, young := d.trio.clients["n1"], d.trio.clients["n2"]
 	var ledger resource
 	asked := time.Now()
-	res, err := old.Acquire(ctx, &client.AcquireRequest{LockID: "ledger", ClientID: "old", TTL: ttl})
+	res, err := old.Acquire(ctx, &client.AcquireRequest{LockID: "ledger", ClientID: "job-1", TTL: ttl})
 	if err != nil {
 		return err
 	}
 	if err := d.grown(res.Lock.Version); err != nil {
 		return err
 	}
-	d.say("old takes the lock ledger for %s: %s", took(ttl), d.token(res.Lock.Version))
-	if err := d.write(&ledger, "old", res.Lock.Version, true); err != nil {
+	d.say("job-1 takes the lock ledger for %s: %s", took(ttl), d.token(res.Lock.Version))
+	if err := d.write(&ledger, "job-1", res.Lock.Version, true); err != nil {
 		return err
 	}
-	d.say("old stops: a long pause of its machine. It does not renew. young waits for the lock.")
-	next, err := young.Acquire(ctx, &client.AcquireRequest{LockID: "ledger", ClientID: "young", Wait: true, TTL: 10 * time.Second})
+	d.say("job-1 freezes, so it does not renew. job-2 waits for the lock.")
+	next, err := young.Acquire(ctx, &client.AcquireRequest{LockID: "ledger", ClientID: "job-2", Wait: true, TTL: 10 * time.Second})
 	if err != nil {
 		return err
 	}
 	after := time.Since(asked)
 	if after < ttl {
-		return fmt.Errorf("young was granted the lock %v after old had asked for it for %v", after, ttl)
+		return fmt.Errorf("job-2 was granted the lock %v after job-1 had asked for it for %v", after, ttl)
 	}
 	if err := d.grown(next.Lock.Version); err != nil {
 		return err
 	}
-	d.say("young is granted it %s after old had asked for it, not earlier: %s", took(after), d.token(next.Lock.Version))
-	if err := d.write(&ledger, "young", next.Lock.Version, true); err != nil {
+	d.say("The lock expires. job-2 gets it %s after job-1 asked for it: %s", took(after), d.token(next.Lock.Version))
+	if err := d.write(&ledger, "job-2", next.Lock.Version, true); err != nil {
 		return err
 	}
-	d.say("old wakes up, has noticed nothing, and writes.")
-	if err := d.write(&ledger, "old", res.Lock.Version, false); err != nil {
+	d.say("job-1 wakes up, and does not know that it has lost the lock.")
+	if err := d.write(&ledger, "job-1", res.Lock.Version, false); err != nil {
 		return err
 	}
-	d.aside("No lock service can stop a process that believes in a lock it has lost. The token can.")
+	d.aside("A lock cannot stop such a process. So let your database check the token.")
 	return nil
 }
 

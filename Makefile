@@ -164,6 +164,10 @@ verify-gen: ## fail if the committed generated code is not what gen makes
 bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(BENCHPKGS)
 
+.PHONY: sizing
+sizing: ## measure memory, disk, restart and failover with up to a million locks or waiters (Linux, minutes; BENCH=regexp)
+	$(GO) test -vet=off ./tests/e2e -run '^$$' -bench '^BenchmarkSizing$$/$(BENCH)' -benchtime 1x -timeout 0
+
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (6 minutes; ARGS=flags)

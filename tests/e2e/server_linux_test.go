@@ -18,7 +18,7 @@ import (
 )
 
 // buildCommand makes the real command, with the detector if the test has it.
-func buildCommand(t *testing.T) string {
+func buildCommand(t testing.TB) string {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "raftlock")
 	args := []string{"build", "-o", bin}

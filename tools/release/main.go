@@ -5,6 +5,8 @@
 //	raftlock_VERSION_OS_ARCH.cdx.json   its parts, as a CycloneDX SBOM
 //	SHA256SUMS
 //
+// An archive also has each source file that its pages link to, so all links work offline.
+//
 // The version is the git tag of the checkout, as the go command finds it. The same commit
 // and Go version give the same bytes.
 package main
@@ -110,7 +112,10 @@ func compile(root, system, arch string) ([]byte, error) {
 
 // documents are all that an archive has besides the program.
 func documents(root string, info *buildinfo.BuildInfo) ([]file, error) {
-	files, err := collect(root, "", "LICENSE", "README.md", "CHANGELOG.md", "docs/*.md", "docs/*/*", "contrib/*", "pb/*.proto")
+	files, err := collect(root, "", "LICENSE", "*.md", "docs/*.md", "docs/*/*", "contrib/*", "pb/*.proto")
+	if err == nil {
+		files, err = addLinked(os.DirFS(root), files)
+	}
 	if err != nil {
 		return nil, err
 	}

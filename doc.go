@@ -32,7 +32,7 @@
 // Nothing acknowledged is lost. A call is answered when its effect is on the
 // disks of a majority. A call that was proposed and not answered ends as
 // client.ErrOutcomeUnknown, never as a refusal; the same call made again with
-// the same identity finds out.
+// the same RequestID finds out.
 //
 // In turn. Who waits for a lock is granted it by priority, then in the order of
 // the log; the release that frees a lock grants it, in one commit. A wait keeps

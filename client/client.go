@@ -30,7 +30,7 @@ type RaftLockClient interface {
 	// race. A call without one may leave a grant behind, because another call
 	// of the same ClientID could be using it.
 	//
-	// The identity that holds the lock already gets the same grant again, with
+	// The requester (ClientID and RequestID) that holds the lock already gets the same grant again, with
 	// the same Version; without a RequestID its end may move to later, never to
 	// sooner. Goroutines or processes that pass the same ClientID and no
 	// RequestID therefore share the lock and its token.
@@ -124,7 +124,7 @@ type AdvancedClient interface {
 	EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error)
 
 	// CancelWait leaves the queue of a lock. Every call that waits with the
-	// same identity ends with ErrNotWaiting. With req.RequestID it withdraws
+	// same requester ends with ErrNotWaiting. With req.RequestID it withdraws
 	// that one Acquire instead, and succeeds whatever it finds. A call without
 	// a RequestID that is disconnected just then can queue again.
 	//

@@ -16,7 +16,7 @@ import (
 // The client sends calls to the leader as soon as an answer has named it, and to
 // any other member that it can reach before that and in between: members pass
 // calls on. What fails on the way is repeated as cfg.RetryPolicy says, under one
-// identity, so that a repeat never takes a second grant. Renewals, releases and
+// ClientID and RequestID, so that a repeat never takes a second grant. Renewals, releases and
 // withdrawals do not queue behind other calls. Once a member has answered, Acquire,
 // Release and Renew share one stream to it: see Config.Stream. A client has about 16 000 calls
 // open at a member. If waits take these places at all of its endpoints, further acquires and

@@ -9,7 +9,7 @@ import (
 
 // The errors of the calls. They come wrapped: test with errors.Is.
 var (
-	// ErrLockHeld is returned by Acquire without Wait when another identity
+	// ErrLockHeld is returned by Acquire without Wait when another caller
 	// holds the lock, and by EnqueueWaiter when the caller itself does. Nothing
 	// was changed; try again after the BackoffAdvice, or wait in the queue.
 	// Hold and Do also return it, with ErrTimeout, when they waited in vain.
@@ -98,7 +98,7 @@ var (
 	// ErrOutcomeUnknown is returned, together with ErrTimeout or
 	// ErrUnavailable, by a call whose command was sent and not answered: the
 	// cluster may have applied it, may still do so, or never. It is not a
-	// refusal. Repeating the call with the same identity (or the same Version)
+	// refusal. Repeating the call with the same RequestID (or the same Version)
 	// is safe, and tells. In an Acquire, also set Attempt to 2. Only an Acquire
 	// whose context has ended needs a new RequestID: it is withdrawn, and the old
 	// one is refused with ErrNotWaiting.

@@ -18,7 +18,7 @@ import (
 // called from any number of goroutines.
 type LockHandle interface {
 	// Acquire takes the lock for ttl (zero means the cluster's default), under
-	// an identity of its own: handles that share a ClientID exclude each other.
+	// a RequestID of its own: handles that share a ClientID exclude each other.
 	// With wait it blocks in the queue until it is granted or ctx ends, for 24
 	// hours at most; without, it tries once.
 	//

@@ -63,7 +63,7 @@ type LockInfo struct {
 	// its holder's Acquire has not returned yet.
 	ExpiresAt time.Time
 
-	// WaiterCount is how many identities wait.
+	// WaiterCount is how many requests wait.
 	WaiterCount int32
 
 	// WaitersInfo is the queue in its order, if it was asked for. The list ends

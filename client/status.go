@@ -117,7 +117,7 @@ type LockManagerStats struct {
 	// ActiveLocksCount is how many locks are held.
 	ActiveLocksCount int32
 
-	// TotalWaitersCount is how many identities wait, over all queues.
+	// TotalWaitersCount is how many requests wait, over all queues.
 	TotalWaitersCount int32
 
 	// ContestedLocksCount is how many locks somebody waits for.
@@ -178,7 +178,7 @@ type HealthStatus struct {
 	// CurrentActiveLocks is how many locks are held in that table.
 	CurrentActiveLocks int32
 
-	// CurrentTotalWaiters is how many identities wait in it.
+	// CurrentTotalWaiters is how many requests wait in it.
 	CurrentTotalWaiters int32
 
 	// Uptime is how long the member has been running.

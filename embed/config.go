@@ -192,7 +192,7 @@ type Config struct {
 	// time in a lock's queue. Default 30 s, at least 10 ms.
 	RequestTimeout time.Duration
 	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
-	// of Limits and Snapshots, and the room for clients: see "Memory" in docs/guides/operations.md.
+	// of Limits and Snapshots, and the room for clients: see docs/guides/sizing.md.
 	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
 	// double the figure. Zero keeps the defaults, which need several GiB.
 	Memory int64

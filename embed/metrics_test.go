@@ -73,7 +73,7 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s.playNetwork(t)
 	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
 
-	docs, err := os.ReadFile("../docs/guides/monitoring.md")
+	docs, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,5 +9,5 @@
 //	gauge.Set(m.Locks.Held)
 //
 // Each value is a copy, and belongs to the caller. Counts start at zero when the
-// member starts. docs/guides/monitoring.md lists every metric.
+// member starts. docs/reference/metrics.md lists every metric.
 package metrics

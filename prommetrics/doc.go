@@ -1,7 +1,7 @@
 // Package prommetrics exports the metrics of members and clients to Prometheus.
 // It stands apart so that programs which do not use Prometheus do not link it.
 //
-// For a member (docs/guides/monitoring.md lists its metrics):
+// For a member (docs/reference/metrics.md lists its metrics):
 //
 //	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member))
 //

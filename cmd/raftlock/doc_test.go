@@ -2,11 +2,17 @@ package main
 
 import (
 	"os"
+	"path/filepath"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
 )
 
 // anyHasFlag reports whether cmd, or a command below it, has a flag.
@@ -24,23 +30,71 @@ func TestPagesNameCommandsAndFlagsThatExist(t *testing.T) {
 	root := rootCommand()
 	quoted, flags := regexp.MustCompile("`((?:raftlock |--)[^`\n]*)`"), regexp.MustCompile(`--([a-z][a-z-]*)`)
 	foreign := map[string]bool{"help": true, "no-block": true} // of cobra and systemctl
-	for _, name := range strings.Fields("reference/command guides/deployment guides/disasters guides/first-steps guides/migration guides/monitoring guides/operations guides/recipes guides/security guides/tokens guides/troubleshooting") {
-		page, err := os.ReadFile("../../docs/" + name + ".md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("no pages: %v", err)
+	}
+	for _, name := range pages {
+		page, err := os.ReadFile(name)
 		noError(t, err)
 		for _, quote := range quoted.FindAllStringSubmatch(string(page), -1) {
 			cmd := root
 			if args, ok := strings.CutPrefix(quote[1], "raftlock "); ok {
 				var rest []string
 				if cmd, rest, err = root.Find(strings.Fields(args)); err != nil || cmd.HasSubCommands() && len(rest) > 0 {
-					t.Errorf("docs/%s.md: there is no command %s", name, quote[0])
+					t.Errorf("%s: there is no command %s", name, quote[0])
 					continue
 				}
 			}
 			for _, flag := range flags.FindAllStringSubmatch(quote[1], -1) {
 				if !foreign[flag[1]] && !anyHasFlag(cmd, flag[1]) {
-					t.Errorf("docs/%s.md: %s: there is no flag %s", name, quote[0], flag[0])
+					t.Errorf("%s: %s: there is no flag %s", name, quote[0], flag[0])
 				}
 			}
 		}
 	}
+}
+
+func settingsPage(t *testing.T) string {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/reference/settings.md")
+	noError(t, err)
+	return string(page)
+}
+
+func TestSettingsPageHasEachFlagWithVariableAndDefault(t *testing.T) {
+	page, usage := strings.ReplaceAll(settingsPage(t), "`", ""), regexp.MustCompile(`(?:default: (.*))? \[\$(\w+)\]$`)
+	serveCommand().Flags().VisitAll(func(flag *pflag.Flag) {
+		help := usage.FindStringSubmatch(flag.Usage)
+		if help == nil {
+			t.Fatalf("--%s has no variable", flag.Name)
+		}
+		want := help[1]
+		if want == "" && flag.Value.Type() == "string" {
+			want = flag.DefValue
+		}
+		_, rest, found := strings.Cut(page, "| --"+flag.Name+" | "+help[2]+" |")
+		cell, _, _ := strings.Cut(rest, "|")
+		if !found || !strings.Contains(cell, want+" ") && !strings.Contains(cell, want+",") {
+			t.Errorf("no row has --%s, %s and the default %q", flag.Name, help[2], want)
+		}
+	})
+}
+
+func TestSettingsPageHasEachField(t *testing.T) {
+	member, remote, _ := strings.Cut(settingsPage(t), "## A remote client")
+	var check func(text, prefix string, config reflect.Type)
+	check = func(text, prefix string, config reflect.Type) {
+		for field := range config.Fields() {
+			switch name := prefix + field.Name; {
+			case !field.IsExported() || regexp.MustCompile(`(?m)^\|[^|]*`+"`"+name+"`").MatchString(text):
+			case field.Type.Kind() == reflect.Struct:
+				check(text, name+".", field.Type)
+			default:
+				t.Errorf("no row has %s of %v", name, config)
+			}
+		}
+	}
+	check(member, "", reflect.TypeFor[embed.Config]())
+	check(remote, "", reflect.TypeFor[client.Config]())
 }

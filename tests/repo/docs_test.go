@@ -251,3 +251,16 @@ func TestContractNamesTests(t *testing.T) {
 		}
 	}
 }
+
+func TestErrorsPageHasEachErrorOfTheClient(t *testing.T) {
+	page := readText(t, "docs/reference/errors.md")
+	declared := regexp.MustCompile(`(Err\w+) += errors\.New`).FindAllStringSubmatch(readText(t, "client/errors.go"), -1)
+	if len(declared) == 0 {
+		t.Fatal("client/errors.go declares no errors")
+	}
+	for _, m := range declared {
+		if !strings.Contains(page, "`"+m[1]+"`") {
+			t.Errorf("docs/reference/errors.md lacks %s", m[1])
+		}
+	}
+}

@@ -31,7 +31,7 @@ const (
 	ErrorCode_ERROR_CODE_UNSPECIFIED ErrorCode = 0
 	// Nothing is wrong.
 	ErrorCode_OK ErrorCode = 1
-	// Another identity holds the lock, and the call did not ask to wait.
+	// Another requester holds the lock, and the call did not ask to wait.
 	ErrorCode_LOCK_HELD ErrorCode = 101
 	// The lock is known and free.
 	ErrorCode_LOCK_NOT_HELD ErrorCode = 102
@@ -45,7 +45,7 @@ const (
 	ErrorCode_INVALID_TTL ErrorCode = 106
 	// The queue of the lock takes no more waiters.
 	ErrorCode_WAIT_QUEUE_FULL ErrorCode = 107
-	// The identity is not in the queue, or its call was withdrawn.
+	// The requester is not in the queue, or its call was withdrawn.
 	ErrorCode_NOT_WAITING ErrorCode = 108
 	// This member does not lead and cannot pass the call on.
 	ErrorCode_NOT_LEADER ErrorCode = 201
@@ -276,7 +276,7 @@ type AcquireRequest struct {
 	// Kept with the grant and shown to whoever looks at the lock.
 	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Names one call over all its attempts. Together with `client_id` it is the
-	// identity that holds or waits.
+	// requester that holds or waits.
 	//
 	// WARNING: send a new random value for each call. If it is empty, all calls
 	// of one `client_id` are one holder, and all get the lock at the same time.
@@ -2182,7 +2182,7 @@ type LockInfo struct {
 	AcquiredAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=acquired_at,json=acquiredAt,proto3" json:"acquired_at,omitempty"`
 	// When it ends, by the wall clock of the member that answers.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	// How many identities wait.
+	// How many requests wait.
 	WaiterCount int32 `protobuf:"varint,6,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
 	// The queue in its order, up to 10 000 waiters, if the request asked for it.
 	WaitersInfo []*WaiterInfo `protobuf:"bytes,7,rep,name=waiters_info,json=waitersInfo,proto3" json:"waiters_info,omitempty"`
@@ -2819,7 +2819,7 @@ type LockManagerStats struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Locks that are held.
 	ActiveLocksCount int32 `protobuf:"varint,1,opt,name=active_locks_count,json=activeLocksCount,proto3" json:"active_locks_count,omitempty"`
-	// Identities that wait, over all queues.
+	// Requests that wait, over all queues.
 	TotalWaitersCount int32 `protobuf:"varint,2,opt,name=total_waiters_count,json=totalWaitersCount,proto3" json:"total_waiters_count,omitempty"`
 	// Locks that somebody waits for.
 	ContestedLocksCount int32 `protobuf:"varint,3,opt,name=contested_locks_count,json=contestedLocksCount,proto3" json:"contested_locks_count,omitempty"`
@@ -2931,7 +2931,7 @@ type HealthStatus struct {
 	RaftLastApplied uint64 `protobuf:"varint,6,opt,name=raft_last_applied,json=raftLastApplied,proto3" json:"raft_last_applied,omitempty"`
 	// Locks that are held.
 	CurrentActiveLocks int32 `protobuf:"varint,7,opt,name=current_active_locks,json=currentActiveLocks,proto3" json:"current_active_locks,omitempty"`
-	// Identities that wait, over all queues.
+	// Requests that wait, over all queues.
 	CurrentTotalWaiters int32 `protobuf:"varint,8,opt,name=current_total_waiters,json=currentTotalWaiters,proto3" json:"current_total_waiters,omitempty"`
 	// How long this member has been running.
 	Uptime *durationpb.Duration `protobuf:"bytes,9,opt,name=uptime,proto3" json:"uptime,omitempty"`

@@ -70,7 +70,9 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
 	synctest.Test(t, s.playFaults)
 	synctest.Test(t, s.playJob)
+	synctest.Test(t, s.playReadmission)
 	s.playNetwork(t)
+	s.playJoin(t)
 	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
 
 	docs, err := os.ReadFile("../docs/reference/metrics.md")
@@ -109,6 +111,39 @@ func (s *scrapes) playJob(t *testing.T) {
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
 	time.Sleep(2 * time.Hour)
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+}
+
+// playReadmission lets a follower come back with an empty disk.
+func (s *scrapes) playReadmission(t *testing.T) {
+	cluster := testcluster.New(t, 3, testcluster.WithReadmit())
+	leader, follower := prommetrics.NewMember(cluster.Node(cluster.Leader())), (cluster.Leader()+1)%3
+	s.scrape(t, "readmitting", leader)
+	cluster.LoseDisk(follower)
+	cluster.Restart(follower)
+	time.Sleep(10 * time.Second)
+	s.scrape(t, "readmitting", leader)
+}
+
+// playJoin replaces a voter. The series of Join are absent until their event, so they move by appearing.
+func (s *scrapes) playJoin(t *testing.T) {
+	before, site := maps.Clone(s.labels), newSite(t, names(3)...)
+	site.adjust = joining(site, "")
+	members := site.start(names(3)...)
+	appears := func(metric string) {
+		eventually(t, metric, func() bool {
+			for name, m := range members {
+				s.scrape(t, name, prommetrics.NewMember(m))
+			}
+			return s.labels[metric] != ""
+		})
+		s.moved[metric] = before[metric] == ""
+	}
+	appears("raftlock_instance_role")
+	wantError(t, "close", members["n1"].Close(), nil)
+	appears("raftlock_voter_change_waiting")
+	site.move("n4")
+	site.start("n4")
+	appears("raftlock_voter_changes_total")
 }
 
 // playFaults moves what needs faults, or time.
@@ -218,7 +253,10 @@ func (s *scrapes) playNetwork(t *testing.T) {
 		tls := m.Metrics(t.Context()).TLS
 		return tls["client"].HandshakeFailures > 0 && tls["peer"].HandshakeFailures > 0
 	})
-	scrape()
+	eventually(t, "a new scheduling delay", func() bool {
+		scrape()
+		return s.moved["raftlock_scheduling_delay_seconds"]
+	})
 }
 
 // A call can time out before its request is read. That looks like a request that is missing.

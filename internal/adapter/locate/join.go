@@ -1,6 +1,7 @@
 package locate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,17 +41,36 @@ func IsName(host string) bool {
 // its route to them. If DNS lists none yet, the machine must have only one.
 func OwnHost(ctx context.Context, join []string) (string, error) {
 	addrs, _ := Resolve(ctx, join) // the first instance may not be listed yet
-	for _, addr := range addrs {
-		if conn, err := new(net.Dialer).DialContext(ctx, "udp", addr); err == nil { // it sends nothing
-			host, _, err := net.SplitHostPort(conn.LocalAddr().String())
-			return host, errors.Join(err, conn.Close())
-		}
+	if host := routedHost(addrs, func(addr string) string { return sourceHost(ctx, addr) }); host != "" {
+		return host, nil
 	}
 	own, err := net.InterfaceAddrs()
 	if err != nil {
 		return "", err
 	}
 	return onlyHost(own)
+}
+
+// routedHost returns a loopback address only if no route leaves this machine. Many systems
+// resolve their own name to one.
+func routedHost(addrs []string, source func(addr string) string) (host string) {
+	for _, addr := range addrs {
+		if host == "" || parse.IsLoopback(host) {
+			host = cmp.Or(source(addr), host)
+		}
+	}
+	return host
+}
+
+// sourceHost is this machine's address on the route to addr, or "" if there is no route.
+func sourceHost(ctx context.Context, addr string) string {
+	conn, err := new(net.Dialer).DialContext(ctx, "udp", addr)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = conn.Close() }() // it has sent nothing
+	host, _, _ := net.SplitHostPort(conn.LocalAddr().String())
+	return host
 }
 
 // onlyHost prefers IPv4.

@@ -27,3 +27,14 @@ func TestOwnHostIsNotGuessedAmongSeveral(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnHostPrefersARouteToAnotherMachine(t *testing.T) {
+	routes := map[string]string{"self": "127.0.0.1", "other": "192.0.2.1"}
+	for addrs, want := range map[string]string{
+		"self unrouted other": "192.0.2.1", "other self": "192.0.2.1", "self unrouted": "127.0.0.1", "unrouted": "",
+	} {
+		if got := routedHost(strings.Fields(addrs), func(addr string) string { return routes[addr] }); got != want {
+			t.Errorf("%s: got %q, want %q", addrs, got, want)
+		}
+	}
+}

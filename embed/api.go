@@ -24,8 +24,7 @@ import (
 // An instance that is no member checks the caller, and passes the call on. A caller gets only
 // what both it and the instance may do. With Authorize and without a Secret, the members count
 // such grants as the instance's, and their leases work only at that instance.
-// With Join, an instance passes calls on in every role, and the metrics of gRPC do not count them.
-// Their leases work at every instance.
+// With Join, an instance passes calls on in every role. Their leases work at every instance.
 func (m *Member) APIHandler() http.Handler {
 	return &httpapi.Handler{Service: cmp.Or(m.api, m.service), Identify: m.identify, Instance: m.page.instance}
 }
@@ -36,9 +35,9 @@ func (c *Config) proxy(locks client.Client) backend.Proxy {
 }
 
 // joinedAPI is the service of APIHandler with Join. Callers over HTTP do not follow the leader.
-func (c *Config) joinedAPI(in *instance.Instance, gate *guard.Gate) *lockservice.Service {
+func (c *Config) joinedAPI(in *instance.Instance, gate *guard.Gate, countWith *lockservice.Service) *lockservice.Service {
 	return lockservice.New(lockservice.Config{
-		Backend: c.proxy(in.Client()), Gate: gate, Logger: c.Logger, Memory: c.Memory, Cluster: in.ClusterID,
+		Backend: c.proxy(in.Client()), Gate: gate, Logger: c.Logger, Memory: c.Memory, Cluster: in.ClusterID, CountWith: countWith,
 		Leader: func() (string, string) { return "unknown", "" }, // the client finds it
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/metrics"
 )
 
 // joining makes a site's instances use Join. Each listens at its address of the site.
@@ -67,6 +68,9 @@ func TestJoinServesProgramsAtItsOnePort(t *testing.T) {
 	askAPI(t, extra, billing, "acquire", `{"lock": "invoices/2"}`, 429)
 	askAPI(t, extra, billing, "acquire", `{"lock": "a"}`, 403)
 	askAPI(t, members["n1"], billing, "release", held, 200)
+	if rpcs := members["n1"].Metrics(t.Context()).RPCs; !slices.ContainsFunc(rpcs, func(r metrics.RPC) bool { return r.Method == "Release" && r.Started == 1 }) {
+		t.Errorf("the release over HTTP is not counted: %+v", rpcs)
+	}
 
 	s.move("stranger")
 	cfg := s.config("stranger")

@@ -149,7 +149,7 @@ func (m *Member) serve(cfg *Config, faults problems, served lockservice.Config) 
 	m.closed, m.service = make(chan struct{}), lockservice.New(served)
 	m.certs, m.logSize = certs, &diskGauge{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
 	if m.joined != nil {
-		m.api = cfg.joinedAPI(m.joined, served.Gate)
+		m.api = cfg.joinedAPI(m.joined, served.Gate, m.service)
 	}
 	m.openPage(cfg, served.Gate)
 	m.watching.Go(func() { certs.watch(m.Done()) })

@@ -67,6 +67,9 @@ type Config struct {
 	// Gate admits each call. nil admits all, and keeps no audit log.
 	Gate *guard.Gate
 
+	// CountWith, unless it is nil, is the service whose RPCs include the calls of this one.
+	CountWith *Service
+
 	// Memory is embed.Config.Memory. It may be 0.
 	Memory int64
 
@@ -125,6 +128,9 @@ func New(cfg Config) *Service {
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
 	s.rpcs = newRPCCounters()
+	if cfg.CountWith != nil {
+		s.rpcs = cfg.CountWith.rpcs
+	}
 	s.watch.init()
 	s.listings = listings{limit: cfg.Memory / listingMemory, open: map[string]int64{}}
 	s.unread = newUnread(cfg.Memory)

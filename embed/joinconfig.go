@@ -9,8 +9,10 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/parse"
 )
 
@@ -73,6 +75,16 @@ func (c *Config) validateWithoutJoin(fault func(field, format string, args ...an
 	if c.AdvertisePeer != "" || c.Zone != "" || c.Voters != 0 || c.AutoInit || c.InitPause != 0 || c.VoterGrace != 0 || c.LeaveTimeout != 0 {
 		fault("Join", "is required for AdvertisePeer, Zone, Voters, VoterGrace, LeaveTimeout, AutoInit and InitPause")
 	}
+}
+
+// checkFormerInstance refuses to take the directory of an instance without a seat for a new one.
+// Members that have given their seats away would form a second cluster.
+func (c *Config) checkFormerInstance() error {
+	if !walstore.HasInstance(c.DataDir) || walstore.HasCluster(c.DataDir) {
+		return nil
+	}
+	return fmt.Errorf("%w: the data directory %s was used with Join, and other instances may be the voters now: "+
+		"set Join again; to begin a new cluster, stop all instances, and empty their directories", raftlock.ErrWrongCluster, c.DataDir)
 }
 
 func isElsewhere(addr string) bool { return addr != "" && !isLoopback(addr) }

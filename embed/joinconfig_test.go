@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
@@ -27,4 +28,11 @@ func TestJoinRefusesBadSettings(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
+}
+
+func TestFormerInstanceFormsNoClusterWithoutJoin(t *testing.T) {
+	cfg := embed.Config{Name: "n1", Join: []string{testport.Reserve(t)}, DataDir: t.TempDir()}
+	wantError(t, "close", openMember(t, cfg).Close(), nil)
+	cfg.Join, cfg.InitialCluster = nil, map[string]string{"n1": cfg.Join[0], "n2": testport.Reserve(t)}
+	refusesOpen(t, func() embed.Config { return cfg }, raftlock.ErrWrongCluster, "set Join again")
 }

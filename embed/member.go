@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func open(cfg Config, bind listenFunc) (*Member, error) {
 	if cfg.isClient() {
 		return openClient(&cfg)
 	}
-	if err := cfg.validate(); err != nil {
+	if err := cmp.Or(cfg.validate(), cfg.checkFormerInstance()); err != nil {
 		return nil, closeListeners(&cfg, err)
 	}
 	certs, err := openCertificates(&cfg)

@@ -34,6 +34,12 @@ func OpenInstanceDir(cfg Config) (*InstanceDir, error) {
 	return &InstanceDir{cfg, own}, nil
 }
 
+// HasInstance reports whether an instance has stored its state in a directory.
+func HasInstance(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, instanceName, instanceStateName))
+	return err == nil
+}
+
 // Load returns the JSON that Save has stored, or nil.
 func (d *InstanceDir) Load() ([]byte, error) {
 	path := filepath.Join(d.own.dir, instanceStateName)

@@ -32,6 +32,9 @@ func openJoining(cfg *Config, bind listenFunc) (*Member, error) {
 	}
 	cfg.setJoinTLS()
 	certs, err := openCertificates(cfg)
+	if err == nil {
+		err = cfg.checkOwnCertificate(certs)
+	}
 	if err != nil {
 		return nil, closeListeners(cfg, err)
 	}

@@ -103,3 +103,24 @@ func (c *Config) setJoinTLS() {
 		c.PeerTLS.ServerName = cmp.Or(c.PeerTLS.ServerName, host)
 	}
 }
+
+// checkOwnCertificate refuses an address at which no instance would accept this one. A member
+// would still get ready with it, so a rolling restart would go on to the next.
+func (c *Config) checkOwnCertificate(own *certificates) error {
+	if own.peer == nil || c.PeerCheck == PeerCheckOff {
+		return nil
+	}
+	t := own.peer.Config()
+	if len(t.Certificates) != 1 || t.Certificates[0].Leaf == nil || t.GetCertificate != nil || t.GetConfigForClient != nil {
+		return nil // only a handshake tells which one is shown
+	}
+	host, _, _ := net.SplitHostPort(c.AdvertisePeer)
+	switch err := t.Certificates[0].Leaf.VerifyHostname(cmp.Or(t.ServerName, host)); {
+	case err == nil:
+		return nil
+	case t.ServerName != "":
+		return fmt.Errorf("config: PeerTLS: the certificates of all instances must name %q: %w", t.ServerName, err)
+	default:
+		return fmt.Errorf("config: AdvertisePeer: give a host that this instance's certificate names: %w", err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
@@ -35,4 +36,20 @@ func TestFormerInstanceFormsNoClusterWithoutJoin(t *testing.T) {
 	wantError(t, "close", openMember(t, cfg).Close(), nil)
 	cfg.Join, cfg.InitialCluster = nil, map[string]string{"n1": cfg.Join[0], "n2": testport.Reserve(t)}
 	refusesOpen(t, func() embed.Config { return cfg }, raftlock.ErrWrongCluster, "set Join again")
+}
+
+func TestJoinNeedsACertificateForItsAddress(t *testing.T) {
+	t.Parallel()
+	s, ca := newSite(t, names(3)...), certtest.NewCA(t, "ca")
+	s.adjust = func(cfg *embed.Config) {
+		joining(s, "")(cfg)
+		cfg.PeerTLSFiles = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: cfg.Name}))
+	}
+	acquire(t, s.start(names(3)...)["n1"], "a", "c")
+	s.move("n4")
+	cfg := s.config("n4")
+	cfg.AdvertisePeer = strings.Replace(s.addrs["n4"], "127.0.0.1", "localhost", 1)
+	if _, err := embed.Open(cfg); !strings.Contains(fmt.Sprint(err), "AdvertisePeer: give a host") {
+		t.Errorf("got %v", err)
+	}
 }

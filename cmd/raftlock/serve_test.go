@@ -425,7 +425,7 @@ var busyMachine = regexp.MustCompile(`paused|busy|slow|disk: `)
 
 func TestFirstStartLogsWhatRunsAndNoWarning(t *testing.T) {
 	t.Parallel()
-	c := newCrew(t, 1, "--log-format", "json", "--cluster-name", "shop")
+	c := newCrew(t, 1, "--log-format", "json", "--cluster-name", "shop", "--allow-member-changes=false")
 	c.start("n1")
 	c.ready("n1")
 	c.stop("n1")

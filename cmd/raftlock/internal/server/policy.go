@@ -57,9 +57,6 @@ func (g *policyFlags) start(cfg *embed.Config) (stop func(), err error) {
 		cfg.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("at", cfg.Name)
 	}
 	if g.policy == "" {
-		if cfg.ServeMembers && cfg.Secret == "" { // with a secret, only those may who have it
-			cfg.Logger.Warn("every client may add and remove members: give --policy, or --allow-member-changes=false", "clients_at", cfg.ListenClient)
-		}
 		return func() {}, nil
 	}
 	policy, err := access.OpenPolicy(g.policy)
@@ -99,4 +96,11 @@ func (f *auditFile) add(line []byte) error {
 	}
 	_, err = file.Write(line)
 	return errors.Join(err, file.Close())
+}
+
+// warn follows the line with which a member starts.
+func (g *policyFlags) warn(cfg *embed.Config) {
+	if g.policy == "" && cfg.ServeMembers && cfg.Secret == "" { // with a secret, only those may who have it
+		cfg.Logger.Warn("every client may add and remove members: give --policy, or --allow-member-changes=false", "clients_at", cfg.ListenClient)
+	}
 }

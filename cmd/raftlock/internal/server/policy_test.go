@@ -11,11 +11,7 @@ import (
 func TestWarnsIfEveryClientMayChangeTheMembers(t *testing.T) {
 	for _, allowed := range []bool{true, false} {
 		var log strings.Builder
-		stop, err := (&policyFlags{noPolicy: true}).start(&embed.Config{ServeMembers: allowed, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		if err != nil {
-			t.Fatal(err)
-		}
-		stop()
+		(&policyFlags{noPolicy: true}).warn(&embed.Config{ServeMembers: allowed, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		if strings.Contains(log.String(), "every client may add and remove members") != allowed {
 			t.Errorf("with --allow-member-changes=%v, the log is %q", allowed, &log)
 		}

@@ -190,6 +190,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return exit.New(exit.Failed, flagged(err))
 	}
+	s.guarding.warn(&cfg)
 	stopHealth, err := httpserver.Listen("--listen-health", s.health, nil, httpserver.MaxProbeHeaders, httpserver.Probes(m.HealthHandler()), cfg.Logger)
 	if err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))

@@ -23,6 +23,7 @@ import (
 type DeploymentConfig struct {
 	Voters     int
 	VoterGrace time.Duration
+	Snapshots  raftlock.Snapshots
 	// InitPause, unless it is 0, sets AutoInit. Otherwise call Init.
 	InitPause time.Duration
 	// DNS lists an instance from ListAfter after its start, until UnlistAfter after its end.
@@ -138,7 +139,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	d.mu.Unlock()
 	var err error
 	i.core, err = instance.Open(instance.Config{
-		Node: raftlock.Config{Name: name, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
+		Node: raftlock.Config{Name: name, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
 		Disk: disk, Transport: i.transport, Resolve: d.resolve,
 	})

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
@@ -51,7 +52,11 @@ func footprint(t *testing.T, d *Deployment) map[string]int {
 func TestLongReplacementsLeaveNothingBehind(t *testing.T) {
 	testsize.LongOnly(t)
 	synctest.Test(t, func(t *testing.T) {
-		d := Deploy(t, 3)
+		// By default, the log may grow to 64 MiB. Here it reaches its bound before the first measurement.
+		d := NewDeployment(t, DeploymentConfig{InitPause: time.Second, Snapshots: raftlock.Snapshots{MinLogBytes: 4 << 10, KeepLogBytes: 4 << 10}})
+		for range 3 {
+			d.Start("")
+		}
 		after := func(replacements int) map[string]int {
 			for range replacements {
 				d.Replace(d.Settle()[1])

@@ -53,6 +53,7 @@ func openJoining(cfg *Config, bind listenFunc) (*Member, error) {
 	in, err := instance.Open(instance.Config{
 		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Audit: cfg.Audit,
 		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
+		Admits:  cfg.admitsInstance,
 		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },
 	})
 	if err != nil {

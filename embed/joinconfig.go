@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock"
@@ -102,6 +103,19 @@ func (c *Config) setJoinTLS() {
 		c.PeerTLS = cmp.Or(c.PeerTLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 		c.PeerTLS.ServerName = cmp.Or(c.PeerTLS.ServerName, host)
 	}
+}
+
+// admitsInstance keeps out the other servers of a shared CA. Unless all certificates must have one
+// name, a certificate proves only the host that its owner claims. So that host must be listed.
+func (c *Config) admitsInstance(addr string) bool {
+	if c.keys != nil || !c.hasPeerTLS() || c.PeerCheck == PeerCheckOff || c.PeerTLS != nil && c.PeerTLS.ServerName != "" {
+		return true
+	}
+	host, _, _ := net.SplitHostPort(addr)
+	return slices.ContainsFunc(c.Join, func(listed string) bool {
+		known, _, _ := net.SplitHostPort(listed)
+		return strings.EqualFold(known, host)
+	})
 }
 
 // checkOwnCertificate refuses an address at which no instance would accept this one. A member

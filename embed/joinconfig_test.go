@@ -1,7 +1,10 @@
 package embed_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -52,4 +55,43 @@ func TestJoinNeedsACertificateForItsAddress(t *testing.T) {
 	if _, err := embed.Open(cfg); !strings.Contains(fmt.Sprint(err), "AdvertisePeer: give a host") {
 		t.Errorf("got %v", err)
 	}
+}
+
+// The CA may have signed the certificates of other servers, too.
+func TestJoinRefusesACertificateForAHostThatIsNotListed(t *testing.T) {
+	t.Parallel()
+	s, ca := newSite(t, names(2)...), certtest.NewCA(t, "ca")
+	refused, tell := context.WithTimeout(t.Context(), time.Minute)
+	defer tell()
+	for _, name := range names(2) {
+		cfg := s.config(name)
+		joining(s, "")(&cfg)
+		cfg.PeerTLSFiles = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: name}))
+		if name == "n1" {
+			listed := strings.Replace(s.addrs[name], "127.0.0.1", "localhost", 1)
+			cfg.Join = []string{listed, strings.Replace(s.addrs["n2"], "127.0.0.1", "localhost", 1)}
+			cfg.Logger = slog.New(slog.NewTextHandler(onText{"is not listed in Join", tell}, nil))
+		}
+		m, err := embed.Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer m.Close()
+	}
+	if <-refused.Done(); !errors.Is(refused.Err(), context.Canceled) {
+		t.Error("no instance was refused")
+	}
+}
+
+// onText is a log that calls seen for each line with that text.
+type onText struct {
+	text string
+	seen func()
+}
+
+func (o onText) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), o.text) {
+		o.seen()
+	}
+	return len(line), nil
 }

@@ -29,6 +29,8 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 	switch {
 	case membership.BadName(from.Name) != "" || from.Address == "" || len(from.Address) > membership.MaxAddressBytes:
 		return errors.New("its name or its address is invalid")
+	case in.cfg.Admits != nil && !in.cfg.Admits(from.Address):
+		return fmt.Errorf("the host of %q is not listed in Join; with certificate files, list all hosts, or one DNS name that all certificates have", from.Address)
 	case m.ClusterName != in.cfg.Node.ClusterName:
 		return fmt.Errorf("%s is of cluster %.64q, and %s of %q", from.Name, m.ClusterName, in.Name(), in.cfg.Node.ClusterName)
 	}

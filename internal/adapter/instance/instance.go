@@ -30,6 +30,9 @@ type Config struct {
 	Grace, LeaveTimeout, InitPause time.Duration
 	Audit                          *slog.Logger
 
+	// Admits reports whether an instance may have that address. Nil allows any.
+	Admits func(addr string) bool
+
 	// The instance owns Disk and Transport from the call of Open on.
 	Disk      Disk
 	Transport raftlock.Transport

@@ -53,6 +53,9 @@ func openTunnels(in *Instance) (_ *tunnels, err error) {
 }
 
 func (in *Instance) dialTunnel(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == in.cfg.Address {
+		return in.tunnels.dialOwn(ctx)
+	}
 	question := in.message()
 	question.Tunnel = true
 	s, _, err := in.dial(ctx, addr, question)
@@ -60,6 +63,19 @@ func (in *Instance) dialTunnel(ctx context.Context, addr string) (net.Conn, erro
 		return nil, err
 	}
 	return &tunnel{PeerStream: s, local: address(in.cfg.Address), remote: address(addr), closed: func() {}}, nil
+}
+
+// dialOwn connects in memory, so that a call on the leader makes no network hop.
+func (t *tunnels) dialOwn(ctx context.Context) (net.Conn, error) {
+	here, there := net.Pipe()
+	select {
+	case t.conns <- there:
+		return here, nil
+	case <-t.open.Done():
+		return nil, net.ErrClosed
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // follow points the host's client at the voters. Without any, this instance says why.

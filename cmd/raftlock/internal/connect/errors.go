@@ -54,7 +54,7 @@ var hungUp = regexp.MustCompile(`connection error: desc = "error reading server 
 // cutOff is what gRPC says when a connection ends later. A peer port causes that, too.
 var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ read: connection reset by peer)`)
 
-const clientPort = "check that this is its client port, not its peer port"
+const clientPort = "without Join, check that this is its client port, not its peer port"
 
 // unconnected is how gRPC wraps any other reason why it has no connection.
 var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
@@ -64,7 +64,7 @@ var statusPrefix = regexp.MustCompile(`rpc error: code = \S+ desc = `)
 
 // withoutGRPC takes gRPC's wrappings off a text.
 func withoutGRPC(text string) string {
-	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls; "+clientPort)
+	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls, or --secret-file if it has a secret; "+clientPort)
 	text = cutOff.ReplaceAllString(text, "the member closed the connection: if it is still running, "+clientPort)
 	text = dialling.ReplaceAllString(text, "$1")
 	text = unconnected.ReplaceAllStringFunc(text, func(wrapped string) string {

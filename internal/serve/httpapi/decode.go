@@ -11,7 +11,10 @@ import (
 	"slices"
 	"strings"
 	"time"
+
 	"unicode/utf8"
+
+	"github.com/raftlock/raftlock/internal/base/parse"
 )
 
 // maxBody has room for the largest valid request, even if JSON escapes all of its text.
@@ -90,7 +93,7 @@ type duration time.Duration
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *duration) UnmarshalText(text []byte) error {
-	parsed, err := time.ParseDuration(string(text))
+	parsed, err := parse.Duration(string(text))
 	if parsed < 0 {
 		return errors.New("negative duration")
 	}

@@ -52,7 +52,7 @@ func Expired(out *fsm.Outcome) (n int) {
 // isLoss is false for the lock by which client.Once marks a job as done: that one is
 // meant to expire.
 func isLoss(end *fsm.End) bool {
-	return end.How == fsm.Expired && !strings.HasSuffix(end.Lock, input.DoneSuffix)
+	return end.How == fsm.Expired && end.Lock != fsm.PauseLock && !strings.HasSuffix(end.Lock, input.DoneSuffix)
 }
 
 func countGrants(locks *metrics.Locks, out *fsm.Outcome) {

@@ -523,17 +523,25 @@ func TestStatusIsConvertedWhole(t *testing.T) {
 		raft := *got.RaftStatus
 		peer := raft.Replication["n2"]
 		raft.Replication = nil
-		if fmt.Sprint(raft) != fmt.Sprint(wantRaft) || *peer != (PeerState{1, 2, true, local, true, 3}) {
+		if fmt.Sprint(raft) != fmt.Sprint(wantRaft) || *peer != (PeerState{
+			NextIndex: 1, MatchIndex: 2, IsActive: true, LastActiveAt: local, SnapshotInProgress: true, ReplicationLag: 3,
+		}) {
 			t.Errorf("raft %+v %+v", raft, peer)
 		}
-		if *got.LockStats != (LockManagerStats{1, 2, 3, 4, 5, 6, 7}) {
+		if *got.LockStats != (LockManagerStats{
+			ActiveLocksCount: 1, TotalWaitersCount: 2, ContestedLocksCount: 3, AverageHoldDuration: 4, AcquisitionRatePerSecond: 5, ReleaseRatePerSecond: 6, ExpiredLocksLastPeriod: 7,
+		}) {
 			t.Errorf("stats %+v", got.LockStats)
 		}
-		if *got.Health != (HealthStatus{HealthStatusServing, "m", true, "a", 1, 2, 3, 4, 5, local}) {
+		if *got.Health != (HealthStatus{
+			Status: HealthStatusServing, Message: "m", IsRaftLeader: true, RaftLeaderAddress: "a", RaftTerm: 1, RaftLastApplied: 2, CurrentActiveLocks: 3, CurrentTotalWaiters: 4, Uptime: 5, LastHealthCheckAt: local,
+		}) {
 			t.Errorf("health %+v", got.Health)
 		}
 		advice, err := c.GetBackoffAdvice(t.Context(), &BackoffAdviceRequest{LockID: "l"})
-		if err != nil || *advice != (BackoffAdvice{1, 2, 3, 4}) {
+		if err != nil || *advice != (BackoffAdvice{
+			InitialBackoff: 1, MaxBackoff: 2, Multiplier: 3, JitterFactor: 4,
+		}) {
 			t.Errorf("%+v, %v", advice, err)
 		}
 	})

@@ -117,6 +117,9 @@ func BenchmarkNew(b *testing.B) {
 func TestLinksNoMoreThanItNeeds(t *testing.T) {
 	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
 		"github.com/raftlock/raftlock/access",
+		"github.com/raftlock/raftlock/internal/adapter/instance",  // for Deploy
+		"github.com/raftlock/raftlock/internal/cluster/autopilot", // likewise
+		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased
 		"github.com/raftlock/raftlock/internal/base/connlimit",
 		"github.com/raftlock/raftlock/internal/serve/guard",
 		"github.com/raftlock/raftlock/testcluster",

@@ -29,7 +29,8 @@ func attackWithoutReading(t *testing.T, call func(*attacker)) {
 	before := inUse()
 	var a *attacker
 	for calls := 0; !m.closed.Load(); calls++ {
-		if calls%10 == 0 && inUse()-before > 2*budget || calls > 1000 {
+		// One reading also counts the garbage that the last call makes during the collection.
+		if calls%10 == 0 && min(inUse(), inUse())-before > 2*budget || calls > 1000 {
 			t.Fatalf("%d calls have taken %d MiB, and go on", calls, (inUse()-before)>>20)
 		}
 		if calls%callsOfOne == 0 {

@@ -32,6 +32,9 @@ const exactShare, roughShare = 500, 16
 // driftShare is the part of a member's wait that does not count, because its clock may run fast.
 const driftShare = 50
 
+// maxDrift is how much that may take from the grant of a raw call, whose caller may never renew.
+const maxDrift = 10 * time.Millisecond
+
 // uncertainty returns how much of an attempt's time has surely passed before the member read what
 // remains, and whether the rest is worth a read.
 func uncertainty(ctx context.Context, answer *pb.AcquireResponse, remaining, took time.Duration) (passed time.Duration, read bool) {
@@ -44,7 +47,7 @@ func uncertainty(ctx context.Context, answer *pb.AcquireResponse, remaining, too
 	}
 	drift := waited / driftShare
 	passed = waited - drift
-	return passed, took-passed > remaining/roughShare || drift > remaining/exactShare && callctx.OptionsOf(ctx).Request == nil
+	return passed, took-passed > remaining/roughShare || drift > maxDrift && callctx.OptionsOf(ctx).Request == nil
 }
 
 // ExpiryOf counts the end of a grant from when its attempt was sent, plus the time that the member says

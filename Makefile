@@ -210,7 +210,7 @@ soak: ## full rate for DURATION (20m): memory, goroutines, descriptors, disk; th
 .PHONY: cover
 cover: ## measure how much of the code, generated aside, the tests reach
 	@mkdir -p bin
-	$(GO) test -coverprofile=bin/cover.all ./...
+	$(GO) test -coverpkg=./... -coverprofile=bin/cover.all ./...
 	@grep -v '\.pb\.go:' bin/cover.all >bin/cover.out
 	$(GO) tool cover -func=bin/cover.out | tail -n 1
 

@@ -85,7 +85,7 @@ func TestWriteDocsReplacesOnlyTheTables(t *testing.T) {
 		t.Errorf("the page is:\n%s\nwant:\n%s", got, want)
 	}
 	for _, name := range []string{"pictures/bench-bars.svg", "pictures/bench-curves.svg"} {
-		wantAll(t, page, "]("+name+")")
+		wantAll(t, page, "](../"+name+")")
 		if err := xml.Unmarshal([]byte(readFile(t, dir, name)), new(struct{})); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}

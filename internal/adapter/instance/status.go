@@ -32,24 +32,24 @@ func (in *Instance) Role() string {
 
 // problem says why this instance has no cluster that serves, and what to do; "" if it has one.
 func (in *Instance) problem(k *knowledge) string {
-	var text, detail string
+	because := func(detail string) string {
+		if detail == "" {
+			return ""
+		}
+		return " (" + input.Printable(detail, 1000) + ")"
+	}
 	switch {
 	case in.life.Ctx.Err() != nil:
 		return "this instance has ended"
 	case in.hasLeader(k), k.seat.serves() && k.seat.loop.Leader().Lead != 0:
 		return ""
 	case k.Met:
-		text, detail = "no leader answers: bring most voters back; if they are gone for good, stop all instances, "+
-			"empty their data directories, and found a new cluster as docs/guides/join.md says", k.unreached
+		return "no leader answers" + because(k.unreached) + ": bring most voters back; if they are gone for good, stop all instances, " +
+			"empty their data directories, and found a new cluster as docs/guides/join.md says"
 	case in.cfg.InitPause > 0:
-		text, detail = "no cluster was found, and none can be founded yet", k.obstacle
-	default:
-		text, detail = "no cluster was found: if this is the first start, run `raftlock init` once", k.obstacle
+		return "no cluster was found, and none can be founded yet" + because(k.obstacle)
 	}
-	if detail != "" {
-		text += " (" + input.Printable(detail, 1000) + ")"
-	}
-	return text
+	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
 }
 
 // warnOfWait says nothing at first: a leader may be near.

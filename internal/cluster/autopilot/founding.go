@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -38,11 +39,11 @@ func Founding(self uint64, answers []Answer) Verdict {
 	if i := slices.IndexFunc(answers, func(a Answer) bool { return a.Report.Met }); i >= 0 {
 		return Verdict{Obstacle: fmt.Errorf("%w: %s has met it", ErrMet, answers[i].Report.Name)}
 	}
+	if err := unanswered(answers); err != nil {
+		return Verdict{Obstacle: err}
+	}
 	byID, names := map[uint64]Report{}, map[string]bool{}
 	for _, a := range answers {
-		if a.Err != nil {
-			return Verdict{Obstacle: fmt.Errorf("%s has not answered: %w", a.Address, a.Err)}
-		}
 		if twin, ok := byID[a.Report.ID]; ok && twin.Address != a.Report.Address {
 			return Verdict{Obstacle: fmt.Errorf("%s and %s have copies of one data directory", twin.Address, a.Report.Address)}
 		}
@@ -68,4 +69,22 @@ func Founding(self uint64, answers []Answer) Verdict {
 		v.AutoPause = slices.Max(pauses)
 	}
 	return v
+}
+
+// unanswered names one address for each kind of failure, or is nil. An address that is only
+// out of date must not hide that all others refuse the secret.
+func unanswered(answers []Answer) error {
+	var kinds, texts []string
+	for _, a := range answers {
+		if a.Err == nil {
+			continue
+		}
+		if kind := strings.ReplaceAll(a.Err.Error(), a.Address, ""); !slices.Contains(kinds, kind) {
+			kinds, texts = append(kinds, kind), append(texts, fmt.Sprintf("%s has not answered: %v", a.Address, a.Err))
+		}
+	}
+	if texts == nil {
+		return nil
+	}
+	return errors.New(strings.Join(texts, "; "))
 }

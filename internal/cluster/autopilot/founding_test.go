@@ -2,6 +2,7 @@ package autopilot
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os/exec"
@@ -35,6 +36,16 @@ func TestFoundingNeedsEveryRule(t *testing.T) {
 		if v := Founding(2, answers); !strings.Contains(fmt.Sprint(v.Obstacle), want) || v.Obstacle == nil && (v.Founder.ID != 1 || v.AutoPause != 3) {
 			t.Errorf("%+v, want %q", v, want)
 		}
+	}
+}
+
+func TestObstacleNamesEachKindOfFailureOnce(t *testing.T) {
+	got := Founding(1, []Answer{
+		{Address: "a:1", Err: errors.New("dial a:1: refused")}, {Address: "b:1", Err: errors.New("dial b:1: refused")},
+		{Address: "c:1"}, {Address: "d:1", Err: errors.New("wrong secret")},
+	}).Obstacle
+	if want := "a:1 has not answered: dial a:1: refused; d:1 has not answered: wrong secret"; fmt.Sprint(got) != want {
+		t.Errorf("%v, want %q", got, want)
 	}
 }
 

@@ -32,7 +32,7 @@ const DemoteFormat command.Format = 2
 func (c *Change) Describe() string {
 	switch c.Kind {
 	case Add:
-		return "a member was added: start it"
+		return "a member was added: start it unless it runs"
 	case Remove:
 		return "a member was removed"
 	case Replace:

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -54,7 +55,8 @@ func (g *policyFlags) start(cfg *embed.Config) (stop func(), err error) {
 		if err := file.add(nil); err != nil {
 			return nil, exit.Misuse("--audit-log: %w", err)
 		}
-		cfg.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("at", cfg.Name)
+		host, _ := os.Hostname() // with --join, the name may be chosen later
+		cfg.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("at", cmp.Or(cfg.Name, host))
 	}
 	if g.policy == "" {
 		return func() {}, nil

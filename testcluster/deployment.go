@@ -202,6 +202,7 @@ func (d *Deployment) end(instances []*Instance, first func(*Instance)) {
 			if err := errors.Join(i.core.Close(), i.core.Err()); err != nil {
 				d.tb.Errorf("testcluster: instance %s has failed: %v", i.Name(), err)
 			}
+			d.network.Retire(i.transport.Addr())
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.listed[i.transport.Addr()] = listing{until: time.Now().Add(d.cfg.UnlistAfter)}

@@ -108,8 +108,8 @@ func (n *Network) SetWeather(from, to string, w Weather) {
 func (n *Network) Weather(from, to string) Weather {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if w := n.sky(link{from, to}).weather.Load(); w != nil {
-		return *w
+	if s := n.mu.skies[link{from, to}]; s != nil && s.weather.Load() != nil {
+		return *s.weather.Load()
 	}
 	return Weather{}
 }
@@ -126,10 +126,14 @@ func (n *Network) sky(l link) *sky {
 
 // roundTrip is how long it takes to open a stream.
 func (n *Network) roundTrip(from, to string) time.Duration {
+	return n.Weather(from, to).Delay + n.Weather(to, from).Delay
+}
+
+// Retire forgets the weather of an address that is never used again.
+func (n *Network) Retire(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	there := link{from, to}
-	return n.sky(there).crossing() + n.sky(there.back()).crossing()
+	maps.DeleteFunc(n.mu.skies, func(l link, _ *sky) bool { return l.from == addr || l.to == addr })
 }
 
 // Heal undoes every Cut, Isolate and Partition, and lets the weather be fair

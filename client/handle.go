@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
@@ -185,10 +186,8 @@ func (h *lockHandle) nextGrant() <-chan struct{} {
 // takeTurn waits while another call acquires. One that shall not wait is
 // refused: the lock is about to be this handle's, or is another's.
 func (h *lockHandle) takeTurn(ctx context.Context, wait bool) error {
-	select {
-	case h.turn <- struct{}{}:
+	if chans.Signal(h.turn) {
 		return nil
-	default:
 	}
 	if !wait {
 		return h.heldError()

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/lease"
@@ -82,10 +83,7 @@ func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
 	s, now := &l.mu.state, l.clock.Mark()
 	stopAt, renewAt := s.StopAt, s.RenewAt
 	if s.Advance(now) {
-		select {
-		case l.mu.slept <- struct{}{}:
-		default:
-		}
+		chans.Signal(l.mu.slept)
 	}
 	l.noteExpiry()
 	if event != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jonboulle/clockwork"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/lease"
 )
@@ -134,10 +135,8 @@ func (r *autoRenewer) Stop(ctx context.Context) error {
 	}
 	r.mu.cancel()
 	r.mu.Unlock()
-	select {
-	case <-r.done:
+	if chans.IsClosed(r.done) {
 		return r.Err()
-	default:
 	}
 	select {
 	case <-r.done:
@@ -158,11 +157,9 @@ func (r *autoRenewer) Err() error {
 func (r *autoRenewer) run(ctx context.Context) {
 	interval, wait := r.firstDue()
 	for r.sleep(ctx, wait) {
-		select {
-		case <-r.nextGrant:
+		if chans.IsClosed(r.nextGrant) {
 			interval, wait = r.firstDue()
 			continue
-		default:
 		}
 		begun := r.clock.Now()
 		held := r.handle.IsHeld() // if that ends meanwhile, the next renewal tells a release from a loss

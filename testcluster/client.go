@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -150,7 +151,7 @@ func (c *Client) leave(local client.Client) {
 	}
 }
 
-func hasEnded(n *raftlock.Node) bool { return isClosed(n.Done()) }
+func hasEnded(n *raftlock.Node) bool { return chans.IsClosed(n.Done()) }
 
 func (c *Client) isClosed() bool {
 	c.mu.Lock()

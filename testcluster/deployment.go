@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
@@ -179,7 +180,7 @@ func (d *Deployment) Init(pause time.Duration) error {
 func (d *Deployment) Replace(old *Instance) *Instance {
 	d.tb.Helper()
 	next := d.Start(old.zone)
-	d.await("ready instance", func() bool { return isClosed(next.Ready()) })
+	d.await("ready instance", func() bool { return chans.IsClosed(next.Ready()) })
 	d.Stop(old)
 	return next
 }
@@ -243,7 +244,7 @@ func (d *Deployment) settledVoters() (voters []*Instance) {
 	for _, i := range d.running {
 		m := i.core.Metrics(context.Background())
 		switch waiting := autopilot.Reason(m.Instance.Waiting); {
-		case !m.Ready || !isClosed(i.Ready()) || waiting != "" && waiting != autopilot.NoSuccessor:
+		case !m.Ready || !chans.IsClosed(i.Ready()) || waiting != "" && waiting != autopilot.NoSuccessor:
 			return nil
 		case m.Instance.Role == "client":
 		case m.Instance.Role != "voter" || m.Raft.Voters != want || m.Raft.Learners != 0:

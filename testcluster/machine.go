@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
@@ -246,7 +247,7 @@ func newLine() *line {
 func (l *line) cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !isClosed(l.dead) {
+	if !chans.IsClosed(l.dead) {
 		close(l.dead)
 		l.mu.timer = time.AfterFunc(stall, l.end)
 	}
@@ -259,7 +260,7 @@ func (l *line) end() {
 		l.mu.Unlock()
 		return
 	}
-	if !isClosed(l.dead) {
+	if !chans.IsClosed(l.dead) {
 		close(l.dead)
 	}
 	if l.mu.timer != nil {
@@ -293,17 +294,8 @@ func (l *line) attach(end func()) (detach func()) {
 	}
 }
 
-func (l *line) isDead() bool   { return isClosed(l.dead) }
-func (l *line) isBroken() bool { return isClosed(l.broken) }
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
+func (l *line) isDead() bool   { return chans.IsClosed(l.dead) }
+func (l *line) isBroken() bool { return chans.IsClosed(l.broken) }
 
 // tether is the context of a call at its member: it ends when the caller hangs
 // up, and by callctx.ErrConnectionLost when the caller is lost. Package context

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
@@ -190,7 +191,7 @@ func (in *Instance) turn() error {
 		return err
 	}
 	serves := in.hasLeader(&k) && !k.view.holdsBack(in.report(&k)) || k.seat.serves() && k.seat.resumed
-	if serves && !isClosed(in.ready) {
+	if serves && !chans.IsClosed(in.ready) {
 		close(in.ready)
 	}
 	in.warnOfWait()
@@ -202,12 +203,7 @@ func (in *Instance) turn() error {
 }
 
 // hurry makes the next turn begin now.
-func (in *Instance) hurry() {
-	select {
-	case in.wake <- struct{}{}:
-	default:
-	}
-}
+func (in *Instance) hurry() { chans.Signal(in.wake) }
 
 // Name is the configured name, or the one that the instance has chosen.
 func (in *Instance) Name() string { return in.cfg.Node.Name }
@@ -257,13 +253,4 @@ func (in *Instance) release() error {
 	errs = append(errs, in.cfg.Transport.Close())
 	in.life.Wait()
 	return errors.Join(append(errs, in.cfg.Disk.Close())...)
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

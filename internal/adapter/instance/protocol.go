@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
@@ -86,7 +87,7 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 
 func (in *Instance) message() *message {
 	k := in.now()
-	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Ready: isClosed(in.ready)}
+	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Ready: chans.IsClosed(in.ready)}
 	if in.hasLeader(&k) {
 		m.Leader = k.view.Leader
 	}

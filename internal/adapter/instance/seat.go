@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
@@ -23,7 +24,9 @@ type seat struct {
 }
 
 // serves reports whether calls can go to the node. s may be nil.
-func (s *seat) serves() bool { return s != nil && isClosed(s.node.Ready()) && s.node.Err() == nil }
+func (s *seat) serves() bool {
+	return s != nil && chans.IsClosed(s.node.Ready()) && s.node.Err() == nil
+}
 
 // openSeat starts a node on what the disk holds. An empty one asks others for its admission.
 func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {

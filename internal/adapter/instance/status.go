@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/metrics"
@@ -97,7 +98,7 @@ func (in *Instance) annotate(health *client.HealthStatus) {
 
 // Health is that of the node. An instance without one is healthy while it hears a leader.
 func (s served) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
-	k, ready := s.in.now(), isClosed(s.in.ready)
+	k, ready := s.in.now(), chans.IsClosed(s.in.ready)
 	if k.seat.serves() && ready {
 		health, err := k.seat.locks.Health(ctx, req)
 		s.in.annotate(health)

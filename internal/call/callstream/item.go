@@ -126,11 +126,3 @@ func gather(queued func() int) {
 		before = now
 	}
 }
-
-// signal wakes the goroutine that waits for c. c has room for one token.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -3,6 +3,8 @@ package callstream
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/chans"
 )
 
 const (
@@ -40,7 +42,7 @@ func (p *pacer) back(b *batch) {
 	}
 	if sent := b.sent.Load(); sent != nil {
 		p.usual.Store(int64(time.Since(*sent)))
-		signal(p.calm)
+		chans.Signal(p.calm)
 	}
 }
 

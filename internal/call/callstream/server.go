@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -170,7 +171,7 @@ func (x *session) leave() {
 			w.lose()
 		}
 	}
-	signal(x.wake)
+	chans.Signal(x.wake)
 }
 
 // close ends all calls as calls whose connection is lost, and waits for the workers.
@@ -306,7 +307,7 @@ func (x *session) queue(reply *Reply) {
 	out := &x.mu.out
 	before, full := out.bytes, len(out.full)
 	if before == 0 {
-		signal(x.wake)
+		chans.Signal(x.wake)
 	}
 	out.last = appendReply(out.last, reply)
 	out.added()

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/internal/base/chans"
 )
 
 const (
@@ -162,7 +164,7 @@ func (s *Stream) slot(tag int32) *slot {
 func (s *Stream) queue(req *Request) {
 	out := &s.mu.out
 	if out.bytes == 0 {
-		signal(s.wake)
+		chans.Signal(s.wake)
 	}
 	out.last = appendRequest(out.last, req)
 	out.added()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 )
@@ -60,7 +61,7 @@ func (x *session) worker() *worker {
 			}
 		}
 	})
-	signal(x.hired)
+	chans.Signal(x.hired)
 	return w
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 )
 
@@ -68,14 +69,7 @@ func (e *endpoint) wantsStream(now int64) bool {
 	return age >= refusedFor && isDone(last)
 }
 
-func isDone(s *callstream.Stream) bool {
-	select {
-	case <-s.Done():
-		return true
-	default:
-		return false
-	}
-}
+func isDone(s *callstream.Stream) bool { return chans.IsClosed(s.Done()) }
 
 // streamEndpoint returns the endpoint that a call would try first, if that has a stream,
 // and how many others there are. The caller must call done for it.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -209,11 +210,6 @@ func (c *Call) sleep(ctx context.Context, pause time.Duration) bool {
 // Persist retries a withdrawal after each pause, whatever its failure, for limit or until closed is closed.
 func Persist(clk clock.Clock, closed <-chan struct{}, limit, pause time.Duration, try func() (done bool)) {
 	c := Call{Clock: clk, Closed: closed, Timeout: limit, Begun: clk.Now()}
-	for !try() && c.sleep(context.Background(), pause) {
-		select {
-		case <-closed:
-			return
-		default:
-		}
+	for !try() && c.sleep(context.Background(), pause) && !chans.IsClosed(closed) {
 	}
 }

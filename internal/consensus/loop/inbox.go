@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -46,7 +47,7 @@ type request struct {
 	cancelled <-chan struct{} // closed when do is no longer needed; may be nil
 }
 
-func (q request) isCancelled() bool { return isClosed(q.cancelled) }
+func (q request) isCancelled() bool { return chans.IsClosed(q.cancelled) }
 
 // received is a frame of a peer, or something to be done between the frames: a
 // stream ends when all that came over it has been taken, not before.

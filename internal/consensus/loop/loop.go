@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -136,14 +137,14 @@ func (l *Loop) Close(why error) {
 }
 
 // IsRunning reports whether run has begun: the member belongs to a cluster.
-func (l *Loop) IsRunning() bool { return isClosed(l.running) }
+func (l *Loop) IsRunning() bool { return chans.IsClosed(l.running) }
 
 // Ready is closed when the member has met a leader, and has applied all that was
 // committed by then.
 func (l *Loop) Ready() <-chan struct{} { return l.ready }
 
 // IsReady reports whether Ready is closed.
-func (l *Loop) IsReady() bool { return isClosed(l.ready) }
+func (l *Loop) IsReady() bool { return chans.IsClosed(l.ready) }
 
 // Leader says who leads.
 func (l *Loop) Leader() *View { return l.view.Load() }
@@ -173,15 +174,6 @@ func (l *Loop) WhyNotRunning() string {
 		return ""
 	}
 	return *l.waitsFor.Load()
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // takeTurns is the loop: take all that has arrived, let the replica work, sleep.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -47,10 +48,8 @@ func Audit(ctx context.Context, event string, facts ...any) (done func(error), _
 
 // beginAuditing waits for a place among the calls that write. It takes a free one even if ctx has ended.
 func (g *Gate) beginAuditing(ctx context.Context) bool {
-	select {
-	case g.auditing <- struct{}{}:
+	if chans.Signal(g.auditing) {
 		return true
-	default:
 	}
 	select {
 	case g.auditing <- struct{}{}:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -75,7 +76,7 @@ func TestForceThatIsRevokedInTheAuditLogIsNotMade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, locks, changed := make(hangingLog), new(countingReleases), make(chan struct{})
 		gate := NewGate(func(context.Context, access.Call) (access.Rights, error) {
-			if isClosed(changed) {
+			if chans.IsClosed(changed) {
 				return access.Rights{Identity: "ada"}, nil
 			}
 			return access.Rights{Identity: "ada", Force: []string{"*"}, Changed: changed}, nil
@@ -147,7 +148,7 @@ func TestGrantDuringAuthorizeIsNotLoggedAsRefused(t *testing.T) {
 		changed := make(chan struct{})
 		time.AfterFunc(time.Second, func() { close(changed) })
 		gate := NewGate(func(ctx context.Context, _ access.Call) (access.Rights, error) {
-			if isClosed(changed) { // a slow lookup
+			if chans.IsClosed(changed) { // a slow lookup
 				<-ctx.Done()
 			}
 			return access.Rights{Identity: "ada", Lock: []string{"*"}, Changed: changed}, ctx.Err()

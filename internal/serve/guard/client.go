@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -261,7 +262,7 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 			return nil, err
 		}
 		result, err := g.list(ctx, c, rights, req)
-		if !isClosed(rights.Changed) || ctx.Err() != nil {
+		if !chans.IsClosed(rights.Changed) || ctx.Err() != nil {
 			return result, err
 		}
 		anew := *req // a watcher gets all that it may see now, instead of the changes

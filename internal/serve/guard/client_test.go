@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
@@ -21,7 +22,7 @@ func revokingAfter(d time.Duration, audit *slog.Logger) *Gate {
 	changed := make(chan struct{})
 	time.AfterFunc(d, func() { close(changed) })
 	return NewGate(func(context.Context, access.Call) (access.Rights, error) {
-		if isClosed(changed) {
+		if chans.IsClosed(changed) {
 			return access.Rights{Identity: "ada"}, nil
 		}
 		return access.Rights{Identity: "ada", Lock: []string{"*"}, Look: []string{"*"}, Changed: changed}, nil

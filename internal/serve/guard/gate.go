@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -197,7 +198,7 @@ func (c *caller) rights(ctx context.Context) (*access.Rights, error) {
 func (c *caller) refresh(ctx context.Context) (*access.Rights, *denial) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !isClosed(c.latest.Changed) {
+	if !chans.IsClosed(c.latest.Changed) {
 		return c.latest, nil
 	}
 	rights, denied := c.ask(ctx)
@@ -316,13 +317,4 @@ func (c *caller) refuse(denied *denial) error {
 func refusal(code pb.ErrorCode, why error) *client.ClientError {
 	err := fmt.Errorf("%w: %w", client.ErrorFromCode(code), why)
 	return client.NewClientError("Authorize", err, code, failure.OutcomeNotProposed.Details())
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

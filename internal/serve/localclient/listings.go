@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/pb"
@@ -52,12 +53,10 @@ func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
 	if m.loop.Leader().Lead == 0 {
 		return failure.NoLeader.Because(m.loop.WhyNotRunning())
 	}
-	select {
-	case <-since.Outdated():
+	if chans.IsClosed(since.Outdated()) {
 		return failure.NotProposed
-	default:
-		return tooManyListings
 	}
+	return tooManyListings
 }
 
 func (m *Member) endListing(identity string) {

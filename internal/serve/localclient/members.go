@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -106,7 +107,7 @@ func (m *Member) currentSurvey(roster *membership.Roster) *survey {
 	now := m.life.Clock.Now()
 	m.surveying.Lock()
 	defer m.surveying.Unlock()
-	if s := m.survey; s != nil && (!s.finished() || now.Sub(s.begun) < surveyLife) {
+	if s := m.survey; s != nil && (!chans.IsClosed(s.done) || now.Sub(s.begun) < surveyLife) {
 		return s
 	}
 	s := &survey{begun: now, done: make(chan struct{}), members: roster.Members, reports: make([]report, len(roster.Members))}
@@ -143,15 +144,6 @@ func (m *Member) ask(member membership.Member) (theirs report) {
 	}
 	theirs.answered = true
 	return theirs
-}
-
-func (s *survey) finished() bool {
-	select {
-	case <-s.done:
-		return true
-	default:
-		return false
-	}
 }
 
 // statuses returns new values, which belong to the caller. self is the member that has asked.

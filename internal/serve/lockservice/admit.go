@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 )
 
@@ -75,16 +76,7 @@ func (s *Service) serve(ctx context.Context, name string, known *atomic.Bool, ru
 
 // wasRevoked reports whether an admitted call has ended because its caller lost the permission.
 func wasRevoked(ctx context.Context, err error) bool {
-	return isClosed(guard.Changed(ctx)) && status.Code(err) == codes.PermissionDenied
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
+	return chans.IsClosed(guard.Changed(ctx)) && status.Code(err) == codes.PermissionDenied
 }
 
 // runner is the generated handler of a method, bound to its server.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -103,7 +104,7 @@ func (c *streamCalls) Headers() (cluster, leader string) {
 	if c.stranger.Load() {
 		return "", ""
 	}
-	if changed, _ := c.changed.Load().(<-chan struct{}); !isClosed(changed) { // otherwise it may be a stranger by now
+	if changed, _ := c.changed.Load().(<-chan struct{}); !chans.IsClosed(changed) { // otherwise it may be a stranger by now
 		_, leader = c.service.cfg.Leader()
 	}
 	return c.service.cfg.Cluster(), leader

@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
@@ -176,7 +177,7 @@ func (r *remote) awaitCluster(ctx context.Context) {
 			close(r.ready)
 			return
 		}
-		if !wait(ctx, readyInterval) {
+		if !(clock.Clock{}).Sleep(ctx, readyInterval) {
 			return
 		}
 		r.problem.Store(new(err.Error()))
@@ -191,7 +192,7 @@ func (r *remote) awaitCluster(ctx context.Context) {
 // mistake. It says nothing at first: instances start one after the other.
 func (r *remote) watchMissing(ctx context.Context, pause time.Duration) {
 	missing := r.locator.Survey(ctx, false)
-	for (len(missing) > 0 || r.locator.Listed()) && wait(ctx, pause) {
+	for (len(missing) > 0 || r.locator.Listed()) && (clock.Clock{}).Sleep(ctx, pause) {
 		if missing = r.locator.Survey(ctx, false); len(missing) > 0 {
 			missing = r.locator.Survey(ctx, true)
 		}
@@ -213,18 +214,6 @@ func (r *remote) warn(missing []string) {
 	text := fmt.Sprintf("%q runs as a client%s", r.name, advice)
 	if old := r.warning.Swap(&text); advice != "" && (old == nil || *old != text) {
 		r.log.Warn("the cluster lacks a member", "why", text)
-	}
-}
-
-// wait reports whether d has passed before ctx ended.
-func wait(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
 	}
 }
 

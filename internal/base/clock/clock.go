@@ -54,14 +54,19 @@ func (c Clock) NewTimer(d time.Duration) Timer {
 	return Timer{C: t.C, real: t}
 }
 
-// Sleep waits for d, or until ctx ends.
-func (c Clock) Sleep(ctx context.Context, d time.Duration) {
+// Sleep waits for d, or until ctx ends. It reports whether ctx still runs.
+func (c Clock) Sleep(ctx context.Context, d time.Duration) bool { return c.SleepUnless(ctx, d, nil) }
+
+// SleepUnless is Sleep that also ends when wake is closed.
+func (c Clock) SleepUnless(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
 	timer := c.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
+	case <-wake:
 	case <-ctx.Done():
 	}
+	return ctx.Err() == nil
 }
 
 // NewTicker returns a ticker that fires every d, which must be positive.

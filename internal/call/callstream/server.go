@@ -121,13 +121,7 @@ func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan s
 	if _, ok := errors.AsType[violation](err); !ok {
 		return err
 	}
-	pause := s.Clock.NewTimer(penalty)
-	defer pause.Stop()
-	select {
-	case <-pause.C:
-	case <-leave:
-	case <-wire.Context().Done():
-	}
+	s.Clock.SleepUnless(wire.Context(), penalty, leave)
 	return status.Errorf(codes.InvalidArgument, "the stream breaks a rule: %v", err)
 }
 

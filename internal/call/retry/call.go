@@ -197,14 +197,7 @@ func (c *Call) backoff(f *failure.Failure) time.Duration {
 
 // sleep reports whether the call goes on after the pause.
 func (c *Call) sleep(ctx context.Context, pause time.Duration) bool {
-	timer := c.Clock.NewTimer(min(pause, c.Left()))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-c.Closed:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil && c.Left() > 0
+	return c.Clock.SleepUnless(ctx, min(pause, c.Left()), c.Closed) && c.Left() > 0
 }
 
 // Persist retries a withdrawal after each pause, whatever its failure, for limit or until closed is closed.

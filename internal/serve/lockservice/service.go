@@ -337,12 +337,8 @@ const patience = 5 * time.Second
 // whileCutOff calls lose when this member has had no leader for a while: others may
 // have one. This project's clients find that out by themselves, see Ping.
 func (s *Service) whileCutOff(ctx context.Context, lose func()) {
-	ticker := s.clock.NewTicker(patience / 2)
-	defer ticker.Stop()
 	for without := 0; without < 2; without++ {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if !s.clock.Sleep(ctx, patience/2) {
 			return
 		}
 		if s.hasLeader() {

@@ -193,22 +193,12 @@ func (c *streamCalls) notAdmitted(ctx context.Context, req *callstream.Request, 
 
 // delay holds a reply back, unless the call or the service ends. within is the call's time limit, or 0.
 func (s *Service) delay(ctx context.Context, within time.Duration, begun time.Time, d time.Duration) {
-	if d <= 0 {
-		return
-	}
 	latest := time.Second // the refusal must not become a timeout; a stream tells no limit of 2 s or more
 	if within > 0 {
 		latest = min(latest, within/2)
 	}
-	if d = min(d, latest-s.clock.Now().Sub(begun)); d <= 0 {
-		return
-	}
-	timer := s.clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	case <-s.leaving.Done():
+	if d = min(d, latest-s.clock.Now().Sub(begun)); d > 0 {
+		s.clock.SleepUnless(ctx, d, s.leaving.Done())
 	}
 }
 

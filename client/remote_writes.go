@@ -35,10 +35,10 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *pb.Ac
 	if req == nil {
 		return c.count(op, failure.NilRequest)
 	}
-	if !c.Begin() {
+	if !c.Calls.Begin() {
 		return c.count(op, failure.ClientClosed)
 	}
-	defer c.End()
+	defer c.Calls.End()
 	opts := callctx.OptionsOf(ctx)
 	opts.Report.TellHost(c)
 	call := withdrawal.Call{

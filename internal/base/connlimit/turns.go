@@ -4,8 +4,9 @@ import (
 	"net"
 	"os"
 	"runtime/metrics"
-	"sync"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/inflight"
 )
 
 const (
@@ -34,16 +35,14 @@ type Turns struct {
 	// begun do not wait behind a crowd of hosts.
 	newcomers chan struct{}
 
-	mu    sync.Mutex
-	hosts map[string]*hostTurn
+	hosts inflight.Keyed[string, *hostTurn]
 }
 
 type hostTurn struct {
 	token chan struct{}
 	// Only the new handshake that has newcomer waits for token. So those that have begun
 	// do not wait behind a crowd.
-	newcomer   chan struct{}
-	handshakes int // the mutex of Turns guards it
+	newcomer chan struct{}
 }
 
 // processors returns how many goroutines can run at a time. Unlike runtime.GOMAXPROCS, it
@@ -57,10 +56,7 @@ func processors() int {
 // NewTurns returns the turns of one port.
 func NewTurns() *Turns {
 	computing := min(max(processors(), minComputing), maxComputing)
-	return &Turns{
-		all: make(chan struct{}, computing), newcomers: make(chan struct{}, newcomersPerTurn*computing),
-		hosts: map[string]*hostTurn{},
-	}
+	return &Turns{all: make(chan struct{}, computing), newcomers: make(chan struct{}, newcomersPerTurn*computing)}
 }
 
 // Handshake is a connection during its TLS handshake. TLS gets what has arrived only when it
@@ -68,7 +64,7 @@ func NewTurns() *Turns {
 type Handshake struct {
 	net.Conn
 	turns      *Turns
-	host       string
+	leave      func() // the turn of its host
 	turn       *hostTurn
 	gone       <-chan struct{}
 	begun      bool // it has had a turn
@@ -78,13 +74,10 @@ type Handshake struct {
 // Begin returns conn for its handshake. gone is closed with conn. The caller must call End.
 func (t *Turns) Begin(conn net.Conn, gone <-chan struct{}) *Handshake {
 	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // empty if it has none
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.hosts[host] == nil {
-		t.hosts[host] = &hostTurn{token: make(chan struct{}, 1), newcomer: make(chan struct{}, 1)}
-	}
-	t.hosts[host].handshakes++
-	return &Handshake{Conn: conn, turns: t, host: host, turn: t.hosts[host], gone: gone}
+	turn, leave := t.hosts.Enter(host, func() *hostTurn {
+		return &hostTurn{token: make(chan struct{}, 1), newcomer: make(chan struct{}, 1)}
+	})
+	return &Handshake{Conn: conn, turns: t, leave: leave, turn: turn, gone: gone}
 }
 
 // Read implements net.Conn.
@@ -187,9 +180,5 @@ func (h *Handshake) release() {
 func (h *Handshake) End() {
 	h.release()
 	h.over = true
-	h.turns.mu.Lock()
-	defer h.turns.mu.Unlock()
-	if h.turn.handshakes--; h.turn.handshakes == 0 {
-		delete(h.turns.hosts, h.host)
-	}
+	h.leave()
 }

@@ -21,14 +21,8 @@ const (
 // load is what streams take of a server.
 type load struct{ workers, unsent atomic.Int64 }
 
-// connection is the load of the streams from one address.
-type connection struct {
-	load
-	streams int // the server's mutex guards it
-}
-
 // connect counts a stream in, until disconnect is called.
-func (s *Server) connect(ctx context.Context) (_ *connection, disconnect func()) {
+func (s *Server) connect(ctx context.Context) (_ *load, disconnect func()) {
 	var from any
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
@@ -36,24 +30,7 @@ func (s *Server) connect(ctx context.Context) (_ *connection, disconnect func())
 			from = socket // all have the same name, but each connection has its own pointer
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.connections == nil {
-		s.connections = map[any]*connection{}
-	}
-	c := s.connections[from]
-	if c == nil {
-		c = new(connection)
-		s.connections[from] = c
-	}
-	c.streams++
-	return c, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if c.streams--; c.streams == 0 {
-			delete(s.connections, from)
-		}
-	}
+	return s.connections.Enter(from, func() *load { return new(load) })
 }
 
 func (x *session) countUnsent(bytes int) {

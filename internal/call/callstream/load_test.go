@@ -22,6 +22,7 @@ func TestClientsOfAUnixSocketHaveTheirOwnShares(t *testing.T) {
 	}
 	defer listener.Close()
 	var s Server
+	var last *load
 	for range 2 {
 		dialed, err := net.Dial("unix", listener.Addr().String())
 		if err != nil {
@@ -34,10 +35,11 @@ func TestClientsOfAUnixSocketHaveTheirOwnShares(t *testing.T) {
 		}
 		defer accepted.Close()
 		ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: accepted.RemoteAddr()})
-		s.connect(ctx)
-		if c, _ := s.connect(ctx); c.streams != 2 {
-			t.Errorf("%d streams have one share, want the two of the connection", c.streams)
+		first, _ := s.connect(ctx)
+		if second, _ := s.connect(ctx); second != first || first == last {
+			t.Error("only the two streams of a connection must have one share")
 		}
+		last = first
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -59,15 +60,14 @@ type Server struct {
 
 	load // of all streams
 
-	mu          sync.Mutex
-	connections map[any]*connection // by the client's address
+	connections inflight.Keyed[any, *load] // by the client's address
 }
 
 // session is one stream. The reader never waits for a call or for the writer, so a renewal
 // never stands behind a wait.
 type session struct {
 	server  *Server
-	conn    *connection
+	conn    *load
 	wire    pb.Calls_OpenServer
 	handler Handler
 	base    context.Context // has the values of the stream, and does not end

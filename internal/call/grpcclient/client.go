@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -43,6 +44,7 @@ type Metrics interface {
 type Client struct {
 	Policy      atomic.Pointer[retry.Policy] // must be set before the first call
 	Withdrawals withdrawal.Tracker
+	Calls       *inflight.Counter // what Close waits for: calls, withdrawals and retained requests
 
 	cfg        Config
 	clock      clock.Clock
@@ -53,14 +55,12 @@ type Client struct {
 	copying     chan struct{} // likewise for their copies at Close: a silent member may keep all of those tokens
 
 	// life ends with the client, and with it every call; cleanup, a bounded
-	// time later, ends the withdrawals of those calls. busy ends with the last of both, after Close.
-	life, cleanup, busy          context.Context
-	endLife, endCleanup, endBusy context.CancelFunc
+	// time later, ends the withdrawals of those calls.
+	life, cleanup       context.Context
+	endLife, endCleanup context.CancelFunc
 
 	mu struct {
 		sync.Mutex
-		closed   bool
-		running  int                          // calls, withdrawals and retained requests
 		retained map[*withdrawal.Request]bool // nil when Close has abandoned them
 	}
 	halfway chan struct{} // closed when half of closeGrace is over
@@ -90,7 +90,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.life, c.endLife = context.WithCancel(context.Background())
 	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
-	c.busy, c.endBusy = context.WithCancel(context.Background())
+	c.Calls = inflight.NewCounter()
 	c.mu.retained = map[*withdrawal.Request]bool{}
 	c.Withdrawals.Withdraw, c.Withdrawals.Client = c.startWithdrawal, c
 	return c, nil
@@ -105,42 +105,11 @@ func (c *Client) DefaultTTL() time.Duration { return time.Duration(c.defaultTTL.
 // IsClosed reports whether Close has begun.
 func (c *Client) IsClosed() bool { return c.life.Err() != nil }
 
-// Begin counts in something that Close waits for, unless the client is closed. End must follow.
-func (c *Client) Begin() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.mu.closed {
-		c.mu.running++
-	}
-	return !c.mu.closed
-}
-
-// beginUnlessDrained is Begin, but also works while Close waits for other calls.
-func (c *Client) beginUnlessDrained() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.closed && c.mu.running == 0 {
-		return false
-	}
-	c.mu.running++
-	return true
-}
-
-// End undoes Begin.
-func (c *Client) End() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.running--
-	if c.mu.closed && c.mu.running == 0 {
-		c.endBusy()
-	}
-}
-
 // Retain implements withdrawal.Client.
 func (c *Client) Retain(r *withdrawal.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.running++
+	c.Calls.Join()
 	if c.mu.retained == nil {
 		go r.Abandon() // the caller holds its mutex
 		return
@@ -153,7 +122,7 @@ func (c *Client) Forget(r *withdrawal.Request) {
 	c.mu.Lock()
 	delete(c.mu.retained, r)
 	c.mu.Unlock()
-	c.End()
+	c.Calls.End()
 }
 
 func (c *Client) abandonRetained() {
@@ -169,28 +138,21 @@ func (c *Client) abandonRetained() {
 // Close ends the calls that are under way, gives the withdrawals of those that
 // may have been applied a moment, and closes the connections.
 func (c *Client) Close() error {
-	c.mu.Lock()
-	first := !c.mu.closed
-	c.mu.closed = true
-	if c.mu.running == 0 {
-		c.endBusy()
-	}
-	c.mu.Unlock()
-	if !first {
+	if !c.Calls.Close() {
 		<-c.gone // not a sync.Once: a wait for its mutex stops the time in a synctest bubble
 		return nil
 	}
 	defer close(c.gone)
 	c.endLife()
-	c.clock.Sleep(c.busy, closeGrace/2)
+	c.clock.Sleep(c.Calls.Busy, closeGrace/2)
 	c.abandonRetained()
 	close(c.halfway)
-	c.clock.Sleep(c.busy, closeGrace/2)
+	c.clock.Sleep(c.Calls.Busy, closeGrace/2)
 	c.endCleanup()
 	closing, closed := context.WithCancel(context.Background())
 	go func() { // gRPC may take seconds for a connection whose other side reads nothing
 		c.pool.close()
-		<-c.busy.Done()
+		<-c.Calls.Busy.Done()
 		closed()
 	}()
 	c.clock.Sleep(closing, closeForce)

@@ -49,10 +49,10 @@ type exchange struct {
 
 // Invoke makes a call of the service RaftLock, and fills in its answer. It does not change the request.
 func (c *Client) Invoke(ctx context.Context, opts Options, request, answer proto.Message) (Timing, *failure.Failure) {
-	if !c.Begin() {
+	if !c.Calls.Begin() {
 		return Timing{}, failure.ClientClosed
 	}
-	defer c.End()
+	defer c.Calls.End()
 	callctx.NotifyOfClose(ctx, c.life)
 	x := exchange{Options: opts, client: c, request: request, answer: answer, life: c.life}
 	x.prepare(c.Policy.Load())

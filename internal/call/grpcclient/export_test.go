@@ -62,11 +62,7 @@ func (i Inside) Tracker() *withdrawal.Tracker                         { return &
 func (i Inside) Transport() *Client                                   { return i.c }
 func (i Inside) Serves(ctx context.Context, e *Endpoint, l Lane) bool { return i.c.serves(ctx, e, l) }
 
-func (i Inside) Running() int {
-	i.c.mu.Lock()
-	defer i.c.mu.Unlock()
-	return i.c.mu.running
-}
+func (i Inside) Running() int { return i.c.Calls.Len() }
 
 func (e *endpoint) Connect()                  { e.connect() }
 func (e *endpoint) Ready(l Lane) bool         { return e.ready(l) }

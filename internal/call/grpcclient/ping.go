@@ -160,10 +160,10 @@ func (e *endpoint) pingLane(p *pinger) lane {
 
 // keepPinging pings a member until nobody waits there.
 func (c *Client) keepPinging(e *endpoint, p *pinger) {
-	if !c.Begin() {
+	if !c.Calls.Begin() {
 		return // the client is closed
 	}
-	defer c.End()
+	defer c.Calls.End()
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
 	for alone := 0; p.ctx.Err() == nil; {
 		next := c.clock.Now().Add(pingInterval)

@@ -31,12 +31,12 @@ const urgentCopies = 1024
 
 // startWithdrawal implements withdrawal.Tracker.Withdraw. Close waits for it.
 func (c *Client) startWithdrawal(caller context.Context, key withdrawal.Key, asker uint64) {
-	if !c.beginUnlessDrained() {
+	if !c.Calls.Join() {
 		c.Withdrawals.Done(key)
 		return
 	}
 	go func() {
-		defer c.End()
+		defer c.Calls.End()
 		defer c.Withdrawals.Done(key)
 		c.withdraw(caller, key, asker)
 	}()

@@ -97,9 +97,7 @@ func (c *Backend) GetLockInfo(ctx context.Context, by backend.Caller, req *clien
 	if err != nil {
 		return nil, err
 	}
-	if req.IncludeWaiters {
-		defer c.member.endListing(by.View.Identity)
-	}
+	defer rep.end()
 	if !rep.Found {
 		return nil, ErrorOf(op, &failure.Failure{Code: pb.ErrorCode_LOCK_NOT_FOUND, Message: "lock is not known"}, nil)
 	}
@@ -110,7 +108,7 @@ func (c *Backend) GetLockInfo(ctx context.Context, by backend.Caller, req *clien
 	if req.IncludeWaiters {
 		lock = rep.Table.DescribePart(rep.Result.Lock, by.View.Client)
 	}
-	return infoOf(&lock, &rep), nil
+	return infoOf(&lock, &rep.Reply), nil
 }
 
 func (c *Backend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
@@ -136,6 +134,6 @@ func (c *Backend) list(ctx context.Context, view backend.View, op string, scan f
 	if err != nil {
 		return &client.GetLocksResult{}, err
 	}
-	defer c.member.endListing(view.Identity)
-	return scan(&rep)
+	defer rep.end()
+	return scan(&rep.Reply)
 }

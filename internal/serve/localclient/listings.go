@@ -2,7 +2,7 @@ package localclient
 
 import (
 	"context"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -17,34 +17,35 @@ const maxListings = 4
 
 var tooManyListings = failure.New(pb.ErrorCode_RATE_LIMITED, failure.OutcomeNotProposed, "too many listings are under way")
 
-// beginListing waits for a place among the listings. Its results are those of loop.Await.
-// After a success, call endListing with the same identity.
-func (m *Member) beginListing(ctx context.Context, identity string, patience time.Duration) (*failure.Failure, error) {
+// beginListing waits for a place among the listings. An identity first needs one of its own turns,
+// so that it cannot take all places. Call end also after a failure.
+func (m *Member) beginListing(ctx context.Context, identity string, patience time.Duration) (end func(), _ *failure.Failure) {
 	view := m.loop.Leader()
 	limit := m.life.Clock.NewTimer(patience)
 	defer limit.Stop()
-	await := func(places chan<- struct{}) (*failure.Failure, error) {
+	turns, leave := m.listers.Enter(identity, func() chan struct{} { return make(chan struct{}, maxListings-1) })
+	needed, taken := []chan struct{}{turns, m.listings}, 0
+	if identity == "" {
+		needed = needed[1:]
+	}
+	end = func() {
+		for _, places := range slices.Backward(needed[:taken]) {
+			<-places
+		}
+		leave()
+	}
+	for ; taken < len(needed); taken++ {
 		select {
-		case places <- struct{}{}:
-			return nil, nil
+		case needed[taken] <- struct{}{}:
 		case <-limit.C:
-			return m.whyNoPlace(view), nil
+			return end, m.whyNoPlace(view)
 		case <-m.life.Ctx.Done():
-			return failure.MemberGone, nil
+			return end, failure.MemberGone
 		case <-ctx.Done():
-			return failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err()
+			return end, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed)
 		}
 	}
-	if identity == "" {
-		return await(m.listings)
-	}
-	f, err := await(m.listers.join(identity))
-	if f != nil {
-		m.listers.leave(identity, false)
-	} else if f, err = await(m.listings); f != nil {
-		m.listers.leave(identity, true)
-	}
-	return f, err
+	return end, nil
 }
 
 // whyNoPlace is the failure of a listing that has waited in vain since a view. If the other
@@ -57,51 +58,4 @@ func (m *Member) whyNoPlace(since *loop.View) *failure.Failure {
 		return failure.NotProposed
 	}
 	return tooManyListings
-}
-
-func (m *Member) endListing(identity string) {
-	<-m.listings
-	if identity != "" {
-		m.listers.leave(identity, true)
-	}
-}
-
-// listers keeps one identity from taking all places among the listings. A listing needs a
-// turn of its identity before it may wait for a place. The zero value is ready.
-type listers struct {
-	mu     sync.Mutex
-	byName map[string]*lister
-}
-
-type lister struct {
-	turns chan struct{} // has a token for each listing that has a turn
-	calls int           // that have a turn, or wait for one
-}
-
-// join counts a call in, and returns where it waits for its turn.
-func (s *listers) join(identity string) chan<- struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.byName == nil {
-		s.byName = map[string]*lister{}
-	}
-	l := s.byName[identity]
-	if l == nil {
-		l = &lister{turns: make(chan struct{}, maxListings-1)}
-		s.byName[identity] = l
-	}
-	l.calls++
-	return l.turns
-}
-
-func (s *listers) leave(identity string, hasTurn bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := s.byName[identity]
-	if hasTurn {
-		<-l.turns
-	}
-	if l.calls--; l.calls == 0 {
-		delete(s.byName, identity)
-	}
 }

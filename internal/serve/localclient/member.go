@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -47,8 +48,8 @@ type Member struct {
 	loop    *loop.Loop
 	started time.Time
 
-	listings chan struct{} // has a token for each listing that is being made
-	listers  listers
+	listings chan struct{}                         // has a token for each listing that is being made
+	listers  inflight.Keyed[string, chan struct{}] // likewise for each identity
 
 	acquires    acquires
 	withdrawals withdrawal.Tracker

@@ -10,10 +10,15 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 )
 
+// reading is the reply to a read. A listing keeps its place until end is called.
+type reading struct {
+	replica.Reply
+	end func()
+}
+
 // read makes a linearizable read, which may be repeated until the request timeout ends. After a
 // suspend it begins anew, but only once: many suspends must not starve it.
-// A listing that succeeds keeps its place: the caller must call endListing.
-func (c *Backend) read(ctx context.Context, identity, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep replica.Reply, _ error) {
+func (c *Backend) read(ctx context.Context, identity, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep reading, _ error) {
 	if c.closed.Load() {
 		return rep, ErrorOf(op, failure.ClientClosed, nil)
 	}
@@ -32,28 +37,23 @@ func (c *Backend) read(ctx context.Context, identity, op string, kind replica.Re
 		if f != nil {
 			return rep, ErrorOf(op, f, nil)
 		}
-		if !m.countSuspends(&rep, rep.At, before) || second {
+		if !m.countSuspends(&rep.Reply, rep.At, before) || second {
 			return rep, nil
 		}
-		if isListing(kind, about) {
-			m.endListing(identity)
-		}
+		rep.end()
 	}
-}
-
-// isListing reports whether a read needs a place among the listings.
-func isListing(kind replica.ReadKind, about *client.GetLockInfoRequest) bool {
-	return kind == replica.ReadTable || about.IncludeWaiters
 }
 
 // readOnce makes one attempt of a read, which has spent some of its request timeout.
 // A listing waits for its place first, and gives it back if the attempt fails.
-func (m *Member) readOnce(ctx context.Context, identity string, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (replica.Reply, *failure.Failure) {
+func (m *Member) readOnce(ctx context.Context, identity string, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (rep reading, f *failure.Failure) {
+	rep.end = func() {}
 	patience := func() time.Duration { return min(m.loop.Patience(), m.cfg.RequestTimeout-spent) }
-	if isListing(kind, about) {
+	if kind == replica.ReadTable || about.IncludeWaiters {
 		begun := m.life.Clock.Now()
-		if f, err := m.beginListing(ctx, identity, patience()); f != nil {
-			return replica.Reply{}, f.CausedBy(err)
+		if rep.end, f = m.beginListing(ctx, identity, patience()); f != nil {
+			rep.end()
+			return reading{}, f
 		}
 		spent += m.life.Clock.Now().Sub(begun)
 	}
@@ -61,12 +61,10 @@ func (m *Member) readOnce(ctx context.Context, identity string, kind replica.Rea
 	a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters, a.Spent = kind, about.LockID, about.Version, about.IncludeWaiters, spent
 	sent := m.life.Clock.Now()
 	if f, err := m.loop.Await(ctx, a); f != nil {
-		if isListing(kind, about) {
-			m.endListing(identity)
-		}
-		return replica.Reply{}, f.CausedBy(err)
+		rep.end()
+		return reading{}, f.CausedBy(err)
 	}
-	rep := a.Reply
+	rep.Reply = a.Reply
 	rep.At = sent
 	m.loop.Recycle(a)
 	return rep, nil

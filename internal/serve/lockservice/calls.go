@@ -136,7 +136,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 // GetLockInfo describes a lock.
 func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (*pb.GetLockInfoResponse, error) {
 	if req.GetIncludeWaiters() {
-		end, err := s.listings.begin(ctx)
+		end, err := s.beginListing(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -183,7 +183,7 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 		ask.Limit = largestPage
 	}
 	if ask.Wait == 0 {
-		end, err := s.listings.begin(ctx)
+		end, err := s.beginListing(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -3,7 +3,7 @@ package lockservice
 import (
 	"context"
 	"fmt"
-	"sync"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -42,31 +42,17 @@ func rateLimited(format string, args ...any) error {
 // listingMemory is what one listing can take.
 const listingMemory = 4 << 20
 
-// listings counts the listings under way, by guard.NameOf. In a small member, a long queue
+// beginListing admits a listing. Call end when it is made. In a small member, a long queue
 // of them would wait for seconds, only to find no room for the answers.
-type listings struct {
-	limit int64 // for each caller; 0 means none
-
-	mu   sync.Mutex
-	open map[string]int64
-}
-
-// begin admits a listing. Call end when it is made.
-func (l *listings) begin(ctx context.Context) (end func(), err error) {
-	caller := guard.NameOf(ctx)
-	end = func() { l.add(caller, -1) }
-	if open := l.add(caller, 1); l.limit > 0 && open > l.limit {
+func (s *Service) beginListing(ctx context.Context) (end func(), err error) {
+	open, leave := s.listings.Enter(guard.NameOf(ctx), func() *atomic.Int64 { return new(atomic.Int64) })
+	end = func() {
+		open.Add(-1)
+		leave()
+	}
+	if limit := s.cfg.Memory / listingMemory; open.Add(1) > limit && limit > 0 {
 		end()
-		return nil, rateLimited("too many listings are under way: the limit is %d (one for each %d MiB of Memory or --memory)", l.limit, listingMemory>>20)
+		return nil, rateLimited("too many listings are under way: the limit is %d (one for each %d MiB of Memory or --memory)", limit, listingMemory>>20)
 	}
 	return end, nil
-}
-
-func (l *listings) add(caller string, n int64) int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.open[caller] += n; l.open[caller] == 0 {
-		delete(l.open, caller)
-	}
-	return l.open[caller]
 }

@@ -6,13 +6,13 @@ import (
 )
 
 func TestListingBeyondTheLimitIsRefusedAtOnce(t *testing.T) {
-	l := listings{limit: 1, open: map[string]int64{}}
+	s := Service{cfg: Config{Memory: listingMemory}}
 	for range 2 {
-		end, err := l.begin(t.Context())
+		end, err := s.beginListing(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := l.begin(t.Context()); err == nil || !strings.Contains(err.Error(), "the limit is 1") {
+		if _, err := s.beginListing(t.Context()); err == nil || !strings.Contains(err.Error(), "the limit is 1") {
 			t.Errorf("the second listing: %v", err)
 		}
 		end()

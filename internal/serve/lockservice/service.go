@@ -8,7 +8,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -102,16 +102,10 @@ type Service struct {
 	watch  healthWatch
 	unread *unread // on a server of the host's own, a listing counts only while its call runs
 
-	listings  listings
-	successes atomic.Int64 // see brake
+	listings  inflight.Keyed[string, *atomic.Int64] // see beginListing
+	successes atomic.Int64                          // see brake
 	unary     brakes
-
-	mu struct {
-		sync.Mutex
-		running int
-		// drained is nil until Drain; closed when no call runs any more.
-		drained chan struct{}
-	}
+	calls     *inflight.Counter
 }
 
 // New returns a service. It starts nothing.
@@ -127,12 +121,11 @@ func New(cfg Config) *Service {
 		s.defaultTTL = ttl.String()
 	}
 	s.leaving, s.leave = context.WithCancel(context.Background())
-	s.rpcs = newRPCCounters()
+	s.rpcs, s.calls = newRPCCounters(), inflight.NewCounter()
 	if cfg.CountWith != nil {
 		s.rpcs = cfg.CountWith.rpcs
 	}
 	s.watch.init()
-	s.listings = listings{limit: cfg.Memory / listingMemory, open: map[string]int64{}}
 	s.unread = newUnread(cfg.Memory)
 	cfg.Backend.SetRetryPolicy(onceMore)
 	return s
@@ -265,41 +258,13 @@ func (s *Service) carryAboutGrant(ctx context.Context, run func(context.Context)
 // returns when all calls have been answered, or with ctx's error. It may be
 // called again.
 func (s *Service) Drain(ctx context.Context) error {
-	s.mu.Lock()
-	if s.mu.drained == nil {
-		s.mu.drained = make(chan struct{})
-		if s.mu.running == 0 {
-			close(s.mu.drained)
-		}
-	}
-	drained := s.mu.drained
-	s.mu.Unlock()
+	s.calls.Close()
 	s.leave()
 	select {
-	case <-drained:
+	case <-s.calls.Busy.Done():
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("wait for calls that run: %w", ctx.Err())
-	}
-}
-
-// begin admits a call; whoever is admitted calls end.
-func (s *Service) begin() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.mu.drained != nil {
-		return unavailable("the member is closing")
-	}
-	s.mu.running++
-	return nil
-}
-
-func (s *Service) end() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.running--
-	if s.mu.drained != nil && s.mu.running == 0 {
-		close(s.mu.drained)
 	}
 }
 
@@ -308,10 +273,10 @@ func (s *Service) end() {
 // the member must take both for the latter. A wait ends when the member is about
 // to close, too.
 func (s *Service) carry(ctx context.Context, waits bool, run func(context.Context) error) error {
-	if err := s.begin(); err != nil {
-		return err
+	if !s.calls.Begin() {
+		return unavailable("the member is closing")
 	}
-	defer s.end()
+	defer s.calls.End()
 	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	lose := func() { cancel(callctx.ErrConnectionLost) }

@@ -154,10 +154,10 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 		req.Metadata = nil // nobody has checked its size, and the reply may be held back
 		return c.notAdmitted(ctx, req, begun, err)
 	}
-	if s.begin() != nil {
+	if !s.calls.Begin() {
 		return callstream.Reply{Kind: callstream.Declined}
 	}
-	defer s.end()
+	defer s.calls.End()
 	reply, err = method.run(admitted, req)
 	c.changed.Store(guard.Changed(admitted))
 	if err == nil {

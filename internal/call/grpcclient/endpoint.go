@@ -28,13 +28,12 @@ type endpoint struct {
 	retired bool
 
 	health  health
-	proxied atomic.Bool  // see proxyLimit
-	woken   atomic.Int64 // when its reconnecting was last hurried, by the pool's clock
+	proxied atomic.Bool // see proxyLimit
 
 	waits atomic.Int32 // the attempts that may keep a place on the first connection for long
 
 	stream       atomic.Pointer[callstream.Stream] // the latest one; nil before the first
-	streamOpened int64                             // when, by the pool's clock; belongs to the pool's mutex
+	streamOpened time.Time                         // belongs to the pool's mutex
 	earlier      []*callstream.Stream              // replaced streams that may still have calls; belongs to the pool's mutex until close
 
 	pingMu  sync.Mutex

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -24,48 +22,37 @@ type pool struct {
 	cfg   *Config
 	tap   *wiretap
 	clock clock.Clock
-	begun time.Time
 	hosts *hosts
 
 	mu struct {
 		sync.Mutex
 		list          []*endpoint
-		leader        string // as last heard, a name; "" when unknown
-		cluster       string // the id that is pinned; "" before the first answer
-		clusterSource string // the endpoint that told it
+		configured    []string            // host:port
+		resolved      map[string][]string // the addresses behind those that were looked up
+		leader        string              // as last heard, a name; "" when unknown
+		cluster       string              // the id that is pinned; "" before the first answer
+		clusterSource string              // the endpoint that told it
 		closed        bool
 
-		reconnected int64 // when reconnect last ran, by the pool's clock
+		reconnected, hurried time.Time // when reconnect and hurry last ran
 	}
 	// closing is for endpoints that are given up. gRPC may take seconds to close a
 	// connection whose other side reads nothing, and no call shall wait for that.
 	closing sync.WaitGroup
 }
 
-const (
-	// wakeInterval is how often at most a dead endpoint's reconnecting is hurried.
-	wakeInterval = 100 * time.Millisecond
-)
+// wakeInterval is how often at most a dead endpoint's reconnecting is hurried.
+const wakeInterval = 100 * time.Millisecond
 
 // newPool makes the endpoints of a configuration. Each name is one endpoint
 // until it has been looked up.
 func newPool(cfg *Config, tap *wiretap) (*pool, error) {
 	p := &pool{cfg: cfg, tap: tap}
-	p.begun = p.clock.Now()
-	p.hosts = newHosts(cfg.Endpoints, net.DefaultResolver.LookupHost)
-	if cfg.NoLookup {
-		p.hosts.names = nil
-	}
-	for _, name := range cfg.Endpoints {
-		if slices.ContainsFunc(p.mu.list, func(e *endpoint) bool { return e.name == name }) {
-			continue
-		}
-		e, err := newEndpoint(cfg, tap, name, name)
-		if err != nil {
-			p.close()
-			return nil, err
-		}
-		p.mu.list = append(p.mu.list, e)
+	p.hosts = newHosts(cfg, p.spread)
+	p.mu.configured, p.mu.resolved = cfg.Endpoints, map[string][]string{}
+	if err := p.rebuild(); err != nil {
+		p.close()
+		return nil, err
 	}
 	return p, nil
 }
@@ -76,7 +63,7 @@ func newPool(cfg *Config, tap *wiretap) (*pool, error) {
 // count, the leader like any other.
 func (p *pool) choose(ctx context.Context, l lane, itself, again bool) []*endpoint {
 	again = again || len(p.hosts.names) > 0 && p.leader() != "" && !p.connected() // all instances may have been replaced since the last call
-	p.hosts.lookUp(ctx, p.clock, p.cfg.DialTimeout, again, p.spread)
+	p.hosts.lookUp(ctx, again)
 	list := p.snapshot()
 	for _, e := range list {
 		e.connect()
@@ -87,7 +74,7 @@ func (p *pool) choose(ctx context.Context, l lane, itself, again bool) []*endpoi
 	leader := p.leader()
 	if itself {
 		leader = ""
-		list = slices.DeleteFunc(list, func(e *endpoint) bool { return !p.hosts.configured(e.name) })
+		list = slices.DeleteFunc(list, func(e *endpoint) bool { return !p.isConfigured(e) })
 	}
 	p.rank(list, l, leader)
 	return list
@@ -95,7 +82,7 @@ func (p *pool) choose(ctx context.Context, l lane, itself, again bool) []*endpoi
 
 // lookUpBehind starts a look-up for later calls, if one is due. Calls that are never
 // repeated would otherwise stay with the old addresses for good.
-func (p *pool) lookUpBehind() { p.hosts.begin(p.clock, p.cfg.DialTimeout, true, p.spread) }
+func (p *pool) lookUpBehind() { p.hosts.begin(true) }
 
 // others is choose for a call that has made its first attempt at e.
 func (p *pool) others(e *endpoint, l lane) []*endpoint {
@@ -176,25 +163,19 @@ func (p *pool) awaitChange(ctx context.Context, list []*endpoint, l lane, limit 
 // hurry has endpoints that are down try again to connect, instead of waiting for
 // their turn: a call has failed.
 func (p *pool) hurry() {
-	now := p.since()
-	for _, e := range p.snapshot() {
-		last := e.woken.Load()
-		if now-last < int64(wakeInterval) || !e.woken.CompareAndSwap(last, now) {
-			continue
-		}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.mu.hurried) < wakeInterval {
+		return
+	}
+	p.mu.hurried = time.Now()
+	for _, e := range p.mu.list {
 		for _, conn := range e.conns {
 			if conn.GetState() == connectivity.TransientFailure {
 				conn.ResetConnectBackoff()
 			}
 		}
 	}
-}
-
-// since is the time since the client was made, never 0.
-func (p *pool) since() int64 { return p.sinceAt(p.clock.Now()) }
-
-func (p *pool) sinceAt(now time.Time) int64 {
-	return int64(now.Sub(p.begun)) + int64(wakeInterval)
 }
 
 // use holds an endpoint open for an attempt; done lets go of it. It reports
@@ -261,118 +242,7 @@ func (p *pool) at(address string) []*endpoint {
 	if p.mu.closed || FaultOfAddress(address) != "" {
 		return nil
 	}
-	p.follow(address)
-	var found []*endpoint
-	for _, e := range p.mu.list {
-		if e.name == address {
-			found = append(found, e)
-		}
-	}
-	return found
-}
-
-// follow notes a new leader. One that was not configured gets an endpoint, and
-// the one before it, if that was not configured either, goes. p.mu is held.
-func (p *pool) follow(leader string) {
-	if p.mu.leader != leader {
-		p.hosts.outdate()
-	}
-	p.mu.leader = leader
-	if p.mu.closed {
-		return
-	}
-	known := false
-	var kept, gone []*endpoint
-	for _, e := range p.mu.list {
-		if e.name == leader {
-			known = true
-			e.health.clear(suspect, silent) // whatever it was, it leads now
-		}
-		if e.name == leader || p.hosts.configured(e.name) {
-			kept = append(kept, e)
-		} else {
-			gone = append(gone, e)
-		}
-	}
-	if !known {
-		e, err := newEndpoint(p.cfg, p.tap, leader, leader)
-		if err != nil {
-			return // New has validated these options
-		}
-		kept = append(kept, e)
-		e.connect()
-	}
-	p.mu.list = kept
-	p.retire(gone)
-}
-
-// retire closes endpoints that nobody uses; the others are closed when their last
-// attempt is over. p.mu is held.
-func (p *pool) retire(gone []*endpoint) {
-	for _, e := range gone {
-		e.retired = true
-		if e.users == 0 {
-			p.closing.Go(e.close)
-		}
-	}
-}
-
-// replace makes a new endpoint for the address of old. If that works, it takes the place of old,
-// and is returned. Attempts at old go on.
-func (p *pool) replace(old *endpoint, works func(*endpoint) bool) *endpoint {
-	fresh, err := newEndpoint(p.cfg, p.tap, old.name, old.addr)
-	if err != nil {
-		return nil // the same options have made old
-	}
-	fresh.users, fresh.retired = 1, true // done closes it, unless it gets into the list
-	defer p.done(fresh)
-	if !works(fresh) {
-		return nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	i := slices.Index(p.mu.list, old)
-	if i < 0 { // it is retired or closed already
-		return nil
-	}
-	p.mu.list[i], fresh.retired = fresh, false
-	p.retire([]*endpoint{old})
-	return fresh
-}
-
-// spread replaces the endpoints of a name by one for each address behind it. A name with one
-// address is dialled by name, which needs the name server. So if that address already has an
-// endpoint, spread keeps it, too.
-func (p *pool) spread(name string, addrs []string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.mu.closed {
-		return
-	}
-	place := slices.IndexFunc(p.mu.list, func(e *endpoint) bool { return e.name == name })
-	old := map[string]*endpoint{}
-	p.mu.list = slices.DeleteFunc(slices.Clone(p.mu.list), func(e *endpoint) bool {
-		if e.name == name {
-			old[e.addr] = e
-		}
-		return e.name == name
-	})
-	if len(addrs) == 1 {
-		addrs = append(slices.DeleteFunc(addrs, func(addr string) bool { return old[addr] == nil }), name)
-	}
-	var now []*endpoint
-	for _, addr := range addrs {
-		e, err := old[addr], error(nil)
-		if e == nil {
-			e, err = newEndpoint(p.cfg, p.tap, name, addr)
-		}
-		if err == nil { // New has validated these options
-			now = append(now, e)
-		}
-		delete(old, addr)
-	}
-	p.mu.list = slices.Insert(p.mu.list, max(place, 0), now...)
-	p.retire(slices.Collect(maps.Values(old)))
+	return p.follow(address)
 }
 
 func (p *pool) leader() string {

@@ -7,10 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
 // lookupFunc finds the addresses of a host.
@@ -21,8 +18,9 @@ type lookupFunc func(ctx context.Context, host string) ([]string, error)
 // with several is several endpoints.
 type hosts struct {
 	lookup lookupFunc
-	all    atomic.Pointer[[]string] // host:port, as configured
-	names  []string                 // those of them that are names, and not addresses
+	limit  time.Duration // of a look-up
+	found  func(name string, addrs []string)
+	names  []string // the endpoints that are names, and not addresses
 
 	mu struct {
 		sync.Mutex
@@ -38,19 +36,16 @@ type hosts struct {
 // calls fail. It also happens during a wait, if a member is down, silent or cut off.
 const lookupInterval = 5 * time.Second
 
-func newHosts(configured []string, lookup lookupFunc) *hosts {
-	h := &hosts{lookup: lookup}
-	h.all.Store(&configured)
-	for _, name := range configured {
+func newHosts(cfg *Config, found func(name string, addrs []string)) *hosts {
+	h := &hosts{lookup: net.DefaultResolver.LookupHost, limit: cfg.DialTimeout, found: found}
+	for _, name := range cfg.Endpoints {
 		host, _, _ := net.SplitHostPort(name)
-		if _, err := netip.ParseAddr(host); err != nil {
+		if _, err := netip.ParseAddr(host); err != nil && !cfg.NoLookup {
 			h.names = append(h.names, name)
 		}
 	}
 	return h
 }
-
-func (h *hosts) configured(name string) bool { return slices.Contains(*h.all.Load(), name) }
 
 // outdate allows the next look-up at once. A new leader may mean that instances are being replaced.
 func (h *hosts) outdate() {
@@ -65,13 +60,13 @@ func (h *hosts) outdate() {
 //
 // A look-up runs in the background, for limit at most. A caller waits half of its time at
 // most: members may answer although a name server does not.
-func (h *hosts) lookUp(ctx context.Context, clk clock.Clock, limit time.Duration, again bool, found func(name string, addrs []string)) {
-	over := h.begin(clk, limit, again, found)
+func (h *hosts) lookUp(ctx context.Context, again bool) {
+	over := h.begin(again)
 	if over == nil {
 		return
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		half, cancel := clk.WithTimeout(ctx, deadline.Sub(clk.Now())/2)
+		half, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 		ctx = half
 	}
@@ -83,7 +78,7 @@ func (h *hosts) lookUp(ctx context.Context, clk clock.Clock, limit time.Duration
 
 // begin starts a look-up if one is due. It returns what the caller should wait for, nil if
 // there is nothing.
-func (h *hosts) begin(clk clock.Clock, limit time.Duration, again bool, found func(name string, addrs []string)) <-chan struct{} {
+func (h *hosts) begin(again bool) <-chan struct{} {
 	if len(h.names) == 0 {
 		return nil
 	}
@@ -92,34 +87,25 @@ func (h *hosts) begin(clk clock.Clock, limit time.Duration, again bool, found fu
 	switch {
 	case h.mu.running != nil && !h.mu.done:
 		return h.mu.running
-	case h.mu.running != nil, h.mu.closed, h.mu.done && (!again || clk.Now().Sub(h.mu.asked) < lookupInterval):
+	case h.mu.running != nil, h.mu.closed, h.mu.done && (!again || time.Since(h.mu.asked) < lookupInterval):
 		return nil
 	}
-	ctx, cancel := clk.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(context.Background(), h.limit)
 	over := make(chan struct{})
-	h.mu.running, h.mu.cancel, h.mu.asked = over, cancel, clk.Now()
+	h.mu.running, h.mu.cancel, h.mu.asked = over, cancel, time.Now()
 	go func() {
 		defer close(over)
 		defer cancel()
-		h.ask(ctx, found)
+		var all sync.WaitGroup
+		for _, name := range h.names {
+			all.Go(func() { h.ask(ctx, name) })
+		}
+		all.Wait()
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.mu.running, h.mu.done = nil, true
 	}()
 	return over
-}
-
-// ask makes one look-up of all names.
-func (h *hosts) ask(ctx context.Context, found func(name string, addrs []string)) {
-	var all sync.WaitGroup
-	for _, name := range h.names {
-		all.Go(func() {
-			if addrs := h.addresses(ctx, name); addrs != nil {
-				found(name, addrs)
-			}
-		})
-	}
-	all.Wait()
 }
 
 // close ends the look-up that runs, and allows no other.
@@ -134,19 +120,19 @@ func (h *hosts) close() {
 	}
 }
 
-// addresses returns the addresses of a name, nil if they cannot be told now.
-func (h *hosts) addresses(ctx context.Context, name string) []string {
+// ask hands on the addresses of a name, unless they cannot be told now.
+func (h *hosts) ask(ctx context.Context, name string) {
 	host, port, _ := net.SplitHostPort(name)
 	found, err := h.lookup(ctx, host)
 	if err != nil || len(found) == 0 {
-		return nil
+		return
 	}
 	addrs := make([]string, len(found))
 	for i, ip := range found {
 		addrs[i] = net.JoinHostPort(ip, port)
 	}
 	slices.Sort(addrs)
-	return slices.Compact(addrs)
+	h.found(name, slices.Compact(addrs))
 }
 
 // FaultOfAddress says what keeps an address from being dialled, "" if nothing

@@ -32,7 +32,7 @@ func (c *Client) mayStream(ctx context.Context) bool {
 // offerStream opens a stream to a member that has just answered, unless it has one. The
 // stream ends with ctx, or with the endpoint.
 func (p *pool) offerStream(ctx context.Context, e *endpoint) {
-	now := p.since()
+	now := p.clock.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed || e.retired || p.mu.cluster == "" || !e.wantsStream(now) {
@@ -57,12 +57,12 @@ func (p *pool) offerStream(ctx context.Context, e *endpoint) {
 }
 
 // wantsStream reports whether it is time for a new stream. The pool's mutex is held.
-func (e *endpoint) wantsStream(now int64) bool {
+func (e *endpoint) wantsStream(now time.Time) bool {
 	last := e.stream.Load()
 	if last == nil {
 		return true
 	}
-	age := time.Duration(now - e.streamOpened)
+	age := now.Sub(e.streamOpened)
 	if last.WasOpen() {
 		return age >= reopenAfter && !last.IsOpen()
 	}
@@ -88,15 +88,15 @@ func (p *pool) streamEndpoint(l lane, now time.Time) (_ *endpoint, others int) {
 	if !list[i].streams(now) {
 		return nil, 0
 	}
-	p.reconnect(p.sinceAt(now))
+	p.reconnect(now)
 	list[i].users++
 	return list[i], len(list) - 1
 }
 
 // reconnect replaces lost connections for calls on a stream; unary calls do that in choose.
 // Without it, a client could stay with a follower, and not know which members are down. p.mu is held.
-func (p *pool) reconnect(now int64) {
-	if time.Duration(now-p.mu.reconnected) < reopenAfter {
+func (p *pool) reconnect(now time.Time) {
+	if now.Sub(p.mu.reconnected) < reopenAfter {
 		return
 	}
 	p.mu.reconnected = now

@@ -14,8 +14,11 @@ var publicErrors = failure.API[*ClientError, *ValidationError]{
 	NewError: NewClientError, NewInvalid: NewValidationError, FromCode: ErrorFromCode, Closed: ErrClientClosed, Unknown: ErrOutcomeUnknown,
 }
 
-// refusalOf is what a failed operation returns: the error, and the detail that goes into its result.
+// refusalOf returns the detail for the result of an operation, and its error. Both are nil without a failure.
 func refusalOf(op string, f *failure.Failure) (*ErrorDetail, error) {
+	if f == nil {
+		return nil, nil
+	}
 	err := publicErrors.Of(op, f)
 	detail := &ErrorDetail{Code: f.Code, Message: err.Err.Error(), Details: err.Details}
 	if f.Final && f.Sent && f.Message != "" {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -15,11 +16,9 @@ import (
 
 func (c *remote) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*LockInfo, error) {
 	const op = "GetLockInfo"
-	if req == nil {
-		return nil, publicErrors.Of(op, c.count(op, failure.NilRequest))
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.GetLockInfoResponse)
-	timing, f := c.call(ctx, op, input.ID("lock_id", req.LockID),
+	timing, f := c.call(ctx, op, cmp.Or(missing, input.ID("lock_id", req.LockID)),
 		&pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters, Version: req.Version}, answer)
 	if f != nil {
 		return nil, publicErrors.Of(op, f)
@@ -119,11 +118,9 @@ func pagesRepeat() *failure.Failure {
 // that was given one member hears of that one.
 func (c *remote) GetStatus(ctx context.Context, req *GetStatusRequest) (*ClusterStatus, error) {
 	const op = "GetStatus"
-	if req == nil {
-		return nil, publicErrors.Of(op, c.count(op, failure.NilRequest))
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.GetStatusResponse)
-	_, f := c.call(ctx, op, nil, &pb.GetStatusRequest{IncludeReplicationDetails: req.IncludeReplicationDetails, IncludeMembers: req.IncludeMembers}, answer)
+	_, f := c.call(ctx, op, missing, &pb.GetStatusRequest{IncludeReplicationDetails: req.IncludeReplicationDetails, IncludeMembers: req.IncludeMembers}, answer)
 	if f != nil {
 		return nil, publicErrors.Of(op, f)
 	}
@@ -143,16 +140,8 @@ func (c *remote) Health(ctx context.Context, req *HealthRequest) (*HealthStatus,
 		err := publicErrors.Of(op, f)
 		return &HealthStatus{Status: HealthStatusNotServing, Message: err.Error()}, err
 	}
-	health := healthOf(answer.GetHealthInfo())
-	if health == nil {
-		health = new(HealthStatus)
-	}
-	if verdict := servingOf(answer.GetStatus()); verdict != HealthStatusUnknown {
-		health.Status = verdict
-	}
-	if answer.GetMessage() != "" {
-		health.Message = answer.GetMessage()
-	}
+	health := cmp.Or(healthOf(answer.GetHealthInfo()), new(HealthStatus))
+	health.Status, health.Message = cmp.Or(servingOf(answer.GetStatus()), health.Status), cmp.Or(answer.GetMessage(), health.Message)
 	if health.Status != HealthStatusServing {
 		return health, publicErrors.Of(op, failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "%s", health.Message))
 	}
@@ -161,11 +150,9 @@ func (c *remote) Health(ctx context.Context, req *HealthRequest) (*HealthStatus,
 
 func (c *remote) GetBackoffAdvice(ctx context.Context, req *BackoffAdviceRequest) (*BackoffAdvice, error) {
 	const op = "GetBackoffAdvice"
-	if req == nil {
-		return nil, publicErrors.Of(op, c.count(op, failure.NilRequest))
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.BackoffAdviceResponse)
-	_, f := c.call(ctx, op, input.ID("lock_id", req.LockID), &pb.BackoffAdviceRequest{LockId: req.LockID}, answer)
+	_, f := c.call(ctx, op, cmp.Or(missing, input.ID("lock_id", req.LockID)), &pb.BackoffAdviceRequest{LockId: req.LockID}, answer)
 	if f != nil {
 		return nil, publicErrors.Of(op, f)
 	}

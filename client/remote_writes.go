@@ -100,70 +100,46 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, answer *pb.AcquireResp
 const maxReason = 2048
 
 func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
-	const op = "Release"
-	if req == nil {
-		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
-		return &ReleaseResult{Error: detail}, err
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.ReleaseResponse)
 	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
-	_, f := c.call(ctx, op, checkRelease(req), &pb.ReleaseRequest{
+	_, f := c.call(ctx, "Release", cmp.Or(missing, checkRelease(req)), &pb.ReleaseRequest{
 		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: input.Printable(req.Reason, maxReason),
 	}, answer)
-	if f != nil {
-		detail, err := refusalOf(op, f)
-		return &ReleaseResult{Error: detail}, err
-	}
-	return &ReleaseResult{Released: true, WaiterPromoted: answer.GetWaiterPromoted()}, nil
+	detail, err := refusalOf("Release", f)
+	return &ReleaseResult{Released: err == nil, WaiterPromoted: err == nil && answer.GetWaiterPromoted(), Error: detail}, err
 }
 
 func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {
-	const op = "Renew"
-	if req == nil {
-		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
-		return &RenewResult{Error: detail}, err
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.RenewResponse)
-	timing, f := c.call(ctx, op, checkIDs(req.LockID, req.ClientID), &pb.RenewRequest{
+	timing, f := c.call(ctx, "Renew", cmp.Or(missing, checkIDs(req.LockID, req.ClientID)), &pb.RenewRequest{
 		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: durationpb.New(req.NewTTL),
 	}, answer)
-	if f != nil {
-		detail, err := refusalOf(op, f)
+	if detail, err := refusalOf("Renew", f); err != nil {
 		return &RenewResult{Error: detail}, err
 	}
 	return &RenewResult{Renewed: true, Lock: lockOf(answer.GetLock(), timing.Sent)}, nil
 }
 
 func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {
-	const op = "EnqueueWaiter"
-	if req == nil {
-		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
-		return &EnqueueResult{Error: detail}, err
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.EnqueueWaiterResponse)
-	_, f := c.call(ctx, op, cmp.Or(checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority)), &pb.EnqueueWaiterRequest{
+	_, f := c.call(ctx, "EnqueueWaiter", cmp.Or(missing, checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority)), &pb.EnqueueWaiterRequest{
 		LockId: req.LockID, ClientId: req.ClientID, Timeout: durationpb.New(req.Timeout), Priority: req.Priority, Version: req.Version,
 	}, answer)
-	if f != nil {
-		detail, err := refusalOf(op, f)
+	if detail, err := refusalOf("EnqueueWaiter", f); err != nil {
 		return &EnqueueResult{Error: detail}, err
 	}
 	return &EnqueueResult{Enqueued: true, Position: answer.GetPosition(), EstimatedWaitDuration: grpcclient.DurationOf(answer.GetEstimatedWaitDuration())}, nil
 }
 
 func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*CancelWaitResult, error) {
-	const op = "CancelWait"
-	if req == nil {
-		detail, err := refusalOf(op, c.count(op, failure.NilRequest))
-		return &CancelWaitResult{Error: detail}, err
-	}
+	req, missing := input.Present(req)
 	answer := new(pb.CancelWaitResponse)
-	_, f := c.call(ctx, op, cmp.Or(checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID)), &pb.CancelWaitRequest{
+	_, f := c.call(ctx, "CancelWait", cmp.Or(missing, checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID)), &pb.CancelWaitRequest{
 		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,
 	}, answer)
-	if f != nil {
-		detail, err := refusalOf(op, f)
-		return &CancelWaitResult{Error: detail}, err
-	}
-	return &CancelWaitResult{Cancelled: true}, nil
+	detail, err := refusalOf("CancelWait", f)
+	return &CancelWaitResult{Cancelled: err == nil, Error: detail}, err
 }

@@ -180,6 +180,9 @@ func Faulty(code pb.ErrorCode, fault *input.Fault) *Failure {
 	if fault == nil {
 		return nil
 	}
+	if fault.Field == "" {
+		return NilRequest
+	}
 	f := New(code, OutcomeNotProposed, "%s", fault.Why)
 	f.Details["field"], f.Details["value"] = fault.Field, fault.Value
 	if fault.Max != "" {

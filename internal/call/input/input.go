@@ -205,3 +205,11 @@ func Quoted(value string) string {
 	}
 	return strconv.QuoteToASCII(value[:cut]) + "..."
 }
+
+// Present returns req, or an empty request and a fault without a field if req is nil.
+func Present[T any](req *T) (*T, *Fault) {
+	if req == nil {
+		return new(T), new(Fault)
+	}
+	return req, nil
+}

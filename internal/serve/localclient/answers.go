@@ -33,8 +33,11 @@ var publicErrors = failure.API[*client.ClientError, *client.ValidationError]{
 	Closed: client.ErrClientClosed, Unknown: client.ErrOutcomeUnknown,
 }
 
-// refuse returns the error of a failed call, and the detail that goes into its result.
+// refuse returns the detail for the result of a call, and its error. Both are nil without a failure.
 func refuse(op retry.Op, f *failure.Failure) (*client.ErrorDetail, error) {
+	if f == nil {
+		return nil, nil
+	}
 	err := publicErrors.Of(string(op), f)
 	return &client.ErrorDetail{Code: err.Code, Message: err.Err.Error(), Details: err.Details}, err
 }

@@ -1,6 +1,7 @@
 package localclient
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -87,10 +88,8 @@ func (c *Backend) GetLeaderAddress() string {
 
 func (c *Backend) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	const op = "GetLockInfo"
-	if req == nil {
-		return nil, ErrorOf(op, failure.NilRequest, nil)
-	}
-	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
+	req, missing := input.Present(req)
+	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, cmp.Or(missing, input.ID("lock_id", req.LockID))); f != nil {
 		return nil, ErrorOf(op, f, nil)
 	}
 	rep, err := c.read(ctx, by.View.Identity, op, replica.ReadLock, req)

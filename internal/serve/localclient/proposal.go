@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -18,9 +19,10 @@ const maxAttempt = 1 << 30
 // proposal is the retry.Transport of a command. It reads no clock unless an attempt fails.
 type proposal struct {
 	retry.Call
-	cmd    command.Command // as the caller has given it
-	forced bool            // see replica.Call.Forced
-	remote bool            // the caller can go to another member
+	cmd     command.Command // as the caller has given it
+	missing *input.Fault    // of a nil request
+	forced  bool            // see replica.Call.Forced
+	remote  bool            // the caller can go to another member
 
 	member   *Member
 	answered *replica.Call // has the table's result, which may be a refusal; nil without one
@@ -38,7 +40,7 @@ func (p *proposal) run(ctx context.Context, c *Backend) *failure.Failure {
 	if c.closed.Load() {
 		return failure.ClientClosed
 	}
-	if f := replica.CheckInput(&p.cmd); f != nil {
+	if f := cmp.Or(failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, p.missing), replica.CheckInput(&p.cmd)); f != nil {
 		return f
 	}
 	c.prepare(&p.Call)

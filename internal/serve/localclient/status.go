@@ -1,6 +1,7 @@
 package localclient
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -24,10 +25,8 @@ import (
 // behind the leader's.
 func (c *Backend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	const op = "GetBackoffAdvice"
-	if req == nil {
-		return nil, ErrorOf(op, failure.NilRequest, nil)
-	}
-	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, input.ID("lock_id", req.LockID)); f != nil {
+	req, missing := input.Present(req)
+	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, cmp.Or(missing, input.ID("lock_id", req.LockID))); f != nil {
 		return nil, ErrorOf(op, f, nil)
 	}
 	id := req.LockID

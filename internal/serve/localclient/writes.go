@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -29,10 +30,7 @@ func (c *Backend) Acquire(ctx context.Context, by backend.Caller, req *client.Ac
 	}
 	result := new(client.AcquireResult)
 	f := c.acquire(call, by, req, opts.Request, result)
-	if f == nil {
-		return result, nil
-	}
-	if errors.Is(f.Cause, context.Canceled) && ctx.Err() == nil {
+	if f != nil && errors.Is(f.Cause, context.Canceled) && ctx.Err() == nil {
 		f = failure.ClientClosed.StillUnknown()
 	}
 	var err error
@@ -88,18 +86,14 @@ func (c *Backend) acquire(ctx context.Context, by backend.Caller, req *client.Ac
 }
 
 func (c *Backend) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	if req == nil {
-		detail, err := refuse(retry.Release, failure.NilRequest)
-		return &client.ReleaseResult{Error: detail}, err
-	}
-	p := proposal{Call: retry.Call{Op: retry.Release}, cmd: command.Command{
+	req, missing := input.Present(req)
+	p := proposal{Call: retry.Call{Op: retry.Release}, missing: missing, cmd: command.Command{
 		Kind: command.Release, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
 	}}
 	defer p.recycle()
 	p.forced = req.Force
 	c.member.withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
-	if f := p.run(ctx, c); f != nil {
-		detail, err := refuse(p.Op, f)
+	if detail, err := refuse(p.Op, p.run(ctx, c)); err != nil {
 		return &client.ReleaseResult{Error: detail}, err
 	}
 	if req.Force {
@@ -109,17 +103,13 @@ func (c *Backend) Release(ctx context.Context, by backend.Caller, req *client.Re
 }
 
 func (c *Backend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
-	if req == nil {
-		detail, err := refuse(retry.Renew, failure.NilRequest)
-		return &client.RenewResult{Error: detail}, err
-	}
-	p := proposal{Call: retry.Call{Op: retry.Renew}, cmd: command.Command{
+	req, missing := input.Present(req)
+	p := proposal{Call: retry.Call{Op: retry.Renew}, missing: missing, cmd: command.Command{
 		Kind: command.Renew, Lock: req.LockID, Client: req.ClientID, Version: req.Version, TTL: command.Span(req.NewTTL),
 	}}
 	defer p.recycle()
 	before := c.member.loop.Slept()
-	if f := p.run(ctx, c); f != nil {
-		detail, err := refuse(p.Op, f)
+	if detail, err := refuse(p.Op, p.run(ctx, c)); err != nil {
 		return &client.RenewResult{Error: detail}, err
 	}
 	rep := &p.answered.Reply
@@ -135,17 +125,13 @@ func (c *Backend) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 }
 
 func (c *Backend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
-	if req == nil {
-		detail, err := refuse(retry.EnqueueWaiter, failure.NilRequest)
-		return &client.EnqueueResult{Error: detail}, err
-	}
-	p := proposal{Call: retry.Call{Op: retry.EnqueueWaiter}, cmd: command.Command{
+	req, missing := input.Present(req)
+	p := proposal{Call: retry.Call{Op: retry.EnqueueWaiter}, missing: missing, cmd: command.Command{
 		Kind: command.Enqueue, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
 		Priority: req.Priority, Timeout: command.Span(req.Timeout), Quota: by.Quota,
 	}}
 	defer p.recycle()
-	if f := p.run(ctx, c); f != nil {
-		detail, err := refuse(p.Op, f)
+	if detail, err := refuse(p.Op, p.run(ctx, c)); err != nil {
 		return &client.EnqueueResult{Error: detail}, err
 	}
 	result := &client.EnqueueResult{Enqueued: true}
@@ -156,20 +142,14 @@ func (c *Backend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *cli
 }
 
 func (c *Backend) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
-	if req == nil {
-		detail, err := refuse(retry.CancelWait, failure.NilRequest)
-		return &client.CancelWaitResult{Error: detail}, err
-	}
-	p := proposal{Call: retry.Call{Op: retry.CancelWait}, cmd: command.Command{
+	req, missing := input.Present(req)
+	p := proposal{Call: retry.Call{Op: retry.CancelWait}, missing: missing, cmd: command.Command{
 		Kind: command.Cancel, Lock: req.LockID, Client: req.ClientID, Version: req.Version,
 	}}
 	defer p.recycle()
 	if req.RequestID != "" {
 		p.cmd.Kind, p.cmd.Request, p.cmd.Version, p.cmd.Asker = command.Withdraw, req.RequestID, 0, by.Asker
 	}
-	if f := p.run(ctx, c); f != nil {
-		detail, err := refuse(p.Op, f)
-		return &client.CancelWaitResult{Error: detail}, err
-	}
-	return &client.CancelWaitResult{Cancelled: true}, nil
+	detail, err := refuse(p.Op, p.run(ctx, c))
+	return &client.CancelWaitResult{Cancelled: err == nil, Error: detail}, err
 }

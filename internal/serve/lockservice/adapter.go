@@ -42,17 +42,13 @@ func (s *Service) Do(ctx context.Context, call Call, run func(context.Context, g
 		return s.detailOf(err)
 	}
 	err = s.carry(ctx, call.Waits, func(ctx context.Context) error { return run(ctx, s.locks) })
-	if call.Token != 0 || call.Method == pb.RaftLock_Acquire_FullMethodName {
+	if call.Token != 0 {
+		_, _ = s.settleGrant(ctx, &pb.RenewRequest{LockId: call.Lock, ClientId: call.ClientID, Version: call.Token}, begun, err)
+	} else if call.Method == pb.RaftLock_Acquire_FullMethodName {
 		s.served(ctx, err)
 	}
-	if err == nil {
-		return nil
-	}
-	failed = err.(refusal).detail // carry has no other errors
-	if call.Token != 0 && inBand(failed) {
-		s.slowRepeat(ctx, &pb.RenewRequest{LockId: call.Lock, ClientId: call.ClientID, Version: call.Token}, begun, failed)
-	}
-	return failed
+	refused, _ := err.(refusal) // carry has no other errors
+	return refused.detail
 }
 
 // CountBroken counts a request that could not be read against its caller's limits. It

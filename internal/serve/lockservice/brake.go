@@ -51,22 +51,23 @@ func (s *Service) served(ctx context.Context, err error) {
 	}
 }
 
-// slowRepeat delays the answer to a unary renewal or release, as a stream would. refused is nil
-// unless the lock table has refused the call.
-func (s *Service) slowRepeat(ctx context.Context, req grantRequest, begun time.Time, refused *pb.ErrorDetail) {
+// settleGrant is settle for a unary renewal or release. It delays a repeated refusal, as a stream would.
+func (s *Service) settleGrant(ctx context.Context, req grantRequest, begun time.Time, err error) (*pb.ErrorDetail, error) {
+	s.served(ctx, err)
+	refused, err := settle(err)
 	if refused == nil {
-		return
+		return nil, err
 	}
 	now := s.clock.Now()
 	b := s.unary.of(unaryCallerOf(ctx), now, &s.successes)
-	if !b.repeats(refusedGrant{req.GetLockId(), req.GetClientId(), req.GetVersion(), refused.GetCode()}) {
-		return
+	if b.repeats(refusedGrant{req.GetLockId(), req.GetClientId(), req.GetVersion(), refused.GetCode()}) {
+		var within time.Duration
+		if left, ok := s.clock.Left(ctx); ok {
+			within = max(left+now.Sub(begun), 1)
+		}
+		s.delay(ctx, within, begun, b.refused(now))
 	}
-	var within time.Duration
-	if left, ok := s.clock.Left(ctx); ok {
-		within = max(left+now.Sub(begun), 1)
-	}
-	s.delay(ctx, within, begun, b.refused(now))
+	return refused, nil
 }
 
 // grantRequest is a renewal or a release.

@@ -8,12 +8,22 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // The RPCs. Each turns its message into the client's request, and the result, or
 // the refusal, into the answer.
+
+// carried is Service.carry for a method that does not wait. Its result is never nil.
+func carried[Q, R any](ctx context.Context, s *Service, method func(context.Context, Q) (*R, error), req Q) (result *R, err error) {
+	err = s.carry(ctx, false, func(ctx context.Context) (err error) {
+		result, err = method(ctx, req)
+		return err
+	})
+	return cmp.Or(result, new(R)), err
+}
 
 // Acquire takes a lock, or waits for it.
 func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.AcquireResponse, error) {
@@ -94,21 +104,12 @@ func (s *Service) defaultWait() time.Duration {
 
 // Release gives a lock back.
 func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
-	answer, begun := new(pb.ReleaseResponse), s.clock.Now()
-	err := s.carry(ctx, false, func(ctx context.Context) error {
-		result, err := s.locks.Release(ctx, &client.ReleaseRequest{
-			LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(),
-			Force: req.GetForce(), Reason: req.GetReason(),
-		})
-		if result != nil {
-			answer.Released, answer.WaiterPromoted = result.Released, result.WaiterPromoted
-		}
-		return err
+	begun := s.clock.Now()
+	result, err := carried(ctx, s, s.locks.Release, &client.ReleaseRequest{
+		LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), Force: req.GetForce(), Reason: req.GetReason(),
 	})
-	s.served(ctx, err)
-	answer.Error, err = settle(err)
-	s.slowRepeat(ctx, req, begun, answer.Error)
-	return answer, err
+	refused, err := s.settleGrant(ctx, req, begun, err)
+	return &pb.ReleaseResponse{Released: result.Released, WaiterPromoted: result.WaiterPromoted, Error: refused}, err
 }
 
 // Renew prolongs a grant.
@@ -117,20 +118,14 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 	if err != nil {
 		return nil, err
 	}
-	answer, begun := new(pb.RenewResponse), s.clock.Now()
-	err = s.carryAboutGrant(ctx, func(ctx context.Context) error {
-		result, err := s.locks.Renew(ctx, &client.RenewRequest{
-			LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), NewTTL: ttl,
-		})
-		if result != nil {
-			answer.Renewed, answer.Lock = result.Renewed, s.lock(result.Lock)
-		}
-		return err
+	begun := s.clock.Now()
+	ctx, report := callctx.WithReport(ctx)
+	defer tellRecovered(ctx, report)
+	result, err := carried(ctx, s, s.locks.Renew, &client.RenewRequest{
+		LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), NewTTL: ttl,
 	})
-	s.served(ctx, err)
-	answer.Error, err = settle(err)
-	s.slowRepeat(ctx, req, begun, answer.Error)
-	return answer, err
+	refused, err := s.settleGrant(ctx, req, begun, err)
+	return &pb.RenewResponse{Renewed: result.Renewed, Lock: s.lock(result.Lock), Error: refused}, err
 }
 
 // GetLockInfo describes a lock.
@@ -143,7 +138,9 @@ func (s *Service) GetLockInfo(ctx context.Context, req *pb.GetLockInfoRequest) (
 		defer end()
 	}
 	answer := new(pb.GetLockInfoResponse)
-	err := s.carryAboutGrant(ctx, func(ctx context.Context) error {
+	ctx, report := callctx.WithReport(ctx)
+	defer tellRecovered(ctx, report)
+	err := s.carry(ctx, false, func(ctx context.Context) error {
 		info, err := s.locks.GetLockInfo(ctx, &client.GetLockInfoRequest{
 			LockID: req.GetLockId(), IncludeWaiters: req.GetIncludeWaiters(), Version: req.GetVersion(),
 		})
@@ -171,16 +168,13 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 		return nil, err
 	}
 	ask := &client.GetLocksRequest{
-		Filter: filter, Limit: req.GetLimit(), Offset: req.GetOffset(),
+		Filter: filter, Limit: cmp.Or(req.GetLimit(), largestPage), Offset: req.GetOffset(),
 		IncludeWaiters: req.GetIncludeWaiters(), StartAfter: req.GetStartAfter(), After: req.GetAfter(),
 	}
 	if ask.After != 0 { // otherwise it means nothing, whatever it is
 		if ask.Wait, err = spanOf("wait", req.GetWait()); err != nil {
 			return nil, err
 		}
-	}
-	if ask.Limit == 0 {
-		ask.Limit = largestPage
 	}
 	if ask.Wait == 0 {
 		end, err := s.beginListing(ctx)
@@ -217,18 +211,10 @@ func (s *Service) EnqueueWaiter(ctx context.Context, req *pb.EnqueueWaiterReques
 	if err != nil {
 		return nil, err
 	}
-	answer := new(pb.EnqueueWaiterResponse)
-	err = s.carry(ctx, false, func(ctx context.Context) error {
-		result, err := s.locks.EnqueueWaiter(ctx, &client.EnqueueWaiterRequest{
-			LockID: req.GetLockId(), ClientID: req.GetClientId(), Timeout: timeout,
-			Priority: req.GetPriority(), Version: req.GetVersion(),
-		})
-		if result != nil {
-			answer.Enqueued, answer.Position = result.Enqueued, result.Position
-			answer.EstimatedWaitDuration = durationpb.New(result.EstimatedWaitDuration)
-		}
-		return err
+	result, err := carried(ctx, s, s.locks.EnqueueWaiter, &client.EnqueueWaiterRequest{
+		LockID: req.GetLockId(), ClientID: req.GetClientId(), Timeout: timeout, Priority: req.GetPriority(), Version: req.GetVersion(),
 	})
+	answer := &pb.EnqueueWaiterResponse{Enqueued: result.Enqueued, Position: result.Position, EstimatedWaitDuration: durationpb.New(result.EstimatedWaitDuration)}
 	answer.Error, err = settle(err)
 	return answer, err
 }
@@ -241,9 +227,7 @@ func (s *Service) CancelWait(ctx context.Context, req *pb.CancelWaitRequest) (*p
 			LockID: req.GetLockId(), ClientID: req.GetClientId(),
 			Version: req.GetVersion(), RequestID: req.GetRequestId(),
 		})
-		if result != nil {
-			answer.Cancelled = result.Cancelled
-		}
+		answer.Cancelled = result != nil && result.Cancelled
 		return err
 	})
 	answer.Error, err = settle(err)
@@ -252,29 +236,17 @@ func (s *Service) CancelWait(ctx context.Context, req *pb.CancelWaitRequest) (*p
 
 // GetBackoffAdvice says how to pace attempts.
 func (s *Service) GetBackoffAdvice(ctx context.Context, req *pb.BackoffAdviceRequest) (*pb.BackoffAdviceResponse, error) {
-	answer := new(pb.BackoffAdviceResponse)
-	err := s.carry(ctx, false, func(ctx context.Context) error {
-		got, err := s.locks.GetBackoffAdvice(ctx, &client.BackoffAdviceRequest{LockID: req.GetLockId()})
-		answer.Advice = advice(got)
-		return err
-	})
-	return answer, err
+	result, err := carried(ctx, s, s.locks.GetBackoffAdvice, &client.BackoffAdviceRequest{LockID: req.GetLockId()})
+	return &pb.BackoffAdviceResponse{Advice: advice(result)}, err
 }
 
 // GetStatus describes the member.
 func (s *Service) GetStatus(ctx context.Context, req *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
-	answer := new(pb.GetStatusResponse)
-	err := s.carry(ctx, false, func(ctx context.Context) error {
-		got, err := s.locks.GetStatus(ctx, &client.GetStatusRequest{
-			IncludeReplicationDetails: req.GetIncludeReplicationDetails(), IncludeMembers: req.GetIncludeMembers(),
-		})
-		if err == nil {
-			s.addProblem(got.Health)
-			answer = clusterStatus(got)
-		}
-		return err
+	result, err := carried(ctx, s, s.locks.GetStatus, &client.GetStatusRequest{
+		IncludeReplicationDetails: req.GetIncludeReplicationDetails(), IncludeMembers: req.GetIncludeMembers(),
 	})
-	return answer, err
+	s.addProblem(result.Health)
+	return clusterStatus(result), err
 }
 
 // Health says whether the member can serve. That it cannot is an answer, not an

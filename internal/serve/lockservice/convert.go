@@ -139,9 +139,6 @@ func advice(a *client.BackoffAdvice) *pb.BackoffAdvice {
 }
 
 func clusterStatus(c *client.ClusterStatus) *pb.GetStatusResponse {
-	if c == nil {
-		return new(pb.GetStatusResponse)
-	}
 	return &pb.GetStatusResponse{
 		RaftStatus: raftStatus(c.RaftStatus), LockStats: lockStats(c.LockStats), Health: health(c.Health),
 		Members: memberStatuses(c.Members),

@@ -242,14 +242,11 @@ func (s *Service) sign(ctx context.Context) {
 	_ = grpc.SetHeader(ctx, header) // it fails when the caller is gone
 }
 
-// carryAboutGrant is carry for a call whose answer tells the end of a grant.
-func (s *Service) carryAboutGrant(ctx context.Context, run func(context.Context) error) error {
-	ctx, report := callctx.WithReport(ctx)
-	err := s.carry(ctx, false, run)
+// tellRecovered is for an answer that tells the end of a grant.
+func tellRecovered(ctx context.Context, report *callctx.Report) {
 	if report.Recovered() {
 		_ = grpc.SetTrailer(ctx, metadata.Pairs(recoveredTrailer, "1")) // it fails when the caller is gone
 	}
-	return err
 }
 
 // Drain prepares the end of the member: calls that come from now on are refused

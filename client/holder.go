@@ -51,8 +51,8 @@ type holder struct {
 	caller  context.Context                 // of the Acquire; only its values count, which may be credentials
 	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager
 
-	discards discards
-	hedges   hedgedRenewals // of renewWhenDue
+	spare  atomic.Pointer[repeatedRelease]
+	hedges hedgedRenewals // of renewWhenDue
 
 	mu struct {
 		sync.Mutex
@@ -70,8 +70,9 @@ type holder struct {
 		life    context.Context // nil unless life was called
 		slept   chan struct{}   // one slot, never closed; nil unless sleeps was called
 
-		releasing bool          // a caller's release is under way
-		released  chan struct{} // closed after it; nil unless another caller waits
+		endDiscard context.CancelFunc // nil unless one is under way
+		releasing  bool               // a caller's release is under way
+		released   chan struct{}      // closed after it; nil unless another caller waits
 	}
 }
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,7 +30,7 @@ func (l *holder) discard(caller context.Context, d time.Duration) {
 func (l *holder) discardAt(end time.Time) {
 	l.clock.AfterFunc(end.Sub(l.clock.Now()), func() {
 		for _, caller := range []*context.Context{l.renewer.Load(), &l.caller} {
-			if caller != nil && !l.discards.hasSpare() { // a spare has newer credentials
+			if caller != nil && l.spare.Load() == nil { // a spare has newer credentials
 				l.discard(*caller, 0)
 			}
 		}
@@ -48,11 +47,28 @@ type repeatedRelease struct {
 	patient  atomic.Bool // a call without releaseLimit is under way
 }
 
-// start plans the first call. If another discard is under way, r becomes the spare instead.
+// start plans the first call. One discard runs at a time, and the newest of the others is the spare.
 func (r *repeatedRelease) start(d time.Duration) {
-	if ctx, ok := r.lease.discards.begin(r); ok {
-		r.ctx = ctx
-		r.lease.clock.AfterFunc(d, r.try)
+	l := r.lease
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.endDiscard != nil {
+		l.spare.Store(r)
+		return
+	}
+	r.ctx, l.mu.endDiscard = context.WithCancel(context.WithoutCancel(r.caller))
+	l.clock.AfterFunc(d, r.try)
+}
+
+// end lets the spare take over, since its credentials may be better.
+func (r *repeatedRelease) end() {
+	l := r.lease
+	l.mu.Lock()
+	l.mu.endDiscard()
+	l.mu.endDiscard = nil
+	l.mu.Unlock()
+	if spare := l.spare.Swap(nil); spare != nil {
+		spare.start(0)
 	}
 }
 
@@ -63,9 +79,7 @@ func (r *repeatedRelease) try() {
 	defer cancel()
 	asked := l.clock.Now()
 	if err := l.tryRelease(ctx); !l.isLeftOver(err) || !l.clock.Now().Before(r.until) {
-		if spare := l.discards.end(); spare != nil {
-			spare.start(0)
-		}
+		r.end()
 		return
 	}
 	slow := l.clock.Now().Sub(asked) >= releaseLimit/2 // the first member gets that part
@@ -81,48 +95,4 @@ func (r *repeatedRelease) try() {
 func (r *repeatedRelease) tryPatiently() {
 	defer r.patient.Store(false)
 	_ = r.lease.tryRelease(r.ctx) // try finds the outcome in the lease
-}
-
-// discards lets one discard of a lease run at a time. The newest of the others is the spare.
-// It takes over if the first gives up, since its credentials may be better.
-type discards struct {
-	mu     sync.Mutex
-	cancel context.CancelFunc // of the one under way; nil if there is none
-	spare  *repeatedRelease
-}
-
-// begin returns the context for a new discard. If one is under way, r becomes the spare.
-func (d *discards) begin(r *repeatedRelease) (ctx context.Context, ok bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cancel != nil {
-		d.spare = r
-		return nil, false
-	}
-	ctx, d.cancel = context.WithCancel(context.WithoutCancel(r.caller))
-	return ctx, true
-}
-
-// end ends the discard that begin has allowed. It returns the spare, or nil.
-func (d *discards) end() (spare *repeatedRelease) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.cancel()
-	spare, d.cancel, d.spare = d.spare, nil, nil
-	return spare
-}
-
-// stop cancels the calls of the discard under way, if there is one.
-func (d *discards) stop() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cancel != nil {
-		d.cancel()
-	}
-}
-
-func (d *discards) hasSpare() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.spare != nil
 }

@@ -90,7 +90,9 @@ func (l *holder) tryRelease(ctx context.Context) error {
 	}
 	if s.Phase == lease.Settled {
 		l.mu.outcome = err
-		l.discards.stop()
+		if l.mu.endDiscard != nil {
+			l.mu.endDiscard()
+		}
 	}
 	return err
 }

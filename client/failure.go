@@ -95,12 +95,7 @@ func stillUnknown(err error) error {
 	if !ok || outcomeOf(e) != failure.OutcomeNotProposed {
 		return err
 	}
-	f := failure.FromError(e.Code, e.Details, e.Err)
-	if errors.Is(e, ErrLeaderUnavailable) { // it says that nothing was proposed, so only its text may stay
-		f.Err, f.Reason = nil, reasonOf(e)
-		f.Cause = failure.ContextErrorIn(e)
-	}
-	return publicErrors.Of(e.Op, f.StillUnknown())
+	return publicErrors.Of(e.Op, failure.FromError(e.Code, e.Details, e.Err).StillUnknown())
 }
 
 // isRefusal reports whether a Renew or Release was refused because the grant

@@ -20,11 +20,8 @@ import (
 func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, inTime bool) (*AcquireResult, error) {
 	own := clock.Of(c)
 	left, ok := own.Left(ctx)
-	if !ok || !inTime {
-		return c.Acquire(ctx, copyOf(want))
-	}
 	short := left < 4*retry.AnswerTime && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
-	if short || ctx.Err() != nil {
+	if !ok || !inTime || short || ctx.Err() != nil {
 		return c.Acquire(ctx, copyOf(want))
 	}
 	read := &holderRead{ctx: ctx, client: c, want: want}
@@ -66,11 +63,8 @@ func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) st
 	if err != nil || info == nil {
 		return ""
 	}
-	if isOwn(info.OwnerID, want) && (info.HolderCount <= 1 || want.Limit != 0 && !stillWaits(ctx, c, want)) {
-		return ""
-	}
-	short := info.HolderCount+info.WaiterCount <= shortLists
-	if want.Limit != 0 && info.HolderCount > 1 && short && !isOwn(info.OwnerID, want) && hasShare(ctx, c, want) {
+	first, short := isOwn(info.OwnerID, want), info.HolderCount+info.WaiterCount <= shortLists
+	if first && info.HolderCount <= 1 || want.Limit != 0 && info.HolderCount > 1 && (first || short) && hasShare(ctx, c, want, first) {
 		return ""
 	}
 	return info.OwnerID
@@ -80,22 +74,15 @@ func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) st
 // may be overdue at once, and each would list the others.
 const shortLists = 64
 
-// hasShare reports whether the caller is among the holders, and not in the queue.
-func hasShare(ctx context.Context, c RaftLockClient, want *AcquireRequest) bool {
+// hasShare reports whether the caller is among the holders, and not in the queue. Then its answer
+// is only late. The lists can be long, so the first read does not ask for them.
+func hasShare(ctx context.Context, c RaftLockClient, want *AcquireRequest, isFirst bool) bool {
 	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID, IncludeWaiters: true})
-	return err == nil && info != nil && !isQueued(info, want) &&
-		slices.ContainsFunc(info.Holders, func(h *HolderInfo) bool { return h != nil && isOwn(h.ClientID, want) })
-}
-
-// stillWaits reports whether the caller is in the queue. If not, a share with its ClientID may be
-// its own, whose answer is late. The lists can be long, so the first read does not ask for them.
-func stillWaits(ctx context.Context, c RaftLockClient, want *AcquireRequest) bool {
-	info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: want.LockID, IncludeWaiters: true})
-	return err == nil && info != nil && isQueued(info, want)
-}
-
-func isQueued(info *LockInfo, want *AcquireRequest) bool {
-	return slices.ContainsFunc(info.WaitersInfo, func(w *WaiterInfo) bool { return w != nil && isOwn(w.ClientID, want) })
+	if err != nil || info == nil {
+		return isFirst
+	}
+	holds := isFirst || slices.ContainsFunc(info.Holders, func(h *HolderInfo) bool { return h != nil && isOwn(h.ClientID, want) })
+	return holds && !slices.ContainsFunc(info.WaitersInfo, func(w *WaiterInfo) bool { return w != nil && isOwn(w.ClientID, want) })
 }
 
 // isOwn reports whether a holder or waiter has the ClientID of the call.

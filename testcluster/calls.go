@@ -71,7 +71,7 @@ func (c inside) acquire(ctx context.Context, by backend.Caller, req *client.Acqu
 	})
 	result = cmp.Or(result, &client.AcquireResult{})
 	result.Error = c.detailOf(result.Error, err)
-	c.here(result.Lock)
+	convertLock(result.Lock, c.machine.warp.Here)
 	return result, err
 }
 
@@ -107,7 +107,7 @@ func (c inside) Renew(ctx context.Context, req *client.RenewRequest) (*client.Re
 	result, err := send(ctx, c.Client, call, same(client.Client.Renew, req))
 	result = cmp.Or(result, &client.RenewResult{})
 	result.Error = c.detailOf(result.Error, err)
-	c.here(result.Lock)
+	convertLock(result.Lock, c.machine.warp.Here)
 	return result, err
 }
 
@@ -133,9 +133,7 @@ func (c inside) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (
 
 func (c inside) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	info, err := send(ctx, c.Client, retry.Call{Op: "GetLockInfo"}, same(client.Client.GetLockInfo, req))
-	if info != nil {
-		c.hereInfo(info)
-	}
+	convertInfo(info, c.machine.warp.Here)
 	return info, err
 }
 
@@ -154,7 +152,7 @@ func (c inside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 	})
 	result = cmp.Or(result, &client.GetLocksResult{})
 	for _, info := range result.Locks {
-		c.hereInfo(info)
+		convertInfo(info, c.machine.warp.Here)
 	}
 	return result, err
 }

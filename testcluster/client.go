@@ -87,26 +87,6 @@ func (c *Client) Clock() clock.Clock { return c.machine.warp.Clock() }
 // other clients.
 func (c *Client) Logger() *slog.Logger { return c.logger }
 
-// here lets a grant end by the client's clock.
-func (c *Client) here(lock *client.Lock) {
-	if lock != nil {
-		lock.ExpiresAt = c.machine.warp.Here(lock.ExpiresAt)
-	}
-}
-
-// hereInfo is here for a lock that was looked at.
-func (c *Client) hereInfo(info *client.LockInfo) {
-	if !info.ExpiresAt.IsZero() {
-		info.ExpiresAt = c.machine.warp.Here(info.ExpiresAt)
-	}
-	for _, w := range info.WaitersInfo {
-		w.TimeoutAt = c.machine.warp.Here(w.TimeoutAt)
-	}
-	for _, h := range info.Holders {
-		h.ExpiresAt = c.machine.warp.Here(h.ExpiresAt)
-	}
-}
-
 // errAllDown is what calls return when every member is crashed.
 var errAllDown = errors.New("testcluster: all members are down, or have failed")
 

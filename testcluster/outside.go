@@ -25,37 +25,33 @@ func as(by backend.Caller, cl client.Client) client.Client {
 	return cl
 }
 
-// instant is one of the member's clock, which may stand still when an answer comes
-// that is older.
-func (o outside) instant(t *time.Time) {
-	if !t.IsZero() {
-		*t = o.warp.There(*t)
+// convertLock lets a grant end by another clock. l may be nil.
+func convertLock(l *client.Lock, convert func(time.Time) time.Time) {
+	if l != nil && !l.ExpiresAt.IsZero() {
+		l.ExpiresAt = convert(l.ExpiresAt)
 	}
 }
 
-func (o outside) lock(l *client.Lock) {
-	if l != nil {
-		o.instant(&l.ExpiresAt)
-	}
-}
-
-func (o outside) info(info *client.LockInfo) {
+// convertInfo is convertLock for a lock that was looked at. A free one has no ends.
+func convertInfo(info *client.LockInfo, convert func(time.Time) time.Time) {
 	if info == nil {
 		return
 	}
-	o.instant(&info.ExpiresAt)
+	if !info.ExpiresAt.IsZero() {
+		info.ExpiresAt = convert(info.ExpiresAt)
+	}
 	for _, w := range info.WaitersInfo {
-		o.instant(&w.TimeoutAt)
+		w.TimeoutAt = convert(w.TimeoutAt)
 	}
 	for _, h := range info.Holders {
-		o.instant(&h.ExpiresAt)
+		h.ExpiresAt = convert(h.ExpiresAt)
 	}
 }
 
 func (o outside) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	result, err := o.Client.Acquire(ctx, req)
 	if result != nil {
-		o.lock(result.Lock)
+		convertLock(result.Lock, o.warp.There)
 	}
 	return result, err
 }
@@ -63,14 +59,14 @@ func (o outside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 func (o outside) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	result, err := o.Client.Renew(ctx, req)
 	if result != nil {
-		o.lock(result.Lock)
+		convertLock(result.Lock, o.warp.There)
 	}
 	return result, err
 }
 
 func (o outside) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	info, err := o.Client.GetLockInfo(ctx, req)
-	o.info(info)
+	convertInfo(info, o.warp.There)
 	return info, err
 }
 
@@ -78,7 +74,7 @@ func (o outside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cl
 	result, err := o.Client.GetLocks(ctx, withInstants(req, o.warp.Here))
 	if result != nil {
 		for _, info := range result.Locks {
-			o.info(info)
+			convertInfo(info, o.warp.There)
 		}
 	}
 	return result, err

@@ -71,7 +71,7 @@ func (t *transport[T]) try(ctx context.Context) (*failure.Failure, retry.Advice)
 		t.last = carry(ctx, c, func(ctx context.Context) (*T, error) { return t.attempt(ctx, local, call) })
 	}
 	if t.last.lost != nil {
-		return t.interrupted(t.last.lost.failure(ctx)), retry.ByPolicy
+		return t.interrupted(t.last.lost), retry.ByPolicy
 	}
 	if t.last.err == nil {
 		return nil, retry.Never
@@ -98,25 +98,16 @@ func unreachable(why error) *failure.Failure {
 	return &failure.Failure{Code: pb.ErrorCode_UNAVAILABLE, Outcome: failure.OutcomeNotProposed, Err: fmt.Errorf("%w: %w", client.ErrUnavailable, why)}
 }
 
-func (l *lost) failure(ctx context.Context) *failure.Failure {
-	outcome := failure.OutcomeNotProposed
-	if l.sent {
-		outcome = failure.OutcomeUnknown
-	}
-	return failure.EndedBy(ctx.Err(), outcome).Because(l.why)
-}
-
-// lost is how a line failed an attempt.
-type lost struct {
-	sent bool // the member may have received it
-	why  string
+// lost is the failure of an attempt that the line has not carried, or not brought back.
+func lost(ctx context.Context, outcome failure.Outcome, why string) *failure.Failure {
+	return failure.EndedBy(ctx.Err(), outcome).Because(why)
 }
 
 // answer is what an attempt came back with.
 type answer[T any] struct {
 	result T
 	err    error
-	lost   *lost // nil if it came back
+	lost   *failure.Failure // nil if it came back
 }
 
 // carry makes one attempt over the machine's line. What a member does with it goes
@@ -149,7 +140,7 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 		case a := <-answered:
 			c.machine.stand()
 			if c.machine.dropsAnswers() {
-				return answer[T]{lost: &lost{sent: true, why: "the connection broke before the answer"}}
+				return answer[T]{lost: lost(ctx, failure.OutcomeUnknown, "the connection broke before the answer")}
 			}
 			return a
 		case <-l.dead:
@@ -165,7 +156,7 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 }
 
 // connect waits for a line that is not known to be broken.
-func (c *Client) connect(ctx context.Context) (*line, *lost) {
+func (c *Client) connect(ctx context.Context) (*line, *failure.Failure) {
 	l, mended := c.machine.way()
 	if mended == nil {
 		return l, nil
@@ -177,20 +168,20 @@ func (c *Client) connect(ctx context.Context) (*line, *lost) {
 		case <-mended:
 			l, mended = c.machine.way()
 		case <-ctx.Done():
-			return nil, &lost{why: "no member could be reached"}
+			return nil, lost(ctx, failure.OutcomeNotProposed, "no member could be reached")
 		case <-limit.C:
-			return nil, &lost{why: fmt.Sprintf("no member could be reached within %v", dialTimeout)}
+			return nil, lost(ctx, failure.OutcomeNotProposed, fmt.Sprintf("no member could be reached within %v", dialTimeout))
 		}
 	}
 	return l, nil
 }
 
 // hears waits, over a line that is cut, for an answer that does not come.
-func (c *Client) hears(ctx context.Context, l *line) *lost {
+func (c *Client) hears(ctx context.Context, l *line) *failure.Failure {
 	select {
 	case <-l.broken:
 	case <-ctx.Done():
 	}
 	c.machine.stand()
-	return &lost{sent: true, why: "the connection broke"}
+	return lost(ctx, failure.OutcomeUnknown, "the connection broke")
 }

@@ -28,10 +28,3 @@ func (k *Keyed[K, V]) Enter(key K, create func() V) (_ V, leave func()) {
 		}
 	}
 }
-
-// Len is the number of keys.
-func (k *Keyed[K, V]) Len() int {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return len(k.values)
-}

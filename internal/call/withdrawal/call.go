@@ -35,11 +35,9 @@ func (t *Tracker) Start(c *Call) bool {
 		c.Asker = 0
 		return true
 	}
-	if !t.begin(c.Key) {
-		return false
-	}
-	c.Asker, c.Outcome = t.askerFor(c), Unsure // it stays if an interceptor panics, perhaps after the grant
-	return true
+	asker := t.begin(c.Key)
+	c.Asker, c.Outcome = c.asker(asker), Unsure // it stays if an interceptor panics, perhaps after the grant
+	return asker != 0
 }
 
 // Fail sets the outcome of a call without a grant. One that only ran out of attempts or time

@@ -51,7 +51,7 @@ func (t *Tracker) forgetOlder() {
 		t.asker = 0
 	}
 	for key := range t.older.tokens {
-		if o, ok := t.calls[key]; ok {
+		if o, ok := t.calls[key]; ok && o.running > 0 {
 			o.asker = t.newestAsker()
 			t.calls[key] = o
 		}

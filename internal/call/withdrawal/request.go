@@ -109,7 +109,7 @@ func (s sender) isClosed() bool { return s.retains() && s.tracker.Client.IsClose
 func (s sender) withdraw(hadAsker bool) {
 	t := s.tracker
 	start := func() { t.Withdraw(s.caller, s.key, 0) }
-	if !t.follow(s.key, start, hadAsker) && t.begin(s.key) && t.end(s.key, givenUp) {
+	if !t.follow(s.key, start, hadAsker) && t.begin(s.key) != 0 && t.end(s.key, givenUp) {
 		start()
 	}
 }

@@ -4,7 +4,7 @@
 // RequestID share both. So a client withdraws only when the last of these calls has
 // ended, and only if none of them was granted the lock. While it withdraws, it refuses
 // new calls with that RequestID. It also spares a grant that an earlier call has returned.
-// The lock table spares the grants of other clients: see askerOf.
+// The lock table spares the grants of other clients: see Call.asker.
 //
 //	call := withdrawal.Call{Key: key, Context: ctx}
 //	if !tracker.Start(&call) {
@@ -49,42 +49,37 @@ type Tracker struct {
 
 	mu          sync.Mutex
 	calls       map[Key]overlap
-	withdrawals map[Key]underWay
+	withdrawals int // those of calls that are being withdrawn
 
 	newer, older grants // when newer is full, it replaces older
 	asker        uint64 // 0 until it is needed
 }
 
-// overlap is the calls of one key since none of them was running.
+// overlap is the calls of one key since none of them was running, and then their withdrawal.
 type overlap struct {
-	running int
+	running int     // 0 during the withdrawal
 	outcome Outcome // the greatest of those that have ended
 	asker   uint64  // the Tracker's may change before the withdrawal
+	next    func()  // starts another withdrawal of the key, or is nil
 }
 
-// underWay is a withdrawal that has begun.
-type underWay struct {
-	asker uint64
-	next  func() // starts another withdrawal of the key, or is nil
-}
-
-// begin counts a call in. It returns false while the key is being withdrawn: the
-// caller must refuse the call then, and must not call end.
-func (t *Tracker) begin(key Key) bool {
+// begin counts a call in, and returns the asker of its key. That is 0 while the key is being
+// withdrawn: the caller must refuse the call then, and must not call end.
+func (t *Tracker) begin(key Key) (asker uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if _, underWay := t.withdrawals[key]; underWay {
-		return false
-	}
 	if t.calls == nil {
-		t.calls, t.withdrawals = map[Key]overlap{}, map[Key]underWay{}
+		t.calls = map[Key]overlap{}
 	}
-	o := t.calls[key]
-	if o.running++; o.running == 1 {
+	o, known := t.calls[key]
+	if !known {
 		o.asker = t.newestAsker()
+	} else if o.running == 0 {
+		return 0
 	}
+	o.running++
 	t.calls[key] = o
-	return true
+	return o.asker
 }
 
 // end counts a call out. If it returns true, the caller must withdraw the key, and
@@ -99,27 +94,29 @@ func (t *Tracker) end(key Key, outcome Outcome) (withdraw bool) {
 		t.calls[key] = o
 		return false
 	}
-	delete(t.calls, key)
 	if o.outcome != Cancelled && o.outcome != givenUp {
+		delete(t.calls, key)
 		return false
 	}
 	if o.outcome == givenUp {
 		o.asker = 0
 	}
-	t.withdrawals[key] = underWay{asker: o.asker}
+	t.calls[key] = o
+	t.withdrawals++
 	return true
 }
 
 // Done says that the withdrawal of a key has ended, or was given up.
 func (t *Tracker) Done(key Key) {
 	t.mu.Lock()
-	next := t.withdrawals[key].next
+	next := t.calls[key].next
 	if next == nil {
-		delete(t.withdrawals, key)
+		delete(t.calls, key)
+		t.withdrawals--
 		t.mu.Unlock()
 		return
 	}
-	t.withdrawals[key] = underWay{}
+	t.calls[key] = overlap{}
 	t.mu.Unlock()
 	next()
 }
@@ -129,12 +126,12 @@ func (t *Tracker) Done(key Key) {
 func (t *Tracker) follow(key Key, next func(), nextHasAsker bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	w, ok := t.withdrawals[key]
-	if !ok || w.asker == 0 && !nextHasAsker {
+	w, ok := t.calls[key]
+	if !ok || w.running > 0 || w.asker == 0 && !nextHasAsker {
 		return false
 	}
 	w.next = next
-	t.withdrawals[key] = w
+	t.calls[key] = w
 	return true
 }
 
@@ -142,5 +139,5 @@ func (t *Tracker) follow(key Key, next func(), nextHasAsker bool) bool {
 func (t *Tracker) Withdrawals() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.withdrawals)
+	return t.withdrawals
 }

@@ -1,6 +1,7 @@
 package withdrawal
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"testing"
@@ -28,7 +29,7 @@ func TestOnlyTheLastCallWithdraws(t *testing.T) {
 				t.Errorf("%v: call %d withdraws: %t, want %t", c.ends, i, got, want)
 			}
 		}
-		if len(tracker.calls) != 0 {
+		if len(tracker.calls) != tracker.Withdrawals() {
 			t.Errorf("%v: the calls are not forgotten", c.ends)
 		}
 	}
@@ -39,11 +40,11 @@ func TestKeyIsRefusedWhileItIsWithdrawn(t *testing.T) {
 	key := Key{"lock", "client", "request"}
 	tracker.begin(key)
 	tracker.end(key, Cancelled)
-	if tracker.begin(key) || !tracker.begin(Key{"lock", "client", "other"}) {
+	if tracker.begin(key) != 0 || tracker.begin(Key{"lock", "client", "other"}) == 0 {
 		t.Error("the withdrawal must refuse its own key, and no other")
 	}
 	tracker.Done(key)
-	if !tracker.begin(key) || tracker.Withdrawals() != 0 {
+	if tracker.begin(key) == 0 || tracker.Withdrawals() != 0 {
 		t.Error("the withdrawal is not forgotten")
 	}
 }
@@ -107,3 +108,6 @@ func TestWithdrawalOfAGivenUpRequestHasNoAsker(t *testing.T) {
 		t.Errorf("the withdrawals have the askers %v, want [0]", askers)
 	}
 }
+
+// askerOf is the number of the next call or withdrawal of a key.
+func (t *Tracker) askerOf(key Key) uint64 { return cmp.Or(t.calls[key].asker, t.newestAsker()) }

@@ -145,7 +145,7 @@ func watch(work context.Context, cancel context.CancelCauseFunc, handle LockHand
 // afterWork ends something that a lock needed, in a time that is not bounded by
 // the context of the work, which may be over.
 func afterWork(ctx context.Context, c clock.Clock, end func(context.Context) error) error {
-	ctx, cancel := c.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
+	ctx, cancel := c.Detach(ctx, releaseLimit)
 	defer cancel()
 	return end(ctx)
 }

@@ -3,6 +3,7 @@ package clock
 import (
 	"container/heap"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,7 +24,8 @@ const (
 // Nothing starts late. An alarm starts at its time. A job does, too, unless many jobs wait.
 // Then they start a little early, in batches, so that their calls share messages.
 type Agenda struct {
-	clock Clock
+	clock   Clock
+	timeout atomic.Pointer[timeout] // the latest; see Clock.Detach
 
 	mu struct {
 		sync.Mutex

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -25,13 +24,7 @@ func (t *turn) runAtCommit(ctx context.Context, s system, builds string) error {
 			return err
 		}
 	}
-	child := job{System: s.name, Turn: t}.command(ctx, program)
-	child.Cancel = func() error { return child.Process.Signal(os.Interrupt) } // it removes its data
-	out, err := child.Output()
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(out, t)
+	return t.runInChild(ctx, s, program)
 }
 
 // build compiles this program, with today's dependencies, against raftlock as of a commit.

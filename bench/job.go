@@ -46,3 +46,14 @@ func runJob(ctx context.Context, text string) error {
 	}
 	return json.NewEncoder(os.Stdout).Encode(j.Turn)
 }
+
+// runInChild is run in a new process, so that no system inherits the heap or the threads of another.
+func (t *turn) runInChild(ctx context.Context, s system, program string) error {
+	child := job{System: s.name, Turn: t}.command(ctx, program)
+	child.Cancel = func() error { return child.Process.Signal(os.Interrupt) } // it removes its data
+	out, err := child.Output()
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(out, t)
+}

@@ -46,7 +46,7 @@ func run(ctx context.Context) (err error) {
 	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; it must be on a real disk")
 	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has reference/benchmarks.md and pictures/")
 	flag.StringVar(&p.profiles, "profiles", "", "write a CPU profile of each measurement into this `directory`")
-	profile := flag.String("cpuprofile", "", "write a CPU profile of the whole run to this `file`")
+	flag.StringVar(&p.cpuProfile, "cpuprofile", "", "run all systems in one process, and write its CPU profile to this `file`")
 	flag.Parse()
 
 	if p.rounds < 1 || p.duration <= 0 || p.refusers < 0 || flag.NArg() > 0 {
@@ -62,7 +62,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	var r *report
-	if err := profiled(*profile, func() (err error) { r, err = p.run(ctx); return err }); err != nil {
+	if err := profiled(p.cpuProfile, func() (err error) { r, err = p.run(ctx); return err }); err != nil {
 		return err
 	}
 	if p.only != nil { // too few figures for the documentation

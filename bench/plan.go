@@ -11,14 +11,15 @@ import (
 
 // plan says what a run measures.
 type plan struct {
-	systems  []system
-	only     []target // if set, nothing else is measured
-	workers  []int    // ascending
-	refusers int
-	rounds   int
-	duration time.Duration
-	dir      string
-	profiles string // a directory, or empty
+	systems    []system
+	only       []target // if set, nothing else is measured
+	workers    []int    // ascending
+	refusers   int
+	rounds     int
+	duration   time.Duration
+	dir        string
+	profiles   string // a directory, or empty
+	cpuProfile string // a file, or empty
 }
 
 // loads returns the columns of the tables.
@@ -50,12 +51,7 @@ func (p plan) run(ctx context.Context) (*report, error) {
 				continue
 			}
 			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", round+1, p.rounds, s.label)
-			if s.commit != "" {
-				err = t.runAtCommit(ctx, s, builds)
-			} else {
-				err = t.run(ctx, s)
-			}
-			if err != nil {
+			if err := p.runTurn(ctx, t, s, builds); err != nil {
 				return nil, fmt.Errorf("%s: %w", s.label, err)
 			}
 			for _, m := range t.Measurements {
@@ -65,6 +61,20 @@ func (p plan) run(ctx context.Context) (*report, error) {
 		}
 	}
 	return r, nil
+}
+
+func (p plan) runTurn(ctx context.Context, t *turn, s system, builds string) error {
+	switch {
+	case s.commit != "":
+		return t.runAtCommit(ctx, s, builds)
+	case p.cpuProfile != "":
+		return t.run(ctx, s)
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	return t.runInChild(ctx, s, self)
 }
 
 // turn says what a system does in a round. Most of the time goes to the targets.

@@ -3,6 +3,7 @@ package client
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/metrics"
@@ -12,11 +13,10 @@ import (
 type counters struct {
 	mu struct {
 		sync.Mutex
-		operations  map[string]*operation
-		redirects   uint64
-		connections int
-		locksLost   uint64
+		operations map[string]*operation
 	}
+	redirects, locksLost atomic.Uint64
+	connections          atomic.Int64
 }
 
 var _ Metrics = (*counters)(nil)
@@ -89,17 +89,10 @@ func (c *counters) ObserveLatency(name string, d time.Duration) {
 	c.count(name, func(o *operation) { o.observe(d) })
 }
 
-func (c *counters) IncrLeaderRedirect() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.redirects++
-}
-
-func (c *counters) SetConnectionCount(count int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.connections = count
-}
+func (c *counters) IncrLeaderRedirect()            { c.redirects.Add(1) }
+func (c *counters) GetLeaderRedirectCount() uint64 { return c.redirects.Load() }
+func (c *counters) SetConnectionCount(count int)   { c.connections.Store(int64(count)) }
+func (c *counters) GetConnectionCount() int        { return int(c.connections.Load()) }
 
 func (c *counters) GetRequestCount(name string) uint64 { return c.get(name).Requests }
 func (c *counters) GetSuccessCount(name string) uint64 { return c.get(name).Successes }
@@ -127,23 +120,13 @@ func (c *counters) GetAverageLatency(name string) time.Duration {
 
 func (c *counters) GetMaxLatency(name string) time.Duration { return c.get(name).MaxLatency }
 
-func (c *counters) GetLeaderRedirectCount() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.redirects
-}
-
-func (c *counters) GetConnectionCount() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.connections
-}
-
 func (c *counters) Reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.mu.operations)
-	c.mu.redirects, c.mu.connections, c.mu.locksLost = 0, 0, 0
+	c.redirects.Store(0)
+	c.connections.Store(0)
+	c.locksLost.Store(0)
 }
 
 func (c *counters) Snapshot() MetricsSnapshot {
@@ -151,8 +134,8 @@ func (c *counters) Snapshot() MetricsSnapshot {
 	defer c.mu.Unlock()
 	s := MetricsSnapshot{
 		Operations:      make(map[string]OperationMetrics, len(c.mu.operations)),
-		LeaderRedirects: c.mu.redirects,
-		Connections:     c.mu.connections,
+		LeaderRedirects: c.redirects.Load(),
+		Connections:     c.GetConnectionCount(),
 	}
 	for name, o := range c.mu.operations {
 		s.Operations[name] = o.OperationMetrics
@@ -160,18 +143,12 @@ func (c *counters) Snapshot() MetricsSnapshot {
 	return s
 }
 
-func (c *counters) lockLost() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.locksLost++
-}
-
 // Measured implements metrics.ClientSource. The interface Metrics cannot get new
 // methods: users have mocks of it.
 func (c *counters) Measured() metrics.Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := metrics.Client{LocksLost: c.mu.locksLost, Calls: make(map[string]metrics.Histogram, len(c.mu.operations))}
+	m := metrics.Client{LocksLost: c.locksLost.Load(), Calls: make(map[string]metrics.Histogram, len(c.mu.operations))}
 	for name, o := range c.mu.operations {
 		m.Calls[name] = o.durations
 	}

@@ -81,6 +81,6 @@ func (c *remote) GetMetrics() Metrics {
 // CountLostLock implements metrics.LossCounter.
 func (c *remote) CountLostLock() {
 	if c.metrics != nil {
-		c.metrics.lockLost()
+		c.metrics.locksLost.Add(1)
 	}
 }

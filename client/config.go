@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -126,21 +127,13 @@ type KeepAliveConfig struct {
 // withDefaults fills in what the configuration leaves open.
 func (c Config) withDefaults() Config {
 	defaults := DefaultClientConfig()
-	if c.DialTimeout == 0 {
-		c.DialTimeout = defaults.DialTimeout
-	}
-	if c.RequestTimeout == 0 {
-		c.RequestTimeout = defaults.RequestTimeout
-	}
-	if c.KeepAlive == (KeepAliveConfig{}) {
-		c.KeepAlive = defaults.KeepAlive
-	}
+	c.DialTimeout = cmp.Or(c.DialTimeout, defaults.DialTimeout)
+	c.RequestTimeout = cmp.Or(c.RequestTimeout, defaults.RequestTimeout)
+	c.KeepAlive = cmp.Or(c.KeepAlive, defaults.KeepAlive)
 	if c.RetryPolicy.isZero() {
 		c.RetryPolicy = defaults.RetryPolicy
 	}
-	if c.MaxMessageSize == 0 {
-		c.MaxMessageSize = defaults.MaxMessageSize
-	}
+	c.MaxMessageSize = cmp.Or(c.MaxMessageSize, defaults.MaxMessageSize)
 	return c
 }
 

@@ -40,11 +40,7 @@ func Dial(cfg Config) (Client, error) {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
 	cfg = cfg.withDefaults()
-	if cfg.usesStream() {
-		cfg.Stream = StreamOn
-	} else {
-		cfg.Stream = StreamOff
-	}
+	stream := cfg.usesStream()
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	cfg.DialOptions = slices.Clone(cfg.DialOptions)
 	if cfg.TLSFiles != (TLSFiles{}) {
@@ -55,7 +51,7 @@ func Dial(cfg Config) (Client, error) {
 		cfg.DialOptions = slices.Insert(cfg.DialOptions, 0, grpc.WithTransportCredentials(source.Credentials(nil)))
 	}
 
-	c, err := newRemote(cfg)
+	c, err := newRemote(cfg, stream)
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}

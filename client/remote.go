@@ -24,13 +24,13 @@ type remote struct {
 	metrics        *counters // nil when off
 }
 
-func newRemote(cfg Config) (*remote, error) {
+func newRemote(cfg Config, stream bool) (*remote, error) {
 	c := &remote{logger: cfg.Logger, requestTimeout: cfg.RequestTimeout}
 	network := grpcclient.Config{
 		Endpoints: cfg.Endpoints, DialTimeout: cfg.DialTimeout, RequestTimeout: cfg.RequestTimeout,
 		KeepAlive:      keepalive.ClientParameters{Time: cfg.KeepAlive.Time, Timeout: cfg.KeepAlive.Timeout, PermitWithoutStream: cfg.KeepAlive.PermitWithoutStream},
 		MaxMessageSize: cfg.MaxMessageSize, TLS: cfg.TLS, DialOptions: cfg.DialOptions, NoLookup: cfg.NoLookup,
-		Stream: cfg.Stream == StreamOn, ReasonOf: publicErrors.ReasonOf,
+		Stream: stream, ReasonOf: publicErrors.ReasonOf,
 	}
 	if cfg.EnableMetrics {
 		c.metrics = newCounters()

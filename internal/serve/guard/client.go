@@ -277,15 +277,8 @@ func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req 
 	if !seesAll(rights) {
 		view.Lock = func(id string) bool { return rights.Allow(access.Look, id) }
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := chans.Until(ctx, rights.Changed)
 	defer cancel()
-	go func() {
-		select {
-		case <-rights.Changed:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	result, err := g.locks.GetLocks(ctx, backend.Caller{Source: withdrawal.Remote, View: view}, req)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package lockservice
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -33,14 +35,9 @@ func (s *Service) look(ctx context.Context) *client.HealthStatus {
 	ctx, cancel := s.clock.WithTimeout(ctx, healthPatience)
 	defer cancel()
 	found, err := s.cfg.Backend.Health(ctx, &client.HealthRequest{})
-	if found == nil {
-		found = &client.HealthStatus{Status: client.HealthStatusNotServing}
-	}
-	if err != nil && found.Status != client.HealthStatusNotServing {
-		found.Status = client.HealthStatusNotServing
-	}
-	if err != nil && found.Message == "" {
-		found.Message = err.Error()
+	found = cmp.Or(found, &client.HealthStatus{Status: client.HealthStatusNotServing})
+	if err != nil {
+		found.Status, found.Message = client.HealthStatusNotServing, cmp.Or(found.Message, err.Error())
 	}
 	if found.LastHealthCheckAt.IsZero() {
 		found.LastHealthCheckAt = s.clock.Now()
@@ -82,16 +79,8 @@ func (s *Service) HealthHandler() http.Handler {
 // on connections bounds the probes that wait for a busy member. The context of r would not do:
 // net/http also cancels it for a probe that has only closed its sending half.
 func whileConnected(r *http.Request) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
-	local, _ := ctx.Value(http.LocalAddrContextKey).(net.Addr)
-	go func() {
-		select {
-		case <-connlimit.GoneAt(local):
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
+	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return chans.Until(context.WithoutCancel(r.Context()), connlimit.GoneAt(local))
 }
 
 // healthService is grpc.health.v1 as the member really is: nothing keeps a
@@ -198,7 +187,7 @@ func (w *healthWatch) see(ctx context.Context, h healthService) {
 	now := h.serving(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if ctx.Err() != nil || now == w.mu.status { // who has gone has seen nothing
+	if ctx.Err() != nil || now == w.mu.status { // a cancelled check says nothing
 		return
 	}
 	close(w.mu.changed)
@@ -212,20 +201,10 @@ func (w *healthWatch) see(ctx context.Context, h healthService) {
 // a change from others, by ending its watchers one after the other.
 func (w *healthWatch) stand(ctx context.Context, h healthService, changed <-chan struct{}) {
 	clock := h.service.clock
-	timer := clock.NewTimer(max(0, w.due.Sub(clock.Now())))
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-			w.see(h.service.leaving, h)
-			w.due = clock.Now().Add(healthInterval)
-			timer.Reset(healthInterval)
-		case <-changed:
-			return
-		case <-h.service.leaving.Done():
-			return
-		case <-ctx.Done():
-			return
-		}
+	ctx, stop := chans.Until(ctx, h.service.leaving.Done())
+	defer stop()
+	for clock.SleepUnless(ctx, w.due.Sub(clock.Now()), changed) && !chans.IsClosed(changed) {
+		w.see(h.service.leaving, h)
+		w.due = clock.Now().Add(healthInterval)
 	}
 }

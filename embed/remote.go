@@ -18,6 +18,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
@@ -217,7 +218,7 @@ func (r *remote) warn(missing []string) {
 	}
 }
 
-func (r *remote) Client() client.Client  { return sharedClient{r.locks, r.log} }
+func (r *remote) Client() client.Client  { return instance.Shared(r.locks, r.log) }
 func (r *remote) Ready() <-chan struct{} { return r.ready }
 func (r *remote) Done() <-chan struct{}  { return r.done }
 func (r *remote) Err() error             { return nil }
@@ -230,17 +231,6 @@ func (r *remote) Close() error {
 	r.running.Wait()
 	return err
 }
-
-// sharedClient is what all callers of Member.Client get. Only Member.Close closes it.
-type sharedClient struct {
-	client.Client
-	log *slog.Logger
-}
-
-func (sharedClient) Close() error { return nil }
-
-// Logger is for client.Lead.
-func (c sharedClient) Logger() *slog.Logger { return c.log }
 
 // probed is a backend whose health probes share their calls.
 type probed struct {

@@ -175,7 +175,9 @@ type address string
 func (address) Network() string  { return "tunnel" }
 func (a address) String() string { return string(a) }
 
-// sharedClient is closed only with its instance.
+// Shared is the client for all callers of an instance. Its Close does nothing.
+func Shared(locks client.Client, log *slog.Logger) client.Client { return sharedClient{locks, log} }
+
 type sharedClient struct {
 	client.Client
 	log *slog.Logger

@@ -25,7 +25,6 @@ import (
 // same identity, as the retry policy says.
 type Backend struct {
 	member *Member
-	closed atomic.Bool
 	policy atomic.Pointer[retry.Policy]
 
 	open    context.Context // ends with Close
@@ -41,7 +40,6 @@ func newBackend(m *Member) *Backend {
 
 // Close closes this client only.
 func (c *Backend) Close() error {
-	c.closed.Store(true)
 	c.endOpen()
 	return nil
 }
@@ -77,7 +75,7 @@ func (c *Backend) GetMetrics() client.Metrics { return nil }
 
 // IsConnected reports whether this member runs and knows a leader.
 func (c *Backend) IsConnected() bool {
-	return !c.closed.Load() && c.member.loop.Leader().Lead != 0
+	return c.open.Err() == nil && c.member.loop.Leader().Lead != 0
 }
 
 // GetLeaderAddress returns the client address of the leader, "" if unknown.

@@ -19,7 +19,7 @@ type reading struct {
 // read makes a linearizable read, which may be repeated until the request timeout ends. After a
 // suspend it begins anew, but only once: many suspends must not starve it.
 func (c *Backend) read(ctx context.Context, identity, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep reading, _ error) {
-	if c.closed.Load() {
+	if c.open.Err() != nil {
 		return rep, ErrorOf(op, failure.ClientClosed, nil)
 	}
 	m := c.member

@@ -43,7 +43,7 @@ func (c *Backend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
-	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
+	if why := c.member.loop.WhyNotRunning(); why != "" && c.open.Err() == nil {
 		return &client.ClusterStatus{
 			RaftStatus: &client.RaftStatus{NodeID: c.member.cfg.Name}, LockStats: &client.LockManagerStats{}, Health: c.member.notStarted(why),
 		}, nil
@@ -79,7 +79,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
 	var health *client.HealthStatus
-	if why := c.member.loop.WhyNotRunning(); why != "" && !c.closed.Load() {
+	if why := c.member.loop.WhyNotRunning(); why != "" && c.open.Err() == nil {
 		health = c.member.notStarted(why)
 	} else if seen, err := lookFor(ctx, c, op, c.member.health); err == nil {
 		health = seen
@@ -97,7 +97,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 // must not read the caller's request.
 func lookFor[T any](ctx context.Context, c *Backend, op string, see func(*replica.Replica) T) (T, error) {
 	var none T
-	if c.closed.Load() {
+	if c.open.Err() != nil {
 		return none, ErrorOf(op, failure.ClientClosed, nil)
 	}
 	if f, err := c.member.loop.AwaitRunning(ctx); f != nil {

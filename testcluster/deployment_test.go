@@ -66,7 +66,7 @@ func TestLongReplacementsLeaveNothingBehind(t *testing.T) {
 		early, late := after(100), after(900)
 		t.Logf("bytes after 100: %v; after 1000: %v", early, late)
 		for what, size := range late {
-			if size > early[what]*5/4 {
+			if size > early[what]*11/10 {
 				t.Errorf("the %s has grown", what)
 			}
 		}

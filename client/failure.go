@@ -95,7 +95,11 @@ func stillUnknown(err error) error {
 	if !ok || outcomeOf(e) != failure.OutcomeNotProposed {
 		return err
 	}
-	return publicErrors.Of(e.Op, failure.FromError(e.Code, e.Details, e.Err).StillUnknown())
+	f := failure.FromError(e.Code, e.Details, e.Err)
+	if errors.Is(e, ErrLeaderUnavailable) { // under any code, it says that nothing was proposed; only its text may stay
+		f.Err, f.Reason, f.Cause = nil, reasonOf(e), failure.ContextErrorIn(e)
+	}
+	return publicErrors.Of(e.Op, f.StillUnknown())
 }
 
 // isRefusal reports whether a Renew or Release was refused because the grant

@@ -54,7 +54,7 @@ func DoWithLock(
 	if err != nil {
 		return err
 	}
-	defer func() { _ = afterWork(ctx, clock.Of(client), handle.Close) }()
+	defer func() { _ = afterWork(ctx, client, handle.Close) }()
 	if err := handle.Acquire(ctx, ttl, false); err != nil {
 		return err
 	}
@@ -93,8 +93,7 @@ func RunWithLock(
 	if h, ok := handle.(*lockHandle); ok {
 		h.underWork = true
 	}
-	own := clock.Of(client)
-	defer func() { _ = afterWork(ctx, own, handle.Close) }()
+	defer func() { _ = afterWork(ctx, client, handle.Close) }()
 	renewer, err := NewAutoRenewerFunc(handle, interval, ttl) // before the lock is taken: it refuses bad arguments
 	if err != nil {
 		return err
@@ -105,7 +104,7 @@ func RunWithLock(
 	work, cancel := context.WithCancelCause(ctx)
 	defer cancel(errReleased)
 	renewer.Start(context.WithoutCancel(ctx)) // the lock is kept until fn has returned
-	defer func() { _ = afterWork(ctx, own, renewer.Stop) }()
+	defer func() { _ = afterWork(ctx, client, renewer.Stop) }()
 	go watch(work, cancel, handle, renewer)
 	err = fn(heldContext(ctx, work, cancel, handle))
 	return withLoss(err, lossOf(ctx, work, handle, renewer.Err()))
@@ -144,8 +143,8 @@ func watch(work context.Context, cancel context.CancelCauseFunc, handle LockHand
 
 // afterWork ends something that a lock needed, in a time that is not bounded by
 // the context of the work, which may be over.
-func afterWork(ctx context.Context, c clock.Clock, end func(context.Context) error) error {
-	ctx, cancel := c.Detach(ctx, releaseLimit)
+func afterWork(ctx context.Context, c RaftLockClient, end func(context.Context) error) error {
+	ctx, cancel := clock.Of(c).Detach(ctx, releaseLimit) // not the holder's clock: a wrapper may wait for the end of ctx
 	defer cancel()
 	return end(ctx)
 }

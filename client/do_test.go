@@ -482,3 +482,24 @@ func TestWorkUnderAHandleWithoutAMargin(t *testing.T) {
 		})
 	}
 }
+
+// releaseSpy keeps the context of the last release.
+type releaseSpy struct {
+	client.Client
+	ctx context.Context
+}
+
+func (s *releaseSpy) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	s.ctx = ctx
+	return s.Client.Release(ctx, req)
+}
+
+func TestContextOfAWrappedReleaseEndsWithDo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		spy := &releaseSpy{Client: must[client.Client](t)(client.Dial(testcluster.New(t, 1, testcluster.WithGRPC()).ClientConfig()))}
+		defer spy.Close()
+		if err := client.Do(t.Context(), spy, "a", func(context.Context, int64) error { return nil }); err != nil || spy.ctx.Err() == nil {
+			t.Errorf("Do returns %v, and the context of its release has %v", err, spy.ctx.Err())
+		}
+	})
+}

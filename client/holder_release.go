@@ -21,7 +21,7 @@ import (
 func (l *holder) release(ctx context.Context) (err error) {
 	l.end(errReleased) // first: ctx may be that of the work, and end with the lease
 	if ctx.Err() != nil {
-		err = afterWork(ctx, l.clock, l.releaseOnce)
+		err = afterWork(ctx, l.client, l.releaseOnce)
 	} else {
 		err = l.releaseOnce(ctx)
 	}

@@ -109,7 +109,7 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = afterWork(ctx, j.clock, h.Release) }() // also when fn panics
+	defer func() { _ = afterWork(ctx, j.client, h.Release) }() // also when fn panics
 	start := j.clock.Mark()
 	if err := fn(&h.ctx, h.Token()); err != nil || h.Err() != nil {
 		return true, withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"

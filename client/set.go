@@ -141,7 +141,7 @@ func (s holderSet) startRelease(ctx context.Context) context.Context {
 	releasing, done := context.WithCancel(context.Background())
 	go func() {
 		defer done()
-		_ = afterWork(ctx, s[0].clock, s.release) // it goes on after a failure
+		_ = afterWork(ctx, s[0].client, s.release) // it goes on after a failure
 	}()
 	return releasing
 }

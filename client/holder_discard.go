@@ -66,8 +66,9 @@ func (r *repeatedRelease) end() {
 	l.mu.Lock()
 	l.mu.endDiscard()
 	l.mu.endDiscard = nil
+	spare := l.spare.Swap(nil)
 	l.mu.Unlock()
-	if spare := l.spare.Swap(nil); spare != nil {
+	if spare != nil {
 		spare.start(0)
 	}
 }

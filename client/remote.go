@@ -46,7 +46,7 @@ func newRemote(cfg Config, stream bool) (*remote, error) {
 
 // call makes a call and counts it, unless its request has a fault.
 func (c *remote) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (grpcclient.Timing, *failure.Failure) {
-	if fault != nil && !c.IsClosed() {
+	if fault != nil && (fault.Field == "" || !c.IsClosed()) { // see input.Present
 		return grpcclient.Timing{}, c.count(op, failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault))
 	}
 	if c.metrics == nil || op == "Renew" && callctx.OptionsOf(ctx).Only != nil { // a hedge is no call of its own

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 )
 
 // ErrMet refuses a founding for good.
@@ -79,7 +80,8 @@ func unanswered(answers []Answer) error {
 		if a.Err == nil {
 			continue
 		}
-		if kind := strings.ReplaceAll(a.Err.Error(), a.Address, ""); !slices.Contains(kinds, kind) {
+		words := strings.FieldsFunc(strings.ReplaceAll(a.Err.Error(), a.Address, ""), unicode.IsDigit) // local ports differ, too
+		if kind := strings.Join(words, ""); !slices.Contains(kinds, kind) {
 			kinds, texts = append(kinds, kind), append(texts, fmt.Sprintf("%s has not answered: %v", a.Address, a.Err))
 		}
 	}

@@ -41,10 +41,10 @@ func TestFoundingNeedsEveryRule(t *testing.T) {
 
 func TestObstacleNamesEachKindOfFailureOnce(t *testing.T) {
 	got := Founding(1, []Answer{
-		{Address: "a:1", Err: errors.New("dial a:1: refused")}, {Address: "b:1", Err: errors.New("dial b:1: refused")},
+		{Address: "a:1", Err: errors.New("read c:71->a:1: reset")}, {Address: "b:1", Err: errors.New("read c:82->b:1: reset")},
 		{Address: "c:1"}, {Address: "d:1", Err: errors.New("wrong secret")},
 	}).Obstacle
-	if want := "a:1 has not answered: dial a:1: refused; d:1 has not answered: wrong secret"; fmt.Sprint(got) != want {
+	if want := "a:1 has not answered: read c:71->a:1: reset; d:1 has not answered: wrong secret"; fmt.Sprint(got) != want {
 		t.Errorf("%v, want %q", got, want)
 	}
 }

@@ -67,7 +67,7 @@ func TestSecretSeparatesInstancesFromPrograms(t *testing.T) {
 	t.Parallel()
 	s, text := newSite(t, "n1", "n2"), secret.New()
 	s.adjust = func(cfg *embed.Config) {
-		cfg.Secret, cfg.ListenClient = text, "127.0.0.1:0"
+		cfg.Secret, cfg.ListenClient, cfg.TickInterval = text, "127.0.0.1:0", 0
 		cfg.Authorize = func(_ context.Context, call access.Call) (access.Rights, error) {
 			return access.Rights{Identity: call.Name(), Lock: []string{"invoices"}}, nil
 		}

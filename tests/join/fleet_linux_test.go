@@ -64,7 +64,7 @@ func runInstance() error {
 	}()
 	m, err := embed.Start(ctx, embed.Config{
 		Join: []string{os.Getenv("JOIN_NAME")}, Secret: os.Getenv("JOIN_SECRET"), DataDir: "locks", ListenPeer: os.Getenv("JOIN_LISTEN"),
-		VoterGrace: grace, Logger: slog.Default(),
+		VoterGrace: grace, LeaveTimeout: patience, Logger: slog.Default(),
 	})
 	if err != nil {
 		return err

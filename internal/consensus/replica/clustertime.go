@@ -27,7 +27,7 @@ import (
 //     longer, never shorter. Its callers hear "unknown" unless it is seen applied or overwritten.
 //  7. A member that was down or cut off lacks the quiet time. So the leader commits an entry
 //     when it hears that member again, when it has sent it a snapshot, and before a hand-over.
-//  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (client/lease.go),
+//  8. Clock rates differ by at most 500 ppm. A holder's margin covers that (lease.Margin),
 //     but only for what is left. So a new leader drops a thousandth of the time since the
 //     anchor: the old one may have told ends by a slower clock.
 //  9. Go's monotonic clock stops while a machine is suspended. A leader takes that as a

@@ -58,7 +58,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	s.registerLimits(cmd)
 	s.registerJoin(cmd)
 	f.BoolVar(&s.cfg.Insecure, "insecure", false, "allow connections from other machines without TLS and without a policy")
-	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca) or are on this machine")
+	f.BoolVar(&s.cfg.ServeMembers, "allow-member-changes", false, "let clients list and change the members (raftlock member); default: yes if clients show certificates (--client-ca or --secret-file) or are on this machine")
 	f.DurationVar(&s.cfg.TickInterval, "tick-interval", 0, "length of a tick; a longer one slows failover and needs longer TTLs; default: 50ms")
 	f.IntVar(&s.cfg.ElectionTicks, "election-ticks", 0, "`number` of ticks without a leader before an election begins; default: 10")
 	f.StringVar(&s.health, "listen-health", "", "`address` for HTTP health checks; it answers 200 or 503, and at /livez always 200")

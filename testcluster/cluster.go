@@ -217,7 +217,7 @@ func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.disk = m.mu.disk.Reopen()
-	m.mu.hold = newFaultyDisk(m.mu.disk, &m.faults, m.warp.Clock())
+	m.mu.hold = newFaultyDisk(m.mu.disk, &m.faults, newProcess(m.warp.Clock()))
 	m.mu.hold.rest = c.rest
 	m.mu.transport = c.network.Transport(m.addr)
 	if m.mu.initial == nil {
@@ -407,7 +407,7 @@ func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bo
 		c.checkEnd(m.name, node, m.mu.lost)
 		m.mu.removed = endedWith(node, raftlock.ErrRemoved)
 		m.mu.disk = take(m.mu.hold) // from now on the old member writes nothing
-		m.mu.hold.pull()            // and sends nothing
+		m.mu.hold.process.kill()    // and sends nothing
 	}
 	m.mu.Unlock()
 	if node == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
@@ -30,6 +31,9 @@ type DeploymentConfig struct {
 	// DNS lists an instance from ListAfter after its start, until UnlistAfter after its end.
 	// ListAfter breaks what AutoInit assumes.
 	ListAfter, UnlistAfter time.Duration
+	Limits                 raftlock.Limits
+	// Seed decides the jitter of DelayDisk.
+	Seed uint64
 }
 
 // Deployment is instances of a service that use embed.Config.Join, on disks and a network in memory.
@@ -64,6 +68,8 @@ type Instance struct {
 	disk      *instanceDisk
 	transport *memnet.Transport
 	locks     client.Client
+	warp      *clock.Warp
+	process   process
 }
 
 // Name is the name that the instance has chosen.
@@ -117,14 +123,14 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 func (d *Deployment) Instances() []*Instance { return slices.Clone(d.running) }
 
 // Start starts an instance with a new name, address and disk. It does not wait. zone may be empty.
-func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, newInstanceDisk()) }
+func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, d.newDisk()) }
 
 // Restart starts an instance that has ended at a new address, with its name and its disk.
 func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(), old.zone, old.disk) }
 
 // RestartEmpty is Restart with an empty disk.
 func (d *Deployment) RestartEmpty(old *Instance) *Instance {
-	return d.start(old.Name(), old.zone, newInstanceDisk())
+	return d.start(old.Name(), old.zone, d.newDisk())
 }
 
 func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
@@ -134,20 +140,22 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	d.started++
 	host := fmt.Sprintf("i%04d", d.started)
 	addr := host + ".invalid:7101"
-	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr)}
+	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr), warp: clock.NewWarp()}
+	i.process = newProcess(i.warp.Clock())
+	disk.process = i.process
 	d.mu.Lock()
 	d.listed[addr] = listing{from: time.Now().Add(d.cfg.ListAfter)}
 	d.mu.Unlock()
 	var err error
 	i.core, err = instance.Open(instance.Config{
-		Node: raftlock.Config{Name: name, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
+		Node: raftlock.Config{Name: name, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
-		Disk: disk, Transport: i.transport, Resolve: d.resolve,
+		Disk: disk, Transport: nic{i.transport, i.process}, Resolve: d.resolve,
 	})
 	if err != nil {
 		d.tb.Fatalf("testcluster: start an instance: %v", err)
 	}
-	i.locks = d.recorder.Client(i.core.Client(), host)
+	i.locks = d.recorder.Client(pausable{i.core.Client(), i.process}, host)
 	d.running = append(d.running, i)
 	return i
 }
@@ -186,22 +194,35 @@ func (d *Deployment) Replace(old *Instance) *Instance {
 }
 
 // Stop closes instances at the same moment, and waits for their end. Voters wait for successors.
+// It first ends their pauses, and mends their disks.
 func (d *Deployment) Stop(instances ...*Instance) {
-	d.end(instances, func(i *Instance) { i.core.Leave() })
+	d.end(instances, func(i *Instance) error {
+		i.warp.Resume()
+		i.disk.faults.mend()
+		i.core.Leave()
+		return i.core.Close()
+	})
 }
 
 // Kill ends instances without a word to the others.
 func (d *Deployment) Kill(instances ...*Instance) {
-	d.end(instances, func(i *Instance) { _ = i.transport.Close() }) // in memory: no error
+	d.end(instances, func(i *Instance) error {
+		defer i.disk.faults.mend()
+		i.process.kill()
+		_ = i.transport.Close() // in memory: no error
+		i.warp.Resume()         // so that it can end
+		return i.core.Close()
+	})
 }
 
-func (d *Deployment) end(instances []*Instance, first func(*Instance)) {
+func (d *Deployment) end(instances []*Instance, how func(*Instance) error) {
 	var all sync.WaitGroup
 	for _, i := range instances {
 		all.Go(func() {
-			first(i)
-			if err := errors.Join(i.core.Close(), i.core.Err()); err != nil {
-				d.tb.Errorf("testcluster: instance %s has failed: %v", i.Name(), err)
+			for _, err := range []error{how(i), i.core.Err()} {
+				if err != nil && !errors.Is(err, raftlock.ErrClosed) { // the disk says that to a killed process
+					d.tb.Errorf("testcluster: instance %s has failed: %v", i.Name(), err)
+				}
 			}
 			d.network.Retire(i.transport.Addr())
 			d.mu.Lock()
@@ -242,6 +263,9 @@ func (d *Deployment) Settle() (voters []*Instance) {
 func (d *Deployment) settledVoters() (voters []*Instance) {
 	want, led := min(d.cfg.Voters, len(d.running)), false
 	for _, i := range d.running {
+		if i.warp.Paused() {
+			return nil
+		}
 		m := i.core.Metrics(context.Background())
 		switch waiting := autopilot.Reason(m.Instance.Waiting); {
 		case !m.Ready || !chans.IsClosed(i.Ready()) || waiting != "" && waiting != autopilot.NoSuccessor:

@@ -107,9 +107,7 @@ type faultyDisk struct {
 	*raftlock.MemoryStorage
 	faults  *faults
 	process process
-	rest    *loop.Rest    // may be nil
-	gone    chan struct{} // closed by pull
-	pulled  sync.Once
+	rest    *loop.Rest // may be nil
 
 	mu struct {
 		sync.Mutex
@@ -119,24 +117,15 @@ type faultyDisk struct {
 	}
 }
 
-func newFaultyDisk(disk *raftlock.MemoryStorage, f *faults, own clock.Clock) *faultyDisk {
-	gone := make(chan struct{})
-	return &faultyDisk{MemoryStorage: disk, faults: f, process: process{own, gone}, gone: gone}
+func newFaultyDisk(disk *raftlock.MemoryStorage, f *faults, p process) *faultyDisk {
+	return &faultyDisk{MemoryStorage: disk, faults: f, process: p}
 }
 
 // Clock is that of the machine: the member lives by it.
 func (d *faultyDisk) Clock() clock.Clock { return d.process.clock }
 
-// pull ends the hold: a write that hangs ends with an error.
-func (d *faultyDisk) pull() { d.pulled.Do(func() { close(d.gone) }) }
-
 // meet waits for process and disk before a write.
-func (d *faultyDisk) meet() error {
-	if !d.process.stand() {
-		return raftlock.ErrClosed
-	}
-	return d.faults.meet(d.gone)
-}
+func (d *faultyDisk) meet() error { return d.process.write(d.faults) }
 
 // Append implements raftlock.Storage. An empty append is no write, as on a real disk.
 func (d *faultyDisk) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {

@@ -16,7 +16,7 @@ func TestSlowDiskDoesNotDelayAnEmptyAppend(t *testing.T) {
 		var f faults
 		f.mu.dice = rand.New(rand.NewPCG(1, 1))
 		f.slow(time.Second, 0)
-		disk := newFaultyDisk(raftlock.NewMemoryStorage(), &f, clock.Clock{})
+		disk := newFaultyDisk(raftlock.NewMemoryStorage(), &f, newProcess(clock.Clock{}))
 		if _, err := disk.Load(); err != nil {
 			t.Fatal(err)
 		}

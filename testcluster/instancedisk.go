@@ -1,27 +1,44 @@
 package testcluster
 
 import (
+	"strconv"
+
 	"github.com/raftlock/raftlock"
 )
 
 // instanceDisk is an instance.Disk in memory.
 type instanceDisk struct {
-	state  []byte
-	member *raftlock.MemoryStorage
+	state   []byte
+	member  *raftlock.MemoryStorage
+	faults  *faults
+	process process // that has the disk now
 }
 
-func newInstanceDisk() *instanceDisk { return &instanceDisk{member: raftlock.NewMemoryStorage()} }
+func (d *Deployment) newDisk() *instanceDisk {
+	disk := &instanceDisk{member: raftlock.NewMemoryStorage(), faults: new(faults)}
+	disk.faults.mu.dice = dice(d.cfg.Seed, "disk", strconv.Itoa(d.started))
+	return disk
+}
 
-func (d *instanceDisk) Load() ([]byte, error)           { return d.state, nil }
-func (d *instanceDisk) Open() (raftlock.Storage, error) { return d.member.Reopen(), nil }
-func (d *instanceDisk) Close() error                    { return nil }
+func (d *instanceDisk) Load() ([]byte, error) { return d.state, nil }
+func (d *instanceDisk) Close() error          { return nil }
+
+func (d *instanceDisk) Open() (raftlock.Storage, error) {
+	return newFaultyDisk(d.member.Reopen(), d.faults, d.process), nil
+}
 
 func (d *instanceDisk) Save(state []byte) error {
+	if err := d.process.write(d.faults); err != nil {
+		return err
+	}
 	d.state = state
 	return nil
 }
 
 func (d *instanceDisk) Erase() error {
+	if err := d.process.write(d.faults); err != nil {
+		return err
+	}
 	d.member = raftlock.NewMemoryStorage()
 	return nil
 }

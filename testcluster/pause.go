@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"net"
+	"sync"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -51,6 +52,20 @@ func (c *Cluster) awake(i int) *raftlock.Node {
 type process struct {
 	clock clock.Clock
 	gone  <-chan struct{} // closed when the member is crashed
+	kill  func()          // closes gone, so a write that hangs ends with an error; it may be called again
+}
+
+func newProcess(own clock.Clock) process {
+	gone := make(chan struct{})
+	return process{own, gone, sync.OnceFunc(func() { close(gone) })}
+}
+
+// write waits while the process is paused, and then as long as a disk takes for a write.
+func (p process) write(disk *faults) error {
+	if !p.stand() {
+		return raftlock.ErrClosed
+	}
+	return disk.meet(p.gone)
 }
 
 // stand waits while the member is paused, and reports whether it goes on.

@@ -69,7 +69,7 @@ func (i *initFlags) run(cmd *cobra.Command, _ []string) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), cfg.RequestTimeout)
 	defer cancel()
 	switch err := instance.Init(ctx, transport, cfg.Endpoints, i.request); {
-	case errors.Is(err, autopilot.ErrMet):
+	case errors.Is(err, autopilot.ErrClusterExists):
 		return fmt.Errorf("%w: see `raftlock status`; if it has lost its majority, see docs/guides/join.md", err)
 	case errors.Is(err, context.DeadlineExceeded):
 		return exit.New(exit.NoCluster, errors.New(view.Harmless(err.Error())))

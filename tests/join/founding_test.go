@@ -27,7 +27,7 @@ func TestInstancesWaitForOneInit(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
 		wantWaiting(t, start(d, 3)[0], "raftlock init")
 		check(t, d.Init(0))
-		if err := d.Init(0); !errors.Is(err, autopilot.ErrMet) {
+		if err := d.Init(0); !errors.Is(err, autopilot.ErrClusterExists) {
 			t.Errorf("the second init: %v", err)
 		}
 	})
@@ -58,7 +58,7 @@ func TestLostMajorityNeedsAnOperator(t *testing.T) {
 		d.Kill(survivor)
 		d.Restart(survivor)
 		wantWaiting(t, start(d, 3)[0], "stop all instances")
-		if err := d.Init(0); !errors.Is(err, autopilot.ErrMet) {
+		if err := d.Init(0); !errors.Is(err, autopilot.ErrClusterExists) {
 			t.Errorf("init beside a survivor: %v", err)
 		}
 

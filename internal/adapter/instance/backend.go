@@ -17,11 +17,11 @@ import (
 
 // Backend is for the servers of this instance. It calls the node of the moment.
 // Without one, it refuses so that remote callers go to another instance.
-func (in *Instance) Backend() backend.Backend { return served{in} }
+func (in *Instance) Backend() backend.Backend { return nodeBackend{in} }
 
 // ClusterID is lockservice.Config.Cluster.
 func (in *Instance) ClusterID() string {
-	if id := in.now().Cluster; id != 0 {
+	if id := in.currentState().Cluster; id != 0 {
 		return fmt.Sprintf("%016x", id)
 	}
 	return ""
@@ -30,7 +30,7 @@ func (in *Instance) ClusterID() string {
 // Leader is lockservice.Config.Leader. A client tells only the address: with a name, callers
 // would think that it can pass their calls on.
 func (in *Instance) Leader() (name, clientAddress string) {
-	switch k := in.now(); {
+	switch k := in.currentState(); {
 	case k.seat.serves():
 		return k.seat.node.Leader()
 	case in.hasLeader(&k) && k.view.LeaderName != k.Name:
@@ -41,7 +41,7 @@ func (in *Instance) Leader() (name, clientAddress string) {
 
 // NoMember is the error of an operation that needs a node.
 func (in *Instance) NoMember(op string) error {
-	k := in.now()
+	k := in.currentState()
 	return in.unavailable(op, cmp.Or(in.problem(&k), fmt.Sprintf("%s is no member now: ask the leader %s at %s",
 		k.Name, k.view.LeaderName, cmp.Or(k.view.LeaderClients, k.view.Leader))))
 }
@@ -54,59 +54,59 @@ func (in *Instance) unavailable(op, why string) error {
 	return localclient.ErrorOf(op, f, nil)
 }
 
-type served struct{ in *Instance }
+type nodeBackend struct{ in *Instance }
 
-func atNode[R any](s served, op string, call func(backend.Backend) (*R, error)) (*R, error) {
-	if seat := s.in.now().seat; seat.serves() {
+func atNode[R any](s nodeBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
+	if seat := s.in.currentState().seat; seat.serves() {
 		return call(seat.locks)
 	}
 	return new(R), s.in.NoMember(op)
 }
 
-func (s served) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	result, err := atNode(s, "Renew", func(b backend.Backend) (*client.RenewResult, error) { return b.Renew(ctx, req) })
 	if err != nil || strings.HasSuffix(req.LockID, input.DoneSuffix) { // no work runs under a job's record
 		return result, err
 	}
-	if ttl, pause := cmp.Or(req.NewTTL, s.DefaultTTL()), cmp.Or(s.in.cfg.InitPause, s.in.now().Pause); pause > 0 && ttl > pause {
+	if ttl, pause := cmp.Or(req.NewTTL, s.DefaultTTL()), cmp.Or(s.in.cfg.InitPause, s.in.currentState().Pause); pause > 0 && ttl > pause {
 		s.in.longTTLs.Warn(s.in.log, time.Now(), "a lock is renewed for longer than the pause of a new cluster: raise that pause",
 			"lock", req.LockID, "ttl", ttl, "pause", pause)
 	}
 	return result, nil
 }
 
-func (s served) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
+func (s nodeBackend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return atNode(s, "Acquire", func(b backend.Backend) (*client.AcquireResult, error) { return b.Acquire(ctx, by, req) })
 }
 
-func (s served) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+func (s nodeBackend) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	return atNode(s, "Release", func(b backend.Backend) (*client.ReleaseResult, error) { return b.Release(ctx, by, req) })
 }
 
-func (s served) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+func (s nodeBackend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
 	return atNode(s, "EnqueueWaiter", func(b backend.Backend) (*client.EnqueueResult, error) { return b.EnqueueWaiter(ctx, by, req) })
 }
 
-func (s served) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+func (s nodeBackend) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
 	return atNode(s, "CancelWait", func(b backend.Backend) (*client.CancelWaitResult, error) { return b.CancelWait(ctx, by, req) })
 }
 
-func (s served) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+func (s nodeBackend) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	return atNode(s, "GetLockInfo", func(b backend.Backend) (*client.LockInfo, error) { return b.GetLockInfo(ctx, by, req) })
 }
 
-func (s served) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+func (s nodeBackend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	return atNode(s, "GetLocks", func(b backend.Backend) (*client.GetLocksResult, error) { return b.GetLocks(ctx, by, req) })
 }
 
-func (s served) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
+func (s nodeBackend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	return atNode(s, "GetBackoffAdvice", func(b backend.Backend) (*client.BackoffAdvice, error) { return b.GetBackoffAdvice(ctx, req) })
 }
 
 // SetRetryPolicy applies to later seats. The first service sets it before the first seat.
-func (s served) SetRetryPolicy(policy client.RetryPolicy) {
+func (s nodeBackend) SetRetryPolicy(policy client.RetryPolicy) {
 	s.in.update(func(k *knowledge) { k.policy = policy })
 }
 
-func (s served) DefaultTTL() time.Duration  { return s.in.cfg.Node.Limits.DefaultTTL }
-func (s served) DefaultWait() time.Duration { return s.in.cfg.Node.Limits.DefaultWait }
+func (s nodeBackend) DefaultTTL() time.Duration  { return s.in.cfg.Node.Limits.DefaultTTL }
+func (s nodeBackend) DefaultWait() time.Duration { return s.in.cfg.Node.Limits.DefaultWait }

@@ -44,7 +44,7 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 		return fmt.Errorf("%s belongs to cluster %x, and %s to %x: empty the data directory of the one that is left from an old cluster",
 			from.Name, from.Cluster, k.Name, k.Cluster)
 	}
-	k.Met = k.Met || from.Met
+	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
 	if from.ID == k.ID {
 		return nil
 	}
@@ -65,13 +65,13 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 func (in *Instance) contacts() []contact {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= in.patience })
+	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= in.reportTimeout })
 	return slices.SortedFunc(maps.Values(in.mu.heard), func(a, b contact) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.Name, b.Name)) })
 }
 
 // addressOf is where a member is now, or "". A member may restart at another address.
 func (in *Instance) addressOf(name string) string {
-	k := in.now()
+	k := in.currentState()
 	if name == k.Name {
 		return in.cfg.Address
 	}
@@ -95,7 +95,7 @@ func (in *Instance) resolve(ctx context.Context) ([]string, error) {
 // lookUp follows the addresses behind Join while there is no leader.
 func (in *Instance) lookUp() {
 	for ended := error(nil); ended == nil; ended = in.life.Pause(in.life.Ctx, 2*in.interval) {
-		if k := in.now(); in.hasLeader(&k) {
+		if k := in.currentState(); in.hasLeader(&k) {
 			continue
 		}
 		addrs, err := in.resolve(in.life.Ctx)
@@ -154,7 +154,7 @@ func (in *Instance) poll(ctx context.Context, addr string) {
 
 // dial opens a stream with a first question. After a success, the caller closes the stream.
 func (in *Instance) dial(ctx context.Context, addr string, question *message) (raftlock.PeerStream, *message, error) {
-	dialing, cancel := context.WithTimeout(ctx, in.patience)
+	dialing, cancel := context.WithTimeout(ctx, in.reportTimeout)
 	defer cancel()
 	s, err := in.cfg.Transport.Dial(dialing, addr)
 	if err != nil {
@@ -169,7 +169,7 @@ func (in *Instance) dial(ctx context.Context, addr string, question *message) (r
 }
 
 func (in *Instance) talk(ctx context.Context, s raftlock.PeerStream, question *message) (*message, error) {
-	limit := in.patience
+	limit := in.reportTimeout
 	if question.Init != nil {
 		limit *= 10 // the founder asks all others, and writes
 	}

@@ -43,14 +43,14 @@ type initCall struct {
 }
 
 // Init asks the instances at addrs in turn to found a cluster, and waits until that serves. It
-// retries until ctx ends, except after autopilot.ErrMet.
+// retries until ctx ends, except after autopilot.ErrClusterExists.
 func Init(ctx context.Context, transport raftlock.Transport, addrs []string, req InitRequest) error {
 	question, why := &message{Init: &req}, errors.New("no answer")
 	for i := 0; ctx.Err() == nil; i++ {
 		addr := addrs[i%len(addrs)]
 		answer, err := askOnce(ctx, transport, addr, question)
 		switch {
-		case errors.Is(err, autopilot.ErrMet):
+		case errors.Is(err, autopilot.ErrClusterExists):
 			return err
 		case err == nil && answer.Ready:
 			return nil
@@ -90,7 +90,7 @@ func (in *Instance) serveInit(req InitRequest, relay bool) error {
 		return context.Cause(in.life.Ctx)
 	}
 	switch {
-	case verdict.Obstacle != nil || verdict.Founder.ID == in.now().ID:
+	case verdict.Obstacle != nil || verdict.Founder.ID == in.currentState().ID:
 		return verdict.Obstacle
 	case !relay:
 		return errors.New("the instances have just changed")
@@ -126,21 +126,21 @@ func (in *Instance) tryFounding(req *InitRequest) (autopilot.Verdict, error) {
 		return verdict, nil
 	}
 	err := in.found(*req)
-	if errors.Is(err, autopilot.ErrMet) {
+	if errors.Is(err, autopilot.ErrClusterExists) {
 		return autopilot.Verdict{Obstacle: err}, nil
 	}
 	return verdict, err
 }
 
 func (in *Instance) judgeFounding() autopilot.Verdict {
-	if in.now().Met {
-		return autopilot.Verdict{Obstacle: autopilot.ErrMet}
+	if in.currentState().KnowsCluster {
+		return autopilot.Verdict{Obstacle: autopilot.ErrClusterExists}
 	}
 	addrs, err := in.resolve(in.life.Ctx)
 	if err != nil {
 		return autopilot.Verdict{Obstacle: err}
 	}
-	return autopilot.Founding(in.stored.ID, in.survey(in.life.Ctx, addrs, func(r autopilot.Report) bool { return r.Met }))
+	return autopilot.Founding(in.stored.ID, in.survey(in.life.Ctx, addrs, func(r autopilot.Report) bool { return r.KnowsCluster }))
 }
 
 // found makes this instance the only voter of a new cluster. The pilot adds the others.
@@ -157,12 +157,12 @@ func (in *Instance) found(req InitRequest) error {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
 	in.update(func(k *knowledge) {
-		if !k.Met {
-			k.Met, k.Cluster, k.Pause, k.Discard = true, cluster, req.Pause, false
+		if !k.KnowsCluster {
+			k.KnowsCluster, k.Cluster, k.Pause, k.Discard = true, cluster, req.Pause, false
 		}
 	})
-	if in.now().Cluster != cluster {
-		return autopilot.ErrMet
+	if in.currentState().Cluster != cluster {
+		return autopilot.ErrClusterExists
 	}
 	if err := in.flush(); err != nil {
 		return err

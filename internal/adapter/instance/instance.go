@@ -55,8 +55,8 @@ type Instance struct {
 	life    *lifetime.Lifetime
 	log     *slog.Logger
 	started time.Time
-	// An instance reports once an interval. An answer may take patience, and counts for as long.
-	interval, patience time.Duration
+	// An instance reports once an interval. An answer may take reportTimeout, and counts for as long.
+	interval, reportTimeout time.Duration
 
 	tunnels     *tunnels
 	wake        chan struct{}
@@ -71,7 +71,7 @@ type Instance struct {
 	polls            map[string]context.CancelFunc // by address
 	pilot            *pilot                        // of the last term that it has led
 	surveyed, warnAt time.Time
-	waitsAsMet       bool // Met, when the present wait began
+	knewCluster      bool // KnowsCluster, when the present wait began
 
 	mu struct {
 		sync.Mutex
@@ -94,7 +94,7 @@ type knowledge struct {
 	unreached string   // the last address that did not answer, and why
 }
 
-func (in *Instance) now() knowledge {
+func (in *Instance) currentState() knowledge {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.mu.knowledge
@@ -107,14 +107,14 @@ func (in *Instance) update(change func(*knowledge)) {
 }
 
 // hasLeader reports whether a leader's view has come lately.
-func (in *Instance) hasLeader(k *knowledge) bool { return time.Since(k.viewAt) < in.patience }
+func (in *Instance) hasLeader(k *knowledge) bool { return time.Since(k.viewAt) < in.reportTimeout }
 
 // Open starts an instance, and does not wait for others. On an error nothing stays open.
 func Open(cfg Config) (*Instance, error) {
 	cfg.setDefaults()
 	election := time.Duration(cfg.Node.ElectionTicks) * cfg.Node.TickInterval
 	in := &Instance{
-		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, patience: max(4*election, 2*time.Second),
+		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, reportTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), inits: make(chan initCall), ready: make(chan struct{}), done: make(chan struct{}),
 		polls: map[string]context.CancelFunc{}, started: time.Now(),
 	}
@@ -139,7 +139,7 @@ func (in *Instance) open() error {
 	if err != nil {
 		return fmt.Errorf("open data directory: %w", err)
 	}
-	in.log, in.warnAt = in.cfg.Node.Logger.With("instance", in.Name()), time.Now().Add(in.patience)
+	in.log, in.warnAt = in.cfg.Node.Logger.With("instance", in.Name()), time.Now().Add(in.reportTimeout)
 	if in.tunnels, err = openTunnels(in); err != nil {
 		return err
 	}
@@ -181,7 +181,7 @@ func (in *Instance) run() error {
 
 func (in *Instance) turn() error {
 	in.lead()
-	k := in.now()
+	k := in.currentState()
 	if err := in.flush(); err != nil { // a cluster is on disk before it is used
 		return err
 	}
@@ -195,7 +195,7 @@ func (in *Instance) turn() error {
 		close(in.ready)
 	}
 	in.warnOfWait()
-	if k.Met || time.Since(in.surveyed) < 2*in.interval {
+	if k.KnowsCluster || time.Since(in.surveyed) < 2*in.interval {
 		return nil
 	}
 	_, err := in.tryFounding(nil)
@@ -213,7 +213,7 @@ func (in *Instance) Client() client.Client { return sharedClient{in.tunnels.lock
 
 // Node is the node of the present seat; nil in a client.
 func (in *Instance) Node() *raftlock.Node {
-	if s := in.now().seat; s != nil {
+	if s := in.currentState().seat; s != nil {
 		return s.node
 	}
 	return nil

@@ -35,12 +35,12 @@ type sighting struct{ first, live time.Time }
 
 // lead publishes a view and begins the next step, if this instance is the leader.
 func (in *Instance) lead() {
-	k := in.now()
+	k := in.currentState()
 	if k.seat == nil || !k.seat.node.IsLeader() {
 		return
 	}
 	idle := in.pilot == nil || in.pilot.collect() // first, so that the roster has the last step
-	ctx, cancel := context.WithTimeout(in.life.Ctx, in.patience/2)
+	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout/2)
 	defer cancel()
 	if !k.seat.loop.CatchUp(ctx) {
 		return
@@ -84,7 +84,7 @@ func (p *pilot) collect() bool {
 
 func (in *Instance) observe(k *knowledge, seen replica.Contacts) *autopilot.State {
 	state := &autopilot.State{
-		Want: in.cfg.Voters, Grace: in.cfg.Grace, Patience: in.patience, Leader: k.Name, Instances: []autopilot.Report{*in.report(k)},
+		Want: in.cfg.Voters, Grace: in.cfg.Grace, ReportTimeout: in.reportTimeout, Leader: k.Name, Instances: []autopilot.Report{*in.report(k)},
 	}
 	for _, c := range in.contacts() {
 		state.Instances = append(state.Instances, c.Report)
@@ -168,7 +168,7 @@ func requestFor(step autopilot.Step, seen replica.Contacts) *membership.Request 
 
 // change reports whether a step is known to be made.
 func (in *Instance) change(s *seat, req *membership.Request, step autopilot.Step) bool {
-	ctx, cancel := context.WithTimeout(in.life.Ctx, 4*in.patience)
+	ctx, cancel := context.WithTimeout(in.life.Ctx, 4*in.reportTimeout)
 	defer cancel()
 	audit := in.cfg.Audit.With("leader", in.Name(), "action", step.Action, "member", step.Name, "why", step.Why())
 	audit.Info("voters", "result", "asked")

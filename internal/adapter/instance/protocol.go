@@ -32,7 +32,7 @@ type message struct {
 	View   *view  `json:"view,omitempty"`   // in a leader's answer
 	Ready  bool   `json:"ready,omitempty"`
 	Error  string `json:"error,omitempty"`
-	Final  bool   `json:"final,omitempty"` // Error is autopilot.ErrMet
+	Final  bool   `json:"final,omitempty"` // Error is autopilot.ErrClusterExists
 }
 
 // view is the cluster as a leader has seen it, after a majority has confirmed that leader.
@@ -75,7 +75,7 @@ func (v *view) holdsBack(r *autopilot.Report) bool {
 func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
 		ID: k.ID, Name: k.Name, Address: in.cfg.Address, Zone: in.cfg.Zone, Closing: k.closing,
-		Met: k.Met, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause,
+		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause,
 	}
 	if k.seat != nil {
 		place, _ := k.view.seat(k.Name)
@@ -86,7 +86,7 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 }
 
 func (in *Instance) message() *message {
-	k := in.now()
+	k := in.currentState()
 	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Ready: chans.IsClosed(in.ready)}
 	if in.hasLeader(&k) {
 		m.Leader = k.view.Leader
@@ -117,7 +117,7 @@ func exchange(ctx context.Context, s raftlock.PeerStream, question *message) (*m
 	case !bytes.HasPrefix(frame, []byte(messagePrefix)) || json.Unmarshal(frame, answer) != nil:
 		return nil, errors.New("it runs without Join")
 	case answer.Final:
-		return nil, autopilot.ErrMet
+		return nil, autopilot.ErrClusterExists
 	case answer.Error != "" || answer.From == nil:
 		return nil, errors.New(input.Printable(answer.Error, 1000))
 	}
@@ -130,7 +130,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 	defer idle.Stop()
 	frame, err := s.Recv()
 	if err == nil && !bytes.HasPrefix(frame, []byte(messagePrefix)) {
-		if seat := in.now().seat; seat != nil {
+		if seat := in.currentState().seat; seat != nil {
 			idle.Stop()
 			seat.handOver(s, frame)
 		} else {
@@ -150,7 +150,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 			in.tunnels.serve(s, question.From.Address)
 			return
 		}
-		idle.Reset(2 * in.patience)
+		idle.Reset(2 * in.reportTimeout)
 	}
 }
 
@@ -183,10 +183,10 @@ func (in *Instance) admit(s raftlock.PeerStream, frame []byte) (_ *message, err 
 func (in *Instance) answer(question *message) *message {
 	if question.Init != nil {
 		if err := in.serveInit(*question.Init, question.From == nil); err != nil {
-			return &message{Error: err.Error(), Final: errors.Is(err, autopilot.ErrMet)}
+			return &message{Error: err.Error(), Final: errors.Is(err, autopilot.ErrClusterExists)}
 		}
 	}
-	k, answer := in.now(), in.message()
+	k, answer := in.currentState(), in.message()
 	if k.seat != nil && k.seat.node.IsLeader() && in.hasLeader(&k) && k.view.LeaderName == k.Name {
 		if answer.View = &k.view; question.From == nil || question.From.Node == 0 {
 			answer.View.Instances = nil

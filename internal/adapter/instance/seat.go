@@ -17,7 +17,7 @@ import (
 
 // seat is a node, from its start until its removal.
 type seat struct {
-	*lent
+	*nodeTransport
 	node    *raftlock.Node
 	locks   backend.Backend
 	resumed bool // it was on the disk at the start
@@ -30,8 +30,8 @@ func (s *seat) serves() bool {
 
 // openSeat starts a node on what the disk holds. An empty one asks others for its admission.
 func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {
-	s, cfg := &seat{lent: lend(in), resumed: resumed}, in.cfg.Node
-	cfg.Transport, cfg.Warnings, cfg.Readmit = s.lent, in.warnings, false // the pilot readmits
+	s, cfg := &seat{nodeTransport: newNodeTransport(in), resumed: resumed}, in.cfg.Node
+	cfg.Transport, cfg.Warnings, cfg.Readmit = s.nodeTransport, in.warnings, false // the pilot readmits
 	cfg.InitialCluster = map[string]string{cfg.Name: in.cfg.Address}
 	for _, other := range others {
 		if other.Voter && other.Address != "" {
@@ -45,13 +45,13 @@ func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) 
 		return err
 	}
 	s.locks = localclient.BackendOf(s.node.Client())
-	s.locks.SetRetryPolicy(in.now().policy)
+	s.locks.SetRetryPolicy(in.currentState().policy)
 	in.update(func(k *knowledge) { k.seat, k.Cluster = s, cmp.Or(k.Cluster, s.identity().ClusterID) })
 	return nil
 }
 
 func (in *Instance) resumeSeat() error {
-	in.update(func(k *knowledge) { k.Met = true })
+	in.update(func(k *knowledge) { k.KnowsCluster = true })
 	err := in.openSeat(nil, true)
 	if errors.Is(err, raftlock.ErrRemoved) {
 		return in.erase()
@@ -102,11 +102,11 @@ func (in *Instance) Leave() {
 	in.hurry()
 	ctx, cancel := context.WithTimeout(in.life.Ctx, in.cfg.LeaveTimeout)
 	defer cancel()
-	if k := in.now(); in.hasLeader(&k) {
+	if k := in.currentState(); in.hasLeader(&k) {
 		in.ask(ctx, k.view.Leader) // or the leader could choose this instance after its end
 	}
 	for in.hasSeat() && ctx.Err() == nil {
-		if !in.mayBeRelieved(ctx) {
+		if !in.hasSuccessor(ctx) {
 			in.log.Info("this instance closes, and keeps its seat: it has no successor")
 			return
 		}
@@ -119,22 +119,22 @@ func (in *Instance) Leave() {
 
 // hasSeat includes a seat that is offered: its node may be starting.
 func (in *Instance) hasSeat() bool {
-	k := in.now()
+	k := in.currentState()
 	place, listed := k.view.seat(k.Name)
 	return k.seat != nil || listed && !place.Voter && in.hasLeader(&k)
 }
 
-// mayBeRelieved asks all instances before it says no: a new leader has not heard of them yet.
-func (in *Instance) mayBeRelieved(ctx context.Context) bool {
+// hasSuccessor asks all instances before it says no: a new leader has not heard of them yet.
+func (in *Instance) hasSuccessor(ctx context.Context) bool {
 	byView := func() bool {
-		k := in.now()
-		return in.hasLeader(&k) && (!in.report(&k).Voter || autopilot.MayBeRelieved(k.view.voters(), k.view.Instances))
+		k := in.currentState()
+		return in.hasLeader(&k) && (!in.report(&k).Voter || autopilot.HasSuccessor(k.view.voters(), k.view.Instances))
 	}
 	if byView() {
 		return true
 	}
 	addrs, _ := in.resolve(ctx) // those that it finds have to do
-	k := in.now()
+	k := in.currentState()
 	for _, r := range k.view.Instances {
 		addrs = append(addrs, r.Address)
 	}
@@ -144,5 +144,5 @@ func (in *Instance) mayBeRelieved(ctx context.Context) bool {
 			others[a.Report.ID] = a.Report
 		}
 	}
-	return byView() || autopilot.MayBeRelieved(0, slices.Collect(maps.Values(others)))
+	return byView() || autopilot.HasSuccessor(0, slices.Collect(maps.Values(others)))
 }

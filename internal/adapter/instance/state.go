@@ -26,12 +26,12 @@ type Disk interface {
 // state outlasts an instance's seats. Its JSON is part of the disk format. autopilot.Report
 // explains most fields.
 type state struct {
-	ID      uint64        `json:"id,string"`
-	Name    string        `json:"name"`
-	Met     bool          `json:"met,omitempty"`
-	Cluster uint64        `json:"cluster,string,omitempty"`
-	Promise string        `json:"promise,omitempty"`
-	Pause   time.Duration `json:"pause_ns,omitempty"` // of the cluster's founding
+	ID           uint64        `json:"id,string"`
+	Name         string        `json:"name"`
+	KnowsCluster bool          `json:"met,omitempty"`
+	Cluster      uint64        `json:"cluster,string,omitempty"`
+	Promise      string        `json:"promise,omitempty"`
+	Pause        time.Duration `json:"pause_ns,omitempty"` // of the cluster's founding
 	// Discard: the member's storage is half made or half erased, and must not be started.
 	Discard bool `json:"discard,omitempty"`
 }
@@ -62,7 +62,7 @@ func (in *Instance) load() (seated bool, err error) {
 // store saves the state with a change, and only then lets others hear of the change.
 // Only the goroutine of run calls it, and Open before that.
 func (in *Instance) store(change func(*state)) error {
-	next := in.now().state
+	next := in.currentState().state
 	if change(&next); next != in.stored {
 		text, err := json.Marshal(next)
 		if err == nil {

@@ -44,7 +44,7 @@ func (in *Instance) problem(k *knowledge) string {
 		return "this instance has ended"
 	case in.hasLeader(k), k.seat.serves() && k.seat.loop.Leader().Lead != 0:
 		return ""
-	case k.Met:
+	case k.KnowsCluster:
 		return "no leader answers" + because(k.unreached) + ": bring most voters back; if they are gone for good, stop all instances, " +
 			"empty their data directories, and found a new cluster as docs/guides/join.md says"
 	case in.cfg.InitPause > 0:
@@ -55,9 +55,9 @@ func (in *Instance) problem(k *knowledge) string {
 
 // warnOfWait says nothing at first: a leader may be near.
 func (in *Instance) warnOfWait() {
-	k := in.now()
-	if why := in.problem(&k); why == "" || in.waitsAsMet != k.Met {
-		in.warnAt, in.waitsAsMet = time.Now().Add(in.patience), k.Met
+	k := in.currentState()
+	if why := in.problem(&k); why == "" || in.knewCluster != k.KnowsCluster {
+		in.warnAt, in.knewCluster = time.Now().Add(in.reportTimeout), k.KnowsCluster
 	} else if in.life.Ctx.Err() == nil && time.Now().After(in.warnAt) {
 		in.log.Warn("this instance waits for a cluster", "reason", why)
 		in.warnAt = time.Now().Add(warnInterval)
@@ -66,7 +66,7 @@ func (in *Instance) warnOfWait() {
 
 // notes say what the cluster waits for, and why it has changed. Only the leader tells the latter.
 func (in *Instance) notes() (notes []string) {
-	k := in.now()
+	k := in.currentState()
 	if why := in.problem(&k); why != "" {
 		return []string{why}
 	}
@@ -97,8 +97,8 @@ func (in *Instance) annotate(health *client.HealthStatus) {
 }
 
 // Health is that of the node. An instance without one is healthy while it hears a leader.
-func (s served) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
-	k, ready := s.in.now(), chans.IsClosed(s.in.ready)
+func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
+	k, ready := s.in.currentState(), chans.IsClosed(s.in.ready)
 	if k.seat.serves() && ready {
 		health, err := k.seat.locks.Health(ctx, req)
 		s.in.annotate(health)
@@ -117,8 +117,8 @@ func (s served) Health(ctx context.Context, req *client.HealthRequest) (*client.
 }
 
 // GetStatus also lists the instances that are clients.
-func (s served) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
-	k := s.in.now()
+func (s nodeBackend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+	k := s.in.currentState()
 	if !k.seat.serves() {
 		return s.ownStatus(ctx, &k, req.IncludeMembers), nil
 	}
@@ -139,7 +139,7 @@ func (s served) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*c
 }
 
 // ownStatus is the status of an instance without a node that serves.
-func (s served) ownStatus(ctx context.Context, k *knowledge, withMembers bool) *client.ClusterStatus {
+func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bool) *client.ClusterStatus {
 	role := map[string]string{"client": "Client", "learner": "Learner", "voter": "Follower"}[s.in.Role()]
 	status := &client.ClusterStatus{RaftStatus: &client.RaftStatus{NodeID: k.Name, Role: role, Term: k.view.Term}}
 	status.Health, _ = s.Health(ctx, &client.HealthRequest{}) // the status has the error's text
@@ -154,7 +154,7 @@ func (s served) ownStatus(ctx context.Context, k *knowledge, withMembers bool) *
 
 // Metrics are those of the node, which begin anew with each seat, and those of the instance.
 func (in *Instance) Metrics(ctx context.Context) metrics.Member {
-	k, all := in.now(), metrics.Member{Version: buildinfo.Version()}
+	k, all := in.currentState(), metrics.Member{Version: buildinfo.Version()}
 	if k.seat != nil {
 		all = k.seat.node.Metrics(ctx)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 )
 
-// lent is the instance's transport as one node has it. Its Close ends only that node's streams.
-type lent struct {
+// nodeTransport is the instance's transport as one node has it. Its Close ends only that node's streams.
+type nodeTransport struct {
 	in   *Instance
 	ctx  context.Context
 	stop context.CancelFunc
@@ -26,62 +26,62 @@ type lent struct {
 	accepted sync.WaitGroup
 }
 
-var _ peers.Manager = (*lent)(nil)
+var _ peers.Manager = (*nodeTransport)(nil)
 
-func lend(in *Instance) *lent {
-	l := &lent{in: in}
-	l.ctx, l.stop = context.WithCancel(context.Background())
-	return l
+func newNodeTransport(in *Instance) *nodeTransport {
+	t := &nodeTransport{in: in}
+	t.ctx, t.stop = context.WithCancel(context.Background())
+	return t
 }
 
-func (l *lent) Attach(to *loop.Loop, start *bootstrap.Bootstrap) {
-	l.loop, l.identity = to, start.Identity
+func (t *nodeTransport) Attach(to *loop.Loop, start *bootstrap.Bootstrap) {
+	t.loop, t.identity = to, start.Identity
 }
 
-func (l *lent) AddressOf(name string) string { return l.in.addressOf(name) }
+func (t *nodeTransport) AddressOf(name string) string { return t.in.addressOf(name) }
 
 // BadAddress makes Node.AddMember refuse all: the leader would undo the change.
-func (*lent) BadAddress(string) string {
+func (*nodeTransport) BadAddress(string) string {
 	return "cannot be added by hand: with Join, the cluster chooses its members"
 }
 
-func (l *lent) Serve(accept func(raftlock.PeerStream)) error {
-	l.accept = accept
+func (t *nodeTransport) Serve(accept func(raftlock.PeerStream)) error {
+	t.accept = accept
 	return nil
 }
 
-func (l *lent) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
-	if l.ctx.Err() != nil {
+func (t *nodeTransport) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	if t.ctx.Err() != nil {
 		return nil, net.ErrClosed
 	}
-	s, err := l.in.cfg.Transport.Dial(ctx, addr)
+	s, err := t.in.cfg.Transport.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	return bind(l.ctx, s), nil
+	return bind(t.ctx, s), nil
 }
 
 // handOver gives the node a stream whose first frame was read already.
-func (l *lent) handOver(s raftlock.PeerStream, first []byte) {
-	l.mu.Lock()
-	if l.ctx.Err() != nil {
-		l.mu.Unlock()
+func (t *nodeTransport) handOver(s raftlock.PeerStream, first []byte) {
+	t.mu.Lock()
+	if t.ctx.Err() != nil {
+		t.mu.Unlock()
 		return
 	}
-	l.accepted.Add(1)
-	l.mu.Unlock()
-	defer l.accepted.Done()
-	bound := bind(l.ctx, s)
+	t.accepted.Add(1)
+	t.mu.Unlock()
+	defer t.accepted.Done()
+	bound := bind(t.ctx, s)
 	defer bound.unbind()
 	bound.first = first
-	l.accept(bound)
+	t.accept(bound)
 }
 
-func (l *lent) Close() error {
-	l.mu.Lock()
-	l.stop()
-	l.mu.Unlock()
-	l.accepted.Wait()
+func (t *nodeTransport) Close() error {
+	t.mu.Lock()
+	t.stop()
+	t.mu.Unlock()
+	t.accepted.Wait()
 	return nil
 }
 

@@ -11,8 +11,8 @@ import (
 	"unicode"
 )
 
-// ErrMet refuses a founding for good.
-var ErrMet = errors.New("a cluster exists, or has existed")
+// ErrClusterExists refuses a founding for good.
+var ErrClusterExists = errors.New("a cluster exists, or has existed")
 
 // Answer is what came of asking one address behind Join.
 type Answer struct {
@@ -37,8 +37,8 @@ type Verdict struct {
 //
 // It assumes that a look-up lists every instance that runs. founding.pml checks the rules.
 func Founding(self uint64, answers []Answer) Verdict {
-	if i := slices.IndexFunc(answers, func(a Answer) bool { return a.Report.Met }); i >= 0 {
-		return Verdict{Obstacle: fmt.Errorf("%w: %s has met it", ErrMet, answers[i].Report.Name)}
+	if i := slices.IndexFunc(answers, func(a Answer) bool { return a.Report.KnowsCluster }); i >= 0 {
+		return Verdict{Obstacle: fmt.Errorf("%w: %s has met it", ErrClusterExists, answers[i].Report.Name)}
 	}
 	if err := unanswered(answers); err != nil {
 		return Verdict{Obstacle: err}

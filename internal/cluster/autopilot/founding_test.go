@@ -17,7 +17,7 @@ import (
 func TestFoundingNeedsEveryRule(t *testing.T) {
 	for want, change := range map[string]func(a []Answer){
 		"<nil>":            func([]Answer) {},
-		"has met it":       func(a []Answer) { a[2].Report.Met = true },
+		"has met it":       func(a []Answer) { a[2].Report.KnowsCluster = true },
 		"has not answered": func(a []Answer) { a[2].Err = io.EOF },
 		"Join lists 2":     func(a []Answer) { a[2] = a[0] },
 		"do not include":   func(a []Answer) { a[1].Report.ID = 9 },

@@ -15,8 +15,8 @@ type Report struct {
 	Node  uint64 `json:"node,string,omitempty"`
 	Voter bool   `json:"voter,omitempty"`
 
-	// Met: it has met a cluster, or an instance that has. That is never taken back.
-	Met bool `json:"met,omitempty"`
+	// KnowsCluster: it has met a cluster, or an instance that has. That is never taken back.
+	KnowsCluster bool `json:"met,omitempty"`
 	// Cluster is the only one that it works with; 0 until it has heard a leader.
 	Cluster uint64 `json:"cluster,string,omitempty"`
 	// Promise stands for the set of instances with which it would found a cluster.

@@ -15,11 +15,11 @@ const catchUpLimit = 10 * time.Minute
 
 // State is what a leader observes.
 type State struct {
-	Want     int           // voters
-	Grace    time.Duration // a voter that is silent for so long is dead
-	Patience time.Duration // an instance that runs is heard within this time
-	Leader   string
-	Seats    []Seat
+	Want          int           // voters
+	Grace         time.Duration // a voter that is silent for so long is dead
+	ReportTimeout time.Duration // an instance that runs is heard within this time
+	Leader        string
+	Seats         []Seat
 	// Instances have reported lately. Of equal candidates, the first one is chosen.
 	Instances []Report
 }
@@ -138,7 +138,7 @@ func (s *State) newcomerStep() (step Step) {
 		case seat.Voter:
 		case holder != nil && holder.Closing:
 			return Step{Action: Remove, Name: seat.Name, Reason: Closing, About: seat.Name}
-		case holder == nil && seat.Silent > s.Patience, seat.Silent > 4*s.Patience, seat.Age > catchUpLimit:
+		case holder == nil && seat.Silent > s.ReportTimeout, seat.Silent > 4*s.ReportTimeout, seat.Age > catchUpLimit:
 			return Step{Action: Remove, Name: seat.Name, Reason: Stalled, About: seat.Name}
 		default:
 			step = Step{Action: Wait, Reason: CatchingUp, About: seat.Name}
@@ -164,7 +164,7 @@ func (s *State) judge(seat Seat) voter {
 	if holder != nil {
 		v.zone = holder.Zone
 	}
-	gone := holder == nil && seat.Silent >= s.Patience
+	gone := holder == nil && seat.Silent >= s.ReportTimeout
 	switch {
 	case gone && s.find(func(r Report) bool { return r.Name == seat.Name && !r.Closing }) != nil:
 		v.fault = DiskLost
@@ -209,7 +209,7 @@ func (s *State) remove(voters []voter) Step {
 	worst := voters[0]
 	step := worst.step(Remove)
 	switch {
-	case worst.fault == NoReport, worst.fault == Silent && worst.Silent < s.Patience:
+	case worst.fault == NoReport, worst.fault == Silent && worst.Silent < s.ReportTimeout:
 		step.Action = Wait
 	case worst.Name == s.Leader:
 		step.Action, step.Name = Transfer, voters[len(voters)-1].Name
@@ -241,8 +241,8 @@ func (s *State) candidate(voters []voter) (best *Report, inZone map[string]int) 
 	return best, inZone
 }
 
-// MayBeRelieved reports whether a voter that closes has a reason to wait for its removal.
-func MayBeRelieved(voters int, others []Report) bool {
+// HasSuccessor reports whether a voter that closes has a reason to wait for its removal.
+func HasSuccessor(voters int, others []Report) bool {
 	staying := slices.DeleteFunc(slices.Clone(others), func(r Report) bool { return r.Closing })
 	return voters > MinVoters || len(staying) >= MinVoters || slices.ContainsFunc(staying, func(r Report) bool { return !r.Voter })
 }

@@ -12,7 +12,7 @@ import (
 // stateOf makes the instances a, b, c, …, of which a leads. A word has a kind, and perhaps a zone:
 // Voter, Closing, Silent, Dead, Wiped, Learner, Free, or free and closing (X).
 func stateOf(want int, words ...string) *State {
-	s := &State{Want: want, Grace: 10, Patience: 2, Leader: "a"}
+	s := &State{Want: want, Grace: 10, ReportTimeout: 2, Leader: "a"}
 	for i, word := range words {
 		name, kind := string(rune('a'+i)), word[:1]
 		is := func(kinds string) bool { return strings.Contains(kinds, kind) }

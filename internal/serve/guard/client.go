@@ -43,7 +43,7 @@ func as[R any](ctx context.Context, lock, clientID string, call func(c *caller, 
 	if c.identity == "" {
 		return call(c, clientID)
 	}
-	owner, err := c.own(clientID)
+	owner, err := c.storedOwner(clientID)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (g Client) Acquire(ctx context.Context, asker uint64, req *client.AcquireRe
 		own.ClientID = owner
 		result, err := take(ctx, c, g.locks.Acquire, remote(asker), &own)
 		if result != nil {
-			grant(result.Lock, req.ClientID)
+			setOwner(result.Lock, req.ClientID)
 		}
 		return result, err
 	})
@@ -161,7 +161,7 @@ func (g Client) Renew(ctx context.Context, req *client.RenewRequest) (*client.Re
 		own.ClientID = owner
 		result, err := g.locks.Renew(ctx, &own)
 		if result != nil {
-			grant(result.Lock, req.ClientID)
+			setOwner(result.Lock, req.ClientID)
 		}
 		return result, err
 	})
@@ -273,7 +273,7 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 
 // list makes one listing. It ends early when the rights change.
 func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	view := backend.View{Identity: c.identity, Owner: c.show}
+	view := backend.View{Identity: c.identity, Owner: c.displayOwner}
 	if !seesAll(rights) {
 		view.Lock = func(id string) bool { return rights.Allow(access.Look, id) }
 	}

@@ -26,8 +26,8 @@ const (
 	hidden = "(hidden)"
 )
 
-// own is the table's name for one of the caller's ClientIDs.
-func (c *caller) own(clientID string) (string, error) {
+// storedOwner is the table's name for one of the caller's ClientIDs.
+func (c *caller) storedOwner(clientID string) (string, error) {
 	prefix := c.identity + separator
 	fault := input.ID("client_id", clientID)
 	if room := input.MaxID - len(prefix); fault == nil && len(clientID) > room {
@@ -46,8 +46,8 @@ func (c *caller) own(clientID string) (string, error) {
 
 func (c *caller) owns(owner string) bool { return strings.HasPrefix(owner, c.identity+separator) }
 
-// show is the caller's name for an owner in the table. No two owners get the same.
-func (c *caller) show(owner string) string {
+// displayOwner is the caller's name for an owner in the table. No two owners get the same.
+func (c *caller) displayOwner(owner string) string {
 	identity, rest, qualified := strings.Cut(owner, separator)
 	switch {
 	case owner == "":
@@ -60,7 +60,7 @@ func (c *caller) show(owner string) string {
 	return owner
 }
 
-// resolve is the inverse of show.
+// resolve is the inverse of displayOwner.
 func (c *caller) resolve(shown string) string {
 	if owner, inProcess := strings.CutPrefix(shown, separator); inProcess {
 		return owner
@@ -71,16 +71,16 @@ func (c *caller) resolve(shown string) string {
 	return c.identity + separator + shown
 }
 
-// showIfAllowed is show, but hides other identities from a caller that may not look.
+// showIfAllowed is displayOwner, but hides other identities from a caller that may not look.
 func (c *caller) showIfAllowed(rights *access.Rights, lock, owner string) string {
 	if owner == "" || c.owns(owner) || rights != nil && rights.Allow(access.Look, lock) {
-		return c.show(owner)
+		return c.displayOwner(owner)
 	}
 	return hidden
 }
 
-// grant rewrites a grant that the caller has got for clientID.
-func grant(lock *client.Lock, clientID string) {
+// setOwner rewrites a grant that the caller has got for clientID.
+func setOwner(lock *client.Lock, clientID string) {
 	if lock != nil {
 		lock.OwnerID = clientID
 	}
@@ -104,10 +104,10 @@ func (c *caller) describe(rights *access.Rights, info *client.LockInfo) *client.
 	}
 	info.OwnerID = c.showIfAllowed(rights, info.LockID, info.OwnerID)
 	for _, w := range info.WaitersInfo {
-		w.ClientID = c.show(w.ClientID)
+		w.ClientID = c.displayOwner(w.ClientID)
 	}
 	for _, h := range info.Holders {
-		h.ClientID = c.show(h.ClientID)
+		h.ClientID = c.displayOwner(h.ClientID)
 	}
 	return info
 }

@@ -37,12 +37,12 @@ func TestNamesOfOwners(t *testing.T) {
 		"billing::web": "web", "billing:::web": ":web", "billing::ops::web": "billing::ops::web", "billing::::web": "billing::::web",
 		"ops::web": "ops::web", "billing2::web": "billing2::web", "web": "::web", "::web": "::::web", "": "", "billing::": "billing::",
 	} {
-		if got, back := billing.show(owner), billing.resolve(shown); got != shown || back != owner {
+		if got, back := billing.displayOwner(owner), billing.resolve(shown); got != shown || back != owner {
 			t.Errorf("%q is shown as %q, and %q resolves to %q", owner, got, shown, back)
 		}
 	}
 	for id, valid := range map[string]bool{"": false, "a\n": false, strings.Repeat("a", 247): true, strings.Repeat("a", 248): false} {
-		if _, err := billing.own(id); errors.Is(err, client.ErrInvalidArgument) == valid {
+		if _, err := billing.storedOwner(id); errors.Is(err, client.ErrInvalidArgument) == valid {
 			t.Errorf("a ClientID of %d bytes: %v", len(id), err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
 )
 
@@ -100,5 +101,57 @@ func TestLockThatEndsBeforeTheRunIsReported(t *testing.T) {
 		if n := len(errs); n == 0 || n > 10 || !errors.Is(<-errs, client.ErrMaxHold) {
 			f.Errorf("%d reports", n)
 		}
+	})
+}
+
+// startFault calls fault when a run's start was written. Its error replaces the answer.
+type startFault struct {
+	client.RaftLockClient
+	fault func(context.Context) error
+}
+
+func (c startFault) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	result, err := c.RaftLockClient.Acquire(ctx, req)
+	if err == nil && req.Metadata["state"] == string(jobrecord.Started) {
+		err = c.fault(ctx)
+	}
+	return result, err
+}
+
+func TestWorkNeedsAConfirmedRecord(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		ctx, cancel := context.WithTimeout(f.Context(), 90*time.Second)
+		defer cancel()
+		c, ran := startFault{f.Client(), func(context.Context) error { return client.ErrPermissionDenied }}, false
+		err := Run(ctx, c, "report", "* * * * *", func(context.Context, time.Time, int64) error { ran = true; return nil })
+		if ran || !errors.Is(err, client.ErrPermissionDenied) {
+			f.Errorf("ran: %t, error %v", ran, err)
+		}
+	})
+}
+
+func TestWorkDoesNotStartAfterItsLockHasEnded(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		errs, report := failures()
+		f.start(startFault{f.Client(), lasting(day)}, "* * * * *", nil, report, WithLock(client.WithMaxHold(10*time.Second)))
+		f.wantRuns(75*time.Second, "")
+		if len(errs) == 0 || !errors.Is(<-errs, client.ErrMaxHold) {
+			f.Error("the end of the lock was not reported")
+		}
+	})
+}
+
+func TestSuccessIsRecordedDuringShutdown(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		slow := spy{Client: f.Client(), before: func(request any) {
+			if req, ok := request.(*client.AcquireRequest); ok && req.Metadata["succeeded_at"] != "" {
+				time.Sleep(2 * time.Second)
+			}
+		}}
+		stop := f.start(slow, "* * * * *", nil)
+		f.wantRuns(61*time.Second, "00:01")
+		stop()
+		f.start(f.Client(), "* * * * *", nil)
+		f.wantRuns(119*time.Second, "00:01")
 	})
 }

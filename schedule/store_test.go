@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -89,6 +90,23 @@ func TestLateRecordsUndoNothing(t *testing.T) {
 		}
 		f.start(f.Client(), "@hourly", nil, WithCatchUp(All))
 		f.wantRuns(181*time.Minute, "01:00 02:00 03:00")
+	})
+}
+
+// An instance that has not noticed the loss of its lock can read its successor's record, and then save its own result.
+func TestLateWriterKeepsANewerRecord(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		newer := jobrecord.Record{Due: epoch.Add(time.Hour), State: jobrecord.Done, Revision: 5}
+		late := jobrecord.Record{Due: epoch, State: jobrecord.Done, Revision: 2}
+		s := store{client: f.Client(), job: "report", ttl: recordTTL}
+		for _, r := range []jobrecord.Record{newer, late} {
+			if err := s.save(f.Context(), jobrecord.NewLock("report"), r); err != nil {
+				f.Fatal(err)
+			}
+			if got, err := s.load(f.Context()); err != nil || got.Revision != newer.Revision {
+				f.Errorf("record %+v, error %v", got, err)
+			}
+		}
 	})
 }
 

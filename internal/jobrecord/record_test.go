@@ -3,11 +3,14 @@ package jobrecord
 import (
 	"cmp"
 	"maps"
+	"path"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
 // Clusters store these keys, so later versions must read them.
@@ -20,6 +23,38 @@ var stored = map[string]string{
 func TestStoredRecordIsReadWhole(t *testing.T) {
 	if r, err := Parse(&client.LockInfo{Metadata: stored}); err != nil || !maps.Equal(r.Metadata(), stored) {
 		t.Errorf("record %+v, error %v", r, err)
+	}
+}
+
+func TestReleasedRecordIsFoundReadAndWritten(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 5e8).UTC() }
+	for name, state := range map[string]State{"started.json": Started, "failed.json": Failed, "done.json": Done} {
+		released.Each(t, name, func(t *testing.T, file string) {
+			var sample struct {
+				Lock     string            `json:"lock"`
+				Pattern  string            `json:"pattern"`
+				Metadata map[string]string `json:"metadata"`
+			}
+			released.RoundTrip(t, file, &sample)
+			for lock, pattern := range map[string]string{sample.Lock: Filter("report").LockIDPattern, NewLock("report"): sample.Pattern} {
+				if found, _ := path.Match(pattern, lock); !found {
+					t.Errorf("%q does not find %q", pattern, lock)
+				}
+			}
+			want := Record{
+				State: state, Revision: 7, Failures: 2, Interruptions: 1, Schedule: "@daily (UTC)", Error: "no disk",
+				Due: at(1), RetryAt: at(2), Changed: at(3), Next: at(4), Owed: at(5), SucceededAt: at(6), FailedAt: at(7),
+			}
+			for key, value := range sample.Metadata {
+				if got := want.Metadata()[key]; got != value {
+					t.Errorf("%s is written as %q, want %q", key, got, value)
+				}
+			}
+			sample.Metadata["of_a_later_release"] = "ignored"
+			if got, err := Parse(&client.LockInfo{Metadata: sample.Metadata}); err != nil || !reflect.DeepEqual(got, want) {
+				t.Errorf("read as %+v, error %v", got, err)
+			}
+		})
 	}
 }
 

@@ -1,9 +1,12 @@
 package secret
 
 import (
+	"encoding/hex"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
 func parse(t *testing.T, text string) *Keyring {
@@ -33,4 +36,15 @@ func TestDerivationIsStable(t *testing.T) {
 	if got := fmt.Sprintf("%x %x %s", key[:8], ca.tagKey[:8], ca.cert.Subject.CommonName); got != "277661cd52beb29c f20445819a01291f raftlock CA 245341f68789e763" {
 		t.Errorf("got %s: instances of older builds would be refused", got)
 	}
+}
+
+func TestReleasedSecretIsReadAndWritten(t *testing.T) {
+	released.Each(t, "secret.txt", func(t *testing.T, file string) {
+		text := string(released.Read(t, file))
+		parse(t, text)
+		raw, err := hex.DecodeString(strings.TrimPrefix(text, Prefix))
+		if err != nil || format(raw[:randomBytes]) != text {
+			t.Errorf("the same bytes make another text (%v)", err)
+		}
+	})
 }

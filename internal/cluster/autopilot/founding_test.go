@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/released"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
@@ -37,6 +38,41 @@ func TestFoundingNeedsEveryRule(t *testing.T) {
 			t.Errorf("%+v, want %q", v, want)
 		}
 	}
+}
+
+func TestPromiseCoversTheSetOfInstances(t *testing.T) {
+	promise := func(ids ...uint64) string {
+		var answers []Answer
+		for _, id := range ids {
+			answers = append(answers, Answer{Report: Report{ID: id, Name: fmt.Sprint(id)}})
+		}
+		return Founding(1, answers).Promise
+	}
+	if promise(1, 2, 3) != promise(3, 1, 2) {
+		t.Error("the order of the answers changes the promise")
+	}
+	if promise(1, 2, 3) == promise(1, 2, 4) {
+		t.Error("two sets of one size have the same promise")
+	}
+}
+
+// Instances of two releases must make the same promise, and choose the same founder.
+func TestReleasedPromiseFoundsACluster(t *testing.T) {
+	released.Each(t, "founding.json", func(t *testing.T, file string) {
+		var sample struct {
+			Reports []Report `json:"reports"`
+			Founder string   `json:"founder"`
+		}
+		released.RoundTrip(t, file, &sample)
+		var answers []Answer
+		for _, r := range sample.Reports {
+			answers = append(answers, Answer{Report: r})
+		}
+		self := sample.Reports[0]
+		if v := Founding(self.ID, answers); v.Obstacle != nil || v.Promise != self.Promise || v.Founder.Name != sample.Founder {
+			t.Errorf("%+v, want the promise %s and the founder %s", v, self.Promise, sample.Founder)
+		}
+	})
 }
 
 func TestObstacleNamesEachKindOfFailureOnce(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+
+	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
 // stateOf makes the instances a, b, c, …, of which a leads. A word has a kind, and perhaps a zone:
@@ -70,4 +72,15 @@ func TestNoRemovalCostsTheMajorityOrTheThirdVoter(t *testing.T) {
 			t.Fatalf("%v: %+v leaves %d of %d", words, step, live, voters)
 		}
 	}
+}
+
+// The leader sends these words to the other instances. New ones go at the end.
+func TestReleasedStepsKeepTheirWords(t *testing.T) {
+	got := fmt.Sprintln(Wait, Add, Remove, Replace, Transfer,
+		TooFew, TooMany, Closing, Dead, DiskLost, Zones, Stalled, Silent, CatchingUp, NoReport, NoSuccessor)
+	released.Each(t, "steps.txt", func(t *testing.T, file string) {
+		if want := strings.TrimSpace(string(released.Read(t, file))); !strings.HasPrefix(strings.TrimSpace(got)+" ", want+" ") {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }

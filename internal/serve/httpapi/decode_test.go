@@ -2,6 +2,9 @@ package httpapi
 
 import (
 	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -25,6 +28,19 @@ func FuzzDecode(f *testing.F) {
 		}
 		if _, list, _ := decodeQuery(text); list != nil && (list.Limit < 1 || list.Limit > maxPage) {
 			t.Errorf("accepted as %+v", list)
+		}
+	})
+}
+
+func TestChunkedBodyIsReadOnlyToTheLimit(t *testing.T) {
+	inCluster(t, func(a *api) {
+		body := strings.NewReader(strings.Repeat(" ", 4*maxBody))
+		r, w := httptest.NewRequest("POST", "/v1/acquire", body), httptest.NewRecorder()
+		r.ContentLength = -1
+		r.Header.Set("Content-Type", "application/json")
+		a.handlers[0].ServeHTTP(w, r)
+		if read := int(body.Size()) - body.Len(); w.Code != http.StatusRequestEntityTooLarge || read > maxBody+1 {
+			a.Errorf("status %d after %d bytes", w.Code, read)
 		}
 	})
 }

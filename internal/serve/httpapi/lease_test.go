@@ -3,6 +3,8 @@ package httpapi
 import (
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
 func TestLeaseOutlivesItsMember(t *testing.T) {
@@ -39,9 +41,35 @@ func TestLeaseIsNoCredential(t *testing.T) {
 	})
 }
 
-func TestLeaseFormatStays(t *testing.T) {
-	got, p := decodeLease([]byte(`{"lease": "MQphCmh0dHAtMQo3CjEwMDAwMDAwMDAKYWRhCndlYgpkMzhhZDdhOQ"}`))
-	if want := (lease{"a", "http-1", 7, time.Second, "ada", "web"}); p != nil || got != want {
-		t.Errorf("got %#v, %v", got, p)
+func TestFailedReleaseIsNoSuccess(t *testing.T) {
+	inCluster(t, func(a *api) {
+		held := leaseOf(a.want(200, 0, "acquire", try))
+		a.cluster.Crash(0)
+		a.want(503, 0, "release", held)
+		a.want(200, 1, "renew", held)
+	})
+}
+
+func TestRenewalLastsForTheTTLOfTheLease(t *testing.T) {
+	for _, ttl := range []time.Duration{8 * time.Second, 2 * time.Minute} {
+		inCluster(t, func(a *api) {
+			held := leaseOf(a.want(200, 0, "acquire", `{"lock": "a", "ttl": "`+ttl.String()+`"}`))
+			for range 2 {
+				time.Sleep(ttl * 2 / 3)
+				a.want(200, 0, "renew", held)
+			}
+			time.Sleep(ttl * 3 / 2)
+			a.want(410, 0, "renew", held)
+		})
 	}
+}
+
+func TestReleasedLeaseIsReadAndWritten(t *testing.T) {
+	want := lease{Lock: "a", Client: "http-1", Token: 7, TTL: time.Second, Identity: "ada", Instance: "web"}
+	released.Each(t, "lease.txt", func(t *testing.T, file string) {
+		text := string(released.Read(t, file))
+		if got, p := decodeLease([]byte(leaseOf(object{"lease": text}))); p != nil || got != want || want.String() != text {
+			t.Errorf("read as %#v, %v; written as %s", got, p, want)
+		}
+	})
 }

@@ -1,0 +1,23 @@
+package instance
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/released"
+)
+
+func TestReleasedStateIsReadAndWritten(t *testing.T) {
+	released.Each(t, "state.json", func(t *testing.T, file string) { released.RoundTrip(t, file, new(state)) })
+}
+
+func TestReleasedMessagesAreReadAndWritten(t *testing.T) {
+	released.Each(t, "message-*.json", func(t *testing.T, file string) {
+		if !bytes.HasPrefix(released.Read(t, file), []byte(messagePrefix)) {
+			t.Error("the sample would be taken for a member's hello")
+		}
+		if written := released.RoundTrip(t, file, new(message)); !bytes.HasPrefix(written, []byte(`{"instance":`)) {
+			t.Errorf("a release would take %s for a member's hello", written)
+		}
+	})
+}

@@ -16,11 +16,17 @@ import (
 )
 
 func TestAPI(t *testing.T) {
-	const fixture = "testdata/api.zip"
-	if *record {
-		recordAPI(t, fixture)
-	}
 	current := publicPackages(t, checkout)
+	forEachBaseline(t, func(t *testing.T, b baseline) {
+		fixture := b.fixture("api.zip")
+		if *record {
+			recordAPI(t, fixture, b.commit)
+		}
+		compareAPI(t, fixture, current)
+	})
+}
+
+func compareAPI(t *testing.T, fixture string, current map[string]*types.Package) {
 	for _, file := range glob(t, unpack(t, fixture), "*") {
 		path, err := url.PathUnescape(filepath.Base(file))
 		check(t, err)
@@ -49,9 +55,9 @@ func onlyMoved(message string) bool {
 	return m != nil && m[1] == m[2] && internalDir.MatchString(message)
 }
 
-func recordAPI(t *testing.T, fixture string) {
+func recordAPI(t *testing.T, fixture, commit string) {
 	dir := t.TempDir()
-	for path, pkg := range publicPackages(t, source(t, release)) {
+	for path, pkg := range publicPackages(t, source(t, commit)) {
 		var b strings.Builder
 		check(t, gcexportdata.Write(&b, nil, pkg)) // without positions, which name this machine's files
 		write(t, filepath.Join(dir, url.PathEscape(path)), b.String())

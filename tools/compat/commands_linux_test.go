@@ -50,6 +50,13 @@ var scenarios = []scenario{
 	{3, "once succeeds", "raftlock once job --every 1h -- true"},
 	{3, "once done", "raftlock once job --every 1h -- false"},
 	{3, "once try", "raftlock once late/2 --every 1h --try -- true"},
+	{3, "secret", "raftlock secret >secret"},
+	{3, "cert", "raftlock cert billing --secret-file secret && ls billing.pem billing.key billing.ca.pem"},
+	{3, "cert without secret", "raftlock cert billing"},
+	{3, "cron malformed", "raftlock cron report nonsense -- true"},
+	{3, "cron stopped", `: >runs; raftlock cron report '@every 1s' -- sh -c 'echo >>runs; ! mkdir ran' & until [ "$(wc -l <runs)" -ge 3 ]; do sleep 1; done; kill $!; wait $!`},
+	{3, "jobs", "raftlock jobs --json"},
+	{3, "init without pause", "raftlock init"},
 	{3, "release refused", "raftlock release late/4 --client-id other --token 1"},
 	{3, "release forced", "raftlock release late/4 --force"},
 	{3, "backup", "raftlock backup --data-dir n1 backup"},
@@ -63,15 +70,19 @@ var scenarios = []scenario{
 	{0, "ls down", "raftlock ls --timeout 1s"},
 	{0, "member down", "raftlock member list --timeout 1s"},
 	{0, "lock down", "raftlock lock a --wait 1s -- true"},
+	{0, "init down", "raftlock init --pause 0s --timeout 1s"},
 	{0, "recover", "raftlock recover --data-dir n1 --pause 1s"},
 }
 
 func TestCommands(t *testing.T) {
-	const fixture = "testdata/commands.txt"
-	if *record {
-		recordCommands(t, fixture)
+	var recorded []string
+	for _, b := range baselines {
+		fixture := b.fixture("commands.txt")
+		if *record {
+			t.Run(b.commit, func(t *testing.T) { recordCommands(t, fixture, b) })
+		}
+		recorded = append(recorded, missing(readLines(t, fixture), recorded)...)
 	}
-	recorded := readLines(t, fixture)
 	c := prepare(t, checkout)
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
@@ -93,12 +104,14 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-func recordCommands(t *testing.T, fixture string) {
-	c := prepare(t, source(t, release))
+func recordCommands(t *testing.T, fixture string, b baseline) {
+	c := prepare(t, source(t, b.commit))
 	var lines []string
 	for _, s := range scenarios {
 		c.shrink(t, s.members)
-		lines = append(lines, s.observe(t, c)...)
+		if !slices.Contains(b.laterCommands, strings.Fields(s.name)[0]) {
+			lines = append(lines, s.observe(t, c)...)
+		}
 	}
 	writeLines(t, fixture, lines)
 }

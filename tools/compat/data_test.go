@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -27,7 +28,7 @@ func TestData(t *testing.T) {
 	for _, f := range formats {
 		t.Run(fmt.Sprint("format", f.format), func(t *testing.T) {
 			fixture := fmt.Sprintf("testdata/format%d.zip", f.format)
-			if _, err := os.Stat(fixture); *record && err != nil {
+			if *record && !exists(fixture) {
 				recordData(t, fixture, f.commit)
 			}
 			dir := unpack(t, fixture)
@@ -41,16 +42,50 @@ func TestData(t *testing.T) {
 	}
 }
 
+func TestJoinData(t *testing.T) {
+	program := buildDataset(t, checkout)
+	forEachBaseline(t, func(t *testing.T, b baseline) {
+		if !b.hasJoin {
+			t.Skip("this release has no Join")
+		}
+		fixture := b.fixture("join.zip")
+		if *record && !exists(fixture) {
+			recordJoinData(t, fixture, b.commit)
+		}
+		const want = "50 locks, 30 waiters, 20 shares, 3 jobs"
+		if got := run(t, unpack(t, fixture), program, "verify-join", "."); got != want {
+			t.Errorf("the instances have %s, want %s", got, want)
+		}
+	})
+}
+
 // buildDataset compiles testdata/dataset against a source tree.
 func buildDataset(t *testing.T, tree string) string {
 	dir, err := filepath.Abs("testdata/dataset")
 	check(t, err)
-	return build(t, tree, "dataset", glob(t, dir, "*.go")...)
+	files := glob(t, dir, "*.go")
+	if !exists(filepath.Join(tree, "schedule")) { // it came with Join
+		files = slices.DeleteFunc(files, func(file string) bool { return filepath.Base(file) == "join.go" })
+	}
+	return build(t, tree, "dataset", files...)
 }
 
 func recordData(t *testing.T, fixture, commit string) {
 	dir := t.TempDir()
 	run(t, dir, buildDataset(t, source(t, commit)), "write", ".")
+	packData(t, fixture, dir)
+}
+
+func recordJoinData(t *testing.T, fixture, commit string) {
+	dir, tree := t.TempDir(), source(t, commit)
+	command := build(t, tree, "raftlock", "./cmd/raftlock")
+	write(t, filepath.Join(dir, "secret"), run(t, dir, command, "secret"))
+	run(t, dir, command, "cert", "billing", "--secret-file", "secret", "--valid-for", "876000h")
+	run(t, dir, buildDataset(t, tree), "write-join", ".")
+	packData(t, fixture, dir)
+}
+
+func packData(t *testing.T, fixture, dir string) {
 	for _, spare := range glob(t, dir, "*/wal/*.tmp") { // preallocated, and all zeros
 		check(t, os.Remove(spare))
 	}

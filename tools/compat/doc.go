@@ -1,18 +1,23 @@
-// Package compat checks that the checkout keeps what the last release offered. Run make compat.
+// Package compat checks that the checkout keeps what each release offered. Run make compat.
 //
 // Its tests compare the checkout with fixtures, so they need no old build and no git history:
 //
-//	api.zip        the types of the public packages, for apidiff
-//	flags.txt      commands, flags and their variables
-//	commands.txt   exit codes and --json fields, from a cluster of three (Linux)
-//	examples.zip   the release's examples and their tests
-//	formatN.zip    three data directories of log format N, written by testdata/dataset
+//	COMMIT/api.zip        the types of the public packages, for apidiff
+//	COMMIT/flags.txt      commands, flags and their variables
+//	COMMIT/commands.txt   exit codes and --json fields, from a cluster of three (Linux)
+//	COMMIT/examples.zip   the release's examples and their tests
+//	COMMIT/join.zip       four directories of Join with job records, their secret, a certificate and an HTTP lease
+//	formatN.zip           three data directories of log format N
+//
+// testdata/dataset writes the directories. testdata/recorders writes samples of smaller formats, such as
+// the messages between instances, into the packages that read them. So go test ./... checks those, too.
+// The secrets and keys in all fixtures were made for them, and protect nothing.
 //
 // No scenario reaches exit code 70, or the JSON fields for warnings, failed or partial
 // reads, and values that a policy hides. The tests of the command must cover those.
 //
 // Additions pass. Never edit a fixture: make compat-record writes them from the commits
-// in the constant release and the table formats. After a release or a new format, change
-// those first, and the paths in TestExamples.
-// Stored data is written only if its file is missing.
+// in the tables baselines and formats. After a release or a new format, add it there first.
+// The recorders run in the newest baseline, so give them its names and its new keys.
+// Data directories differ with each run, so they are written only if their file is missing.
 package compat

@@ -7,17 +7,23 @@ import (
 	"testing"
 )
 
-// TestExamples runs the tests of the release's examples in a user's module that imports the checkout.
-func TestExamples(t *testing.T) {
-	const fixture, user = "testdata/examples.zip", "example.com/user"
+// TestExamples runs the tests of each release's examples in a user's module that imports the checkout.
+func TestExamples(t *testing.T) { forEachBaseline(t, testExamples) }
+
+func testExamples(t *testing.T, b baseline) {
+	const user = "example.com/user"
+	fixture := b.fixture("examples.zip")
 	if *record {
-		// The tests need a few internal packages, and read two pages.
-		pack(t, fixture, source(t, release, "examples", "internal/certs", "internal/certtest", "internal/testport", "README.md", "docs/recipes.md"))
+		pack(t, fixture, export(t, b.commit, b.examples...))
 	}
 	dir := unpack(t, fixture)
-	for _, file := range glob(t, dir, "*/*/*.go") {
-		write(t, file, strings.ReplaceAll(read(t, file), module+"/internal/", user+"/internal/"))
-	}
+	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/")
+	check(t, filepath.WalkDir(dir, func(file string, _ os.DirEntry, err error) error {
+		if filepath.Ext(file) == ".go" {
+			write(t, file, paths.Replace(read(t, file)))
+		}
+		return err
+	}))
 	for _, file := range glob(t, dir, "examples/*/go.mod") {
 		check(t, os.Remove(file))
 	}

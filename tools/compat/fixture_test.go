@@ -4,6 +4,8 @@ import (
 	"archive/zip"
 	"bytes"
 	"flag"
+	"io/fs"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,12 +15,28 @@ import (
 )
 
 const (
-	release  = "f3fc9f5c"
 	module   = "github.com/raftlock/raftlock"
 	checkout = "../.."
 )
 
 var record = flag.Bool("record", false, "write the fixtures from the old commits before comparing")
+
+// scratch has the old source trees and the programs. The tests share them, so each is compiled once.
+var scratch string
+
+func TestMain(m *testing.M) {
+	var err error
+	if scratch, err = os.MkdirTemp("", "raftlock-compat-"); err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(scratch)
+	m.Run()
+}
+
+func exists(file string) bool {
+	_, err := os.Stat(file)
+	return err == nil
+}
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -42,13 +60,23 @@ func run(t *testing.T, dir, program string, args ...string) string {
 // build compiles a package or files in the source tree, and returns the program's path.
 func build(t *testing.T, tree, name string, sources ...string) string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), name)
+	program := filepath.Join(scratch, "bin-"+strings.Trim(filepath.Base(tree), "."), name)
 	run(t, tree, "go", append([]string{"build", "-buildvcs=false", "-o", program}, sources...)...)
 	return program
 }
 
-// source returns a directory with the files of a commit: all, or those at paths.
-func source(t *testing.T, commit string, paths ...string) string {
+// source returns the source tree of a commit.
+func source(t *testing.T, commit string) string {
+	t.Helper()
+	tree := filepath.Join(scratch, commit)
+	if !exists(tree) {
+		check(t, os.CopyFS(tree, os.DirFS(export(t, commit))))
+	}
+	return tree
+}
+
+// export returns a temporary directory with the files of a commit: all, or those at paths.
+func export(t *testing.T, commit string, paths ...string) string {
 	t.Helper()
 	archive := filepath.Join(t.TempDir(), "source.zip")
 	run(t, checkout, "git", append([]string{"archive", "-o", archive, commit}, paths...)...)
@@ -59,7 +87,21 @@ func pack(t *testing.T, archive, dir string) {
 	t.Helper()
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
-	check(t, w.AddFS(os.DirFS(dir)))
+	// Unlike AddFS, this stores no times, so the same files make the same archive.
+	check(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		if entry.IsDir() {
+			_, err = w.Create(name + "/")
+			return err
+		}
+		file, err := w.Create(name)
+		if err == nil {
+			_, err = file.Write([]byte(read(t, filepath.Join(dir, name))))
+		}
+		return err
+	}))
 	check(t, w.Close())
 	write(t, archive, b.String())
 }
@@ -93,6 +135,7 @@ func read(t *testing.T, file string) string {
 
 func write(t *testing.T, file, text string) {
 	t.Helper()
+	check(t, os.MkdirAll(filepath.Dir(file), 0o755))
 	check(t, os.WriteFile(file, []byte(text), 0o644))
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -36,6 +37,9 @@ type lock struct {
 
 func list(ctx context.Context, c client.Client) (locks []lock) {
 	for _, listed := range must(c.GetLocks(ctx, &client.GetLocksRequest{Limit: 1000, Filter: &client.LockFilter{OnlyHeld: true}})).Locks {
+		if !strings.Contains(listed.LockID, "/") {
+			continue // fill has not taken it
+		}
 		info := must(c.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: listed.LockID, IncludeWaiters: true}))
 		l := lock{Left: time.Until(info.ExpiresAt).Round(20 * time.Minute)}
 		check(json.Unmarshal(must(json.Marshal(info)), &l)) // copies the fields that this build has

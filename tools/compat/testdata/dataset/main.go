@@ -4,6 +4,7 @@
 //	dataset verify DIR   opens the members, and compares each with that file
 //
 // It must compile in the oldest commit whose data is stored, so it uses only that commit's API.
+// The exception is join.go, which adds the commands write-join and verify-join.
 package main
 
 import (
@@ -20,10 +21,11 @@ import (
 
 var names = []string{"n1", "n2", "n3"}
 
+var commands = map[string]func(context.Context, string){"write": write, "verify": verify}
+
 func main() {
 	log.SetFlags(0)
 	time.Local = time.UTC // the list must be the same in every time zone
-	commands := map[string]func(context.Context, string){"write": write, "verify": verify}
 	require(len(os.Args) == 3 && commands[os.Args[1]] != nil, "usage: dataset write|verify DIR")
 	time.AfterFunc(3*time.Minute, func() { log.Fatal("timed out") })
 	commands[os.Args[1]](context.Background(), os.Args[2])

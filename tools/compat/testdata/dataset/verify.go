@@ -25,7 +25,11 @@ func verify(ctx context.Context, dir string) {
 			require(reflect.DeepEqual(l, stored[j]), "%s has %+v, want %+v", names[i], l, stored[j])
 		}
 	}
-	c := members[0].Client()
+	fmt.Print(renewAll(ctx, members[0].Client(), stored))
+}
+
+// renewAll shows that the stored grants still work, and that tokens go on growing. It returns a summary.
+func renewAll(ctx context.Context, c client.Client, stored []lock) string {
 	fresh := must(c.Acquire(ctx, &client.AcquireRequest{LockID: "fresh", ClientID: "owner"})).Lock.Version
 	waiters, shares := 0, 0
 	for _, l := range stored {
@@ -33,7 +37,7 @@ func verify(ctx context.Context, dir string) {
 		must(c.Renew(ctx, &client.RenewRequest{LockID: l.LockID, ClientID: l.OwnerID, Version: l.Version, NewTTL: time.Hour}))
 		waiters, shares = waiters+len(l.WaitersInfo), shares+len(l.Holders)
 	}
-	fmt.Printf("%d locks, %d waiters, %d shares", len(stored), waiters, shares)
+	return fmt.Sprintf("%d locks, %d waiters, %d shares", len(stored), waiters, shares)
 }
 
 // lead makes m the leader, so that it answers from its own table. A transfer can fail on a busy machine.

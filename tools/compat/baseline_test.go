@@ -1,0 +1,41 @@
+package compat
+
+import (
+	"path/filepath"
+	"testing"
+)
+
+// A baseline is a release whose users must notice no break.
+type baseline struct {
+	commit string
+	// examples are git pathspecs: the examples, and the packages and pages that their tests need.
+	examples []string
+	// laterCommands have scenarios, but did not exist yet.
+	laterCommands []string
+	hasJoin       bool
+}
+
+var baselines = []baseline{
+	{
+		commit:        "f3fc9f5c",
+		examples:      []string{"examples", "internal/certs", "internal/certtest", "internal/testport", "README.md", "docs/recipes.md"},
+		laterCommands: []string{"secret", "cert", "cron", "jobs", "init"},
+	},
+	{
+		commit: "1b52ace3",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/recipes.md",
+			":!internal/*_test.go",
+			":!examples/nightly/main_test.go", // it needs the release's own server packages, so this example is only compiled
+		},
+		hasJoin: true,
+	},
+}
+
+func (b baseline) fixture(name string) string { return filepath.Join("testdata", b.commit, name) }
+
+func forEachBaseline(t *testing.T, test func(*testing.T, baseline)) {
+	for _, b := range baselines {
+		t.Run(b.commit, func(t *testing.T) { test(t, b) })
+	}
+}

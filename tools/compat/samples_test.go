@@ -1,0 +1,64 @@
+package compat
+
+import (
+	"os"
+	"path"
+	"path/filepath"
+	"testing"
+)
+
+// sampled are the packages that keep samples of their formats in testdata/COMMIT.
+// Each has a file of its name in testdata/recorders, and tests named TestReleased….
+var sampled = []string{
+	"./internal/adapter/instance", "./internal/base/secret", "./internal/cluster/autopilot", "./internal/jobrecord", "./internal/serve/httpapi",
+}
+
+func TestSamples(t *testing.T) {
+	if *record {
+		recordSamples(t, baselines[len(baselines)-1].commit)
+	}
+	t.Log(run(t, checkout, "go", append([]string{"test", "-vet=off", "-run", "^TestReleased"}, sampled...)...))
+}
+
+// recordSamples runs the recorders as tests inside the packages of a commit.
+func recordSamples(t *testing.T, commit string) {
+	tree := source(t, commit)
+	for _, pkg := range sampled {
+		write(t, filepath.Join(tree, pkg, "recorder_test.go"), read(t, "testdata/recorders/"+path.Base(pkg)+".go"))
+		write(t, filepath.Join(tree, pkg, "recorder_main_test.go"), "package "+path.Base(pkg)+recorderMain)
+	}
+	run(t, tree, "go", append([]string{"test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$"}, sampled...)...)
+	for _, pkg := range sampled {
+		dir := filepath.Join(checkout, pkg, "testdata", commit)
+		check(t, os.RemoveAll(dir))
+		check(t, os.CopyFS(dir, os.DirFS(filepath.Join(tree, pkg, "samples"))))
+	}
+}
+
+// recorderMain writes the files that a recorder returns. Its clock and its random bytes are fixed.
+const recorderMain = `
+
+import (
+	"os"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+)
+
+func TestRecordSamples(t *testing.T) {
+	cryptotest.SetGlobalRandom(t, 1)
+	synctest.Test(t, func(t *testing.T) {
+		orPanic(0, os.MkdirAll("samples", 0o755))
+		for name, data := range samples(t) {
+			orPanic(0, os.WriteFile("samples/"+name, data, 0o644))
+		}
+	})
+}
+
+func orPanic[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+`

@@ -73,7 +73,7 @@ race-long: ## run every test under the race detector
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
-	$(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade windows race-long FROM=f3fc9f5c SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
+	$(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
 
 .PHONY: short20
 short20: ## run the short tests of every package 20 times: finds flaky ones
@@ -141,7 +141,7 @@ release: ## write archives, SBOMs and checksums for TARGETS to bin/release
 	cd $(TOOLS) && $(GO) run ./release -root .. -out ../bin/release $(TARGETS)
 
 .PHONY: compat
-compat: ## check that the last release's API, flags, exit codes, JSON, examples and data still work
+compat: ## check that each release's API, flags, exit codes, JSON, examples and data still work
 	$(GO) vet $(TOOLS)/compat/testdata/dataset/*.go
 	$(GO) -C $(TOOLS) test -count=1 ./compat
 
@@ -150,8 +150,8 @@ compat-record: ## write the fixtures of make compat from the old commits (needs 
 	$(GO) -C $(TOOLS) test -count=1 -timeout 30m ./compat -record
 
 .PHONY: upgrade
-upgrade: ## run this version and the commit FROM in one cluster, up and down, under load
-	scripts/upgrade.sh '$(FROM)'
+upgrade: ## run this version and each commit of FROM in one cluster, up and down, under load
+	for commit in $(or $(FROM),''); do scripts/upgrade.sh "$$commit"; done
 
 .PHONY: gen
 gen: ## generate the Go code of all .proto files

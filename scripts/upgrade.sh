@@ -11,5 +11,10 @@ trap 'rm -rf "$old"' EXIT
 git archive "$from" | tar -x -C "$old"
 mkdir "$old/pod"
 cp tests/deploy/pod_linux_test.go "$old/pod"
+join=false
+if [ -d "$old/schedule" ]; then # it came with Join
+	join=true
+	cp tests/deploy/joinpod_linux_test.go "$old/pod"
+fi
 "$GO" -C "$old" test -vet=off -c -o pod.test ./pod
-"$GO" test -vet=off -count=1 -v -run UpgradeUnderLoad ./tests/deploy -old "$old/pod.test"
+"$GO" test -vet=off -count=1 -v -timeout 30m -run '^TestLongUpgrade' ./tests/deploy -old "$old/pod.test" -old.join="$join"

@@ -18,7 +18,7 @@ import (
 
 var (
 	replicas = flag.Int("pods", 6, "how many pods TestLongReplicas scales to")
-	older    = flag.String("old", "", "this test's program of an older version, for TestLongUpgradeUnderLoad")
+	older    = flag.String("old", "", "this test's program of an older version, for the tests named TestLongUpgrade…")
 )
 
 // No call fails and no lock is lost, while pods come, go and restart.

@@ -26,6 +26,12 @@ import (
 // patience is long enough for an overloaded machine.
 const patience = 2 * time.Minute
 
+// A pod with Join replaces these.
+var (
+	configure = func(*embed.Config) {}
+	serve     = work
+)
+
 func TestMain(m *testing.M) {
 	if os.Getenv("POD_NAME") == "" {
 		os.Exit(m.Run())
@@ -53,17 +59,19 @@ func runPod(name, ip string) error {
 		_, _ = io.Copy(io.Discard, input)
 		end()
 	}()
-	member, err := embed.Start(running, embed.Config{
+	cfg := embed.Config{
 		Name: name, DataDir: name, InitialCluster: members, Insecure: true, ServeMembers: true,
 		ListenPeer:      net.JoinHostPort(ip, os.Getenv("PEER_PORT")),
 		ListenClient:    net.JoinHostPort(ip, os.Getenv("CLIENT_PORT")),
 		AdvertiseClient: net.JoinHostPort(name+".test.", os.Getenv("CLIENT_PORT")),
 		RequestTimeout:  patience, TickInterval: 25 * time.Millisecond, Logger: slog.Default(),
-	})
+	}
+	configure(&cfg)
+	member, err := embed.Start(running, cfg)
 	if err != nil {
 		return err
 	}
-	if err := work(working, member.Client(), name); err != nil {
+	if err := serve(working, member.Client(), name); err != nil {
 		return err
 	}
 	fmt.Println("idle")
@@ -120,7 +128,7 @@ func count(_ context.Context, token int64) error {
 	return errors.Join(os.WriteFile("last", fmt.Append(nil, token), 0o600), os.Remove("inside"))
 }
 
-// dialNameServer is a name server in this process. The address of NAME.test is in the file
+// dialNameServer is a name server in this process. The addresses of NAME.test are in the file
 // hosts/NAME.test.
 func dialNameServer(context.Context, string, string) (net.Conn, error) {
 	near, far := net.Pipe()
@@ -149,12 +157,14 @@ func answerTo(query []byte) []byte {
 	wantsIPv4 := binary.BigEndian.Uint16(query[at+1:]) == 1
 	answer := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[12:at+5]...)
 	text, _ := os.ReadFile(filepath.Join("hosts", strings.Join(labels, ".")))
-	switch ip := net.ParseIP(string(text)).To4(); {
-	case ip == nil:
+	switch ips := strings.Fields(string(text)); {
+	case len(ips) == 0:
 		answer[3] |= 3 // no such name
 	case wantsIPv4:
-		answer[7] = 1
-		answer = append(append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4), ip...)
+		answer[7] = byte(len(ips))
+		for _, ip := range ips {
+			answer = append(append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4), net.ParseIP(ip).To4()...)
+		}
 	}
 	return answer
 }

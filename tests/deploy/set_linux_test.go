@@ -27,12 +27,14 @@ type set struct {
 	peerPort, clientPort string
 	program              string // of the pods that start from now on
 	members              int    // how many the configuration names, likewise
+	secret               string // with one, the pods use Join
 	pods                 map[int]*pod
 	starts               int
 }
 
 type pod struct {
 	name, ip string
+	process  *os.Process
 	input    io.WriteCloser
 	out, log testlog.Buffer
 	gone     chan struct{}
@@ -80,11 +82,12 @@ func (s *set) launch(i int) *pod {
 	cmd := exec.Command(s.program)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, &p.out, &p.log
 	cmd.Env = append(os.Environ(), "POD_NAME="+p.name, "POD_IP="+p.ip, "MEMBERS="+strings.Join(members, ","),
-		"PEER_PORT="+s.peerPort, "CLIENT_PORT="+s.clientPort)
+		"PEER_PORT="+s.peerPort, "CLIENT_PORT="+s.clientPort, "POD_SECRET="+s.secret)
 	var err error
 	p.input, err = cmd.StdinPipe()
 	s.must(err)
 	s.must(cmd.Start())
+	p.process = cmd.Process
 	go func() {
 		defer close(p.gone)
 		if err := cmd.Wait(); err != nil {
@@ -102,11 +105,21 @@ func (s *set) launch(i int) *pod {
 	return p
 }
 
-// publish lets a pod's name resolve to its present address.
+// publish lets a pod's name resolve to its present address, and the name in Join to those of all pods.
 func (s *set) publish(p *pod) {
 	s.t.Helper()
-	file := filepath.Join(s.dir, "hosts", p.name+".test")
-	s.must(os.WriteFile(file+".new", []byte(p.ip), 0o600))
+	s.setHost(p.name+".test", p.ip)
+	var all []string
+	for _, p := range s.pods {
+		all = append(all, p.ip)
+	}
+	s.setHost(joinHost, all...)
+}
+
+func (s *set) setHost(name string, ips ...string) {
+	s.t.Helper()
+	file := filepath.Join(s.dir, "hosts", name)
+	s.must(os.WriteFile(file+".new", []byte(strings.Join(ips, " ")), 0o600))
 	s.must(os.Rename(file+".new", file))
 }
 
@@ -157,6 +170,16 @@ func (s *set) stop(numbers ...int) {
 	}
 	for _, i := range numbers {
 		s.await(podName(i)+" ends", s.pods[i].ended)
+		delete(s.pods, i)
+	}
+}
+
+// kill ends pods without a shutdown.
+func (s *set) kill(numbers ...int) {
+	s.t.Helper()
+	for _, i := range numbers {
+		s.must(s.pods[i].process.Kill())
+		<-s.pods[i].gone
 		delete(s.pods, i)
 	}
 }

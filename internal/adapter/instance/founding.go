@@ -7,16 +7,12 @@ import (
 	"fmt"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
-	"github.com/raftlock/raftlock/internal/model/membership"
-	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
 // InitRequest has the operator's decisions about a new cluster.
@@ -153,7 +149,9 @@ func (in *Instance) found(req InitRequest) error {
 		return err
 	}
 	cluster := bootstrap.RandomID()
-	if err := errors.Join(in.writeFirstState(disk, cluster, req), disk.Close()); err != nil {
+	founder := logstate.Founder{Name: in.Name(), Address: in.cfg.Address, ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
+	err = logstate.Found(in.life.Ctx, disk, founder, logstate.Options{Now: time.Now(), Pause: &req.Pause, TokenAbove: req.TokenAbove})
+	if err := errors.Join(err, disk.Close()); err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
 	in.update(func(k *knowledge) {
@@ -169,39 +167,4 @@ func (in *Instance) found(req InitRequest) error {
 	}
 	in.cfg.Audit.Info("init", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", cluster), "pause", req.Pause, "token_above", req.TokenAbove)
 	return in.openSeat(nil, false)
-}
-
-// writeFirstState writes what a restore without a backup would.
-func (in *Instance) writeFirstState(disk raftlock.Storage, cluster uint64, req InitRequest) error {
-	const index = snapshot.FirstIndex + 1
-	node, now := bootstrap.RandomID(), time.Now().UnixMicro()
-	if now > fsm.MaxTokenFloor {
-		return errors.New("the clock is absurd: set it right")
-	}
-	header := snapshot.Header{
-		Format: fsm.PauseFormat, Cluster: cluster, Index: index, Term: 2, Conf: snapshot.Conf{Voters: []uint64{node}},
-		Members: membership.Roster{Index: index, Members: []membership.Member{
-			{Name: in.Name(), Since: index, Node: node, Incarnation: node, Voter: true, Address: in.cfg.Address},
-		}},
-	}
-	table := raftlock.NewStateMachine().Recovered(max(now+fsm.TokenLead, req.TokenAbove))
-	if req.Pause > 0 {
-		fsm.Pause(table, header.Format, command.Span(req.Pause), now)
-	}
-	id := raftlock.Identity{Name: in.Name(), ClusterName: in.cfg.Node.ClusterName, Incarnation: node}
-	if _, err := disk.Load(); err != nil {
-		return err
-	}
-	if err := disk.SaveIdentity(id); err != nil {
-		return err
-	}
-	id.ClusterID, id.Members = cluster, map[string]raftlock.MemberID{id.Name: {NodeID: node, Incarnation: node}}
-	id.Started, id.Joined, id.JoinedAt = true, true, index
-	if err := disk.Join(id); err != nil {
-		return err
-	}
-	if _, err := fsm.Save(in.life.Ctx, disk, &header, table.View()); err != nil {
-		return err
-	}
-	return disk.InstallSnapshot(header.Meta(), &raftpb.HardState{Term: new(header.Term), Commit: new(header.Index)})
 }

@@ -12,12 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/dirtree"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
-	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -55,7 +53,7 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, dirtree.Remove(scratch)) }()
-	var s *state
+	var s *logstate.State
 	for attempt := 0; attempt < copyAttempts && s == nil && ctx.Err() == nil; attempt++ {
 		s, err = readCopy(dir, filepath.Join(scratch, "copy"))
 	}
@@ -63,10 +61,10 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 		return 0, fmt.Errorf("read %s: %w", dir, err)
 	}
 	whole := filepath.Join(scratch, "backup")
-	if err := s.write(whole); err != nil {
+	if err := write(s, whole); err != nil {
 		return 0, err
 	}
-	return s.table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
+	return s.Table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
 }
 
 // removeStale removes the temporary directories that killed backups have left in parent.
@@ -84,7 +82,7 @@ func removeStale(parent string) {
 }
 
 // readCopy reads a directory that may be in use, by way of a copy.
-func readCopy(dir, scratch string) (*state, error) {
+func readCopy(dir, scratch string) (*logstate.State, error) {
 	if err := errors.Join(dirtree.Remove(scratch), os.Mkdir(scratch, 0o700)); err != nil {
 		return nil, err
 	}
@@ -96,16 +94,16 @@ func readCopy(dir, scratch string) (*state, error) {
 		return nil, err
 	}
 	defer func() { _ = disk.Close() }() // the copy is deleted
-	s, _, err := read(disk)
+	s, _, err := logstate.Read(disk)
 	return s, err
 }
 
-func (s *state) write(name string) error {
+func write(s *logstate.State, name string) error {
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	if err = s.table.View().WriteSnapshot(file, s.header); err == nil {
+	if err = s.Table.View().WriteSnapshot(file, s.Header); err == nil {
 		err = file.Sync()
 	}
 	return errors.Join(err, file.Close())
@@ -133,7 +131,7 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 	}
 	self := storage.MemberID{NodeID: bootstrap.RandomID()}
 	self.Incarnation = self.NodeID
-	next, report, err := old.successor(to.Name, self, o)
+	next, report, err := old.Successor(to.Name, self, o)
 	if err != nil || o.DryRun {
 		return report, err
 	}
@@ -142,58 +140,43 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 		return Report{}, err
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
-	id := storage.Identity{Name: to.Name, ClusterName: cmp.Or(to.ClusterName, "raftlock"), Incarnation: self.Incarnation}
-	if _, err := disk.Load(); err != nil {
-		return Report{}, err
-	}
-	if err := disk.SaveIdentity(id); err != nil {
-		return Report{}, err
-	}
-	id.ClusterID, id.Members = next.header.Cluster, map[string]storage.MemberID{to.Name: self}
-	id.Started, id.Joined, id.JoinedAt = true, true, next.header.Index
-	id.Configured = slices.Sorted(slices.Values(append([]string{to.Name}, report.Others...)))
-	if err := disk.Join(id); err != nil {
-		return Report{}, err
-	}
-	if err := next.install(ctx, disk); err != nil {
+	id := storage.Identity{Name: to.Name, ClusterName: cmp.Or(to.ClusterName, "raftlock")}
+	if err := next.WriteFirst(ctx, disk, id, slices.Sorted(slices.Values(append([]string{to.Name}, report.Others...)))); err != nil {
 		return Report{}, err
 	}
 	return report, disk.Finish()
 }
 
-func readBackup(name string) (*state, error) {
+func readBackup(name string) (*logstate.State, error) {
 	if name == "" {
-		return emptyState(bootstrap.RandomID()), nil
+		return logstate.Empty(bootstrap.RandomID()), nil
 	}
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }() // it was only read
-	loaded := fsm.Loaded{Table: raftlock.NewStateMachine()}
-	if loaded.Header, err = loaded.Table.Restore(bufio.NewReader(file)); err == nil {
-		err = loaded.Fits(loaded.Header.Cluster, command.NewestFormat)
-	}
+	s, err := logstate.ReadSnapshot(bufio.NewReader(file))
 	if err != nil {
 		return nil, fmt.Errorf("%s is no backup that this version can read: %w", name, err)
 	}
-	return &state{header: *loaded.Header, table: loaded.Table, term: loaded.Header.Term}, nil
+	return s, nil
 }
 
 // check refuses a target that cannot be. It gives the state the target's members.
-func (to *Target) check(s *state) error {
+func (to *Target) check(s *logstate.State) error {
 	if len(to.Members) > 0 {
-		s.header.Members.Members = nil
+		s.Header.Members.Members = nil
 	}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(to.Members))) {
 		if why := membership.BadName(name); why != "" {
 			return fmt.Errorf("member %q: %s", name, why)
 		}
-		s.header.Members.Members = append(s.header.Members.Members, membership.Member{Name: name})
+		s.Header.Members.Members = append(s.Header.Members.Members, membership.Member{Name: name})
 	}
-	if s.header.Members.Find(to.Name) == nil {
+	if s.Header.Members.Find(to.Name) == nil {
 		var names []string
-		for _, m := range s.header.Members.Members {
+		for _, m := range s.Header.Members.Members {
 			names = append(names, m.Name)
 		}
 		return fmt.Errorf("%q is not among the members %v", to.Name, names)

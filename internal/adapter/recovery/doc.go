@@ -10,7 +10,7 @@
 //	releases and expiries    known grants can be renewed and released, but not acquired again
 //	answers still under way  a client gives such a grant no more time: fsm.IsRecovered
 //	waits that have ended    all waiters are dropped; their calls wait again
-//	tokens                   the next token is a day ahead of the clock: tokenFloor
+//	tokens                   the next token is a day ahead of the clock
 //	changes of the members   the new roster has a higher index than any old one
 //
 // The cluster keeps its id, so clients go on. The survivor is its only voter. The other

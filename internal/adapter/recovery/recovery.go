@@ -4,56 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
-	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/model/fsm"
-	"github.com/raftlock/raftlock/internal/model/membership"
-	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/storage"
 )
 
-const (
-	// DefaultPause is the default of raftlock.Limits.MaxTTL. A data directory does not
-	// record the limits, and a grant that the survivor has not heard of may have any TTL.
-	DefaultPause = 31 * 24 * time.Hour
-
-	tokenLead, maxToken = fsm.TokenLead, fsm.MaxTokenFloor
-	// indexSpread is what the clock adds to an index in a second.
-	indexSpread = uint64(time.Second / time.Microsecond)
-)
-
 // Options are the operator's decisions.
-type Options struct {
-	// Now is the wall clock.
-	Now time.Time
-	// Pause is how long the new cluster grants nothing. nil means the longest TTL that may stand.
-	Pause *time.Duration
-	// TokenAbove is a token that is known to have been given, or 0.
-	TokenAbove int64
-	// DryRun only reports. Reading a directory still repairs a torn log, as a start does.
-	DryRun bool
-}
+type Options = logstate.Options
 
 // Report says what was known of the old cluster, and how the new one begins.
-type Report struct {
-	Name   string   // the member that the directory belongs to
-	Others []string // members that must come with empty directories
+type Report = logstate.Report
 
-	Index, Term uint64        // of the last known entry
-	LastWrite   time.Time     // by its leader's clock; zero if that is not known
-	LongestTTL  time.Duration // in the log since the last snapshot, without the periods of client.Once
-	Held        int           // locks
-
-	Pause      time.Duration
-	TokenFloor int64 // all new tokens are greater
-	// ClockIsBehind: Options.Now is before something that the old cluster did.
-	ClockIsBehind bool
-}
+// DefaultPause applies without Options.Pause.
+const DefaultPause = logstate.DefaultPause
 
 // Recover turns the data directory of a stopped member into the first of a new cluster. If
 // the process dies within it, the directory is as before or as after the call.
@@ -68,100 +32,13 @@ func Recover(ctx context.Context, dir string, o Options) (_ Report, err error) {
 		return Report{}, err
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
-	old, id, err := read(disk)
+	old, id, err := logstate.Read(disk)
 	if err != nil {
 		return Report{}, err
 	}
-	next, report, err := old.successor(id.Name, id.Members[id.Name], o)
+	next, report, err := old.Successor(id.Name, id.Members[id.Name], o)
 	if err != nil || o.DryRun {
 		return report, err
 	}
-	return report, next.install(ctx, disk)
-}
-
-// successor is the first state of the new cluster, whose only voter is this member.
-func (s *state) successor(name string, self storage.MemberID, o Options) (*state, Report, error) {
-	switch {
-	case o.Pause != nil && *o.Pause < 0:
-		return nil, Report{}, fmt.Errorf("the pause %v is negative", *o.Pause)
-	case o.TokenAbove > maxToken || o.Now.UnixMicro() > maxToken:
-		return nil, Report{}, fmt.Errorf("the token or the clock is absurd: tokens would begin above %d", maxToken)
-	}
-	r := Report{
-		Name: name, Index: s.header.Index, Term: s.header.Term, LongestTTL: s.longestTTL, Pause: max(DefaultPause, s.longestTTL),
-	}
-	if o.Pause != nil {
-		r.Pause = *o.Pause
-	}
-	if s.wall != 0 {
-		r.LastWrite = time.UnixMicro(s.wall)
-	}
-	r.TokenFloor, r.ClockIsBehind = tokenFloor(o.Now.UnixMicro(), s.wall, max(s.table.LastToken(), o.TokenAbove))
-
-	// Of two rosters, the one with the higher index counts. A log grows more slowly than the
-	// clock's microseconds, so this index is above all that the survivor has not heard of.
-	index := max(uint64(r.TokenFloor), s.header.Index+1)
-	if r.ClockIsBehind {
-		// The floor is not from this clock, so another survivor may have the same. If both are
-		// recovered by mistake, one ends only if their indexes differ.
-		index += self.NodeID % indexSpread
-		// An interrupted recovery may have left its record in the log. A log that names one
-		// index with two terms cannot be read.
-		index += s.term
-	}
-	next := &state{table: s.table.Recovered(r.TokenFloor), header: snapshot.Header{
-		Format: s.header.Format, Cluster: s.header.Cluster, Index: index, Term: s.term + 1,
-		Conf: snapshot.Conf{Voters: []uint64{self.NodeID}},
-	}}
-	next.header.Members, r.Others = vacated(&s.header.Members, name, self, index)
-	r.Held = next.table.HeldCount()
-	if r.Pause > 0 {
-		next.pause(r.Pause, o.Now)
-	}
-	return next, r, nil
-}
-
-// tokenFloor returns a number that no token of the old cluster has reached. now and wall are
-// clocks in µs: this machine's, and the last known of a leader. token is the greatest known.
-//
-// Tokens begin at their leader's clock and grow more slowly, so a right clock alone would do.
-// The lead covers a clock that is wrong by up to a day. It is not added to the token if the
-// clock will do: then a later recovery, from any older state, is above this one.
-func tokenFloor(now, wall, token int64) (floor int64, clockIsBehind bool) {
-	if floor = max(now, wall) + tokenLead; floor > token {
-		return floor, now < wall
-	}
-	return token + tokenLead, true
-}
-
-// vacated is a roster in which only this member has come. It also returns the other names.
-func vacated(old *membership.Roster, name string, self storage.MemberID, index uint64) (next membership.Roster, others []string) {
-	next = membership.Roster{Index: index}
-	own := membership.Member{Name: name, Since: index, Node: self.NodeID, Incarnation: self.Incarnation, Voter: true}
-	for _, m := range old.Members {
-		if m.Name == name {
-			own.Address = m.Address
-			continue
-		}
-		others = append(others, m.Name)
-		next.Members = append(next.Members, membership.Member{Name: m.Name, Since: index, Address: m.Address})
-	}
-	at, _ := slices.BinarySearch(others, name)
-	next.Members = slices.Insert(next.Members, at, own)
-	return next, others
-}
-
-// pause takes the lock that keeps the cluster from granting. Builds of an older format do
-// not know that lock, so the snapshot gets a format that they refuse.
-func (s *state) pause(d time.Duration, now time.Time) {
-	s.header.Format = max(s.header.Format, fsm.PauseFormat)
-	fsm.Pause(s.table, s.header.Format, command.Span(d), now.UnixMicro())
-}
-
-// install puts the state in place of a storage's log, as a snapshot from a leader would be.
-func (s *state) install(ctx context.Context, disk storage.Storage) error {
-	if _, err := fsm.Save(ctx, disk, &s.header, s.table.View()); err != nil {
-		return err
-	}
-	return disk.InstallSnapshot(s.header.Meta(), &raftpb.HardState{Term: new(s.header.Term), Commit: new(s.header.Index)})
+	return report, next.Install(ctx, disk)
 }

@@ -1,8 +1,9 @@
-package recovery
+package logstate
 
 import (
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -17,20 +18,20 @@ import (
 	"github.com/raftlock/raftlock/storage"
 )
 
-// state is all that is known of the old cluster.
-type state struct {
-	header snapshot.Header // as of the last entry
-	table  fsm.Machine
+// State is all that is known of the old cluster.
+type State struct {
+	Header snapshot.Header // as of the last entry
+	Table  fsm.Machine
 
 	term       uint64        // the highest that was seen
 	wall       int64         // the latest wall clock of a leader, µs; 0 if the log has no entry
 	longestTTL time.Duration // in the entries
 }
 
-// read applies a member's whole log. That includes entries which it does not know to be
+// Read applies a member's whole log. That includes entries which it does not know to be
 // committed: their callers may have been answered. If they were not, a grant runs out
 // unused, or a holder is told that it has lost its lock.
-func read(disk storage.Storage) (*state, *storage.Identity, error) {
+func Read(disk storage.Storage) (*State, *storage.Identity, error) {
 	found, err := disk.Load()
 	if err != nil {
 		return nil, nil, err
@@ -51,12 +52,12 @@ func read(disk storage.Storage) (*state, *storage.Identity, error) {
 			return nil, nil, fmt.Errorf("entry %d: %w", e.GetIndex(), err)
 		}
 	}
-	s.term = max(s.header.Term, found.Hard.GetTerm())
+	s.term = max(s.Header.Term, found.Hard.GetTerm())
 	return s, found.Identity, nil
 }
 
 // firstState is the state that a log begins after.
-func firstState(disk storage.Storage, found *storage.Recovered) (*state, error) {
+func firstState(disk storage.Storage, found *storage.Recovered) (*State, error) {
 	id := found.Identity
 	if index := found.Snapshot.GetIndex(); index > snapshot.FirstIndex {
 		loaded, err := fsm.Load(disk, index, raftlock.NewStateMachine())
@@ -66,36 +67,49 @@ func firstState(disk storage.Storage, found *storage.Recovered) (*state, error) 
 		if err != nil {
 			return nil, fmt.Errorf("snapshot %d: %w", index, err)
 		}
-		return &state{header: *loaded.Header, table: loaded.Table}, nil
+		return &State{Header: *loaded.Header, Table: loaded.Table}, nil
 	}
-	s := emptyState(id.ClusterID)
-	s.header.Conf = snapshot.ConfOf(found.Snapshot.GetConfState())
+	s := Empty(id.ClusterID)
+	s.Header.Conf = snapshot.ConfOf(found.Snapshot.GetConfState())
 	for _, name := range membership.Names(id.Members) {
 		m := id.Members[name]
-		s.header.Members.Members = append(s.header.Members.Members, membership.Member{
+		s.Header.Members.Members = append(s.Header.Members.Members, membership.Member{
 			Name: name, Since: snapshot.FirstIndex, Node: m.NodeID, Incarnation: m.Incarnation, Voter: true,
 		})
 	}
 	return s, nil
 }
 
-func emptyState(cluster uint64) *state {
-	return &state{table: raftlock.NewStateMachine(), term: 1, header: snapshot.Header{
+// ReadSnapshot reads a backup.
+func ReadSnapshot(r io.Reader) (_ *State, err error) {
+	loaded := fsm.Loaded{Table: raftlock.NewStateMachine()}
+	if loaded.Header, err = loaded.Table.Restore(r); err == nil {
+		err = loaded.Fits(loaded.Header.Cluster, command.NewestFormat)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &State{Header: *loaded.Header, Table: loaded.Table, term: loaded.Header.Term}, nil
+}
+
+// Empty is a cluster without locks and members.
+func Empty(cluster uint64) *State {
+	return &State{Table: raftlock.NewStateMachine(), term: 1, Header: snapshot.Header{
 		Format: command.OldestFormat, Cluster: cluster, Index: snapshot.FirstIndex, Term: 1,
 		Members: membership.Roster{Index: snapshot.FirstIndex},
 	}}
 }
 
-func (s *state) apply(e *raftpb.Entry) error {
-	s.header.Index, s.header.Term = e.GetIndex(), e.GetTerm()
+func (s *State) apply(e *raftpb.Entry) error {
+	s.Header.Index, s.Header.Term = e.GetIndex(), e.GetTerm()
 	switch {
 	case e.GetType() == raftpb.EntryConfChangeV2:
 		change, _, err := membership.ChangeIn(e)
 		if err != nil {
 			return err
 		}
-		if next, err := s.header.Members.Apply(&change, e.GetIndex()); err == nil { // members ignore one that does not fit
-			s.header.Members = *next
+		if next, err := s.Header.Members.Apply(&change, e.GetIndex()); err == nil { // members ignore one that does not fit
+			s.Header.Members = *next
 		}
 		return nil
 	case e.GetType() != raftpb.EntryNormal:
@@ -107,8 +121,8 @@ func (s *state) apply(e *raftpb.Entry) error {
 	if err := command.NewestFormat.DecodeEntryInto(e.GetData(), &entry); err != nil {
 		return err
 	}
-	s.table.ApplyEach(&entry, nil)
-	s.header.Format = max(s.header.Format, entry.Format)
+	s.Table.ApplyEach(&entry, nil)
+	s.Header.Format = max(s.Header.Format, entry.Format)
 	if entry.Wall <= maxToken { // the table ignores an absurd clock, too
 		s.wall = max(s.wall, entry.Wall)
 	}

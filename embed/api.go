@@ -1,16 +1,9 @@
 package embed
 
 import (
-	"cmp"
 	"net/http"
-	"time"
 
-	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/adapter/instance"
-	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/httpapi"
-	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
 // APIHandler serves locks over HTTP and JSON, for programs in other languages. Mount it at
@@ -26,20 +19,7 @@ import (
 // such grants as the instance's, and their leases work only at that instance.
 // With Join, an instance passes calls on in every role. Their leases work at every instance.
 func (m *Member) APIHandler() http.Handler {
-	return &httpapi.Handler{Service: cmp.Or(m.api, m.service), Identify: m.identify, Instance: m.page.instance}
-}
-
-// proxy is the backend of an instance that is no member.
-func (c *Config) proxy(locks client.Client) backend.Proxy {
-	return backend.Proxy{Client: locks, Unchecked: c.Authorize == nil, TTL: cmp.Or(c.Limits.DefaultTTL, 30*time.Second)}
-}
-
-// joinedAPI is the service of APIHandler with Join. Callers over HTTP do not follow the leader.
-func (c *Config) joinedAPI(in *instance.Instance, gate *guard.Gate, countWith *lockservice.Service) *lockservice.Service {
-	return lockservice.New(lockservice.Config{
-		Backend: c.proxy(in.Client()), Gate: gate, Logger: c.Logger, Memory: c.Memory, Cluster: in.ClusterID, CountWith: countWith,
-		Leader: func() (string, string) { return "unknown", "" }, // the client finds it
-	})
+	return &httpapi.Handler{Service: m.api, Identify: m.identify, Instance: m.page.instance}
 }
 
 // proxyInstance is httpapi.Handler.Instance for an instance that is no member.

@@ -164,7 +164,9 @@ type Config struct {
 	// grpc.WriteBufferSize, grpc.RPCCompressor, a stream's window and a forced codec have no effect.
 	ServerOptions []grpc.ServerOption
 	// DialOptions are for an instance that runs as a client: credentials for
-	// Authorize, for example. They must not replace the dialer.
+	// Authorize, for example. They must not replace the dialer. With Join, they apply in every
+	// role, except for a dialer and transport credentials. Each call is then a unary gRPC call,
+	// also on the leader, unless Stream is client.StreamOn.
 	DialOptions []grpc.DialOption
 	// Stream says whether clients may send Acquire, Release and Renew on one stream,
 	// which is much faster. By default they may, unless ServerOptions has other options than

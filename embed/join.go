@@ -3,68 +3,81 @@ package embed
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"slices"
 	"strings"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
-	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 
 // maxInstanceConns bounds the connections of other instances. Each has three to the leader.
 const maxInstanceConns = 2048
 
-// openJoining is Open with Join.
-func openJoining(cfg *Config, bind listenFunc) (*Member, error) {
-	if err := cfg.validateJoin(); err != nil {
-		return nil, closeListeners(cfg, err)
+// joined is the core of an instance with Join.
+type joined struct{ *instance.Instance }
+
+func prepareJoined(a *assembly) error {
+	if err := a.cfg.validateJoin(); err != nil {
+		return err
 	}
-	if err := listenJoining(cfg, bind); err != nil {
-		return nil, closeListeners(cfg, err)
+	if err := listenJoining(a.cfg, a.bind); err != nil {
+		return err
 	}
-	cfg.setJoinTLS()
-	certs, err := openCertificates(cfg)
-	if err == nil {
-		err = cfg.checkOwnCertificate(certs)
-	}
-	if err != nil {
-		return nil, closeListeners(cfg, err)
+	a.cfg.setJoinTLS()
+	return nil
+}
+
+func openJoined(a *assembly) (core, error) {
+	cfg := a.cfg
+	if err := cfg.checkOwnCertificate(a.certs); err != nil {
+		return nil, err
 	}
 	disk, err := walstore.OpenInstanceDir(walstore.Config{Dir: cfg.DataDir, Logger: cfg.Logger})
 	if err != nil {
-		return nil, closeListeners(cfg, fmt.Errorf("open data directory: %w", err))
+		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	transport, peers, err := listen(cfg, certs, bind)
-	cfg.PeerListener = nil // the transport closes it from now on
+	a.opened = append(a.opened, disk)
+	node, transport, err := a.nodeConfig(maxInstanceConns)
 	if err != nil {
-		return nil, errors.Join(closeListeners(cfg, err), disk.Close())
+		return nil, err
 	}
-	faults, node := problems{certs, peers}, cfg.node(nil, nil)
-	host := newResources(cfg)
-	node.Warnings = func() []string { return append(faults.warnings(), host.warnings()...) }
 	in, err := instance.Open(instance.Config{
 		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Audit: cfg.Audit,
 		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
-		Admits:  cfg.admitsInstance,
+		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance,
 		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },
 	})
 	if err != nil {
-		return nil, closeListeners(cfg, err)
+		return nil, err
 	}
-	certs.log.Info("raftlock starts", "instance", in.Name(), "version", buildinfo.Version(), "join", strings.Join(cfg.Join, ","),
+	a.certs.log.Info("raftlock starts", "instance", in.Name(), "version", buildinfo.Version(), "join", strings.Join(cfg.Join, ","),
 		"peer_address", cfg.AdvertisePeer, "client_address", cmp.Or(cfg.AdvertiseClient, "none"), "data_dir", cfg.DataDir)
-	m := &Member{core: in, joined: in, host: host, name: in.Name(), peerAddr: peers.Addr().String()}
-	m.serve(cfg, faults, lockservice.Config{Backend: in.Backend(), Cluster: in.ClusterID, Leader: in.Leader})
-	return m, nil
+	a.members = membership{joined{in}.administered}
+	return joined{in}, nil
 }
+
+// administered returns the node for a call about members. Such calls are not forwarded.
+func (j joined) administered() (*raftlock.Node, error) {
+	if node := j.Node(); node != nil {
+		return node, nil
+	}
+	return nil, j.NoMember("Members")
+}
+
+// httpBackend forwards in every role, so that a request outlasts a change of the role.
+func (j joined) httpBackend() (backend.Backend, func() (string, string)) { return j.Proxy(), anyLeader }
+
+func (j joined) notReady(ended error) error { return explainByHealth(j.Backend(), ended) }
+func (joined) listens() bool                { return true }
 
 // listenJoining leaves the listeners, and the addresses to tell, in the configuration.
 func listenJoining(cfg *Config, bind listenFunc) (err error) {

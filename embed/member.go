@@ -1,7 +1,6 @@
 package embed
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
-	"github.com/raftlock/raftlock/internal/base/connlimit"
-	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -35,33 +30,16 @@ const (
 	drainLimit = time.Second
 )
 
-// helloBytes is what a connection to the peer port may send before its hello is accepted.
-// A TLS handshake and a hello take a few kilobytes.
-const helloBytes = 128 << 10
-
-// core is a node, or a client of the members.
-type core interface {
-	Client() client.Client
-	Ready() <-chan struct{}
-	Done() <-chan struct{}
-	Err() error
-	Close() error
-}
-
 // Member is this process's part in a cluster: a member, or a client of the members (see
 // IsMember). All methods may be called concurrently.
 type Member struct {
 	core     core
-	node     *raftlock.Node     // nil in a client, and with Join
-	joined   *instance.Instance // nil without Join
-	name     string
-	remote   *remote // nil in a member
 	peerAddr string
 	page     page
-	logSize  *diskGauge // nil in a client
-	host     *resources // nil in a client
-	service  *lockservice.Service
-	api      *lockservice.Service // replaces service for APIHandler; nil without Join
+	logSize  *diskGauge           // nil without a data directory
+	host     *resources           // likewise
+	service  *lockservice.Service // of the client port
+	api      *lockservice.Service // of APIHandler
 	certs    *certificates
 	watching sync.WaitGroup // the goroutines that watch certs and host
 	outlet   *outlet        // nil when nobody is served outside of the process
@@ -84,129 +62,6 @@ func Open(cfg Config) (*Member, error) {
 	return open(cfg, func(addr string) (net.Listener, error) { return listenSoon(context.Background(), addr) })
 }
 
-func open(cfg Config, bind listenFunc) (*Member, error) {
-	cfg.setDefaults()
-	if err := cfg.applySecret(); err != nil {
-		return nil, closeListeners(&cfg, err)
-	}
-	if len(cfg.Join) > 0 {
-		return openJoining(&cfg, bind)
-	}
-	if cfg.isClient() {
-		return openClient(&cfg)
-	}
-	if err := cmp.Or(cfg.validate(), cfg.checkFormerInstance()); err != nil {
-		return nil, closeListeners(&cfg, err)
-	}
-	certs, err := openCertificates(&cfg)
-	if err != nil {
-		return nil, closeListeners(&cfg, err)
-	}
-	storage, err := walstore.Open(walstore.Config{Dir: cfg.DataDir, Logger: cfg.Logger})
-	if err != nil {
-		return nil, closeListeners(&cfg, fmt.Errorf("open data directory: %w", err))
-	}
-	if err := listenClient(&cfg, bind); err != nil {
-		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
-	}
-	transport, peers, err := listen(&cfg, certs, bind)
-	if err != nil {
-		return nil, errors.Join(closeListeners(&cfg, err), storage.Close())
-	}
-	addr, faults := peers.Addr().String(), problems{certs, peers}
-	logStart(&cfg, addr)
-	cfg.PeerListener = nil // the transport closes it from now on
-	nodeConfig := cfg.node(storage, transport)
-	host := newResources(&cfg)
-	nodeConfig.Warnings = func() []string { return append(faults.warnings(), host.warnings()...) }
-	if cfg.peersNeedTLS() {
-		nodeConfig.Transport = loopbackOnly{transport}
-	}
-	node, err := raftlock.Open(nodeConfig)
-	if err != nil {
-		return nil, closeListeners(&cfg, err) // the node has closed its own
-	}
-	m := &Member{core: node, node: node, host: host, name: cfg.Name, peerAddr: addr}
-	m.serve(&cfg, faults, lockservice.Config{Backend: m.backend(), Cluster: node.ClusterID, Leader: node.Leader})
-	return m, nil
-}
-
-// backend returns what carries out the calls of a server.
-func (m *Member) backend() backend.Backend {
-	if m.joined != nil {
-		return m.joined.Backend()
-	}
-	return localclient.BackendOf(m.node.Client())
-}
-
-// serve completes a member whose core runs.
-func (m *Member) serve(cfg *Config, faults problems, served lockservice.Config) {
-	certs := faults.certs
-	served.Logger = cfg.Logger
-	served.Problem, served.Gate, served.Memory = faults.health, cfg.gate(), cfg.Memory
-	if cfg.ServeMembers {
-		served.Members = membership{m}
-	}
-	m.closed, m.service = make(chan struct{}), lockservice.New(served)
-	m.certs, m.logSize = certs, &diskGauge{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
-	if m.joined != nil {
-		m.api = cfg.joinedAPI(m.joined, served.Gate, m.service)
-	}
-	m.openPage(cfg, served.Gate)
-	m.watching.Go(func() { certs.watch(m.Done()) })
-	m.watching.Go(func() { m.host.watch(m.Done()) })
-	if cfg.ClientListener != nil {
-		m.outlet = newOutlet(cfg, m.service, certs)
-		go m.outlet.serve(m.fail) // last: it may close the member at once
-	}
-}
-
-func listen(cfg *Config, certs *certificates, bind listenFunc) (*peerwire.Transport, *peerListener, error) {
-	listener := cfg.PeerListener
-	if listener == nil {
-		var err error
-		if listener, err = bind(cfg.ListenPeer); err != nil {
-			return nil, nil, fmt.Errorf("listen for peers: %w", err)
-		}
-	}
-	peers := &peerListener{Listener: connlimit.Retry(listener, cfg.Logger)}
-	accepted := 0
-	if len(cfg.Join) > 0 {
-		accepted = maxInstanceConns
-	}
-	transport, err := peerwire.New(peerwire.Config{
-		Listener: peers, Logger: cfg.Logger,
-		TLS: certs.peer, Check: peerChecks[cfg.PeerCheck], UntrustedBytes: helloBytes,
-		MaxUntrusted: connlimit.MaxStrangers, MaxAccepted: accepted,
-	})
-	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("listen for peers: %w", err), listener.Close())
-	}
-	return transport, peers, nil
-}
-
-// loopbackOnly is the transport of a member that has neither TLS nor Insecure.
-type loopbackOnly struct{ *peerwire.Transport }
-
-// BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
-func (l loopbackOnly) BadAddress(addr string) string {
-	if why := l.Transport.BadAddress(addr); why != "" || isLoopback(addr) {
-		return why
-	}
-	return "needs PeerTLS: without TLS only loopback addresses are allowed (or set Insecure)"
-}
-
-// closeListeners lets go of what the member had been given, or has opened for
-// its clients, and returns why.
-func closeListeners(cfg *Config, why error) error {
-	for _, l := range []net.Listener{cfg.PeerListener, cfg.ClientListener} {
-		if l != nil {
-			_ = l.Close() // why is the error that matters
-		}
-	}
-	return why
-}
-
 // Start is Open, and waits until the member can serve. ctx bounds that wait
 // only: give it a deadline, since the first start waits until all members are up. The
 // error then names those that are missing, with address and reason. Beyond Open's errors
@@ -226,23 +81,9 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	case <-m.Done():
 		err = m.Err()
 	case <-ctx.Done():
-		err = m.notReady(ctx.Err())
+		err = m.core.notReady(ctx.Err())
 	}
 	return nil, errors.Join(err, m.Close())
-}
-
-// notReady is the error of a start that has run into its context.
-func (m *Member) notReady(ended error) error {
-	if m.remote != nil {
-		return fmt.Errorf("no member serves: %s; %s: %w", *m.remote.problem.Load(), *m.remote.warning.Load(), ended)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
-	defer cancel()
-	health, err := m.backend().Health(ctx, &client.HealthRequest{})
-	if err == nil {
-		return ended // it has become ready at this moment
-	}
-	return fmt.Errorf("member is not ready: %s: %w", health.Message, ended)
 }
 
 // IsMember reports whether InitialCluster names this instance. If it does not, the instance
@@ -253,7 +94,7 @@ func (m *Member) notReady(ended error) error {
 func (m *Member) IsMember() bool { return m.Node() != nil }
 
 // Name is Config.Name, or the name that an instance with Join has chosen.
-func (m *Member) Name() string { return m.name }
+func (m *Member) Name() string { return m.core.Name() }
 
 // Client returns a client of this member, in process; see raftlock.Node.Client. In an
 // instance that is no member, all callers share one client, and its Close does nothing.
@@ -264,12 +105,7 @@ func (m *Member) Client() client.Client { return m.core.Client() }
 
 // Node returns the node beneath. It is nil unless IsMember.
 // With Join, do not keep or close it: it ends when this instance becomes a client.
-func (m *Member) Node() *raftlock.Node {
-	if m.joined != nil {
-		return m.joined.Node()
-	}
-	return m.node
-}
+func (m *Member) Node() *raftlock.Node { return m.core.Node() }
 
 // Ready is closed when the member can serve.
 func (m *Member) Ready() <-chan struct{} { return m.core.Ready() }
@@ -309,7 +145,7 @@ func (m *Member) ClientAddr() string {
 // The member cannot limit the connections, open calls or unread answers of that server.
 // A hostile client can fill its memory, so let only your programs connect.
 func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
-	if m.remote == nil {
+	if m.core.listens() {
 		m.service.Register(registrar)
 	}
 }
@@ -329,9 +165,7 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 // With Join, a voter first waits up to LeaveTimeout for a successor, and serves meanwhile.
 func (m *Member) Close() error {
 	m.closing.Do(func() {
-		if m.joined != nil {
-			m.joined.Leave()
-		}
+		m.core.Leave()
 		go func() {
 			defer close(m.closed)
 			m.err = m.close()
@@ -350,10 +184,7 @@ func (m *Member) Close() error {
 func (m *Member) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
 	defer cancel()
-	_ = m.service.Drain(ctx) // calls that are late are failed by the node
-	if m.api != nil {
-		_ = m.api.Drain(ctx) // likewise
-	}
+	_ = m.service.Drain(ctx) // with api; the node fails the calls that are late
 	err := m.core.Close()
 	if m.outlet != nil {
 		m.outlet.close()

@@ -8,7 +8,9 @@ import (
 )
 
 // membership shows a node to the service of the members.
-type membership struct{ member *Member }
+type membership struct {
+	node func() (*raftlock.Node, error)
+}
 
 var _ lockservice.Membership = membership{}
 
@@ -48,8 +50,9 @@ func (m membership) Transfer(ctx context.Context, name string) error {
 }
 
 func (m membership) atNode(call func(*raftlock.Node) error) error {
-	if node := m.member.Node(); node != nil {
-		return call(node)
+	node, err := m.node()
+	if err != nil {
+		return err
 	}
-	return m.member.joined.NoMember("Members")
+	return call(node)
 }

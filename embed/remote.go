@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -24,9 +23,8 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/metrics"
 )
 
 const (
@@ -46,6 +44,7 @@ const (
 type remote struct {
 	name      string
 	locks     client.Client
+	proxy     probed
 	locator   *locate.Locator
 	transport *peerwire.Transport
 	log       *slog.Logger
@@ -81,55 +80,38 @@ func (c *Config) validateClientInstance() error {
 	return nil
 }
 
-// openClient is Open for an instance that is no member.
-func openClient(cfg *Config) (*Member, error) {
-	_ = closeListeners(cfg, nil) // a client does not listen
-	if err := cfg.validateClientInstance(); err != nil {
-		return nil, err
-	}
-	certs, err := openCertificates(cfg)
-	if err != nil {
-		return nil, err
-	}
-	r, err := dialMembers(cfg, certs)
-	if err != nil {
-		return nil, err
-	}
-	gate := cfg.gate()
-	m := &Member{core: r, remote: r, name: cfg.Name, certs: certs, closed: make(chan struct{})}
-	m.service = lockservice.New(lockservice.Config{ // for HealthHandler and APIHandler
-		Backend: &probed{Proxy: cfg.proxy(r.Client())}, Gate: gate, Logger: cfg.Logger,
-		Cluster: func() string { return "" },
-		Leader:  func() (string, string) { return "unknown", "" }, // the client finds it, so no wait ends for lack of one
-		Problem: func() (string, bool) {
-			problem, fatal := certs.health()
-			return strings.TrimSuffix(*r.warning.Load()+"; "+problem, "; "), fatal
-		},
-	})
-	m.page = page{insecure: cfg.Insecure, gate: gate, instance: cfg.proxyInstance()}
-	m.page.handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, "this instance is a client: open the page at a member", http.StatusNotFound)
-	})
-	m.watching.Go(func() { certs.watch(r.done) })
-	return m, nil
+func prepareRemote(a *assembly) error {
+	defer a.closeListeners() // a client does not listen
+	return a.cfg.validateClientInstance()
 }
 
-func dialMembers(cfg *Config, own *certificates) (*remote, error) {
+func openRemote(a *assembly) (core, error) {
+	cfg, own := a.cfg, a.certs
 	r := &remote{name: cfg.Name, log: own.log.With("instance", cfg.Name), ready: make(chan struct{}), done: make(chan struct{})}
 	r.transport = peerwire.NewDialer(own.peer, peerChecks[cfg.PeerCheck], r.log)
+	a.opened = append(a.opened, r.transport)
 	r.locator = locate.New(locate.Config{
 		Name: cfg.Name, ClusterName: cmp.Or(cfg.ClusterName, "raftlock"), Members: maps.Clone(cfg.InitialCluster), Dial: r.transport.Dial,
 	})
 	options := []grpc.DialOption{grpc.WithContextDialer(r.locator.Dial)}
 	source, err := cfg.dialingCertificates(r.log)
+	if err != nil {
+		return nil, err
+	}
 	if source != nil {
 		options = append(options, grpc.WithTransportCredentials(locate.Credentials{TransportCredentials: source.Credentials(nil)}))
 	}
-	if err == nil {
-		r.locks, err = client.Dial(cfg.clientConfig(r.locator.Endpoints(), options))
-	}
+	r.locks, err = instance.DialMembers(client.Config{
+		Endpoints: r.locator.Endpoints(), RequestTimeout: cfg.RequestTimeout, DialOptions: cfg.DialOptions, Logger: cfg.Logger, Stream: cfg.Stream,
+	}, options...)
 	if err != nil {
-		return nil, errors.Join(err, r.transport.Close())
+		return nil, err
+	}
+	limits := cfg.node(nil, nil).WithDefaults().Limits
+	r.proxy.Proxy = backend.Proxy{Client: r.Client(), Unchecked: cfg.Authorize == nil, TTL: limits.DefaultTTL, Wait: limits.DefaultWait}
+	a.problem = func() (string, bool) {
+		problem, fatal := own.health()
+		return strings.TrimSuffix(*r.warning.Load()+"; "+problem, "; "), fatal
 	}
 	r.problem.Store(new("no member has answered yet"))
 	r.warn(nil)
@@ -140,18 +122,6 @@ func dialMembers(cfg *Config, own *certificates) (*remote, error) {
 	r.running.Go(func() { r.awaitCluster(ctx) })
 	r.running.Go(func() { r.watchMissing(ctx, pause) })
 	return r, nil
-}
-
-func (c *Config) clientConfig(endpoints []string, own []grpc.DialOption) client.Config {
-	cfg := client.Config{
-		Endpoints: endpoints, NoLookup: true, RequestTimeout: c.RequestTimeout,
-		DialOptions: append(own, c.DialOptions...), Logger: c.Logger, Stream: c.Stream,
-		RetryPolicy: client.RetryPolicy(retry.InstancePolicy()), EnableMetrics: true,
-	}
-	if cfg.Stream == client.StreamAuto && len(c.DialOptions) == 0 { // own has no interceptor
-		cfg.Stream = client.StreamOn
-	}
-	return cfg
 }
 
 // dialingCertificates turns the TLS of the client port into that of a client. The members
@@ -218,10 +188,25 @@ func (r *remote) warn(missing []string) {
 	}
 }
 
-func (r *remote) Client() client.Client  { return instance.Shared(r.locks, r.log) }
-func (r *remote) Ready() <-chan struct{} { return r.ready }
-func (r *remote) Done() <-chan struct{}  { return r.done }
-func (r *remote) Err() error             { return nil }
+func (r *remote) Client() client.Client    { return instance.Shared(r.locks, r.log) }
+func (r *remote) Ready() <-chan struct{}   { return r.ready }
+func (r *remote) Done() <-chan struct{}    { return r.done }
+func (r *remote) Err() error               { return nil }
+func (r *remote) Name() string             { return r.name }
+func (r *remote) Backend() backend.Backend { return &r.proxy }
+func (*remote) Node() *raftlock.Node       { return nil }
+func (*remote) ClusterID() string          { return "" }
+func (*remote) Leader() (string, string)   { return anyLeader() }
+func (*remote) listens() bool              { return false }
+func (*remote) Leave()                     {}
+
+func (*remote) Metrics(context.Context) metrics.Member { return metrics.Member{Client: true} }
+
+func (r *remote) httpBackend() (backend.Backend, func() (string, string)) { return &r.proxy, anyLeader }
+
+func (r *remote) notReady(ended error) error {
+	return fmt.Errorf("no member serves: %s; %s: %w", *r.problem.Load(), *r.warning.Load(), ended)
+}
 
 // Close is called once.
 func (r *remote) Close() error {

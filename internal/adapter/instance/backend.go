@@ -19,6 +19,12 @@ import (
 // Without one, it refuses so that remote callers go to another instance.
 func (in *Instance) Backend() backend.Backend { return nodeBackend{in} }
 
+// Proxy forwards calls through the host's client.
+func (in *Instance) Proxy() backend.Proxy {
+	limits := &in.cfg.Node.Limits
+	return backend.Proxy{Client: in.Client(), TTL: limits.DefaultTTL, Wait: limits.DefaultWait}
+}
+
 // ClusterID is lockservice.Config.Cluster.
 func (in *Instance) ClusterID() string {
 	if id := in.currentState().Cluster; id != 0 {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -16,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -30,6 +33,12 @@ type Config struct {
 	// InitPause is 0 without AutoInit.
 	Grace, LeaveTimeout, InitPause time.Duration
 	Audit                          *slog.Logger
+
+	// DialOptions and Stream are for the host's client.
+	DialOptions []grpc.DialOption
+	Stream      client.StreamMode
+	// Shared connects the tunnel's service with the other services of the member. It may be nil.
+	Shared *lockservice.Shared
 
 	// Admits reports whether an instance may have that address. Nil allows any.
 	Admits func(addr string) bool
@@ -209,7 +218,9 @@ func (in *Instance) hurry() { chans.Signal(in.wake) }
 func (in *Instance) Name() string { return in.cfg.Node.Name }
 
 // Client is the host's client. All callers share it, and its Close does nothing.
-func (in *Instance) Client() client.Client { return sharedClient{in.tunnels.locks, in.log} }
+func (in *Instance) Client() client.Client {
+	return hostClient{sharedClient{in.tunnels.locks, in.log}, in}
+}
 
 // Node is the node of the present seat; nil in a client.
 func (in *Instance) Node() *raftlock.Node {

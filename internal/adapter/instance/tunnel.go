@@ -3,7 +3,6 @@ package instance
 import (
 	"bytes"
 	"context"
-	"log/slog"
 	"net"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -30,17 +28,13 @@ type tunnels struct {
 
 func openTunnels(in *Instance) (_ *tunnels, err error) {
 	t := &tunnels{own: address(in.cfg.Address), conns: make(chan net.Conn)}
-	cfg := client.DefaultClientConfig()
-	cfg.Endpoints, cfg.NoLookup, cfg.Stream = []string{in.cfg.Address}, true, client.StreamOn
-	cfg.Logger, cfg.RequestTimeout = in.log, in.cfg.Node.RequestTimeout
-	cfg.RetryPolicy = client.RetryPolicy(retry.InstancePolicy())
-	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(in.dialTunnel)}
-	if t.locks, err = client.Dial(cfg); err != nil {
+	if t.locks, err = in.dialThroughTunnels(); err != nil {
 		return nil, err
 	}
 	t.open, t.stop = context.WithCancel(context.Background())
 	t.service = lockservice.New(lockservice.Config{
-		Backend: in.Backend(), Cluster: in.ClusterID, Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
+		Shared: in.cfg.Shared, Tunnel: true,
+		Backend: nodeBackend{in}, Cluster: in.ClusterID, Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
 		Leader: func() (string, string) {
 			name, _ := in.Leader()
 			return name, in.addressOf(name)
@@ -174,16 +168,3 @@ type address string
 
 func (address) Network() string  { return "tunnel" }
 func (a address) String() string { return string(a) }
-
-// Shared is the client for all callers of an instance. Its Close does nothing.
-func Shared(locks client.Client, log *slog.Logger) client.Client { return sharedClient{locks, log} }
-
-type sharedClient struct {
-	client.Client
-	log *slog.Logger
-}
-
-func (sharedClient) Close() error { return nil }
-
-// Logger is for client.Lead.
-func (c sharedClient) Logger() *slog.Logger { return c.log }

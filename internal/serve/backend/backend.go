@@ -4,6 +4,7 @@ package backend
 
 import (
 	"context"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -23,6 +24,10 @@ type Backend interface {
 	GetStatus(context.Context, *client.GetStatusRequest) (*client.ClusterStatus, error)
 	Health(context.Context, *client.HealthRequest) (*client.HealthStatus, error)
 	SetRetryPolicy(client.RetryPolicy)
+
+	// DefaultTTL and DefaultWait apply to a request that gives none.
+	DefaultTTL() time.Duration
+	DefaultWait() time.Duration
 }
 
 // Caller is for whom a call is made. The zero value is the host program, which has no limits.

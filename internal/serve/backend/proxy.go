@@ -36,6 +36,11 @@ func RestrictionOf(ctx context.Context) Restriction {
 	return r
 }
 
+// IsForwarded reports whether an incoming gRPC call says that it comes from a Proxy.
+func IsForwarded(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, proxyHeader)) > 0
+}
+
 // Tighten returns the lower of each two limits. Zero is no limit.
 func (r Restriction) Tighten(q command.Quota) command.Quota {
 	lower := func(a, b int64) int64 {
@@ -52,7 +57,7 @@ func (r Restriction) Tighten(q command.Quota) command.Quota {
 type Proxy struct {
 	client.Client               // the instance's own, over gRPC
 	Unchecked     bool          // see Restriction
-	TTL           time.Duration // the cluster's default
+	TTL, Wait     time.Duration // the cluster's defaults
 }
 
 func (p Proxy) restrict(ctx context.Context, q command.Quota) context.Context {
@@ -61,6 +66,9 @@ func (p Proxy) restrict(ctx context.Context, q command.Quota) context.Context {
 
 // DefaultTTL returns TTL.
 func (p Proxy) DefaultTTL() time.Duration { return p.TTL }
+
+// DefaultWait returns Wait.
+func (p Proxy) DefaultWait() time.Duration { return p.Wait }
 
 // SetRetryPolicy does nothing, because the host program shares the client.
 func (Proxy) SetRetryPolicy(client.RetryPolicy) {}

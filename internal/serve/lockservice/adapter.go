@@ -79,10 +79,5 @@ func (s *Service) ReserveListing(ctx context.Context, bytes int) (sent func(), _
 // Now reads the clock by which the backend's grants end.
 func (s *Service) Now() time.Time { return s.clock.Now() }
 
-// DefaultTTL is that of the backend, or 0 if it does not tell.
-func (s *Service) DefaultTTL() time.Duration {
-	if member, ok := s.cfg.Backend.(interface{ DefaultTTL() time.Duration }); ok {
-		return member.DefaultTTL()
-	}
-	return 0
-}
+// DefaultTTL is that of the backend.
+func (s *Service) DefaultTTL() time.Duration { return s.cfg.Backend.DefaultTTL() }

@@ -62,13 +62,9 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 	return answer, err
 }
 
-const (
-	// usualWait is the default wait if Config.Backend does not tell the cluster's own.
-	usualWait = time.Minute
-	// inTime is how long before the deadline of a call its wait ends at least, or a tenth
-	// of what is left: the answer has to arrive.
-	inTime = 250 * time.Millisecond
-)
+// inTime is how long before the deadline of a call its wait ends at least, or a tenth
+// of what is left: the answer has to arrive.
+const inTime = 250 * time.Millisecond
 
 // waitOf is the wait that a call asks for.
 func (s *Service) waitOf(req *pb.AcquireRequest) (time.Duration, error) {
@@ -76,7 +72,7 @@ func (s *Service) waitOf(req *pb.AcquireRequest) (time.Duration, error) {
 		return spanOf("wait_timeout", req.GetWaitTimeout())
 	}
 	waited, err := spanOf("waited", req.GetWaited())
-	return max(s.defaultWait()-max(waited, 0), time.Millisecond), err // 0 would mean the default
+	return max(s.cfg.Backend.DefaultWait()-max(waited, 0), time.Millisecond), err // 0 would mean the default
 }
 
 // waitWithin is the time for which a call may wait. Clients of the original SDK have
@@ -88,18 +84,10 @@ func (s *Service) waitWithin(ctx context.Context, wait time.Duration) time.Durat
 		return wait
 	}
 	left -= min(left/10, inTime)
-	if left <= 0 || left >= cmp.Or(wait, s.defaultWait()) {
+	if left <= 0 || left >= cmp.Or(wait, s.cfg.Backend.DefaultWait()) {
 		return wait
 	}
 	return left
-}
-
-// defaultWait is how long a call waits that does not say for how long.
-func (s *Service) defaultWait() time.Duration {
-	if member, ok := s.cfg.Backend.(interface{ DefaultWait() time.Duration }); ok {
-		return member.DefaultWait()
-	}
-	return usualWait
 }
 
 // Release gives a lock back.

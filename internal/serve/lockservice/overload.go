@@ -50,7 +50,7 @@ func (s *Service) beginListing(ctx context.Context) (end func(), err error) {
 		open.Add(-1)
 		leave()
 	}
-	if limit := s.cfg.Memory / listingMemory; open.Add(1) > limit && limit > 0 {
+	if limit := s.memory / listingMemory; open.Add(1) > limit && limit > 0 {
 		end()
 		return nil, rateLimited("too many listings are under way: the limit is %d (one for each %d MiB of Memory or --memory)", limit, listingMemory>>20)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 func TestListingBeyondTheLimitIsRefusedAtOnce(t *testing.T) {
-	s := Service{cfg: Config{Memory: listingMemory}}
+	s := Service{Shared: NewShared(listingMemory)}
 	for range 2 {
 		end, err := s.beginListing(t.Context())
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -43,6 +44,9 @@ func (s *Service) counted(service, method string, handle grpc.MethodHandler) grp
 		return handle
 	}
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+		if s.cfg.Tunnel && backend.IsForwarded(ctx) {
+			return handle(srv, ctx, decode, interceptor)
+		}
 		c.start()
 		begun := s.clock.Now()
 		answer, err := handle(srv, ctx, decode, interceptor)

@@ -12,7 +12,7 @@ import (
 )
 
 func countedAcquire(result *error) (*Service, grpc.MethodHandler) {
-	s := &Service{rpcs: newRPCCounters(), clock: clock.Of(nil)}
+	s := &Service{Shared: NewShared(0), clock: clock.Of(nil)}
 	return s, s.counted("raftlock.RaftLock", "Acquire", func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
 		return nil, *result
 	})

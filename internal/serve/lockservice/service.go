@@ -17,7 +17,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -67,11 +66,12 @@ type Config struct {
 	// Gate admits each call. nil admits all, and keeps no audit log.
 	Gate *guard.Gate
 
-	// CountWith, unless it is nil, is the service whose RPCs include the calls of this one.
-	CountWith *Service
+	// Shared connects the services of one member. If it is nil, this service stands alone.
+	Shared *Shared
 
-	// Memory is embed.Config.Memory. It may be 0.
-	Memory int64
+	// Tunnel marks the service to which the others forward their calls. It does not count those
+	// calls again. It is drained by itself, because the others need it until they are drained.
+	Tunnel bool
 
 	// Logger gets what no caller can mend: panics and overload. nil is silent.
 	Logger *slog.Logger
@@ -81,6 +81,8 @@ type Config struct {
 // concurrently.
 type Service struct {
 	pb.UnimplementedRaftLockServer
+	*Shared
+	*drain
 
 	cfg   Config
 	gate  *guard.Gate
@@ -93,19 +95,9 @@ type Service struct {
 	panics    loglimit.Limiter // a caller may be able to repeat one
 	overloads loglimit.Limiter
 
-	// leaving ends when the member is about to close: the waits of callers go
-	// elsewhere.
-	leaving context.Context
-	leave   context.CancelFunc
-
-	rpcs   []*rpcCounter
-	watch  healthWatch
-	unread *unread // on a server of the host's own, a listing counts only while its call runs
-
-	listings  inflight.Keyed[string, *atomic.Int64] // see beginListing
-	successes atomic.Int64                          // see brake
+	watch     healthWatch
+	successes atomic.Int64 // see brake
 	unary     brakes
-	calls     *inflight.Counter
 }
 
 // New returns a service. It starts nothing.
@@ -120,13 +112,13 @@ func New(cfg Config) *Service {
 	if ttl := s.DefaultTTL(); ttl != 0 {
 		s.defaultTTL = ttl.String()
 	}
-	s.leaving, s.leave = context.WithCancel(context.Background())
-	s.rpcs, s.calls = newRPCCounters(), inflight.NewCounter()
-	if cfg.CountWith != nil {
-		s.rpcs = cfg.CountWith.rpcs
+	if s.Shared = cfg.Shared; s.Shared == nil {
+		s.Shared = NewShared(0)
+	}
+	if s.drain = s.outer; cfg.Tunnel {
+		s.drain = newDrain()
 	}
 	s.watch.init()
-	s.unread = newUnread(cfg.Memory)
 	cfg.Backend.SetRetryPolicy(onceMore)
 	return s
 }
@@ -246,22 +238,6 @@ func (s *Service) sign(ctx context.Context) {
 func tellRecovered(ctx context.Context, report *callctx.Report) {
 	if report.Recovered() {
 		_ = grpc.SetTrailer(ctx, metadata.Pairs(recoveredTrailer, "1")) // it fails when the caller is gone
-	}
-}
-
-// Drain prepares the end of the member: calls that come from now on are refused
-// with UNAVAILABLE, those that wait in a queue end the same way and keep their
-// places for a while, so that their callers claim them at another member. Drain
-// returns when all calls have been answered, or with ctx's error. It may be
-// called again.
-func (s *Service) Drain(ctx context.Context) error {
-	s.calls.Close()
-	s.leave()
-	select {
-	case <-s.calls.Busy.Done():
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("wait for calls that run: %w", ctx.Err())
 	}
 }
 

@@ -15,14 +15,6 @@ import (
 // comes from the wire may be anything: nothing here relies on a field being set
 // or sensible.
 
-// timeOf is an instant of a member's wall clock, zero when there is none.
-func timeOf(t *timestamppb.Timestamp) time.Time {
-	if !t.IsValid() || t.GetSeconds() == 0 && t.GetNanos() == 0 {
-		return time.Time{}
-	}
-	return t.AsTime().Local()
-}
-
 func askTime(t *time.Time) *timestamppb.Timestamp {
 	if t == nil {
 		return nil
@@ -32,15 +24,15 @@ func askTime(t *time.Time) *timestamppb.Timestamp {
 
 // lockOf is a grant. Its end counts from the instant before the answered attempt
 // was sent: the member knew what was left only later.
-func lockOf(l *pb.Lock, sent time.Time) *Lock {
+func lockOf(g *grpcclient.Grant, sent time.Time) *Lock {
 	return &Lock{
-		LockID:     l.GetLockId(),
-		OwnerID:    l.GetOwnerId(),
-		Version:    l.GetVersion(),
-		AcquiredAt: timeOf(l.GetAcquiredAt()),
-		ExpiresAt:  sent.Add(grpcclient.DurationOf(l.GetRemaining())),
-		Metadata:   maps.Clone(l.GetMetadata()),
-		Floor:      cmp.Or(l.GetFloor(), l.GetVersion()), // an older member grants locks alone
+		LockID:     g.LockID,
+		OwnerID:    g.OwnerID,
+		Version:    g.Version,
+		AcquiredAt: g.AcquiredAt,
+		ExpiresAt:  sent.Add(g.Remaining),
+		Metadata:   g.Metadata,
+		Floor:      cmp.Or(g.Floor, g.Version), // an older member grants locks alone
 	}
 }
 
@@ -52,12 +44,12 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 		Version:        l.GetVersion(),
 		WaiterCount:    l.GetWaiterCount(),
 		Metadata:       maps.Clone(l.GetMetadata()),
-		LastModifiedAt: timeOf(l.GetLastModifiedAt()),
+		LastModifiedAt: grpcclient.TimeOf(l.GetLastModifiedAt()),
 	}
-	local := timeOf
+	local := grpcclient.TimeOf
 	if info.OwnerID != "" {
 		left := grpcclient.DurationOf(l.GetRemaining())
-		info.AcquiredAt = timeOf(l.GetAcquiredAt())
+		info.AcquiredAt = grpcclient.TimeOf(l.GetAcquiredAt())
 		info.ExpiresAt = sent.Add(left)
 		info.HolderCount = max(l.GetHolderCount(), 1)
 		local = localClock(l.GetExpiresAt(), left, sent)
@@ -65,7 +57,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 	for _, w := range l.GetWaitersInfo() {
 		info.WaitersInfo = append(info.WaitersInfo, &WaiterInfo{
 			ClientID:   w.GetClientId(),
-			EnqueuedAt: timeOf(w.GetEnqueuedAt()),
+			EnqueuedAt: grpcclient.TimeOf(w.GetEnqueuedAt()),
 			TimeoutAt:  local(w.GetTimeoutAt()),
 			Priority:   w.GetPriority(),
 			Position:   w.GetPosition(),
@@ -77,7 +69,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 		info.Holders = append(info.Holders, &HolderInfo{
 			ClientID:   h.GetClientId(),
 			Version:    h.GetVersion(),
-			AcquiredAt: timeOf(h.GetAcquiredAt()),
+			AcquiredAt: grpcclient.TimeOf(h.GetAcquiredAt()),
 			ExpiresAt:  sent.Add(grpcclient.DurationOf(h.GetRemaining())),
 			Metadata:   maps.Clone(h.GetMetadata()),
 			Weight:     h.GetWeight(),
@@ -91,13 +83,13 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 // wire has them as instants of the member's wall clock; that it has the end of
 // the grant as such and as what is left of it tells what that clock showed.
 func localClock(end *timestamppb.Timestamp, left time.Duration, sent time.Time) func(*timestamppb.Timestamp) time.Time {
-	theirs := timeOf(end)
+	theirs := grpcclient.TimeOf(end)
 	if theirs.IsZero() {
-		return timeOf
+		return grpcclient.TimeOf
 	}
 	theirs = theirs.Add(-left)
 	return func(t *timestamppb.Timestamp) time.Time {
-		at := timeOf(t)
+		at := grpcclient.TimeOf(t)
 		if at.IsZero() {
 			return at
 		}
@@ -167,7 +159,7 @@ func raftOf(r *pb.RaftStatus) *RaftStatus {
 		}
 		raft.Replication[name] = &PeerState{
 			NextIndex: p.GetNextIndex(), MatchIndex: p.GetMatchIndex(), IsActive: p.GetIsActive(),
-			LastActiveAt: timeOf(p.GetLastActiveAt()), SnapshotInProgress: p.GetSnapshotInProgress(),
+			LastActiveAt: grpcclient.TimeOf(p.GetLastActiveAt()), SnapshotInProgress: p.GetSnapshotInProgress(),
 			ReplicationLag: p.GetReplicationLag(),
 		}
 	}
@@ -203,7 +195,7 @@ func healthOf(h *pb.HealthStatus) *HealthStatus {
 		CurrentActiveLocks:  h.GetCurrentActiveLocks(),
 		CurrentTotalWaiters: h.GetCurrentTotalWaiters(),
 		Uptime:              grpcclient.DurationOf(h.GetUptime()),
-		LastHealthCheckAt:   timeOf(h.GetLastHealthCheckAt()),
+		LastHealthCheckAt:   grpcclient.TimeOf(h.GetLastHealthCheckAt()),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -60,7 +61,7 @@ func FuzzAnswers(f *testing.F) {
 		now := time.Now()
 		switch m := m.(type) {
 		case *pb.AcquireResponse:
-			l := lockOf(m.GetLock(), now)
+			l := lockOf(new(grpcclient.ResultOf(m).Grant), now)
 			if l.ExpiresAt.Before(now) {
 				t.Errorf("a grant has %v", l.ExpiresAt.Sub(now))
 			}

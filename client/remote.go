@@ -44,18 +44,32 @@ func newRemote(cfg Config, stream bool) (*remote, error) {
 	return c, nil
 }
 
-// call makes a call and counts it, unless its request has a fault.
-func (c *remote) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (grpcclient.Timing, *failure.Failure) {
+// call makes a call that has protobuf messages.
+func (c *remote) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (timing grpcclient.Timing, f *failure.Failure) {
+	f = c.measure(ctx, op, fault, func(opts grpcclient.Options) (f *failure.Failure) {
+		timing, f = c.Invoke(ctx, opts, request, answer)
+		return f
+	})
+	return timing, f
+}
+
+// callLock makes an Acquire, a Release or a Renew.
+func (c *remote) callLock(ctx context.Context, op string, fault *input.Fault, request *grpcclient.LockRequest, answer *grpcclient.LockResult) *failure.Failure {
+	return c.measure(ctx, op, fault, func(opts grpcclient.Options) *failure.Failure { return c.InvokeLock(ctx, opts, request, answer) })
+}
+
+// measure makes a call unless its request has a fault, and counts it.
+func (c *remote) measure(ctx context.Context, op string, fault *input.Fault, invoke func(grpcclient.Options) *failure.Failure) *failure.Failure {
 	if fault != nil && (fault.Field == "" || !c.IsClosed()) { // see input.Present
-		return grpcclient.Timing{}, c.count(op, failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault))
+		return c.count(op, failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault))
 	}
 	if c.metrics == nil || op == "Renew" && callctx.OptionsOf(ctx).Only != nil { // a hedge is no call of its own
-		return c.Invoke(ctx, grpcclient.Options{Quiet: true}, request, answer)
+		return invoke(grpcclient.Options{Quiet: true})
 	}
 	begun := time.Now()
-	timing, f := c.Invoke(ctx, grpcclient.Options{}, request, answer)
+	f := invoke(grpcclient.Options{})
 	c.metrics.ended(op, f == nil, time.Since(begun))
-	return timing, f
+	return f
 }
 
 // count counts a call that is not sent.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -18,19 +19,19 @@ import (
 // The calls of the remote client that change the table.
 
 func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
-	answer, result := new(pb.AcquireResponse), new(AcquireResult)
+	answer, result := new(grpcclient.LockResult), new(AcquireResult)
 	var err error
 	if f := c.acquire(ctx, req, answer, result); f != nil {
-		*result = AcquireResult{BackoffAdvice: adviceOf(answer.GetBackoffAdvice())}
+		*result = AcquireResult{BackoffAdvice: adviceOf(answer.Advice)}
 		result.Error, err = refusalOf("Acquire", f)
 	}
-	result.QueuePosition, result.EstimatedWaitDuration = answer.GetQueuePosition(), grpcclient.DurationOf(answer.GetEstimatedWaitDuration())
+	result.QueuePosition, result.EstimatedWaitDuration = answer.QueuePosition, answer.EstimatedWait
 	return result, err
 }
 
 // acquire withdraws a grant if the call or its client has ended meanwhile. Close waits for that,
 // but not for a release that the caller has yet to begin.
-func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *pb.AcquireResponse, result *AcquireResult) *failure.Failure {
+func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcclient.LockResult, result *AcquireResult) *failure.Failure {
 	const op = "Acquire"
 	if req == nil {
 		return c.count(op, failure.NilRequest)
@@ -49,14 +50,14 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *pb.Ac
 		return c.count(op, failure.Withdrawn)
 	}
 	defer c.Withdrawals.Finish(&call)
-	timing, f := c.call(ctx, op, checkAcquire(req), &pb.AcquireRequest{
-		LockId: req.LockID, ClientId: req.ClientID, RequestId: req.RequestID, Asker: call.Asker, Attempt: req.Attempt,
-		Ttl: durationpb.New(req.TTL), Wait: req.Wait, WaitTimeout: durationpb.New(req.WaitTimeout),
+	f := c.callLock(ctx, op, checkAcquire(req), &grpcclient.LockRequest{Request: callstream.Request{
+		Kind: callstream.Acquire, LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID, Asker: call.Asker, Attempt: req.Attempt,
+		TTL: req.TTL, Wait: req.Wait, WaitTimeout: req.WaitTimeout,
 		Priority: req.Priority, Metadata: req.Metadata, Weight: req.Weight, Limit: req.Limit,
-	}, answer)
+	}}, answer)
 	if f == nil {
-		result.Acquired, result.Lock = true, lockOf(answer.GetLock(), timing.Sent)
-		result.Remaining = c.confirm(ctx, result.Lock, answer, req.Wait, timing)
+		result.Acquired, result.Lock = true, lockOf(&answer.Grant, answer.Sent)
+		result.Remaining = c.confirm(ctx, result.Lock, &answer.Grant, req.Wait, answer.Timing)
 		switch {
 		case req.RequestID != "" && c.IsClosed():
 			f = failure.ClientClosed.StillUnknown()
@@ -77,8 +78,8 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *pb.Ac
 // member that cannot read still passes that on. A hold renews by itself. If the renewal
 // fails, the call still succeeds, because its caller needs the token for a release.
 // The renewal gets the rest of the RequestTimeout, but always time for one attempt.
-func (c *remote) confirm(ctx context.Context, lock *Lock, answer *pb.AcquireResponse, waited bool, t grpcclient.Timing) time.Duration {
-	end := c.ExpiryOf(ctx, answer, waited, t)
+func (c *remote) confirm(ctx context.Context, lock *Lock, grant *grpcclient.Grant, waited bool, t grpcclient.Timing) time.Duration {
+	end := c.ExpiryOf(ctx, grant, waited, t)
 	lock.ExpiresAt = end.At
 	if end.Over || callctx.OptionsOf(ctx).Request != nil || end.At.After(c.Clock().Now()) {
 		return end.Remaining
@@ -101,25 +102,26 @@ const maxReason = 2048
 
 func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
 	req, missing := input.Present(req)
-	answer := new(pb.ReleaseResponse)
+	answer := new(grpcclient.LockResult)
 	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
-	_, f := c.call(ctx, "Release", cmp.Or(missing, checkRelease(req)), &pb.ReleaseRequest{
-		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, Force: req.Force, Reason: input.Printable(req.Reason, maxReason),
+	f := c.callLock(ctx, "Release", cmp.Or(missing, checkRelease(req)), &grpcclient.LockRequest{
+		Request: callstream.Request{Kind: callstream.Release, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version},
+		Force:   req.Force, Reason: input.Printable(req.Reason, maxReason),
 	}, answer)
 	detail, err := refusalOf("Release", f)
-	return &ReleaseResult{Released: err == nil, WaiterPromoted: err == nil && answer.GetWaiterPromoted(), Error: detail}, err
+	return &ReleaseResult{Released: err == nil, WaiterPromoted: err == nil && answer.Promoted, Error: detail}, err
 }
 
 func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {
 	req, missing := input.Present(req)
-	answer := new(pb.RenewResponse)
-	timing, f := c.call(ctx, "Renew", cmp.Or(missing, checkIDs(req.LockID, req.ClientID)), &pb.RenewRequest{
-		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, NewTtl: durationpb.New(req.NewTTL),
+	answer := new(grpcclient.LockResult)
+	f := c.callLock(ctx, "Renew", cmp.Or(missing, checkIDs(req.LockID, req.ClientID)), &grpcclient.LockRequest{
+		Request: callstream.Request{Kind: callstream.Renew, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, TTL: req.NewTTL},
 	}, answer)
 	if detail, err := refusalOf("Renew", f); err != nil {
 		return &RenewResult{Error: detail}, err
 	}
-	return &RenewResult{Renewed: true, Lock: lockOf(answer.GetLock(), timing.Sent)}, nil
+	return &RenewResult{Renewed: true, Lock: lockOf(&answer.Grant, answer.Sent)}, nil
 }
 
 func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {

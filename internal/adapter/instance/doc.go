@@ -14,6 +14,7 @@
 //
 // The host's calls always go through one dialled client, over the transport (tunnel.go). So their
 // owner, rights and retries do not depend on the role, and they never reach a second cluster.
+// On the leader, that client makes the first attempt of a lock call as a function call (direct.go).
 //
 // Its tests run whole deployments: see testcluster.Deployment, and tests/join.
 package instance

@@ -42,6 +42,7 @@ func openTunnels(in *Instance) (_ *tunnels, err error) {
 	})
 	t.server = lockservice.NewServer(t.service, nil)
 	t.service.RegisterStream(t.server)
+	in.enableDirectCalls(t.locks, t.service)
 	in.life.Go("serve instances", func() { _ = t.server.Serve(t) }) // only close ends it
 	return t, nil
 }

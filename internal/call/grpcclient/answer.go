@@ -15,10 +15,19 @@ import (
 
 // failureIn returns nil if an answer is what was asked for.
 func failureIn(answer proto.Message) *failure.Failure {
-	if a, ok := answer.(interface{ GetError() *pb.ErrorDetail }); ok && a.GetError() != nil && a.GetError().GetCode() != pb.ErrorCode_OK {
-		return failureOfDetail(a.GetError(), true)
+	var refusal *pb.ErrorDetail
+	if a, ok := answer.(interface{ GetError() *pb.ErrorDetail }); ok {
+		refusal = a.GetError()
 	}
-	if isComplete(answer) {
+	return failureOfAnswer(refusal, isComplete(answer))
+}
+
+// failureOfAnswer returns nil for a complete answer without a refusal.
+func failureOfAnswer(refusal *pb.ErrorDetail, complete bool) *failure.Failure {
+	if refusal != nil && refusal.GetCode() != pb.ErrorCode_OK {
+		return failureOfDetail(refusal, true)
+	}
+	if complete {
 		return nil
 	}
 	f := unanswered(pb.ErrorCode_INTERNAL_ERROR, true, "the member's answer says neither yes nor no")

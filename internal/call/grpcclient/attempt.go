@@ -66,9 +66,14 @@ func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 		return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "its connection is closed")
 	}
 	defer c.pool.done(e)
-	return x.supervise(ctx, x.lane.conn(), size, func(ctx context.Context, sent *atomic.Bool) error {
-		return x.invoke(ctx, message, sent)
-	})
+	w := x.watch(ctx, x.lane.conn(), size)
+	defer w.stop()
+	ctx, sent := withMark(w.ctx)
+	if err := x.invoke(ctx, message, sent); err != nil {
+		return x.conclude(ctx, nil, err, sent.Load())
+	}
+	x.result = ResultOf(x.answer)
+	return x.conclude(ctx, failureIn(x.answer), nil, true)
 }
 
 // foreignAnswer says why an answer must not be believed.
@@ -82,6 +87,7 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	method := "/" + pb.RaftLock_ServiceDesc.ServiceName + "/" + string(x.Op)
 	var header, trailer metadata.MD
 	proto.Reset(answer)
+	x.result = LockResult{}
 	err := x.send(ctx, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
 		if conn == e.conns[laneUrgent] && places != nil {
 			select {
@@ -102,7 +108,7 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	if told(recoveredTrailer, trailer) != "" {
 		callctx.OptionsOf(ctx).Report.TellRecovered()
 	}
-	if x.isStreamable() && c.mayStream(ctx) {
+	if x.isLockCall() && c.mayStream(ctx) {
 		c.pool.offerStream(c.life, e)
 	}
 	return nil
@@ -120,33 +126,49 @@ func (c *Client) hearHeaders(e *endpoint, from ...metadata.MD) string {
 	return why
 }
 
-// supervise awaits the answer to an attempt on a connection. It ends the attempt at its timeout,
-// or when the member falls silent, and tells the endpoint's health how it went.
-func (x *exchange) supervise(ctx context.Context, conn lane, size int, await func(context.Context, *atomic.Bool) error) *failure.Failure {
+// watch has the context of an attempt that waits for its answer. That ends at the attempt's
+// timeout, or when the member falls silent.
+type watch struct {
+	ctx           context.Context
+	cancel, leave func() // each may be nil
+}
+
+func (w watch) stop() {
+	if w.leave != nil {
+		w.leave()
+	}
+	if w.cancel != nil {
+		w.cancel()
+	}
+}
+
+// watch begins to watch an attempt on a connection. The caller must stop that, after conclude.
+func (x *exchange) watch(ctx context.Context, conn lane, size int) watch {
+	w := watch{ctx: ctx}
 	c, e := x.client, x.at
 	age := c.clock.Now().Sub(x.Sent)
 	if limit := x.attemptTimeout(ctx, len(x.rest)); limit > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = c.clock.WithTimeout(ctx, limit-age)
-		defer cancel()
+		w.ctx, w.cancel = c.clock.WithTimeout(ctx, limit-age)
 	}
 	if x.leavesSilence() {
 		untilPing := pingInterval - age
 		if x.HasPlace() {
 			untilPing = 0 // if the member is silent, the usual ping would come too late to keep the place
 		}
-		var leave func()
-		ctx, leave = c.waitingAt(ctx, e, conn, size, x.Wait > 0, untilPing)
-		defer leave()
+		w.ctx, w.leave = c.waitingAt(w.ctx, e, conn, size, x.Wait > 0, untilPing)
 	}
-	ctx, sent := withMark(ctx)
-	err := await(ctx, sent)
-	x.took = c.clock.Now().Sub(x.Sent)
+	return w
+}
+
+// conclude returns the failure of a watched attempt, and updates the endpoint's health. err says why
+// there is no answer. Otherwise refusal is the failure in the answer, or nil.
+func (x *exchange) conclude(ctx context.Context, refusal *failure.Failure, err error, sent bool) *failure.Failure {
+	x.took = x.Clock.Now().Sub(x.Sent)
 	if err != nil {
-		return x.failureOf(ctx, err, sent.Load())
+		return x.failureOf(ctx, err, sent)
 	}
-	e.health.clear(suspect, silent)
-	return failureIn(x.answer)
+	x.at.health.clear(suspect, silent)
+	return refusal
 }
 
 // failureOf is what the error of an attempt with this context means.

@@ -50,6 +50,8 @@ type Client struct {
 	clock      clock.Clock
 	pool       *pool
 	defaultTTL atomic.Int64
+	local      *localMember // nil without SetLocal
+	exchanges  sync.Pool    // of *exchange, for lock calls
 
 	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
 	copying     chan struct{} // likewise for their copies at Close: a silent member may keep all of those tokens
@@ -162,6 +164,8 @@ func (c *Client) Close() error {
 // GetLeaderAddress returns the leader that the last answer named.
 func (c *Client) GetLeaderAddress() string { return c.pool.leader() }
 
-// IsConnected reports whether a connection stands. Before the first call none
-// does.
-func (c *Client) IsConnected() bool { return c.life.Err() == nil && c.pool.connected() }
+// IsConnected reports whether a connection stands, or the local member leads. Before the first
+// call no connection stands.
+func (c *Client) IsConnected() bool {
+	return c.life.Err() == nil && (c.local.leads() || c.pool.connected())
+}

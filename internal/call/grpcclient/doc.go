@@ -1,7 +1,9 @@
 // Package grpcclient is the transport of the client that client.Dial returns. It keeps the
-// connections, chooses members, and makes each attempt on the stream or as a unary call. Package
-// retry decides about the attempts. Requests and answers are the messages of package pb:
+// connections, chooses members, and makes each attempt: as a function call at a Local member, on
+// the stream, or as a unary call. Package retry decides about the attempts.
 //
-//	answer := new(pb.RenewResponse)
-//	timing, f := c.Invoke(ctx, grpcclient.Options{}, &pb.RenewRequest{…}, answer)
+// InvokeLock makes Acquire, Release and Renew with plain structs. All other calls use the messages of package pb:
+//
+//	answer := new(pb.GetLockInfoResponse)
+//	timing, f := c.Invoke(ctx, grpcclient.Options{}, &pb.GetLockInfoRequest{…}, answer)
 package grpcclient

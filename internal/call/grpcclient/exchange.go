@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
@@ -33,7 +34,9 @@ type exchange struct {
 	retry.Call
 	Options
 	client          *Client
-	request, answer proto.Message
+	request, answer proto.Message // a lock call has only the answer of a unary attempt
+	lock            LockRequest   // zero for any other call
+	result          LockResult
 	lane            lane
 	life            context.Context // ends the call
 	places          chan struct{}   // has a token for each call of its kind on the urgent lane; nil is no limit
@@ -48,13 +51,18 @@ type exchange struct {
 }
 
 // Invoke makes a call of the service RaftLock, and fills in its answer. It does not change the request.
+// Acquire, Release and Renew need InvokeLock.
 func (c *Client) Invoke(ctx context.Context, opts Options, request, answer proto.Message) (Timing, *failure.Failure) {
+	return c.invoke(ctx, &exchange{Options: opts, request: request, answer: answer})
+}
+
+func (c *Client) invoke(ctx context.Context, x *exchange) (Timing, *failure.Failure) {
 	if !c.Calls.Begin() {
 		return Timing{}, failure.ClientClosed
 	}
 	defer c.Calls.End()
 	callctx.NotifyOfClose(ctx, c.life)
-	x := exchange{Options: opts, client: c, request: request, answer: answer, life: c.life}
+	x.client, x.life = c, c.life
 	x.prepare(c.Policy.Load())
 	f := x.run(ctx)
 	return Timing{x.Begun, x.Sent, x.took}, f
@@ -71,16 +79,18 @@ func (x *exchange) prepare(policy *retry.Policy) {
 	if x.Urgent {
 		x.lane = lanePassing
 	}
-	switch r := x.request.(type) {
-	case *pb.AcquireRequest:
-		x.Op, x.Attempt, x.Unsure, x.Unnamed = retry.Acquire, max(r.Attempt, 1), r.Attempt > 1, r.RequestId == ""
-		if x.wanted = r.WaitTimeout.AsDuration(); r.Wait {
+	switch r := &x.lock; r.Kind {
+	case callstream.Acquire:
+		x.Op, x.Attempt, x.Unsure, x.Unnamed = retry.Acquire, max(r.Attempt, 1), r.Attempt > 1, r.RequestID == ""
+		if x.wanted = r.WaitTimeout; r.Wait {
 			x.Wait = cmp.Or(max(x.wanted, 0), retry.MaxWait) // only the cluster knows its default
 		}
-	case *pb.ReleaseRequest:
+	case callstream.Release:
 		x.Op, x.lane, x.Version = retry.Release, laneUrgent, r.Version
-	case *pb.RenewRequest:
+	case callstream.Renew:
 		x.Op, x.lane = retry.Renew, laneUrgent
+	}
+	switch r := x.request.(type) {
 	case *pb.EnqueueWaiterRequest:
 		x.Op, x.Unnamed, x.ClientID = retry.EnqueueWaiter, true, r.ClientId
 	case *pb.CancelWaitRequest:
@@ -130,15 +140,14 @@ func (x *exchange) bound(ctx context.Context) context.Context {
 	return x.bounded
 }
 
-// try makes the first attempt on the stream, if it can. All others are unary calls.
+// try makes an attempt. Each but the first is a unary call.
 func (x *exchange) try(ctx context.Context) (*failure.Failure, retry.Advice) {
-	var f *failure.Failure
-	if call := x.startOnStream(ctx); call != nil {
-		f = x.awaitStream(ctx, call)
-	} else if x.choose(x.bound(ctx)) {
+	f, tried := x.tryFast(ctx)
+	if !tried {
+		if !x.choose(x.bound(ctx)) {
+			return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "no endpoint could be tried"), retry.Never
+		}
 		f = x.tryUnary(x.bounded)
-	} else {
-		return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "no endpoint could be tried"), retry.Never
 	}
 	switch {
 	case f == nil:
@@ -153,6 +162,20 @@ func (x *exchange) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 		x.firstSent = x.Sent
 	}
 	return f, x.advise(f)
+}
+
+// tryFast makes the first attempt directly or on a stream, if it can.
+func (x *exchange) tryFast(ctx context.Context) (_ *failure.Failure, tried bool) {
+	if x.rounds > 0 || !x.fitsItem(ctx) || !x.client.mayStream(ctx) || ctx.Err() != nil {
+		return nil, false
+	}
+	if f, tried := x.tryDirect(ctx); tried {
+		return f, true
+	}
+	if call := x.startOnStream(ctx); call != nil {
+		return x.awaitStream(ctx, call), true
+	}
+	return nil, false
 }
 
 // advise also marks the failure of an interrupted wait.

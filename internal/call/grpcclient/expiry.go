@@ -11,7 +11,9 @@ import (
 )
 
 // DurationOf is a span from the wire. It is never negative, and so short that time.Time can add it.
-func DurationOf(d *durationpb.Duration) time.Duration { return min(max(d.AsDuration(), 0), Longest) }
+func DurationOf(d *durationpb.Duration) time.Duration { return clamp(d.AsDuration()) }
+
+func clamp(d time.Duration) time.Duration { return min(max(d, 0), Longest) }
 
 // Longest is the longest span that is believed.
 const Longest = 10 * 365 * 24 * time.Hour
@@ -37,11 +39,11 @@ const maxDrift = 10 * time.Millisecond
 
 // uncertainty returns how much of an attempt's time has surely passed before the member read what
 // remains, and whether the rest is worth a read.
-func uncertainty(ctx context.Context, answer *pb.AcquireResponse, remaining, took time.Duration) (passed time.Duration, read bool) {
-	if answer.GetWaited() == nil {
+func uncertainty(ctx context.Context, grant *Grant, remaining, took time.Duration) (passed time.Duration, read bool) {
+	if !grant.hasWaited {
 		return 0, took > remaining/exactShare
 	}
-	waited := DurationOf(answer.GetWaited())
+	waited := grant.waited
 	if waited-waited/driftShare > took {
 		return 0, true // the clock of this machine has stood still, and the grant may be long over
 	}
@@ -54,11 +56,11 @@ func uncertainty(ctx context.Context, answer *pb.AcquireResponse, remaining, too
 // it waited. If that may be much too early, it reads the lock. An end that cannot be read stays as it is.
 //
 // It also reads if the member answered zero, because it could not tell. Only RequestTimeout bounds that.
-func (c *Client) ExpiryOf(ctx context.Context, answer *pb.AcquireResponse, mayHaveWaited bool, t Timing) Expiry {
-	remaining := DurationOf(answer.GetLock().GetRemaining())
+func (c *Client) ExpiryOf(ctx context.Context, grant *Grant, mayHaveWaited bool, t Timing) Expiry {
+	remaining := grant.Remaining
 	e := Expiry{At: t.Sent.Add(remaining), Remaining: remaining}
 	if remaining != 0 {
-		passed, read := uncertainty(ctx, answer, remaining, t.Took)
+		passed, read := uncertainty(ctx, grant, remaining, t.Took)
 		e.At = e.At.Add(passed)
 		if !mayHaveWaited || !read {
 			return e
@@ -70,10 +72,10 @@ func (c *Client) ExpiryOf(ctx context.Context, answer *pb.AcquireResponse, mayHa
 	ctx, report := callctx.WithReport(ctx)
 	opts := Options{Quiet: true, Urgent: true}
 	opts.Unlimited = remaining > 0 && e.At.Sub(t.Sent)-t.Took < remaining/3*2 // too little seems left to outlast an outage
-	grant, found := answer.GetLock(), new(pb.GetLockInfoResponse)
-	read, f := c.Invoke(ctx, opts, &pb.GetLockInfoRequest{LockId: grant.GetLockId(), Version: grant.GetVersion()}, found)
+	found := new(pb.GetLockInfoResponse)
+	read, f := c.Invoke(ctx, opts, &pb.GetLockInfoRequest{LockId: grant.LockID, Version: grant.Version}, found)
 	switch info := found.GetLockInfo(); {
-	case f == nil && info.GetVersion() == grant.GetVersion() && info.GetOwnerId() != "":
+	case f == nil && info.GetVersion() == grant.Version && info.GetOwnerId() != "":
 		left := DurationOf(info.GetRemaining())
 		e.Remaining = max(remaining, left)
 		// A slow read can lose more than the wait did. A grant from before a recovery gets no time:

@@ -492,7 +492,7 @@ func TestGrantIsReadIfItsWaitWasLongerThanThisClockShows(t *testing.T) {
 		f.member(n1, nil) // it shows another token
 		grant := granted(&pb.AcquireRequest{LockId: "l"}, 6)
 		grant.Waited = durationpb.New(time.Hour)
-		if end := f.client(nil, n1).Transport().ExpiryOf(t.Context(), grant, true, grpcclient.Timing{Sent: time.Now(), Took: time.Second}); !end.Over {
+		if end := f.client(nil, n1).Transport().ExpiryOf(t.Context(), new(grpcclient.ResultOf(grant).Grant), true, grpcclient.Timing{Sent: time.Now(), Took: time.Second}); !end.Over {
 			t.Errorf("the grant is believed: %+v", end)
 		}
 	})

@@ -106,7 +106,7 @@ func TestEndOfAGrantIsReadWhileTheFirstConnectionStalls(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		sent := time.Now().Add(-time.Hour)
-		end := w.client.Transport().ExpiryOf(ctx, granted(&pb.AcquireRequest{LockId: "l"}, 7), true, grpcclient.Timing{Sent: sent, Took: time.Hour})
+		end := w.client.Transport().ExpiryOf(ctx, new(grpcclient.ResultOf(granted(&pb.AcquireRequest{LockId: "l"}, 7)).Grant), true, grpcclient.Timing{Sent: sent, Took: time.Hour})
 		if ctx.Err() != nil || !end.At.After(time.Now()) {
 			t.Errorf("the grant has %v left, and the caller's context says %v", time.Until(end.At), ctx.Err())
 		}

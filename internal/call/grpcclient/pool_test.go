@@ -219,7 +219,7 @@ func TestEndOfAGrantIsReadWithoutTheFirstConnection(t *testing.T) {
 		f.member(n1, nil)
 		c := withOnlyTheUrgentConnection(t, f)
 		sent := time.Now().Add(-time.Hour)
-		end := c.Transport().ExpiryOf(t.Context(), granted(&pb.AcquireRequest{LockId: "l"}, 7), true, grpcclient.Timing{Sent: sent, Took: time.Hour})
+		end := c.Transport().ExpiryOf(t.Context(), new(grpcclient.ResultOf(granted(&pb.AcquireRequest{LockId: "l"}, 7)).Grant), true, grpcclient.Timing{Sent: sent, Took: time.Hour})
 		if left := time.Until(end.At); left != grantedTTL {
 			t.Errorf("after a wait of an hour, the grant has %v left, want %v", left, grantedTTL)
 		}

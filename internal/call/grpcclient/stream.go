@@ -19,8 +19,8 @@ const (
 	refusedFor  = 30 * time.Second
 )
 
-// mayStream reports whether a call may go on the stream. One with gRPC headers of its own,
-// such as a trace or a token, may not: the stream has no place for them.
+// mayStream reports whether a call may go on the stream, or be direct. One with gRPC headers of its
+// own may not, because they would be lost: a trace, a token, or the limits of a forwarded caller.
 func (c *Client) mayStream(ctx context.Context) bool {
 	if !c.cfg.Stream {
 		return false

@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -26,44 +22,30 @@ var (
 	declined    = unanswered(pb.ErrorCode_UNAVAILABLE, false, errDeclined.Error())
 )
 
-func (x *exchange) isStreamable() bool {
-	return x.Op == retry.Acquire || x.Op == retry.Release || x.Op == retry.Renew
+// fitsItem reports whether a callstream.Request and its reply can say all that the call needs.
+func (x *exchange) fitsItem(ctx context.Context) bool {
+	if x.lock.Kind == callstream.Renew {
+		opts := callctx.OptionsOf(ctx) // a reply does not report a recovery
+		return opts.Only == nil && opts.Report == nil
+	}
+	return x.isLockCall() && !x.lock.Force
 }
 
-// item returns the request for the stream. False means that the stream cannot carry it.
-func (x *exchange) item(ctx context.Context) (callstream.Request, bool) {
-	switch r := x.request.(type) {
-	case *pb.AcquireRequest:
-		return callstream.Request{
-			Kind: callstream.Acquire, LockID: r.LockId, ClientID: r.ClientId, RequestID: r.RequestId, Asker: r.Asker,
-			Attempt: x.Attempt, TTL: r.Ttl.AsDuration(), Wait: r.Wait, WaitTimeout: x.nextWait(ctx),
-			Priority: r.Priority, Metadata: r.Metadata, Weight: r.Weight, Limit: r.Limit,
-		}, true
-	case *pb.ReleaseRequest:
-		return callstream.Request{Kind: callstream.Release, LockID: r.LockId, ClientID: r.ClientId, Version: r.Version}, !r.Force
-	case *pb.RenewRequest:
-		opts := callctx.OptionsOf(ctx) // the stream does not report a recovery
-		return callstream.Request{
-			Kind: callstream.Renew, LockID: r.LockId, ClientID: r.ClientId, Version: r.Version, TTL: r.NewTtl.AsDuration(),
-		}, opts.Only == nil && opts.Report == nil
-	}
-	return callstream.Request{}, false
+// item returns the request of a first attempt.
+func (x *exchange) item(ctx context.Context) callstream.Request {
+	item := x.lock.Request
+	item.Attempt, item.WaitTimeout = x.Attempt, x.nextWait(ctx)
+	return item
 }
 
 // startOnStream sends the first attempt of a call on a stream, or returns nil. awaitStream must follow.
 func (x *exchange) startOnStream(ctx context.Context) *callstream.Call {
-	if x.rounds > 0 || !x.client.mayStream(ctx) || ctx.Err() != nil {
-		return nil
-	}
-	item, ok := x.item(ctx)
-	if !ok {
-		return nil
-	}
 	e, others := x.client.pool.streamEndpoint(x.lane, x.Begun)
 	if e == nil {
 		return nil
 	}
 	x.Sent = x.Begun
+	item := x.item(ctx)
 	limit := cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)
 	if deadline, ok := ctx.Deadline(); ok {
 		item.Within = max(deadline.Sub(x.Sent), 1)
@@ -100,55 +82,46 @@ func shortLimit(req *callstream.Request, limit time.Duration) time.Duration {
 // awaitStream ends an attempt on a stream. Most have their answer by now, and need no context or timer.
 func (x *exchange) awaitStream(ctx context.Context, call *callstream.Call) *failure.Failure {
 	defer x.client.pool.done(x.at)
-	if call.IsOver() && x.takeReply(call) == nil {
-		if f := failureIn(x.answer); f == nil || f.Final {
+	if call.IsOver() {
+		if f, err := x.takeReply(&call.Reply, call.Err); err == nil && (f == nil || f.Final) {
 			x.took = x.Clock.Now().Sub(x.Sent)
 			call.Recycle()
 			return f
 		}
 	}
-	x.rest = x.client.pool.others(x.at, x.lane)
-	return x.supervise(x.bound(ctx), laneUrgent, 0, func(ctx context.Context, sent *atomic.Bool) error {
-		if sent.Store(true); !call.Wait(ctx) {
-			return status.FromContextError(ctx.Err()).Err()
-		}
-		return x.takeReply(call)
-	})
+	w := x.watchFirst(ctx)
+	defer w.stop()
+	if !call.Wait(w.ctx) {
+		return x.conclude(w.ctx, nil, status.FromContextError(w.ctx.Err()).Err(), true)
+	}
+	f, err := x.takeReply(&call.Reply, call.Err)
+	return x.conclude(w.ctx, f, err, true)
 }
 
-// takeReply does what the unary call would: it fills the answer, or returns a gRPC status.
-func (x *exchange) takeReply(call *callstream.Call) error {
-	r := &call.Reply
+// watchFirst is watch for an attempt of tryFast that is slow or has failed. It also plans the rest of the round.
+func (x *exchange) watchFirst(ctx context.Context) watch {
+	x.rest = x.client.pool.others(x.at, x.lane)
+	return x.watch(x.bound(ctx), laneUrgent, 0)
+}
+
+// takeReply does what the unary call would: it fills the result and returns the refusal in it,
+// or it returns a gRPC status. broken is why the stream has ended, or nil.
+func (x *exchange) takeReply(r *callstream.Reply, broken error) (*failure.Failure, error) {
 	switch {
 	case r.Kind == callstream.Declined:
-		return errDeclined
-	case call.Err != nil: // whatever status ended the stream, it says nothing about this call
-		return status.Error(codes.Unavailable, call.Err.Error())
+		return nil, errDeclined
+	case broken != nil: // whatever status ended the stream, it says nothing about this call
+		return nil, status.Error(codes.Unavailable, broken.Error())
 	case r.Kind == callstream.Failed:
 		st, err := status.New(codes.Unknown, r.Error.GetMessage()).WithDetails(r.Error)
-		return cmp.Or(err, st.Err())
+		return nil, cmp.Or(err, st.Err())
+	case x.lock.Kind == callstream.Release:
+		x.result.Promoted = r.Promoted
+		return failureOfAnswer(r.Error, r.Kind == callstream.Released), nil
 	}
-	switch a := x.answer.(type) {
-	case *pb.AcquireResponse:
-		a.Acquired, a.Lock, a.Error, a.BackoffAdvice = r.Kind == callstream.Granted, x.lockIn(r), r.Error, r.Advice
-		if r.Waited > 0 {
-			a.Waited = durationpb.New(r.Waited)
-		}
-	case *pb.RenewResponse:
-		a.Renewed, a.Lock, a.Error = r.Kind == callstream.Granted, x.lockIn(r), r.Error
-	case *pb.ReleaseResponse:
-		a.Released, a.WaiterPromoted, a.Error = r.Kind == callstream.Released, r.Promoted, r.Error
+	x.result.Advice, x.result.Grant = r.Advice, Grant{
+		LockID: x.lock.LockID, OwnerID: x.lock.ClientID, Version: r.Version, Floor: r.Floor, Metadata: r.Metadata,
+		AcquiredAt: timeOfMicros(r.AcquiredAt), Remaining: clamp(r.Remaining), waited: clamp(r.Waited), hasWaited: r.Waited > 0,
 	}
-	return nil
-}
-
-func (x *exchange) lockIn(r *callstream.Reply) *pb.Lock {
-	asked := x.request.(interface {
-		GetLockId() string
-		GetClientId() string
-	})
-	return &pb.Lock{
-		LockId: asked.GetLockId(), OwnerId: asked.GetClientId(), Version: r.Version, Floor: r.Floor, Metadata: r.Metadata,
-		AcquiredAt: timestamppb.New(time.UnixMicro(r.AcquiredAt)), Remaining: durationpb.New(r.Remaining),
-	}
+	return failureOfAnswer(r.Error, r.Kind == callstream.Granted), nil
 }

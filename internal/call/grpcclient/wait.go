@@ -24,18 +24,15 @@ type waitState struct {
 }
 
 // message is what the next unary attempt sends. It is a copy: an interceptor may change or keep it.
-func (x *exchange) message(ctx context.Context) proto.Message {
-	message := proto.Clone(x.request)
-	switch m := message.(type) {
-	case *pb.AcquireRequest:
-		m.Attempt, m.WaitTimeout = x.Attempt, durationpb.New(x.nextWait(ctx))
-		if x.resumesDefault() {
-			m.Waited = durationpb.New(x.Clock.Now().Sub(x.firstSent))
-		}
-	case *pb.GetLocksRequest:
-		if x.Wait > 0 {
-			m.Wait = durationpb.New(x.restOfWait())
-		}
+// A lock call also gets its x.answer here.
+func (x *exchange) message(ctx context.Context) (message proto.Message) {
+	if x.isLockCall() {
+		message, x.answer = x.lockMessages(ctx)
+		return message
+	}
+	message = proto.Clone(x.request)
+	if m, ok := message.(*pb.GetLocksRequest); ok && x.Wait > 0 {
+		m.Wait = durationpb.New(x.restOfWait())
 	}
 	return message
 }
@@ -74,7 +71,6 @@ func (x *exchange) correctsWait(f *failure.Failure) bool {
 		return true
 	}
 	// Calls without a RequestID share a waiter, and a retry does not extend the one that it finds.
-	r, ok := x.request.(*pb.AcquireRequest)
-	timedOut := ok && x.Unnamed && r.Attempt <= 1 && f.Final && f.Code == pb.ErrorCode_TIMEOUT
+	timedOut := x.Op == retry.Acquire && x.Unnamed && x.lock.Attempt <= 1 && f.Final && f.Code == pb.ErrorCode_TIMEOUT
 	return timedOut && x.wanted > 0 && !x.firstSent.IsZero() && x.restOfWait() > retry.QueuedAfter
 }

@@ -28,9 +28,9 @@ func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 	f.server.Bursts, _ = s.cfg.Backend.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{
-		callstream.Acquire: {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire"), s.streamAcquire},
-		callstream.Release: {pb.RaftLock_Release_FullMethodName, s.counter(name, "Release"), s.streamRelease},
-		callstream.Renew:   {pb.RaftLock_Renew_FullMethodName, s.counter(name, "Renew"), s.streamRenew},
+		callstream.Acquire: {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire")},
+		callstream.Release: {pb.RaftLock_Release_FullMethodName, s.counter(name, "Release")},
+		callstream.Renew:   {pb.RaftLock_Renew_FullMethodName, s.counter(name, "Renew")},
 	}
 	pb.RegisterCallsServer(registrar, f)
 }
@@ -39,7 +39,6 @@ func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 type streamMethod struct {
 	name    string
 	counter *rpcCounter
-	run     func(context.Context, *callstream.Request) (callstream.Reply, error)
 }
 
 // streams serves pb.Calls.
@@ -158,11 +157,16 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 		return callstream.Reply{Kind: callstream.Declined}
 	}
 	defer s.calls.End()
-	reply, err = method.run(admitted, req)
+	reply, err = s.runItem(admitted, &s.locks, req)
 	c.changed.Store(guard.Changed(admitted))
-	if err == nil {
-		return reply
+	if err != nil {
+		s.failItem(ctx, &reply, err)
 	}
+	return reply
+}
+
+// failItem puts the error of a call into its reply.
+func (s *Service) failItem(ctx context.Context, reply *callstream.Reply, err error) {
 	reply.Kind, reply.Error = callstream.Failed, s.detailOf(err)
 	var ended error
 	if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
@@ -173,7 +177,6 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 	if s.explain(ended, ctx, reply.Error); inBand(reply.Error) {
 		reply.Kind = callstream.Refused
 	}
-	return reply
 }
 
 // notAdmitted is the reply to a call that the gate has refused.
@@ -202,7 +205,25 @@ func (s *Service) delay(ctx context.Context, within time.Duration, begun time.Ti
 	}
 }
 
-func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+// lockCalls is the part of guard.Client that a stream uses.
+type lockCalls interface {
+	Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error)
+	Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error)
+	Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error)
+}
+
+// runItem makes the call that an item of a stream asks for.
+func (s *Service) runItem(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
+	switch req.Kind {
+	case callstream.Acquire:
+		return s.streamAcquire(ctx, locks, req)
+	case callstream.Release:
+		return s.streamRelease(ctx, locks, req)
+	}
+	return s.streamRenew(ctx, locks, req)
+}
+
+func (s *Service) streamAcquire(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
 	ask := &client.AcquireRequest{
 		LockID: req.LockID, ClientID: req.ClientID, TTL: req.TTL, Wait: req.Wait,
 		Priority: req.Priority, Metadata: req.Metadata, RequestID: req.RequestID, Attempt: req.Attempt,
@@ -212,7 +233,7 @@ func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (c
 	if ask.Wait {
 		ask.WaitTimeout, begun = req.WaitTimeout, s.clock.Now()
 	}
-	result, err := s.locks.Acquire(ctx, req.Asker, ask)
+	result, err := locks.Acquire(ctx, req.Asker, ask)
 	switch {
 	case err == nil:
 		return s.granted(result.Lock, begun), nil
@@ -222,16 +243,16 @@ func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (c
 	return callstream.Reply{Advice: advice(result.BackoffAdvice)}, err
 }
 
-func (s *Service) streamRelease(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
-	result, err := s.locks.Release(ctx, &client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})
+func (s *Service) streamRelease(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
+	result, err := locks.Release(ctx, &client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})
 	if err != nil {
 		return callstream.Reply{}, err
 	}
 	return callstream.Reply{Kind: callstream.Released, Promoted: result.WaiterPromoted}, nil
 }
 
-func (s *Service) streamRenew(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
-	result, err := s.locks.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, NewTTL: req.TTL})
+func (s *Service) streamRenew(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
+	result, err := locks.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, NewTTL: req.TTL})
 	if err != nil {
 		return callstream.Reply{}, err
 	}

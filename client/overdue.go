@@ -8,24 +8,28 @@ import (
 	"sync"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
+// readAhead is how long before a deadline the holder is read, at most.
+const readAhead = 4 * retry.AnswerTime
+
 // acquireInTime is Acquire with a copy of want. If the caller wants its answer before the deadline
-// of ctx, and that answer is overdue, it reads who holds the lock. The error then names the holder.
+// of ctx, it reads who holds the lock when that deadline comes near. The error then names the holder.
 //
-// The cluster does not count time without a leader. After an election, it ends the wait
-// too late for the caller, who must still be able to tell a held lock from an outage.
+// The cluster's own answer may come too late: it needs a write to the disks, and the cluster does not
+// count time without a leader. The caller must still be able to tell a held lock from an outage.
+// A read needs a majority, but no write.
 func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, inTime bool) (*AcquireResult, error) {
 	own := clock.Of(c)
 	left, ok := own.Left(ctx)
-	short := left < 4*retry.AnswerTime && want.Attempt <= 1 // too short to outlast an election; a repeat may come after one
-	if !ok || !inTime || short || ctx.Err() != nil {
+	if !ok || !inTime || ctx.Err() != nil {
 		return c.Acquire(ctx, copyOf(want))
 	}
 	read := &holderRead{ctx: ctx, client: c, want: want}
-	overdue := own.AfterFunc((retry.WaitWithin(left)+left)/2, read.run)
+	overdue := own.AfterFunc(left-min(left/2, readAhead), read.run)
 	res, err := c.Acquire(ctx, copyOf(want))
 	if overdue.Stop() {
 		return res, err
@@ -53,6 +57,10 @@ func (r *holderRead) prepare() {
 
 func (r *holderRead) run() {
 	r.once.Do(r.prepare)
+	if callctx.OptionsOf(r.ctx).Report.Host() == nil { // a user's mock expects no such call
+		close(r.holder)
+		return
+	}
 	r.holder <- otherHolder(r.ctx, r.client, r.want)
 }
 
@@ -64,7 +72,13 @@ func otherHolder(ctx context.Context, c RaftLockClient, want *AcquireRequest) st
 		return ""
 	}
 	first, short := isOwn(info.OwnerID, want), info.HolderCount+info.WaiterCount <= shortLists
-	if first && info.HolderCount <= 1 || want.Limit != 0 && info.HolderCount > 1 && (first || short) && hasShare(ctx, c, want, first) {
+	var granted bool
+	if info.HolderCount > 1 {
+		granted = want.Limit != 0 && (first || short) && hasShare(ctx, c, want, first)
+	} else if first { // the holder may be another call with this ClientID
+		granted = info.WaiterCount == 0 || short && hasShare(ctx, c, want, first)
+	}
+	if granted {
 		return ""
 	}
 	return info.OwnerID

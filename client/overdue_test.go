@@ -202,3 +202,37 @@ func TestSetIsGivenUpInTimeWithSlowDisks(t *testing.T) {
 		isFree(t, c.Client(), "0")
 	})
 }
+
+// The cluster's own answer needs a write, which takes longer than the last quarter of these waits.
+func TestHeldLockIsNoOutageWithSlowDisks(t *testing.T) {
+	const ms = time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithGRPC())
+		holdForAnHour(t, c)
+		clients := []client.RaftLockClient{c.ClientOn(0), c.ClientOn(1), c.ClientOn(2), c.Dial(c.ClientConfig())}
+		for _, test := range []struct {
+			wait, fsync time.Duration
+			id          string
+		}{{20 * ms, 6 * ms, "me"}, {50 * ms, 10 * ms, "me"}, {50 * ms, 15 * ms, "me"}, {100 * ms, 30 * ms, "me"}, {500 * ms, 40 * ms, "me"}, {100 * ms, 15 * ms, "web-2"}} {
+			for i := range 3 {
+				c.DelayDisk(i, test.fsync, 0)
+			}
+			for n := range 20 {
+				_, err := client.Hold(t.Context(), clients[n%4], "a", client.WithWait(test.wait), client.WithClientID(test.id))
+				if !errors.Is(err, client.ErrLockHeld) {
+					t.Errorf("%+v, call %d: %v", test, n, err)
+				}
+			}
+		}
+		for _, wait := range []time.Duration{50 * ms, 5 * time.Second} {
+			for _, cl := range clients {
+				time.AfterFunc(wait/3, func() { c.Partition([]int{0}, []int{1}, []int{2}) })
+				_, err := client.Hold(t.Context(), cl, "a", client.WithWait(wait))
+				is(t, "the error of an outage", err, client.ErrTimeout)
+				isNot(t, "the error of an outage", err, client.ErrLockHeld)
+				c.Heal()
+				time.Sleep(5 * time.Second)
+			}
+		}
+	})
+}

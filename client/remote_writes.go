@@ -44,7 +44,7 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 	opts.Report.TellHost(c)
 	call := withdrawal.Call{
 		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},
-		Attempt: req.Attempt, Context: ctx, Request: opts.Request,
+		Attempt: req.Attempt, Context: ctx, Request: opts.Request, Source: opts.Source, Asker: opts.Asker,
 	}
 	if !c.Withdrawals.Start(&call) {
 		return c.count(op, failure.Withdrawn)
@@ -140,7 +140,7 @@ func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*Cance
 	req, missing := input.Present(req)
 	answer := new(pb.CancelWaitResponse)
 	_, f := c.call(ctx, "CancelWait", cmp.Or(missing, checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID)), &pb.CancelWaitRequest{
-		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID,
+		LockId: req.LockID, ClientId: req.ClientID, Version: req.Version, RequestId: req.RequestID, Asker: callctx.OptionsOf(ctx).Asker,
 	}, answer)
 	detail, err := refusalOf("CancelWait", f)
 	return &CancelWaitResult{Cancelled: err == nil, Error: detail}, err

@@ -15,6 +15,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
@@ -22,6 +29,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/metrics"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // joining makes a site's instances use Join. Each listens at its address of the site.
@@ -124,4 +132,88 @@ func TestJoinNeverEmptiesADamagedDirectory(t *testing.T) {
 		wantError(t, "write", os.WriteFile(filepath.Join(cfg.DataDir, file), []byte("{}"), 0o600), nil)
 		refusesOpen(t, func() embed.Config { return cfg }, raftlock.ErrCorrupt, filepath.Base(file))
 	}
+}
+
+// A program with stubs from raftlock.proto cannot know which instances vote.
+func TestInstanceWithoutAVoteForwardsWithTheCallersLimits(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, names(3)...), secret.New()
+	s.adjust = func(cfg *embed.Config) {
+		joining(s, text)(cfg)
+		cfg.ServeMembers, cfg.LeaveTimeout = true, 1
+		cfg.Authorize = func(_ context.Context, call access.Call) (access.Rights, error) {
+			return access.Rights{
+				Identity: call.Name(), Lock: []string{"b/*"}, Look: []string{"b/*"}, Administer: true, Limits: access.Limits{Locks: 2},
+			}, nil
+		}
+	}
+	voters := s.start(names(3)...)
+	s.move("n4")
+	extra := s.start("n4")["n4"]
+	acquire(t, extra, "a", "host")
+	foreign := acquire(t, extra, "b/0", "host")
+	connect := func(m *embed.Member) *grpc.ClientConn {
+		conn, err := grpc.NewClient(m.ClientAddr(), grpc.WithTransportCredentials(credentials.NewTLS(clientTLS(t, text, "billing"))))
+		wantError(t, "dial", err, nil)
+		t.Cleanup(func() { _ = conn.Close() })
+		return conn
+	}
+	plain, hour := pb.NewRaftLockClient(connect(extra)), durationpb.New(time.Hour)
+	// The caller sends the headers of an instance that would have no limits.
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "raftlock-proxy", "false 0 0 0", "raftlock-proxy-view-bin", `{"version":1,"identity":"x","look":["*"]}`)
+	for _, lock := range []string{"b/1", "b/2"} {
+		got, err := plain.Acquire(ctx, &pb.AcquireRequest{LockId: lock, ClientId: "c", RequestId: "r", Asker: 7, Ttl: hour})
+		if err != nil || got.GetLock().GetOwnerId() != "c" || lockInfo(t, extra, lock).OwnerID != "billing::c" {
+			t.Fatalf("acquire %s: %v, %v", lock, got, err)
+		}
+	}
+	for what, test := range map[string]struct {
+		err  error
+		want codes.Code
+	}{
+		"another lock":   {errorOf(plain.Acquire(ctx, &pb.AcquireRequest{LockId: "c", ClientId: "c"})), codes.PermissionDenied},
+		"force":          {errorOf(plain.Release(ctx, &pb.ReleaseRequest{LockId: "b/0", ClientId: "::host", Version: foreign, Force: true})), codes.PermissionDenied},
+		"a third lock":   {errorOf(plain.Acquire(ctx, &pb.AcquireRequest{LockId: "b/3", ClientId: "c"})), codes.ResourceExhausted},
+		"a queue":        {errorOf(plain.EnqueueWaiter(ctx, &pb.EnqueueWaiterRequest{LockId: "b/3", ClientId: "c"})), codes.ResourceExhausted},
+		"administration": {errorOf(pb.NewMembersClient(connect(extra)).Remove(ctx, &pb.RemoveMemberRequest{Name: "n1"})), codes.Unavailable},
+	} {
+		if status.Code(test.err) != test.want {
+			t.Errorf("%s: %v, want %v", what, test.err, test.want)
+		}
+	}
+	if got, _ := plain.Release(ctx, &pb.ReleaseRequest{LockId: "b/0", ClientId: "host", Version: foreign}); got.GetError().GetCode() != pb.ErrorCode_NOT_LOCK_OWNER {
+		t.Errorf("release of another's lock: %v", got)
+	}
+	for want, req := range map[string]*pb.GetLocksRequest{
+		"3 b/0 b/1 b/2": {},
+		"3 b/1":         {Offset: 1, Limit: 1},
+		"2 b/1 b/2":     {Filter: &pb.LockFilter{OwnerIdPattern: "c"}},
+	} {
+		for _, m := range []*embed.Member{extra, voters["n1"]} {
+			page, err := pb.NewRaftLockClient(connect(m)).GetLocks(ctx, req)
+			got := fmt.Sprint(page.GetTotalMatchingFilter())
+			for _, l := range page.GetLocks() {
+				got += " " + l.GetLockId()
+			}
+			if got != want {
+				t.Errorf("%s lists %q, want %q: %v", m.Name(), got, want, err)
+			}
+		}
+	}
+	// A withdrawal ends only the grant of its own asker.
+	for lock, asker := range map[string]uint64{"b/1": 7, "b/2": 8} {
+		wantError(t, "withdraw", errorOf(plain.CancelWait(ctx, &pb.CancelWaitRequest{LockId: lock, ClientId: "c", RequestId: "r", Asker: asker})), nil)
+		if free := lockInfo(t, extra, lock).OwnerID == ""; free != (asker == 7) {
+			t.Errorf("after a withdrawal by %d, the lock is free: %t", asker, free)
+		}
+	}
+
+	sdk, err := client.Dial(client.Config{Endpoints: []string{extra.ClientAddr()}, TLS: clientTLS(t, text, "shop")})
+	wantError(t, "dial", err, nil)
+	defer sdk.Close()
+	eventually(t, "a call of the SDK that goes past the instance", func() bool {
+		before := startedCalls(t, extra, "Acquire")
+		wantError(t, "do", client.Do(t.Context(), sdk, "b/9", func(context.Context, int64) error { return nil }), nil)
+		return startedCalls(t, extra, "Acquire") == before
+	})
 }

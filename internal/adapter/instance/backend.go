@@ -10,19 +10,22 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/pb"
 )
 
-// Backend is for the servers of this instance. It calls the node of the moment.
-// Without one, it refuses so that remote callers go to another instance.
-func (in *Instance) Backend() backend.Backend { return nodeBackend{in} }
+// Backend is for the servers of this instance. It calls the node of the moment. Without one, it
+// forwards lock calls to the voters.
+func (in *Instance) Backend() backend.Backend { return nodeBackend{in: in, proxy: in.Proxy()} }
 
 // Proxy forwards calls through the host's client.
 func (in *Instance) Proxy() backend.Proxy {
 	limits := &in.cfg.Node.Limits
-	return backend.Proxy{Client: in.Client(), TTL: limits.DefaultTTL, Wait: limits.DefaultWait}
+	return backend.Proxy{Client: in.Client(), TTL: limits.DefaultTTL, Wait: limits.DefaultWait, Upgraded: func() bool {
+		return in.currentState().view.Protocol >= autopilot.Protocol
+	}}
 }
 
 // ClusterID is lockservice.Config.Cluster.
@@ -33,14 +36,13 @@ func (in *Instance) ClusterID() string {
 	return ""
 }
 
-// Leader is lockservice.Config.Leader. A client tells only the address: with a name, callers
-// would think that it can pass their calls on.
+// Leader is lockservice.Config.Leader.
 func (in *Instance) Leader() (name, clientAddress string) {
 	switch k := in.currentState(); {
 	case k.seat.serves():
 		return k.seat.node.Leader()
 	case in.hasLeader(&k) && k.view.LeaderName != k.Name:
-		return "", k.view.LeaderClients
+		return k.view.LeaderName, k.view.LeaderClients
 	}
 	return "", ""
 }
@@ -60,11 +62,19 @@ func (in *Instance) unavailable(op, why string) error {
 	return localclient.ErrorOf(op, f, nil)
 }
 
-type nodeBackend struct{ in *Instance }
+// nodeBackend calls the node of the moment.
+type nodeBackend struct {
+	in *Instance
+	// proxy takes the calls while there is no node. The tunnel has none, so no call is forwarded twice.
+	proxy backend.Backend
+}
 
 func atNode[R any](s nodeBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
-	if seat := s.in.currentState().seat; seat.serves() {
-		return call(seat.locks)
+	switch k := s.in.currentState(); {
+	case k.seat.serves():
+		return call(k.seat.locks)
+	case s.proxy != nil && s.in.hasLeader(&k):
+		return call(s.proxy)
 	}
 	return new(R), s.in.NoMember(op)
 }

@@ -55,7 +55,7 @@ func (in *Instance) lead() {
 	p, state := in.pilot, in.observe(&k, seen)
 	v := view{
 		Index: seen.Roster.Index, Term: seen.Term, Leader: in.cfg.Address, LeaderName: k.Name, LeaderClients: in.cfg.Node.ClientAddress,
-		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause,
+		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause, Protocol: autopilot.OldestProtocol(state.Instances),
 	}
 	if time.Since(p.lastAt) < recent {
 		v.Last = p.last

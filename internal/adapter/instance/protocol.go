@@ -47,6 +47,7 @@ type view struct {
 	Next          autopilot.Step     `json:"next"`
 	Last          autopilot.Step     `json:"-"` // the leader's last change, if that is recent
 	Pause         time.Duration      `json:"pause_ns,omitempty"`
+	Protocol      int                `json:"protocol,omitempty"` // the oldest of all instances
 }
 
 func (v *view) seat(name string) (autopilot.Seat, bool) {
@@ -75,7 +76,7 @@ func (v *view) holdsBack(r *autopilot.Report) bool {
 func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
 		ID: k.ID, Name: k.Name, Address: in.cfg.Address, Zone: in.cfg.Zone, Closing: k.closing,
-		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause,
+		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
 	}
 	if k.seat != nil {
 		place, _ := k.view.seat(k.Name)

@@ -34,8 +34,11 @@ func openTunnels(in *Instance) (_ *tunnels, err error) {
 	t.open, t.stop = context.WithCancel(context.Background())
 	t.service = lockservice.New(lockservice.Config{
 		Shared: in.cfg.Shared, Tunnel: true,
-		Backend: nodeBackend{in}, Cluster: in.ClusterID, Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
+		Backend: nodeBackend{in: in}, Cluster: in.ClusterID, Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
 		Leader: func() (string, string) {
+			if !in.currentState().seat.serves() {
+				return "", "" // a name would say that it can pass calls on
+			}
 			name, _ := in.Leader()
 			return name, in.addressOf(name)
 		},

@@ -17,6 +17,10 @@ type Options struct {
 	Request *withdrawal.Request // decides about the withdrawal of an Acquire
 	Report  *Report             // gets what the public result cannot say
 
+	// Source and Asker are those of an Acquire or CancelWait that a client over the network makes for another.
+	Source withdrawal.Source
+	Asker  uint64
+
 	// InTime asks for the answer to a wait before the context's deadline.
 	InTime bool
 	// EndOnClose ends an Acquire when its client is closed. Otherwise a client in process lets it run on.

@@ -10,7 +10,7 @@ const (
 	Own Source = iota
 	// Remote is that of a client over the network, which remembers its grants itself.
 	Remote
-	// Relayed is that of another client in this process, which withdraws it itself.
+	// Relayed is that of another client, which withdraws it itself.
 	Relayed
 )
 

@@ -4,6 +4,9 @@ import (
 	"time"
 )
 
+// Protocol is the version of the messages between instances. docs/internals/formats.md says what each one adds.
+const Protocol = 2
+
 // Report is what an instance says about itself. Instances of different builds exchange its JSON.
 type Report struct {
 	ID      uint64 `json:"id,string"` // random, made with the data directory
@@ -23,4 +26,16 @@ type Report struct {
 	Promise string `json:"promise,omitempty"`
 	// AutoPause is its InitPause; 0 without AutoInit.
 	AutoPause time.Duration `json:"auto_pause_ns,omitempty"`
+
+	// Protocol is that of its build. Version 1 sends none.
+	Protocol int `json:"protocol,omitempty"`
+}
+
+// OldestProtocol is the version that all these instances know.
+func OldestProtocol(instances []Report) int {
+	oldest := Protocol
+	for _, r := range instances {
+		oldest = min(oldest, max(r.Protocol, 1))
+	}
+	return oldest
 }

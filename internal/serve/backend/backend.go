@@ -45,6 +45,9 @@ type View struct {
 	Lock     func(id string) bool      // reports whether the caller may see a lock
 	Owner    func(owner string) string // the caller's name for an owner, with which filters compare
 	Client   func(name string) bool    // reports whether GetLockInfo lists a holder or a waiter
+
+	// Patterns name the locks that Identity may look at. A Proxy sends them in place of the functions.
+	Patterns []string
 }
 
 // Shows reports whether the caller may see a lock.

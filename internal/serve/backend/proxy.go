@@ -1,67 +1,66 @@
 package backend
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/pb"
 )
 
-// proxyHeader has the Restriction of a call that a Proxy passes on.
-const proxyHeader, proxyFormat = "raftlock-proxy", "%t %d %d %d"
-
-// Restriction is what a Proxy tells a member about its own caller. It can only take rights
-// away, so the member need not trust it.
-type Restriction struct {
-	Unchecked bool // the proxy has no policy, so a member with one must refuse the call
-	Quota     command.Quota
-}
-
-// RestrictionOf reads that of an incoming gRPC call. One that cannot be read is Unchecked.
-func RestrictionOf(ctx context.Context) Restriction {
-	values := metadata.ValueFromIncomingContext(ctx, proxyHeader)
-	if len(values) == 0 {
-		return Restriction{}
-	}
-	var r Restriction
-	_, err := fmt.Sscanf(values[0], proxyFormat, &r.Unchecked, &r.Quota.Locks, &r.Quota.Waiters, &r.Quota.Bytes)
-	if err != nil || min(r.Quota.Locks, r.Quota.Waiters, r.Quota.Bytes) < 0 {
-		return Restriction{Unchecked: true}
-	}
-	return r
-}
-
-// IsForwarded reports whether an incoming gRPC call says that it comes from a Proxy.
-func IsForwarded(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, proxyHeader)) > 0
-}
-
-// Tighten returns the lower of each two limits. Zero is no limit.
-func (r Restriction) Tighten(q command.Quota) command.Quota {
-	lower := func(a, b int64) int64 {
-		if a == 0 || b == 0 {
-			return a + b
-		}
-		return min(a, b)
-	}
-	return command.Quota{Locks: lower(q.Locks, r.Quota.Locks), Waiters: lower(q.Waiters, r.Quota.Waiters), Bytes: lower(q.Bytes, r.Quota.Bytes)}
-}
-
-// Proxy is the Backend of an instance that is no member. It passes the calls of the HTTP API on
-// to the members, and refuses those for which it could not apply the caller's limits.
+// Proxy is the Backend of an instance that is no member. It passes calls on to the members, with
+// the caller's limits. It refuses a call if the members might not apply them.
 type Proxy struct {
 	client.Client               // the instance's own, over gRPC
 	Unchecked     bool          // see Restriction
 	TTL, Wait     time.Duration // the cluster's defaults
+
+	// Upgraded reports whether all members apply a Viewer, and a quota to EnqueueWaiter. Nil means no.
+	Upgraded func() bool
+}
+
+func (p Proxy) upgraded() bool { return p.Upgraded != nil && p.Upgraded() }
+
+// needsMember sends the caller to another instance.
+func needsMember(op string) error {
+	why := fmt.Errorf("%w: this instance cannot pass this call on with the caller's limits: ask a voter, or upgrade all instances", client.ErrUnavailable)
+	return client.NewClientError(op, why, pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed.Details())
 }
 
 func (p Proxy) restrict(ctx context.Context, q command.Quota) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, proxyHeader, fmt.Sprintf(proxyFormat, p.Unchecked, q.Locks, q.Waiters, q.Bytes))
+}
+
+// relay is restrict for a call that its caller withdraws. A withdrawal by this instance could end
+// a grant that the caller has meanwhile got elsewhere.
+func (p Proxy) relay(ctx context.Context, by Caller) context.Context {
+	opts := callctx.OptionsOf(ctx)
+	if opts.Request == nil { // otherwise this process owns the request
+		opts.Source, opts.Asker = withdrawal.Relayed, by.Asker
+	}
+	return p.restrict(opts.In(ctx), by.Quota)
+}
+
+// view is restrict for a read. It reports whether the member will apply the caller's view.
+func (p Proxy) view(ctx context.Context, by Caller) (_ context.Context, applied bool) {
+	if ctx = p.restrict(ctx, by.Quota); by.View.Identity == "" || !p.upgraded() {
+		return ctx, false
+	}
+	text, err := json.Marshal(Viewer{Version: viewVersion, Identity: by.View.Identity, Look: by.View.Patterns})
+	if err != nil || len(text) > maxViewBytes {
+		return ctx, false
+	}
+	return metadata.AppendToOutgoingContext(ctx, viewHeader, string(text)), true
 }
 
 // DefaultTTL returns TTL.
@@ -74,7 +73,7 @@ func (p Proxy) DefaultWait() time.Duration { return p.Wait }
 func (Proxy) SetRetryPolicy(client.RetryPolicy) {}
 
 func (p Proxy) Acquire(ctx context.Context, by Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	return p.Client.Acquire(p.restrict(ctx, by.Quota), req)
+	return p.Client.Acquire(p.relay(ctx, by), req)
 }
 
 func (p Proxy) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
@@ -85,36 +84,61 @@ func (p Proxy) Release(ctx context.Context, by Caller, req *client.ReleaseReques
 	return p.Client.Release(p.restrict(ctx, by.Quota), req)
 }
 
-func (Proxy) EnqueueWaiter(context.Context, Caller, *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
-	return nil, errors.ErrUnsupported
+func (p Proxy) EnqueueWaiter(ctx context.Context, by Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+	if by.Quota != (command.Quota{}) && !p.upgraded() {
+		return nil, needsMember("EnqueueWaiter")
+	}
+	return p.Client.EnqueueWaiter(p.restrict(ctx, by.Quota), req)
 }
 
-func (Proxy) CancelWait(context.Context, Caller, *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
-	return nil, errors.ErrUnsupported
+func (p Proxy) CancelWait(ctx context.Context, by Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+	return p.Client.CancelWait(p.relay(ctx, by), req)
+}
+
+func (p Proxy) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
+	return p.Client.GetBackoffAdvice(p.restrict(ctx, command.Quota{}), req)
 }
 
 func (p Proxy) GetLockInfo(ctx context.Context, by Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	if req.IncludeWaiters {
-		return nil, errors.ErrUnsupported
+	ctx, _ = p.view(ctx, by)
+	info, err := p.Client.GetLockInfo(ctx, req)
+	if shown := by.View.Client; err == nil && shown != nil {
+		info.WaitersInfo = slices.DeleteFunc(info.WaitersInfo, func(w *client.WaiterInfo) bool { return !shown(w.ClientID) })
+		info.Holders = slices.DeleteFunc(info.Holders, func(h *client.HolderInfo) bool { return !shown(h.ClientID) })
 	}
-	return p.Client.GetLockInfo(p.restrict(ctx, by.Quota), req)
+	return info, err
 }
 
-// GetLocks reads on until it has a page of locks that the caller may see. It does not count the matches.
 func (p Proxy) GetLocks(ctx context.Context, by Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	if req.Limit <= 0 || req.Offset != 0 || req.After != 0 || req.Filter != nil && req.Filter.OwnerIDPattern != "" {
-		return nil, errors.ErrUnsupported
+	ctx, applied := p.view(ctx, by)
+	byOwner := by.View.Owner != nil && req.Filter != nil && req.Filter.OwnerIDPattern != ""
+	switch {
+	case applied, by.View.Lock == nil && !byOwner:
+		return p.Client.GetLocks(ctx, req)
+	case byOwner || req.Limit <= 0 || req.Limit > maxPage || req.Offset != 0 || req.After != 0 || req.IncludeWaiters:
+		return nil, needsMember("GetLocks")
 	}
+	return p.filterLocks(ctx, by, req)
+}
+
+// maxPage is how many locks a member lists at once.
+const maxPage = 1000
+
+// filterLocks reads on until it has a page of locks that the caller may see. It counts only the
+// matches that it has read.
+func (p Proxy) filterLocks(ctx context.Context, by Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	ask, visible := *req, new(client.GetLocksResult)
-	for ask.Limit++; ; ask.Limit = 1000 { // one more tells whether the caller has a next page
-		page, err := p.Client.GetLocks(p.restrict(ctx, by.Quota), &ask)
+	for ask.Limit++; ; ask.Limit = maxPage { // one more tells whether the caller has a next page
+		page, err := p.Client.GetLocks(ctx, &ask)
 		if err != nil {
 			return nil, err
 		}
+		visible.Revision = cmp.Or(visible.Revision, page.Revision)
 		for _, info := range page.Locks {
 			if ask.StartAfter = info.LockID; !by.View.Shows(info.LockID) {
 				continue
 			}
+			visible.TotalMatching++
 			if visible.HasMore = len(visible.Locks) == int(req.Limit); visible.HasMore {
 				return visible, nil
 			}

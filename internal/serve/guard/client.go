@@ -34,6 +34,29 @@ func remote(asker uint64) backend.Caller {
 	return backend.Caller{Source: withdrawal.Remote, Asker: asker}
 }
 
+// unnamed is remote for a caller without an identity. It may be an instance that passes on the
+// limits of its own caller.
+func (c *caller) unnamed(asker uint64) backend.Caller {
+	by := remote(asker)
+	by.Quota = c.call.proxied.Quota
+	if v := c.call.proxied.Viewer; v != nil {
+		origin := &caller{identity: v.Identity}
+		if by.View = origin.view(&access.Rights{Look: v.Look}); !by.View.Shows(c.call.Lock) {
+			by.View.Client = origin.owns
+		}
+	}
+	return by
+}
+
+// view is what a listing shows to the caller.
+func (c *caller) view(rights *access.Rights) backend.View {
+	view := backend.View{Identity: c.identity, Owner: c.displayOwner, Patterns: slices.Concat(rights.Look, rights.Force)}
+	if !seesAll(rights) {
+		view.Lock = func(id string) bool { return rights.Allow(access.Look, id) }
+	}
+	return view
+}
+
 // as makes a call with a ClientID of the caller. It passes the table's name for it.
 func as[R any](ctx context.Context, lock, clientID string, call func(c *caller, owner string) (*R, error)) (*R, error) {
 	c, err := callerOf(ctx)
@@ -110,9 +133,7 @@ func take[Q, R any](ctx context.Context, c *caller, call func(context.Context, b
 func (g Client) Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return as(ctx, req.LockID, req.ClientID, func(c *caller, owner string) (*client.AcquireResult, error) {
 		if c.identity == "" {
-			by := remote(asker)
-			by.Quota = c.call.proxied.Quota
-			return g.locks.Acquire(ctx, by, req)
+			return g.locks.Acquire(ctx, c.unnamed(asker), req)
 		}
 		own := *req
 		own.ClientID = owner
@@ -173,7 +194,7 @@ func (g Client) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequ
 		own := *req
 		own.ClientID = owner
 		if c.identity == "" {
-			return g.locks.EnqueueWaiter(ctx, remote(0), &own)
+			return g.locks.EnqueueWaiter(ctx, c.unnamed(0), &own)
 		}
 		return take(ctx, c, g.locks.EnqueueWaiter, remote(0), &own)
 	})
@@ -212,10 +233,12 @@ func filtered[R any](ctx context.Context, read func() (*R, error), filter func(*
 // caller may not see. A permission to look that comes during such a read is too late for it.
 func (g Client) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	by, describe := remote(0), (*caller).describe
-	if c, err := callerOf(ctx); err == nil && c.identity != "" && req.IncludeWaiters {
-		by.View.Identity = c.identity
+	if c, err := callerOf(ctx); err == nil && c.identity == "" {
+		by = c.unnamed(0)
+	} else if err == nil && req.IncludeWaiters {
+		by.View.Identity, by.View.Patterns = c.identity, []string{"*"}
 		if !c.mayLook(req.LockID) {
-			by.View.Client = c.owns
+			by.View.Client, by.View.Patterns = c.owns, nil
 			describe = func(c *caller, _ *access.Rights, info *client.LockInfo) *client.LockInfo {
 				return c.describe(&access.Rights{}, info)
 			}
@@ -254,7 +277,7 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 		return nil, err
 	}
 	if c.identity == "" {
-		return g.locks.GetLocks(ctx, remote(0), req)
+		return g.locks.GetLocks(ctx, c.unnamed(0), req)
 	}
 	for {
 		rights, err := c.rights(ctx)
@@ -273,10 +296,7 @@ func (g Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 
 // list makes one listing. It ends early when the rights change.
 func (g Client) list(ctx context.Context, c *caller, rights *access.Rights, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
-	view := backend.View{Identity: c.identity, Owner: c.displayOwner}
-	if !seesAll(rights) {
-		view.Lock = func(id string) bool { return rights.Allow(access.Look, id) }
-	}
+	view := c.view(rights)
 	ctx, cancel := chans.Until(ctx, rights.Changed)
 	defer cancel()
 	result, err := g.locks.GetLocks(ctx, backend.Caller{Source: withdrawal.Remote, View: view}, req)

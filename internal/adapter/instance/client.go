@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
@@ -69,6 +70,9 @@ func (sharedClient) Close() error { return nil }
 
 // Logger is for client.Lead.
 func (c sharedClient) Logger() *slog.Logger { return c.log }
+
+// Clock lets releases share the timers of the client's clock.
+func (c sharedClient) Clock() clock.Clock { return clock.Of(c.Client) }
 
 // hostClient is the shared client with Join. In a member, GetStatus and Health describe that member.
 type hostClient struct {

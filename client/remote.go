@@ -45,31 +45,34 @@ func newRemote(cfg Config, stream bool) (*remote, error) {
 }
 
 // call makes a call that has protobuf messages.
-func (c *remote) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (timing grpcclient.Timing, f *failure.Failure) {
-	f = c.measure(ctx, op, fault, func(opts grpcclient.Options) (f *failure.Failure) {
-		timing, f = c.Invoke(ctx, opts, request, answer)
-		return f
-	})
+func (c *remote) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (grpcclient.Timing, *failure.Failure) {
+	if f := c.refuse(op, fault); f != nil {
+		return grpcclient.Timing{}, f
+	}
+	timing, f := c.Invoke(ctx, grpcclient.Options{}, request, answer)
+	c.metrics.ended(op, f == nil, timing.Total)
 	return timing, f
 }
 
 // callLock makes an Acquire, a Release or a Renew.
 func (c *remote) callLock(ctx context.Context, op string, fault *input.Fault, request *grpcclient.LockRequest, answer *grpcclient.LockResult) *failure.Failure {
-	return c.measure(ctx, op, fault, func(opts grpcclient.Options) *failure.Failure { return c.InvokeLock(ctx, opts, request, answer) })
+	if f := c.refuse(op, fault); f != nil {
+		return f
+	}
+	hedge := op == "Renew" && callctx.OptionsOf(ctx).Only != nil // it is no call of its own
+	f := c.InvokeLock(ctx, grpcclient.Options{Quiet: hedge}, request, answer)
+	if !hedge {
+		c.metrics.ended(op, f == nil, answer.Total)
+	}
+	return f
 }
 
-// measure makes a call unless its request has a fault, and counts it.
-func (c *remote) measure(ctx context.Context, op string, fault *input.Fault, invoke func(grpcclient.Options) *failure.Failure) *failure.Failure {
-	if fault != nil && (fault.Field == "" || !c.IsClosed()) { // see input.Present
-		return c.count(op, failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault))
+// refuse returns the failure of a request that has a fault, and counts it. It returns nil if the call goes on.
+func (c *remote) refuse(op string, fault *input.Fault) *failure.Failure {
+	if fault == nil || fault.Field != "" && c.IsClosed() { // see input.Present
+		return nil
 	}
-	if c.metrics == nil || op == "Renew" && callctx.OptionsOf(ctx).Only != nil { // a hedge is no call of its own
-		return invoke(grpcclient.Options{Quiet: true})
-	}
-	begun := time.Now()
-	f := invoke(grpcclient.Options{})
-	c.metrics.ended(op, f == nil, time.Since(begun))
-	return f
+	return c.count(op, failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault))
 }
 
 // count counts a call that is not sent.

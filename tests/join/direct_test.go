@@ -2,6 +2,7 @@ package join
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"strings"
 	"sync"
@@ -78,4 +79,20 @@ func TestLockCallsOnTheLeaderAreFunctionCalls(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCancelEndsADirectWaitAtOnce(t *testing.T) {
+	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
+		c := d.Settle()[0].Client()
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
+		begun := time.Now()
+		if _, err := client.Hold(ctx, c, "kept"); !errors.Is(err, context.Canceled) || time.Since(begun) != time.Millisecond {
+			t.Errorf("the wait has ended after %v with %v", time.Since(begun), err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		if info, err := c.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "kept"}); err != nil || info.WaiterCount != 0 {
+			t.Errorf("%+v, %v; want no waiter", info, err)
+		}
+	})
 }

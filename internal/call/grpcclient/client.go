@@ -50,8 +50,9 @@ type Client struct {
 	clock      clock.Clock
 	pool       *pool
 	defaultTTL atomic.Int64
-	local      *localMember // nil without SetLocal
-	exchanges  sync.Pool    // of *exchange, for lock calls
+	local      *Local // nil without SetLocal
+	sweeper    sweeper
+	exchanges  sync.Pool // of *exchange, for lock calls
 
 	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
 	copying     chan struct{} // likewise for their copies at Close: a silent member may keep all of those tokens
@@ -146,6 +147,7 @@ func (c *Client) Close() error {
 	}
 	defer close(c.gone)
 	c.endLife()
+	c.sweeper.close()
 	c.clock.Sleep(c.Calls.Busy, closeGrace/2)
 	c.abandonRetained()
 	close(c.halfway)

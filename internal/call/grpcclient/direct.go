@@ -3,11 +3,11 @@ package grpcclient
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/status"
 
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -23,93 +23,59 @@ type Local struct {
 	DefaultTTL time.Duration
 	// IsLeader must not block. Its answer may be outdated, so Call must work in any role.
 	IsLeader func() bool
-	// Call has the contract of callstream.Handler.Call. Its context has no values of the caller.
+	// Call has the contract of callstream.Handler.Call. Its context is a callctx.Linked. So a
+	// wait keeps its place when the attempt ends, and only this client decides about a withdrawal.
 	Call func(context.Context, *callstream.Request) callstream.Reply
 }
 
-// maxIdleAttempts is how many direct attempts are kept for reuse. One entry of the log takes as many calls.
-const maxIdleAttempts = 1024
-
-// localMember makes the direct attempts of a client.
-type localMember struct {
-	Local
-	ctx  context.Context // ends with the client
-	idle chan *directAttempt
-}
-
 // SetLocal enables direct attempts. Call it before the client is used.
-func (c *Client) SetLocal(member Local) {
-	ctx, cancel := context.WithCancelCause(context.Background())
-	context.AfterFunc(c.life, func() { cancel(callctx.ErrConnectionLost) })
-	c.local = &localMember{Local: member, ctx: ctx, idle: make(chan *directAttempt, maxIdleAttempts)}
-}
+func (c *Client) SetLocal(member Local) { c.local = &member }
 
 // leads is false for nil.
-func (m *localMember) leads() bool { return m != nil && m.IsLeader() }
+func (m *Local) leads() bool { return m != nil && m.IsLeader() }
 
-// directAttempt has a context and a timer, which serve one call after the other until either fires.
+// directAttempt is reused with its exchange, until its context ends.
 type directAttempt struct {
-	ctx context.Context // what the member gets
-	// disconnect ends ctx like a lost connection. So a wait keeps its place for the retry, and
-	// only this client decides about a withdrawal.
-	disconnect func()
-	slow       *clock.Timer // starts the watch; nil before the first call
-	watching   chan watch
+	ctx    *callctx.Linked
+	period uint64 // of the sweeper, when the last call began
+	// unwatched is period while a call runs without a watch, and otherwise 0. If the sweeper
+	// resets it, the exchange belongs to the sweeper until watching delivers.
+	unwatched atomic.Uint64
+	watching  chan watch
 
 	exchange *exchange
 	caller   context.Context
-	request  callstream.Request
 }
 
-func (m *localMember) newAttempt() *directAttempt {
-	select {
-	case a := <-m.idle:
-		return a
-	default:
-	}
-	ctx, cancel := context.WithCancelCause(m.ctx)
-	return &directAttempt{ctx: ctx, disconnect: func() { cancel(callctx.ErrConnectionLost) }, watching: make(chan watch, 1)}
+func (a *directAttempt) startWatch() {
+	w := a.exchange.watchFirst(a.caller)
+	context.AfterFunc(w.ctx, a.ctx.Disconnect)
+	a.watching <- w
 }
 
-func (m *localMember) recycle(a *directAttempt) {
-	a.exchange, a.caller, a.request = nil, nil, callstream.Request{}
-	select {
-	case m.idle <- a:
-	default:
-		a.disconnect() // or m.ctx would keep it
+// beginDirect returns the context for the member. limit is the attempt's timeout. endDirect must follow.
+func (x *exchange) beginDirect(ctx context.Context, limit time.Duration) context.Context {
+	if x.direct == nil {
+		x.direct = &directAttempt{ctx: callctx.NewLinked(), watching: make(chan watch, 1), exchange: x}
 	}
+	a := x.direct
+	a.caller, a.ctx.CallerDone = ctx, ctx.Done()
+	if limit < callstream.Briefly || !x.client.sweeper.add(a) {
+		a.startWatch()
+	}
+	return a.ctx
 }
 
-// watchAfter starts the watch after d. Until the timer is stopped, or a.watching has delivered,
-// the exchange belongs to the timer.
-func (a *directAttempt) watchAfter(d time.Duration) {
-	if a.slow != nil {
-		a.slow.Reset(d)
-		return
-	}
-	a.slow = new(a.exchange.Clock.AfterFunc(d, func() {
-		w := a.exchange.watchFirst(a.caller)
-		context.AfterFunc(w.ctx, a.disconnect)
-		a.watching <- w
-	}))
-}
-
-// call calls the member. The watch is zero if the member has answered within slowAfter.
-func (m *localMember) call(ctx context.Context, x *exchange, slowAfter time.Duration) (reply callstream.Reply, w watch) {
-	a := m.newAttempt()
-	a.exchange, a.caller, a.request = x, ctx, x.item(ctx)
-	stop := func() bool { return true }
-	if ctx.Done() != nil {
-		stop = context.AfterFunc(ctx, a.disconnect)
-	}
-	a.watchAfter(slowAfter)
-	reply = m.Call(a.ctx, &a.request)
-	if connected := stop(); !a.slow.Stop() {
+// endDirect returns the watch of the attempt. That is zero if the member has answered soon.
+func (x *exchange) endDirect() (w watch) {
+	a := x.direct
+	if a.unwatched.Swap(0) == 0 {
 		w = <-a.watching
-	} else if connected {
-		m.recycle(a)
 	}
-	return reply, w
+	if a.caller = nil; w.ctx != nil || a.ctx.Err() != nil {
+		x.direct = nil
+	}
+	return w
 }
 
 // tryDirect makes the first attempt as a function call, if the local member leads.
@@ -127,7 +93,9 @@ func (x *exchange) tryDirect(ctx context.Context) (_ *failure.Failure, tried boo
 		c.defaultTTL.Store(int64(c.local.DefaultTTL))
 	}
 	x.at, x.rounds, x.Sent = e, 1, x.Begun
-	reply, w := c.local.call(ctx, x, min(cmp.Or(x.attemptTimeout(ctx, others), x.Timeout), callstream.Briefly))
+	item := x.item(ctx)
+	reply := c.local.Call(x.beginDirect(ctx, cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)), item)
+	w := x.endDirect()
 	f, err := x.takeReply(&reply, nil)
 	if w.ctx == nil {
 		if err == nil && (f == nil || f.Final) {

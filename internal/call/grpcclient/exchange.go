@@ -27,6 +27,7 @@ type Options struct {
 type Timing struct {
 	Begun, Sent time.Time
 	Took        time.Duration
+	Total       time.Duration // of the whole call
 }
 
 // exchange is the retry.Transport of one call.
@@ -37,6 +38,7 @@ type exchange struct {
 	request, answer proto.Message // a lock call has only the answer of a unary attempt
 	lock            LockRequest   // zero for any other call
 	result          LockResult
+	direct          *directAttempt // nil before the first
 	lane            lane
 	life            context.Context // ends the call
 	places          chan struct{}   // has a token for each call of its kind on the urgent lane; nil is no limit
@@ -65,7 +67,11 @@ func (c *Client) invoke(ctx context.Context, x *exchange) (Timing, *failure.Fail
 	x.client, x.life = c, c.life
 	x.prepare(c.Policy.Load())
 	f := x.run(ctx)
-	return Timing{x.Begun, x.Sent, x.took}, f
+	total := x.took
+	if x.bounded != nil { // otherwise the first attempt was answered at once
+		total = c.clock.Now().Sub(x.Begun)
+	}
+	return Timing{x.Begun, x.Sent, x.took, total}, f
 }
 
 // prepare sets what follows from the request.

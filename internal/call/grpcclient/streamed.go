@@ -31,9 +31,9 @@ func (x *exchange) fitsItem(ctx context.Context) bool {
 	return x.isLockCall() && !x.lock.Force
 }
 
-// item returns the request of a first attempt.
-func (x *exchange) item(ctx context.Context) callstream.Request {
-	item := x.lock.Request
+// item completes the request for the first attempt.
+func (x *exchange) item(ctx context.Context) *callstream.Request {
+	item := &x.lock.Request
 	item.Attempt, item.WaitTimeout = x.Attempt, x.nextWait(ctx)
 	return item
 }
@@ -50,10 +50,10 @@ func (x *exchange) startOnStream(ctx context.Context) *callstream.Call {
 	if deadline, ok := ctx.Deadline(); ok {
 		item.Within = max(deadline.Sub(x.Sent), 1)
 	}
-	if short := shortLimit(&item, limit); short > 0 {
+	if short := shortLimit(item, limit); short > 0 {
 		item.Within = min(cmp.Or(item.Within, short), short)
 	}
-	call := e.stream.Load().Start(&item)
+	call := e.stream.Load().Start(item)
 	if call == nil {
 		x.client.pool.done(e)
 		return nil

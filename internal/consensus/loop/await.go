@@ -73,10 +73,8 @@ func answeredBefore(ctx context.Context, c *replica.Call) bool {
 		<-c.Done
 		return true
 	}
-	select {
-	case <-c.Done:
+	if callctx.Wait(ctx, c.Done) {
 		return true
-	case <-ctx.Done():
 	}
 	select {
 	case <-c.Done: // at the same time

@@ -58,7 +58,7 @@ func TestEachMessageEndsItsOwnBurst(t *testing.T) {
 	})
 }
 
-// Their replies are tiny. gRPC would keep thousands of them for a client that does not read.
+// Replies to oversized calls are tiny. gRPC would keep thousands of them for a client that does not read.
 func TestManyOversizedCallsEndTheirStream(t *testing.T) {
 	withLink(t, func(t *testing.T, l *link) {
 		req := Request{Kind: Acquire, LockID: "a", Metadata: map[string]string{}}

@@ -1166,11 +1166,11 @@ func TestErrorNamesTheTimeThatHasPassed(t *testing.T) {
 // impatient is a wrapper that gives up each Acquire after a while, with an error of its own.
 type impatient struct {
 	Client
-	patience time.Duration
+	timeout time.Duration
 }
 
 func (c impatient) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.patience)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	_, _ = c.Client.Acquire(ctx, req)
 	return nil, ctx.Err()

@@ -25,10 +25,10 @@ const (
 	ClusterHeader      = clusterHeader
 	LeaderHeader       = leaderHeader
 	PingInterval       = pingInterval
-	PingPatience       = pingPatience
+	PingTimeout        = pingTimeout
 	MaxAhead           = maxAhead
 	MaxWaits           = maxWaits
-	OwnPatience        = ownPatience
+	SpareAfter         = spareAfter
 	LookupInterval     = lookupInterval
 	WithdrawLimit      = withdrawLimit
 	MaxRedirects       = maxRedirects

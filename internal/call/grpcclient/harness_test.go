@@ -38,10 +38,10 @@ const (
 	clusterHeader      = grpcclient.ClusterHeader
 	leaderHeader       = grpcclient.LeaderHeader
 	pingInterval       = grpcclient.PingInterval
-	pingPatience       = grpcclient.PingPatience
+	pingTimeout        = grpcclient.PingTimeout
 	maxAhead           = grpcclient.MaxAhead
 	maxWaits           = grpcclient.MaxWaits
-	ownPatience        = grpcclient.OwnPatience
+	spareAfter         = grpcclient.SpareAfter
 	lookupInterval     = grpcclient.LookupInterval
 	withdrawLimit      = grpcclient.WithdrawLimit
 	maxRedirects       = grpcclient.MaxRedirects

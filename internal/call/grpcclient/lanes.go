@@ -36,9 +36,9 @@ func (l lane) conn() lane {
 	return l
 }
 
-// ownPatience is how long a call waits for its own connection, or for a place on it, before
+// spareAfter is how long a call waits for its own connection, or for a place on it, before
 // it takes its spare. send waits longer if the call cannot be repeated.
-const ownPatience = 100 * time.Millisecond
+const spareAfter = 100 * time.Millisecond
 
 // maxWaits is how many waits on the first connection make calls prefer another member. A member
 // takes 16 384 calls on a connection. The rest is for calls that have chosen it already.
@@ -81,15 +81,15 @@ func (e *endpoint) borrows(l lane) bool {
 type invoker func(context.Context, *grpc.ClientConn) error
 
 // pick returns the connection for a call: its own, or its spare. A new connection is
-// better than a spare, which may be silently dead. So pick waits up to patience for it, but
+// better than a spare, which may be silently dead. So pick waits up to maxWait for it, but
 // leaves the call most of its time.
-func (c *Client) pick(ctx context.Context, e *endpoint, l lane, patience time.Duration) *grpc.ClientConn {
+func (c *Client) pick(ctx context.Context, e *endpoint, l lane, maxWait time.Duration) *grpc.ClientConn {
 	if l != laneCalls && !e.ready(l) {
 		if left, ok := c.clock.Left(ctx); ok {
-			patience = min(patience, left/4)
+			maxWait = min(maxWait, left/4)
 		}
 		e.connect()
-		c.pool.settle(ctx, []*endpoint{e}, l, patience)
+		c.pool.settle(ctx, []*endpoint{e}, l, maxWait)
 	}
 	own, spare := e.connsOf(l)
 	if spare == nil || own.GetState() == connectivity.Ready {
@@ -103,11 +103,11 @@ func (x *exchange) send(ctx context.Context, sent *atomic.Bool, call invoker) er
 	c, e := x.client, x.at
 	endless := x.places != nil // a withdrawal repeats its call
 	mayLeave := endless || x.leavesSilence() && x.Retries < x.Policy.MaxRetries
-	patience := ownPatience
+	maxWait := spareAfter
 	if !mayLeave { // the call would hang on a dead spare until its deadline
-		patience = suspectAfter
+		maxWait = suspectAfter
 	}
-	conn := c.pick(ctx, e, x.lane, patience)
+	conn := c.pick(ctx, e, x.lane, maxWait)
 	own, _ := e.connsOf(x.lane)
 	if conn == own || !mayLeave {
 		return c.sendOn(ctx, e, conn, x.lane, sent, call)
@@ -152,7 +152,7 @@ func (c *Client) untilUp(ctx context.Context, own *grpc.ClientConn) (context.Con
 func (c *Client) passWaits(ctx context.Context, e *endpoint, sent *atomic.Bool, call invoker) error {
 	first, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	crowded := c.clock.AfterFunc(ownPatience, func() {
+	crowded := c.clock.AfterFunc(spareAfter, func() {
 		e.conns[laneUrgent].WaitForStateChange(first, connectivity.Connecting) // a new connection may stall
 		if !sent.Load() {
 			giveUp()

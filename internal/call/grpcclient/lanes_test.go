@@ -131,7 +131,7 @@ func TestRenewalPrefersANewConnectionToADeadSpare(t *testing.T) {
 }
 
 // The connection for renewals is closed, and a new one gets no answer.
-// The attempts of a holder with a short TTL have less time than ownPatience.
+// The attempts of a holder with a short TTL have less time than spareAfter.
 func TestShortRenewalBorrowsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
@@ -140,7 +140,7 @@ func TestShortRenewalBorrowsInTime(t *testing.T) {
 		w.stalls.Store(true)
 		_ = w.conns[laneUrgent].Close()
 		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), ownPatience/2)
+		ctx, cancel := context.WithTimeout(t.Context(), spareAfter/2)
 		defer cancel()
 		if _, err := w.client.Renew(ctx, &RenewRequest{LockID: "l", ClientID: "me", Version: 7}); err != nil {
 			t.Errorf("the first connection works: %v", err)
@@ -175,7 +175,7 @@ func TestPingBorrowsWhileItsOwnConnectionStalls(t *testing.T) {
 		w.stalls.Store(true)
 		_ = w.conns[laneUrgent].Close()
 		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), pingPatience)
+		ctx, cancel := context.WithTimeout(t.Context(), pingTimeout)
 		defer cancel()
 		if !w.client.Serves(ctx, w.client.Endpoints()[0], laneUrgent) {
 			t.Error("the first connection works, but the member counts as silent")
@@ -272,7 +272,7 @@ func TestCallsLeaveADeadFirstConnection(t *testing.T) {
 		w.conns[laneCalls].dead.Store(true)
 		var calls sync.WaitGroup
 		calls.Go(func() { _, _ = w.client.Renew(t.Context(), &RenewRequest{LockID: "l", ClientID: "me", Version: 7}) })
-		ctx, cancel := context.WithTimeout(t.Context(), 2*(pingInterval+pingPatience))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*(pingInterval+pingTimeout))
 		defer cancel()
 		if _, err := w.client.Acquire(ctx, waitReq(time.Hour)); err != nil {
 			t.Error(err)
@@ -301,7 +301,7 @@ func TestDeclinedCallLeavesADeadFirstConnection(t *testing.T) {
 		}
 		synctest.Wait()
 		w.conns[laneCalls].dead.Store(true)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*(pingInterval+pingPatience))
+		ctx, cancel := context.WithTimeout(t.Context(), 2*(pingInterval+pingTimeout))
 		defer cancel()
 		if _, err := w.client.Acquire(ctx, waitReq(time.Hour)); err != nil {
 			t.Error(err)
@@ -394,7 +394,7 @@ func TestWaitsLeaveASilentMemberForOneWithRoom(t *testing.T) {
 		synctest.Wait() // all are connected, and the first comes first
 		list[1].Waits().Add(maxWaits)
 		go func() { _, _ = Hold(t.Context(), c, "held") }() // until the test ends
-		time.Sleep(pingInterval + pingPatience + ownPatience)
+		time.Sleep(pingInterval + pingTimeout + spareAfter)
 		if n := len(roomy.acquires()); n != 1 {
 			t.Errorf("the member with room got %d calls, want 1", n)
 		}
@@ -481,7 +481,7 @@ type twoWires struct {
 	conns   [connsPerEndpoint]*mortalConn // the first ones
 	refuses atomic.Bool
 	stalls  atomic.Bool // a dial gets no answer
-	slow    atomic.Bool // a dial takes longer than ownPatience
+	slow    atomic.Bool // a dial takes longer than spareAfter
 }
 
 func newTwoWires(f *fleet, others ...string) *twoWires {
@@ -492,7 +492,7 @@ func newTwoWires(f *fleet, others ...string) *twoWires {
 			return nil, errRefused
 		}
 		if w.slow.Load() {
-			clock.Clock{}.Sleep(ctx, 3*ownPatience)
+			clock.Clock{}.Sleep(ctx, 3*spareAfter)
 		}
 		if w.stalls.Load() {
 			address = blackhole
@@ -551,7 +551,7 @@ func TestCallsLeaveADeadConnectionOfTheOnlyMember(t *testing.T) {
 				w := newTwoWires(f, others...)
 				old := w.client.Endpoints()[0]
 				w.conns[dead].dead.Store(true)
-				for _, within := range []time.Duration{pingInterval + 2*pingPatience, time.Millisecond} {
+				for _, within := range []time.Duration{pingInterval + 2*pingTimeout, time.Millisecond} {
 					ctx, cancel := context.WithTimeout(t.Context(), within)
 					if _, err := call(ctx, w.client); err != nil {
 						t.Errorf("lane %d, others %v, within %v: %v", dead, others, within, err)

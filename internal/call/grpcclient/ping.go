@@ -21,8 +21,8 @@ import (
 
 const (
 	pingInterval = time.Second
-	// pingPatience is how long a member may take to answer before others are asked.
-	pingPatience = time.Second
+	// pingTimeout is how long a member may take to answer before others are asked.
+	pingTimeout = time.Second
 	// maxLeaves is how often a call without a place in a queue leaves a silent member. The call
 	// may be the cause itself: on a slow link, the pings queue behind its large answer.
 	maxLeaves = 2

@@ -303,7 +303,7 @@ func hung(t *testing.T, edit func(*RetryPolicy)) (*remote, *fakeMember) {
 // A call without a deadline leaves a silent member as soon as a wait does. Some calls stay
 // for half of the request timeout, as they do at a member that is only slow.
 func TestCallsLeaveASilentMember(t *testing.T) {
-	const soon, half = pingInterval + pingPatience, defaultRequestTimeout / 2
+	const soon, half = pingInterval + pingTimeout, defaultRequestTimeout / 2
 	ctx := context.Background()
 	for name, test := range map[string]struct {
 		call func(*remote) (any, error)
@@ -360,7 +360,7 @@ func TestCallThatLeavesUnsentIsNoRepeat(t *testing.T) {
 			return refusing(detailOf(pb.ErrorCode_LOCK_NOT_FOUND))(ctx, method, req)
 		})
 		_, err := f.client(nil, n1).Release(t.Context(), &ReleaseRequest{LockID: "l", ClientID: "me", Version: 5})
-		if !is(err, ErrLockNotFound) || time.Since(begun) != pingInterval+pingPatience {
+		if !is(err, ErrLockNotFound) || time.Since(begun) != pingInterval+pingTimeout {
 			t.Errorf("after %v: %v", time.Since(begun), err)
 		}
 	})
@@ -847,7 +847,7 @@ func TestPingsHaveTheValuesOfAWait(t *testing.T) {
 		synctest.Wait()
 		_, _ = c.GetLockInfo(t.Context(), &GetLockInfoRequest{LockID: "l"}) // it has no token, and is over at once
 		close(stop)
-		time.Sleep(pingInterval + pingPatience + time.Millisecond)
+		time.Sleep(pingInterval + pingTimeout + time.Millisecond)
 		if len(other.acquires()) != 1 {
 			t.Error("the wait stays at a silent member")
 		}

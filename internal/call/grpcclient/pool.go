@@ -118,14 +118,14 @@ func (p *pool) snapshot() []*endpoint {
 // settle waits until one of the list is connected, or all have failed to. A connection that
 // breaks just after its handshake is idle again, and gRPC leaves it so. settle starts it anew
 // after a pause, so that it does not flood a member that ends every connection.
-// After patience, a spare that is up counts as connected.
-func (p *pool) settle(ctx context.Context, list []*endpoint, l lane, patience time.Duration) {
+// After maxWait, a spare that is up counts as connected.
+func (p *pool) settle(ctx context.Context, list []*endpoint, l lane, maxWait time.Duration) {
 	ctx, cancel := p.clock.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
 	for begun := p.clock.Now(); ctx.Err() == nil; {
 		round := wakeInterval
 		if slices.ContainsFunc(list, func(e *endpoint) bool { return e.borrows(l) }) {
-			round = min(round, patience-p.clock.Now().Sub(begun))
+			round = min(round, maxWait-p.clock.Now().Sub(begun))
 		}
 		if round <= 0 || !p.awaitChange(ctx, list, l, round) {
 			return

@@ -19,7 +19,7 @@ import (
 // waits leave only for a member that serves: others may have fallen silent, too. alone
 // counts the answers without a leader: a new one is not heard of everywhere at once.
 func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int) *endpoint {
-	ctx, cancel := c.clock.WithTimeout(ctx, 2*pingPatience)
+	ctx, cancel := c.clock.WithTimeout(ctx, 2*pingTimeout)
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer cancel()
@@ -29,8 +29,8 @@ func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 			here <- leader
 		}
 	})
-	patience := c.clock.NewTimer(pingPatience)
-	defer patience.Stop()
+	timeout := c.clock.NewTimer(pingTimeout)
+	defer timeout.Stop()
 	mute := false
 	select {
 	case leader := <-here:
@@ -42,7 +42,7 @@ func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 		}
 	case <-ctx.Done():
 		return nil
-	case <-patience.C:
+	case <-timeout.C:
 		mute = true
 	}
 	elsewhere := c.search(ctx, &pings, e, l, mute)
@@ -69,7 +69,7 @@ func (c *Client) search(ctx context.Context, pings *sync.WaitGroup, e *endpoint,
 	if connected := slices.ContainsFunc(others, func(other *endpoint) bool { return other.ready(l) }); mute || !connected {
 		pings.Go(func() {
 			if connected { // their connections may be dead, too, but they come first
-				c.clock.Sleep(ctx, pingPatience/4)
+				c.clock.Sleep(ctx, pingTimeout/4)
 			}
 			if fresh := c.redial(ctx, e, l); fresh != nil {
 				found <- fresh
@@ -123,7 +123,7 @@ func (c *Client) ping(ctx context.Context, e *endpoint, l lane) (answered, leade
 	var header, trailer metadata.MD
 	answer := new(pb.PingResponse)
 	ctx, sent := withMark(ctx)
-	err := c.sendOn(ctx, e, c.pick(ctx, e, l, ownPatience), l, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
+	err := c.sendOn(ctx, e, c.pick(ctx, e, l, spareAfter), l, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(c.pool.addressed(ctx), pb.RaftLock_Ping_FullMethodName, new(pb.PingRequest), answer,
 			grpc.Header(&header), grpc.Trailer(&trailer))
 	})

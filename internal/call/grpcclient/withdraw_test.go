@@ -338,7 +338,7 @@ func TestWithdrawalLeavesASilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, other := hung(t, func(*RetryPolicy) {})
 		startWithdrawals(t, c, 1)
-		time.Sleep(pingInterval + pingPatience + time.Millisecond)
+		time.Sleep(pingInterval + pingTimeout + time.Millisecond)
 		if n := len(other.heardOf("CancelWait")); n != 1 {
 			t.Errorf("%d withdrawals have arrived, want 1", n)
 		}

@@ -67,7 +67,7 @@ type Call struct {
 	Unsure  bool  // an attempt may have been applied
 	Queued  bool  // an attempt has stood in the lock's queue
 
-	orderly    bool      // each such attempt has Arrived
+	allArrived bool      // every uncertain attempt reached the table, so none can overtake a retry
 	round      Advice    // for the retry of this round
 	uncounted  int       // such rounds, one soon after the other
 	placeUntil time.Time // see HasPlace
@@ -94,7 +94,7 @@ func (c *Call) Run(ctx context.Context, t Transport) *failure.Failure {
 }
 
 // runRound tries one member after the other.
-func (c *Call) runRound(ctx context.Context, t Transport) (telling *failure.Failure) {
+func (c *Call) runRound(ctx context.Context, t Transport) (bestFailure *failure.Failure) {
 	for c.round = ByPolicy; ; {
 		f, advice := t.Try(ctx)
 		if f == nil {
@@ -107,13 +107,13 @@ func (c *Call) runRound(ctx context.Context, t Transport) (telling *failure.Fail
 		if ctx.Err() != nil || t.Next == nil || !c.failsOver(f) {
 			return f
 		}
-		// What a member said tells more than that another is down. The pause after a recovery
-		// tells most: it is the leader's answer, and Hold waits for its end.
-		if telling == nil || (f.Sent || !telling.Sent) && telling.Details[failure.DetailRecovery] == "" {
-			telling = f
+		// Prefer a member's answer to a connection error. The pause after a recovery
+		// comes first: it is the leader's answer, and Hold waits for its end.
+		if bestFailure == nil || (f.Sent || !bestFailure.Sent) && bestFailure.Details[failure.DetailRecovery] == "" {
+			bestFailure = f
 		}
 		if !t.Next(ctx, f) {
-			return telling
+			return bestFailure
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (c *Call) record(ctx context.Context, f *failure.Failure, advice Advice) *f
 		f.Outcome = failure.OutcomeNotProposed
 		return f
 	}
-	c.orderly = f.Arrived && (c.orderly || !c.Unsure)
+	c.allArrived = f.Arrived && (c.allArrived || !c.Unsure)
 	c.Unsure, c.Attempt = true, min(c.Attempt, math.MaxInt32-1)+1
 	if !f.Interrupted {
 		return f

@@ -33,7 +33,7 @@ func (c *Call) Settle(f *failure.Failure) *failure.Failure {
 		return f
 	case f.Final && c.provesSuccess(f):
 		return nil
-	case f.Outcome == failure.OutcomeNotProposed, c.Unnamed && !c.orderly && c.mayDiffer(f.Code):
+	case f.Outcome == failure.OutcomeNotProposed, c.Unnamed && !c.allArrived && c.mayDiffer(f.Code):
 		return f.StillUnknown()
 	}
 	return f

@@ -95,7 +95,7 @@ func TestCallKeepsItsAskerWhileOtherGrantsAreForgotten(t *testing.T) {
 	}
 }
 
-// A claim gives up while a call is under way. The withdrawal must end any grant, whoever has asked.
+// A Request is abandoned during a call. The withdrawal must end any grant, whoever has asked.
 func TestWithdrawalOfAGivenUpRequestHasNoAsker(t *testing.T) {
 	var tracker Tracker
 	key, askers := Key{"l", "c", "r"}, []uint64{}

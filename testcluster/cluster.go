@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
@@ -90,11 +91,12 @@ type member struct {
 		disk      *raftlock.MemoryStorage
 		hold      *faultyDisk // the running member's
 		transport *memnet.Transport
-		node      *raftlock.Node    // nil while it is down
-		former    *raftlock.Node    // the same, and stays
-		initial   map[string]string // its InitialCluster, as of its first start on this disk
-		lost      bool              // it has had a disk that LoseDisk took
-		removed   bool              // it was down when last looked at, and had been removed before
+		node      *raftlock.Node     // nil while it is down
+		instance  *instance.Instance // around node; nil without Join
+		former    *raftlock.Node     // the same, and stays
+		initial   map[string]string  // its InitialCluster, as of its first start on this disk
+		lost      bool               // it has had a disk that LoseDisk took
+		removed   bool               // it was down when last looked at, and had been removed before
 	}
 }
 
@@ -198,7 +200,7 @@ func (c *Cluster) start(i int) {
 	if c.running(i) != nil {
 		c.tb.Fatalf("testcluster: member %d runs already", i)
 	}
-	node, err := raftlock.Open(c.equip(i, present))
+	node, err := c.open(m, c.equip(i, present))
 	if err != nil {
 		c.tb.Fatalf("testcluster: start member %d: %v", i, err)
 	}
@@ -401,7 +403,7 @@ func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) b
 func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bool {
 	m := c.roll.list()[i]
 	m.mu.Lock()
-	node, transport := m.mu.node, m.mu.transport
+	node, transport, in := m.mu.node, m.mu.transport, m.mu.instance
 	m.mu.node = nil
 	if node != nil {
 		c.checkEnd(m.name, node, m.mu.lost)
@@ -419,6 +421,9 @@ func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bo
 	m.warp.Resume()       // so that it can end
 	_ = transport.Close() // the network in memory has no error to tell
 	_ = node.Close()      // what the disk says to a member that has lost it is no news
+	if in != nil {
+		_ = in.Close() // likewise
+	}
 	return true
 }
 

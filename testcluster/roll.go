@@ -15,6 +15,8 @@ import (
 // roll is the members that the cluster has ever had, by number. It only grows,
 // and what list returned stays as it is.
 type roll struct {
+	join bool // the members run inside instances; set before the first one enters
+
 	mu      sync.Mutex
 	members []*member
 }
@@ -25,6 +27,14 @@ func (r *roll) list() []*member {
 	return r.members
 }
 
+// address is the peer address for a name. That of an instance is a gRPC endpoint, too.
+func (r *roll) address(name string) string {
+	if r.join {
+		return name + ".invalid:7101"
+	}
+	return "mem://" + name
+}
+
 // enter makes the next member, on an empty disk, and returns its number. The seed
 // is that of its faults.
 func (r *roll) enter(seed uint64) int {
@@ -32,7 +42,7 @@ func (r *roll) enter(seed uint64) int {
 	defer r.mu.Unlock()
 	i := len(r.members)
 	name := fmt.Sprintf("n%d", i+1)
-	m := &member{name: name, addr: "mem://" + name, warp: clock.NewWarp(), busy: make(chan struct{}, 1)}
+	m := &member{name: name, addr: r.address(name), warp: clock.NewWarp(), busy: make(chan struct{}, 1)}
 	m.faults.mu.dice = dice(seed, "disk", name)
 	m.mu.disk = raftlock.NewMemoryStorage()
 	r.members = append(slices.Clip(r.members), m) // in a new array: others range over the old one

@@ -59,7 +59,7 @@ func TestAcquireAnswers(t *testing.T) {
 }
 
 func TestReleaseAnswers(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		refused := func(lock, owner string, version int64, is error, code pb.ErrorCode, details ...string) {
 			t.Helper()
 			res, err := cl.Release(t.Context(), &client.ReleaseRequest{LockID: lock, ClientID: owner, Version: version})
@@ -94,7 +94,7 @@ func TestReleaseAnswers(t *testing.T) {
 }
 
 func TestRenewAnswers(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		renew := func(lock, owner string, version int64, ttl time.Duration) (*client.RenewResult, error) {
 			t.Helper()
 			return cl.Renew(t.Context(), &client.RenewRequest{LockID: lock, ClientID: owner, Version: version, NewTTL: ttl})
@@ -130,7 +130,7 @@ func TestRenewAnswers(t *testing.T) {
 }
 
 func TestEnqueueWaiterAnswers(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		enqueue := func(owner string, priority int32, position int32) {
 			t.Helper()
 			res, err := cl.EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "a", ClientID: owner, Priority: priority, Timeout: 40 * time.Second})
@@ -225,7 +225,7 @@ func TestCancelWaitAnswers(t *testing.T) {
 }
 
 func TestGetLockInfoAnswers(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		info, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
 		wantError(t, err, client.ErrLockNotFound, pb.ErrorCode_LOCK_NOT_FOUND)
 		if info != nil {
@@ -373,7 +373,7 @@ func TestUnknownOutcomeIsSaid(t *testing.T) {
 
 // A closed client refuses every call, and takes no other with it.
 func TestCloseOfAClient(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	closes := func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		local, sister := c.Node(c.Leader()).Client(), c.Node(c.Leader()).Client()
 		for _, cl := range []client.Client{cl, local} {
 			if err := errors.Join(cl.Close(), cl.Close()); err != nil {
@@ -401,7 +401,20 @@ func TestCloseOfAClient(t *testing.T) {
 		}
 		hold(t, sister, "a", "me")
 		hold(t, c.Client(), "a", "me")
-	})
+	}
+	ignoresClose := func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
+		if err := cl.Close(); err != nil || !cl.IsConnected() {
+			t.Errorf("after Close: %v, connected: %t", err, cl.IsConnected())
+		}
+		hold(t, cl, "a", "me")
+	}
+	for _, p := range places(t) {
+		if p.joins() { // all callers of an instance share its client
+			runAt(t, p, ignoresClose)
+		} else {
+			runAt(t, p, closes)
+		}
+	}
 }
 
 // unknownOutcomeConverges makes a call at a follower whose leader is cut off,

@@ -243,7 +243,7 @@ func TestTenThousandCancels(t *testing.T) {
 // A RequestID that was withdrawn does not come back for a minute: a late attempt
 // is refused instead of taking the lock for nobody.
 func TestLateAttemptOfACancelledCallIsRefused(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		first := hold(t, cl, "a", "first")
 		ctx, cancel := context.WithCancel(t.Context())
 		done := waiting(ctx, cl, client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r"})
@@ -265,7 +265,7 @@ func TestLateAttemptOfACancelledCallIsRefused(t *testing.T) {
 		wantError(t, err, client.ErrNotWaiting, pb.ErrorCode_NOT_WAITING)
 		mend()
 		time.Sleep(15 * time.Second)
-		hold(t, cl, "b", "other") // forgetting rides on an entry
+		hold(t, c.Client(), "b", "other") // forgetting rides on an entry
 		if res, err := late(1); err != nil {
 			t.Errorf("after a minute: %+v, %v", res, err)
 		}
@@ -344,7 +344,7 @@ func TestWithdrawal(t *testing.T) {
 // The end of a plain call's context ends its wait when no other call of its
 // identity is attached, and never a grant.
 func TestEndOfAPlainCall(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		first := hold(t, cl, "a", "first")
 		begin := func(cl client.RaftLockClient) (<-chan outcome, context.CancelFunc) {
 			ctx, cancel := context.WithCancel(t.Context())

@@ -60,6 +60,10 @@ func TestNoLeader(t *testing.T) {
 					policy.MaxRetries, policy.JitterFactor = retries, 0
 					cl.SetRetryPolicy(policy)
 					leaderlessFor(c, time.Second)
+					if p.votes() {
+						time.Sleep(3 * hold) // until it knows that it reaches only its own member
+						p.members = 1
+					}
 					begun := time.Now()
 					for name, err := range everyCall(t.Context(), cl) {
 						ce := wantError(t, err, client.ErrLeaderUnavailable, pb.ErrorCode_NO_LEADER, "outcome", "not_proposed")
@@ -83,7 +87,7 @@ func TestNoLeader(t *testing.T) {
 // time-out (30 s) ends that. What was on its way by then may have been proposed,
 // as far as a caller over a network can know.
 func TestNoLeaderForLong(t *testing.T) {
-	for _, p := range places(t) {
+	for _, p := range idlingPlaces(t) {
 		if p.members == 1 {
 			continue
 		}
@@ -105,7 +109,7 @@ func TestNoLeaderForLong(t *testing.T) {
 // proposed; over a network an answer that does not come leaves that open.
 func TestNoLeaderAndADeadline(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
-		leaderlessFor(c, time.Second)
+		leaderlessFor(c, time.Second/2) // the deadline comes before the connections between voters break
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		begun := time.Now()
@@ -512,7 +516,7 @@ func TestRequestTimeout(t *testing.T) {
 	}
 	for name, call := range calls {
 		t.Run(name, func(t *testing.T) {
-			eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+			eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 				hold(t, cl, "held", "you")
 				apart(c)
 				begun := time.Now()
@@ -560,6 +564,9 @@ func TestLeaderKills(t *testing.T) {
 	for _, p := range places(t) {
 		if strings.HasPrefix(p.name, "remote") && p.members == 1 {
 			continue // a client that knows one member cannot do without it
+		}
+		if p.votes() {
+			continue // its own process would be killed
 		}
 		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			stop := make(chan struct{})

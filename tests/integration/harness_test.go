@@ -11,12 +11,15 @@ import (
 	"math/big"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/clustertest"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
@@ -74,18 +77,34 @@ type place struct {
 	dial func(t *testing.T, c *testcluster.Cluster, leader, follower int) client.Client
 }
 
+// The names of the places with Join.
+const (
+	joinLeader   = "Join, leader"
+	joinFollower = "Join, follower"
+	joinNonVoter = "Join, no vote"
+)
+
+func (p place) joins() bool { return p.votes() || p.name == joinNonVoter }
+
+// votes reports whether the client is that of a voter with Join. It shares that member's faults:
+// it ends with a crash, and a partition cuts it off, too.
+func (p place) votes() bool { return p.name == joinLeader || p.name == joinFollower }
+
 // places are the places that a test tries: all in a long run. What a client goes
 // through at the others, it goes through at one of these too.
 func places(t *testing.T) []place {
 	all := allPlaces(t)
 	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
-	return testsize.Pick(testsize.Raced([]place{follower, overTLS}, []place{leader, follower, remoteFollower, overTLS}), all)
+	join := all[6:]
+	usual := append([]place{leader, follower, remoteFollower, overTLS}, join...)
+	return testsize.Pick(testsize.Raced([]place{follower, overTLS, join[0]}, usual), all)
 }
 
 // allPlaces are all the places that a client can have: every behaviour is the same
 // there. At the follower the members send every heartbeat, so each test does that once.
 func allPlaces(t *testing.T) []place {
 	server, trust := mutualTLS(t)
+	join := []testcluster.Option{clustertest.WithJoin()}
 	return []place{
 		{"leader", nil, 1, func(_ *testing.T, c *testcluster.Cluster, leader, _ int) client.Client { return c.ClientOn(leader) }},
 		{"follower", []testcluster.Option{everyBeat()}, 1, func(_ *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
@@ -102,6 +121,15 @@ func allPlaces(t *testing.T) []place {
 		}},
 		{"remote over TLS", []testcluster.Option{clustertest.WithTLS(server)}, 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
 			return streaming(t, remote(t, c, trust, 0, 1, 2))
+		}},
+		{joinLeader, join, 3, func(t *testing.T, c *testcluster.Cluster, leader, _ int) client.Client {
+			return streaming(t, clusterhooks.Of(c).JoinClient(leader))
+		}},
+		{joinFollower, join, 3, func(t *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
+			return streaming(t, clusterhooks.Of(c).JoinClient(follower))
+		}},
+		{joinNonVoter, join, 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
+			return streaming(t, clusterhooks.Of(c).NonVoterClient())
 		}},
 	}
 }
@@ -155,6 +183,28 @@ func eachPlace(t *testing.T, test func(t *testing.T, c *testcluster.Cluster, cl 
 	}
 }
 
+// eachPlaceIdling is eachPlace for a test that lets much time pass.
+func eachPlaceIdling(t *testing.T, test func(t *testing.T, c *testcluster.Cluster, cl client.Client)) {
+	t.Helper()
+	for _, p := range idlingPlaces(t) {
+		runAt(t, p, test)
+	}
+}
+
+// idlingPlaces are the places for a test that lets much time pass. Instances with Join cannot
+// skip idle time. So they tick as seldom as in production, and only a long run tries all roles.
+func idlingPlaces(t *testing.T) (some []place) {
+	for _, p := range places(t) {
+		if p.joins() {
+			p.opts = append(slices.Clip(p.opts), clustertest.WithTick(raftlock.Config{}.WithDefaults().TickInterval))
+		}
+		if !p.joins() || p.name == joinLeader || testsize.Pick(false, true) {
+			some = append(some, p)
+		}
+	}
+	return some
+}
+
 // runAt runs a test with a client at a place.
 func runAt(t *testing.T, p place, test func(t *testing.T, c *testcluster.Cluster, cl client.Client), opts ...testcluster.Option) {
 	t.Helper()
@@ -166,7 +216,12 @@ func runAt(t *testing.T, p place, test func(t *testing.T, c *testcluster.Cluster
 	})
 }
 
-// isRemote reports whether a client goes over the network.
+// isAt reports whether runAt runs t at the place of that name.
+func isAt(t *testing.T, name string) bool {
+	return strings.Contains(t.Name(), "/"+strings.ReplaceAll(name, " ", "_"))
+}
+
+// isRemote reports whether a client goes over the network, or may do so, as with Join.
 func isRemote(cl client.Client) bool {
 	_, local := cl.(*testcluster.Client)
 	return !local

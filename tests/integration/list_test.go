@@ -237,7 +237,7 @@ func TestGetLocksGathersAll(t *testing.T) {
 
 // A freed lock stays listed for a minute.
 func TestFreedLocksAreListedForAMinute(t *testing.T) {
-	eachPlace(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
 		lock := hold(t, cl, "a", "me")
 		give(t, cl, lock)
 		time.Sleep(59 * time.Second)

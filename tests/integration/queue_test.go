@@ -208,7 +208,7 @@ func TestLostConnectionOfOneCallOfTwo(t *testing.T) {
 // A grant whose turn came while nobody was attached has the end of the window;
 // whoever claims it gets its full length from then.
 func TestGrantWithinTheWindowIsRestoredByAClaim(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		for _, request := range []string{"", "r"} {
 			first := hold(t, cl, "a", "first")
 			ctx, cancel := context.WithCancelCause(t.Context())
@@ -299,7 +299,7 @@ func TestEnqueuedWaitsAreNotDetached(t *testing.T) {
 // WaitTimeout ends a wait on time, with TIMEOUT and nothing acquired, and takes
 // it out of the queue.
 func TestWaitTimeout(t *testing.T) {
-	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		first := hold(t, cl, "a", "first")
 		for _, limit := range []time.Duration{time.Millisecond, 5 * time.Second, 0} {
 			begun := time.Now()
@@ -356,12 +356,16 @@ func TestQueueIsTheSameEverywhere(t *testing.T) {
 // A grant that had to wait ends, for who got it, no later than in the table.
 func TestEndOfAGrantThatWaited(t *testing.T) {
 	for _, fall := range []bool{false, true} {
-		eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+			how := downfalls[0]
+			if isAt(t, joinLeader) {
+				how = downfalls[1] // a crash would end the caller, too
+			}
 			first := hold(t, cl, "a", "first")
 			call := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me", TTL: 30 * time.Second})
 			time.Sleep(10 * time.Second)
 			if fall {
-				_, mend := leaderless(t, c, downfalls[0])
+				_, mend := leaderless(t, c, how)
 				mend()
 				time.Sleep(time.Second) // the call has claimed its place
 			}

@@ -245,7 +245,7 @@ func TestContractNamesTests(t *testing.T) {
 			body, there := bodies[m[2]]
 			if !there {
 				t.Errorf("there is no %s, which shows: %s", m[2], cells[0])
-			} else if m[1] != "" && !strings.Contains(body, "eachPlace(t,") {
+			} else if m[1] != "" && !strings.Contains(body, "eachPlace(t,") && !strings.Contains(body, "eachPlaceIdling(t,") {
 				t.Errorf("%s does not run at every place", m[2])
 			}
 		}

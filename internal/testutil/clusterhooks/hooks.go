@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 )
 
 // Settings can be changed only by a testcluster.Option.
@@ -24,6 +25,9 @@ type Settings interface {
 	CheckPeerCertificates()
 	// DisableRest has the members send every heartbeat in a bubble, too.
 	DisableRest()
+	// UseJoin runs each member inside an instance, as embed.Config.Join does. The test must
+	// not change the members, or take their disks.
+	UseJoin()
 }
 
 // Hooks are the controls of one cluster.
@@ -32,6 +36,10 @@ type Hooks interface {
 
 	// Connect opens a connection to an endpoint of ClientConfig.
 	Connect(ctx context.Context, address string) (net.Conn, error)
+	// JoinClient is the client of the instance around member i. It needs UseJoin, and ends with a Crash.
+	JoinClient(i int) client.Client
+	// NonVoterClient starts the one instance without a vote, and returns its client. It needs UseJoin.
+	NonVoterClient() client.Client
 	// DiskError is what ends a member whose disk FailDisk broke.
 	DiskError() error
 	// LogText returns what the members have logged lately.

@@ -45,6 +45,11 @@ func WithoutRest() testcluster.Option {
 	return func(c *testcluster.Cluster) { clusterhooks.Of(c).DisableRest() }
 }
 
+// WithJoin runs each member inside an instance, as embed.Config.Join does.
+func WithJoin() testcluster.Option {
+	return func(c *testcluster.Cluster) { clusterhooks.Of(c).UseJoin() }
+}
+
 // WithTick gives the members another TickInterval.
 func WithTick(d time.Duration) testcluster.Option {
 	return func(c *testcluster.Cluster) { clusterhooks.Of(c).SetTick(d) }

@@ -1,0 +1,81 @@
+package testcluster
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/clock"
+)
+
+// After UseJoin, each member of a Cluster runs inside an instance, as with embed.Config.Join.
+// So one test serves both modes. The voters stay the same: changes of roles need a Deployment.
+
+func (c hooks) UseJoin() { c.roll.join, c.rest = true, nil }
+
+func (c hooks) JoinClient(i int) client.Client {
+	m := c.roll.list()[i]
+	m.mu.Lock()
+	in := m.mu.instance
+	m.mu.Unlock()
+	return c.clientOf(in)
+}
+
+func (c hooks) NonVoterClient() client.Client {
+	const name = "nonvoter"
+	addr := c.roll.address(name)
+	in, err := c.openInstance(raftlock.Config{
+		Name: name, ClusterName: clusterName, Transport: c.network.Transport(addr),
+		Logger: slog.New(slog.NewTextHandler(&c.journal, nil)), TickInterval: c.tick, Limits: c.limits,
+	}, addr, &instanceDisk{member: raftlock.NewMemoryStorage(), faults: new(faults), process: newProcess(clock.Clock{})})
+	if err != nil {
+		c.tb.Fatalf("testcluster: start an instance: %v", err)
+	}
+	c.behind(func() {
+		<-c.over
+		if role := in.Role(); role != "client" || in.Err() != nil {
+			c.tb.Errorf("testcluster: the instance without a vote ends as a %s: %v", role, in.Err())
+		}
+		_ = in.Close() // in memory: no error
+	})
+	return c.clientOf(in)
+}
+
+// clientOf returns the client of an instance, when that has heard who votes.
+func (c *Cluster) clientOf(in *instance.Instance) client.Client {
+	c.watch.partial.Store(true) // its calls are not recorded
+	c.wait("ready instance", func() bool { return chans.IsClosed(in.Ready()) })
+	time.Sleep(40 * c.tick) // a voter is ready before the leader's first view
+	return in.Client()
+}
+
+// open starts a member, alone or in its instance.
+func (c *Cluster) open(m *member, cfg raftlock.Config) (*raftlock.Node, error) {
+	if !c.roll.join {
+		return raftlock.Open(cfg)
+	}
+	disk := cfg.Storage.(*faultyDisk)
+	in, err := c.openInstance(cfg, m.addr, &instanceDisk{member: disk.MemoryStorage, faults: disk.faults, process: disk.process})
+	if err != nil {
+		return nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.instance = in
+	return in.Node(), nil
+}
+
+func (c *Cluster) openInstance(cfg raftlock.Config, addr string, disk *instanceDisk) (*instance.Instance, error) {
+	transport, voters := cfg.Transport, slices.Collect(maps.Values(c.present()))
+	cfg.Transport, cfg.Storage, cfg.InitialCluster = nil, nil, nil
+	return instance.Open(instance.Config{
+		Node: cfg, Address: addr, Voters: len(voters), Grace: 24 * time.Hour, Disk: disk, Transport: transport,
+		Resolve: func(context.Context) ([]string, error) { return slices.Clone(voters), nil },
+	})
+}

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Usage: sim.sh SEEDS [FIRST]
 # Simulates SEEDS clusters of replicas, in two halves at once, and a tenth as many of the whole
-# stack, with and without Join. The replicas' seeds begin at FIRST, or are random.
-# With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour: two hours in all.
+# stack, with and without Join. A fortieth as many have Readmit.
+# The replicas' seeds begin at FIRST, or are random.
+# With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour: three hours in all.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"
@@ -33,6 +34,7 @@ rm -f bin/sim-*.log
 status=0
 RAFTLOCK_SIM_SEED=${first:+$((first + half))} simulate 2 bin/replicas.test "$half" '^TestSimulation' &
 simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
+simulate readmit bin/stack.test $(((seeds + 39) / 40)) '^TestSimulationWithReadmit$' || status=1
 RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
 RAFTLOCK_SIM_FIRST=${first:-$RANDOM$RANDOM} simulate join bin/join.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
 wait $! || status=1

@@ -23,6 +23,7 @@ type nemesis struct {
 	lab     *lab
 	c       *testcluster.Cluster
 	dice    *rand.Rand
+	plagues []fault
 	deck    []int // faults that are still to come before all are shuffled again
 	struck  counts
 	changed counts
@@ -54,7 +55,7 @@ type nemesis struct {
 }
 
 func newNemesis(l *lab, size int) *nemesis {
-	n := &nemesis{lab: l, c: l.c, dice: l.dice, joined: map[int]bool{}, down: map[int]bool{}, paused: map[int]bool{}, lost: -1, leaving: -1, ever: size}
+	n := &nemesis{lab: l, c: l.c, dice: l.dice, plagues: plagues(), joined: map[int]bool{}, down: map[int]bool{}, paused: map[int]bool{}, lost: -1, leaving: -1, ever: size}
 	for i := range size {
 		n.members = append(n.members, i)
 		n.joined[i] = true
@@ -108,15 +109,16 @@ func plagues() []fault {
 
 func changeKinds() []string { return []string{"transfer", "add", "remove", "replace"} }
 
-// faultKinds are those that are counted when they strike; changes are when they are
-// made.
-func faultKinds() (kinds []string) {
-	for _, f := range plagues() {
-		if !slices.Contains(changeKinds(), f.kind) {
-			kinds = append(kinds, f.kind)
+// kindsOf sorts plagues: faults are counted when they strike, and changes when they are made.
+func kindsOf(plagues []fault) (faults, changes []string) {
+	for _, f := range plagues {
+		if slices.Contains(changeKinds(), f.kind) {
+			changes = append(changes, f.kind)
+		} else {
+			faults = append(faults, f.kind)
 		}
 	}
-	return append(kinds, "first start")
+	return faults, changes
 }
 
 // rageSteps is how long the nemesis rages.
@@ -142,7 +144,7 @@ func (n *nemesis) rage() {
 
 // strike does the next thing to somebody.
 func (n *nemesis) strike() {
-	all := plagues()
+	all := n.plagues
 	if len(n.deck) == 0 {
 		n.deck = n.dice.Perm(len(all))
 	}

@@ -61,7 +61,7 @@ type tally struct {
 	faults, changes, works, checks counts
 	overloads                      counts // refusals that say so
 	virtual                        time.Duration
-	kinds                          []string // of faults that there are
+	plagues                        []fault // that there are
 }
 
 // overloadCodes are what a cluster says when there is too much.
@@ -91,7 +91,7 @@ func (y *tally) add(l *lab) {
 		}
 	}
 	y.granted += len(tokens)
-	y.kinds = faultKinds()
+	y.plagues = l.nemesis.plagues
 	y.faults.merge(&l.nemesis.struck)
 	y.changes.merge(&l.nemesis.changed)
 	y.works.merge(&l.works)
@@ -122,7 +122,7 @@ const simComplete = 20
 const simSurfeit = 100
 
 // check fails a run that has done less than it says.
-func (y *tally) check(t *testing.T, seeds int) {
+func (y *tally) check(t *testing.T, seeds int, further []string) {
 	t.Helper()
 	if y.seeds < seeds {
 		t.Errorf("%d seeds, want %d", y.seeds, seeds)
@@ -140,8 +140,9 @@ func (y *tally) check(t *testing.T, seeds int) {
 			}
 		}
 	}
-	want("fault", &y.faults, y.kinds)
-	want("change", &y.changes, changeKinds())
+	faults, changes := kindsOf(y.plagues)
+	want("fault", &y.faults, append(faults, further...))
+	want("change", &y.changes, changes)
 	want("workload", &y.works, workKinds())
 	for _, rule := range history.Rules() {
 		if y.checks.of[string(rule)] == 0 {

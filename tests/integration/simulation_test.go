@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path"
 	"runtime"
 	"strconv"
 	"sync"
@@ -40,6 +41,21 @@ import (
 // repeats: with one processor, as here, both are nearly the same each time, and a
 // failure that does not come back at once does so within a few runs.
 func TestSimulation(t *testing.T) {
+	simulateSeeds(t, func(t *testing.T, seed uint64) *lab {
+		l := newLab(t, seed)
+		if seed%2 == 0 {
+			l.nemesis.firstStart()
+		}
+		return l
+	}, "first start")
+}
+
+// labMaker makes the lab of a seed, in its bubble.
+type labMaker func(t *testing.T, seed uint64) *lab
+
+// simulateSeeds runs a lab for each seed of the plan. Many seeds must have had each of their
+// plagues, and the further faults.
+func simulateSeeds(t *testing.T, prepare labMaker, further ...string) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	plan, total := simPlan(t), newTally()
 	begun, told := time.Now(), time.Now()
@@ -48,7 +64,7 @@ func TestSimulation(t *testing.T) {
 		if plan.seed != nil {
 			seed = *plan.seed
 		}
-		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, total) }) {
+		if !t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, prepare, total) }) {
 			break
 		}
 		if time.Since(told) > time.Minute {
@@ -58,7 +74,7 @@ func TestSimulation(t *testing.T) {
 	}
 	t.Log(total)
 	if !t.Failed() && plan.seed == nil {
-		total.check(t, plan.seeds)
+		total.check(t, plan.seeds, further)
 	}
 }
 
@@ -109,16 +125,16 @@ func (s simulation) goesOn(done int, after time.Duration) bool {
 // another.
 const simRecovers = 10 * time.Second
 
-func simulate(t *testing.T, seed uint64, total *tally) {
+func simulate(t *testing.T, seed uint64, prepare labMaker, total *tally) {
 	panics := true // a test that does has not failed yet when it cleans up
 	t.Cleanup(func() {
 		if panics || t.Failed() {
-			t.Logf("to repeat it: RAFTLOCK_SIM_SEED=%d go test ./tests/integration -run '^TestSimulation$' -count=1 -v", seed)
+			t.Logf("to repeat it: RAFTLOCK_SIM_SEED=%d go test ./tests/integration -run '^%s$' -count=1 -v", seed, path.Dir(t.Name()))
 		}
 	})
 	cryptotest.SetGlobalRandom(t, seed)
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t, seed)
+		l := prepare(t, seed)
 		l.run()
 		total.add(l)
 	})
@@ -148,7 +164,7 @@ type lab struct {
 	work   sync.WaitGroup
 }
 
-func newLab(t *testing.T, seed uint64) *lab {
+func newLab(t *testing.T, seed uint64, opts ...testcluster.Option) *lab {
 	l := &lab{t: t, dice: rand.New(rand.NewPCG(seed, 0)), seed: seed, begun: time.Now()}
 	size := 3 + 2*l.dice.IntN(2)
 	limits := raftlock.Limits{MinTTL: shortestTTL}
@@ -157,7 +173,8 @@ func newLab(t *testing.T, seed uint64) *lab {
 	}
 	l.record = history.New()
 	t.Cleanup(l.keep) // after that of the cluster, which judges as well
-	l.c = testcluster.New(t, size, smallSnapshots(), testcluster.WithSeed(seed), testcluster.WithLimits(limits), testcluster.WithGRPC(), clustertest.WithoutRest())
+	opts = append(opts, smallSnapshots(), testcluster.WithSeed(seed), testcluster.WithLimits(limits), testcluster.WithGRPC(), clustertest.WithoutRest())
+	l.c = testcluster.New(t, size, opts...)
 	l.holders = newHolders(l)
 	for i := range 6 {
 		l.desks = append(l.desks, l.newDesk(fmt.Sprint("desk ", i), i%size, l.dice.IntN(3) == 0))
@@ -168,9 +185,6 @@ func newLab(t *testing.T, seed uint64) *lab {
 }
 
 func (l *lab) run() {
-	if l.seed%2 == 0 {
-		l.nemesis.firstStart()
-	}
 	for i := range 2 * len(l.desks) {
 		w := &worker{lab: l, name: fmt.Sprint("w", i), desk: l.desks[i%len(l.desks)], dice: rand.New(rand.NewPCG(l.seed, uint64(i+1)))}
 		l.work.Go(w.run)

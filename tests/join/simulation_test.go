@@ -52,6 +52,7 @@ func simulate(t *testing.T, dice *rand.Rand) {
 	defer w.workers.Wait()
 	defer cancel()
 	cfg := testcluster.DeploymentConfig{Voters: 3 + 2*dice.IntN(2), VoterGrace: time.Second + w.span(), UnlistAfter: 2 * w.span(), InitPause: time.Second}
+	cfg.Seed = dice.Uint64()
 	if dice.IntN(3) == 0 { // without AutoInit, DNS may also lack instances
 		cfg.InitPause, cfg.ListAfter = 0, w.span()
 	}
@@ -134,10 +135,26 @@ func (w *world) rage() {
 			w.down = w.some(2)
 			w.end([]func(...*testcluster.Instance){w.Kill, w.Stop}[fault%2], w.down...)
 		}
+		w.stall(w.some(1)[0])
 		time.Sleep(w.span())
 	}
-	w.Heal()
+	mendAll(w.Deployment)
 	w.restart()
+}
+
+// stall may hold up an instance or its disk, or let both go on.
+func (w *world) stall(i *testcluster.Instance) {
+	switch w.dice.IntN(6) {
+	case 0:
+		w.DelayDisk(i, w.span()/20, w.span()/10)
+	case 1:
+		w.HangDisk(i)
+	case 2:
+		w.Pause(i)
+	default:
+		w.MendDisk(i)
+		w.Resume(i)
+	}
 }
 
 func (w *world) restart() {
@@ -151,6 +168,9 @@ func (w *world) restart() {
 func (w *world) loseDisk() {
 	voters := w.Settle()
 	victim := voters[w.dice.IntN(len(voters))]
+	for _, i := range w.some(len(voters)) {
+		w.DelayDisk(i, w.span()/100, w.span()/100)
+	}
 	switch w.dice.IntN(3) {
 	case 0:
 		w.end(w.Kill, victim)

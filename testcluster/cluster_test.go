@@ -118,6 +118,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
 		"github.com/raftlock/raftlock/access",
 		"github.com/raftlock/raftlock/internal/adapter/instance",  // for Deploy
+		"github.com/raftlock/raftlock/internal/adapter/logstate",  // likewise
 		"github.com/raftlock/raftlock/internal/cluster/autopilot", // likewise
 		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased
 		"github.com/raftlock/raftlock/internal/base/connlimit",

@@ -6,9 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
-
 	"github.com/raftlock/raftlock/internal/testutil/released"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // stateOf makes the instances a, b, c, …, of which a leads. A word has a kind, and perhaps a zone:

@@ -70,13 +70,19 @@ type nodeBackend struct {
 }
 
 func atNode[R any](s nodeBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
-	switch k := s.in.currentState(); {
-	case k.seat.serves():
-		return call(k.seat.locks)
-	case s.proxy != nil && s.in.hasLeader(&k):
+	switch seat := s.in.currentSeat(); {
+	case seat.serves():
+		return call(seat.locks)
+	case s.forwards():
 		return call(s.proxy)
 	}
 	return new(R), s.in.NoMember(op)
+}
+
+// forwards reports whether calls go to the proxy while there is no node.
+func (s nodeBackend) forwards() bool {
+	k := s.in.currentState()
+	return s.proxy != nil && s.in.hasLeader(&k)
 }
 
 func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {

@@ -109,6 +109,13 @@ func (in *Instance) currentState() knowledge {
 	return in.mu.knowledge
 }
 
+// currentSeat spares each lock call a copy of the whole state.
+func (in *Instance) currentSeat() *seat {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.mu.seat
+}
+
 func (in *Instance) update(change func(*knowledge)) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -224,7 +231,7 @@ func (in *Instance) Client() client.Client {
 
 // Node is the node of the present seat; nil in a client.
 func (in *Instance) Node() *raftlock.Node {
-	if s := in.currentState().seat; s != nil {
+	if s := in.currentSeat(); s != nil {
 		return s.node
 	}
 	return nil

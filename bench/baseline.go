@@ -9,7 +9,7 @@ import (
 )
 
 // baseline is the commit whose speed raw calls should keep. This program is also built
-// against it, so it can use only the API of that commit.
+// against it, with the build tag "baseline". So only files that this tag excludes can use newer API.
 const baseline = "a077343"
 
 func hasCommit(commit string) bool {
@@ -36,7 +36,7 @@ func build(ctx context.Context, commit, program string) error {
 		{"cp", "go.mod", mod},
 		{"cp", "go.sum", program + ".sum"},
 		{"go", "mod", "edit", "-replace", "github.com/raftlock/raftlock=" + source, mod},
-		{"go", "build", "-mod=mod", "-modfile", mod, "-ldflags=-w", "-o", program, "."},
+		{"go", "build", "-tags=baseline", "-mod=mod", "-modfile", mod, "-ldflags=-w", "-o", program, "."},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 			return fmt.Errorf("run %v: %w\n%s", args, err, out)

@@ -11,12 +11,12 @@ import (
 // A chart paints its own background. So it is legible even if the page has the other scheme.
 const chartStyle = `text { font: 15px system-ui, sans-serif; fill: currentColor }
 svg { color: #1f2328 } .page { fill: #fff } .grid { stroke: #d8dee4 } .note { color: #59636e }
-.raftlock { color: #0969da } .raw { color: #8250df } .redis { color: #bc4c00 } .hashicorp { color: #59636e } .etcd { color: #1b7c83 }
+.join { color: #1a7f37 } .raftlock { color: #0969da } .raw { color: #8250df } .redis { color: #bc4c00 } .hashicorp { color: #59636e } .etcd { color: #1b7c83 }
 .title { font-weight: 600; font-size: 17px } .end { text-anchor: end } .middle { text-anchor: middle }
 .range { fill: none; stroke: currentColor; stroke-width: 1.5 } .curve { fill: none; stroke: currentColor; stroke-width: 2.2 }
 @media (prefers-color-scheme: dark) {
 svg { color: #e6edf3 } .page { fill: #0d1117 } .grid { stroke: #30363d } .note { color: #9198a1 }
-.raftlock { color: #4493f8 } .raw { color: #ab7df8 } .redis { color: #f0883e } .hashicorp { color: #9198a1 } .etcd { color: #39c5cf }
+.join { color: #3fb950 } .raftlock { color: #4493f8 } .raw { color: #ab7df8 } .redis { color: #f0883e } .hashicorp { color: #9198a1 } .etcd { color: #39c5cf }
 }`
 
 // chart is an SVG file, 800 wide.

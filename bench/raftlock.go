@@ -16,9 +16,10 @@ import (
 	"github.com/raftlock/raftlock/embed"
 )
 
-func startAtLeader(ctx context.Context, in *instance) error   { return startInProcess(ctx, in, 0) }
-func startAtFollower(ctx context.Context, in *instance) error { return startInProcess(ctx, in, 1) }
-func startRemote(ctx context.Context, in *instance) error     { return startDialed(ctx, in, nil) }
+// These are places in a cluster whose leader comes first.
+const atLeader, atFollower = 0, 1
+
+func startRemote(ctx context.Context, in *instance) error { return startDialed(ctx, in, nil) }
 
 func startRemoteTLS(ctx context.Context, in *instance) error {
 	secure, err := mutualTLS()
@@ -28,14 +29,22 @@ func startRemoteTLS(ctx context.Context, in *instance) error {
 	return startDialed(ctx, in, secure)
 }
 
-func startInProcess(ctx context.Context, in *instance, member int) error {
-	cluster, err := startMembers(ctx, in, nil)
-	if err != nil {
-		return err
+// inProcess calls through the client of one member of a new cluster.
+func inProcess(startCluster func(context.Context, *instance) ([]*embed.Member, error), member int) func(context.Context, *instance) error {
+	return func(ctx context.Context, in *instance) error {
+		cluster, err := startCluster(ctx, in)
+		if err != nil {
+			return err
+		}
+		in.client = cluster[member].Client()
+		in.acquire = raftlockAcquire(in.client)
+		return nil
 	}
-	in.client = cluster[member].Client()
-	in.acquire = raftlockAcquire(in.client)
-	return nil
+}
+
+// startFixed starts a cluster with InitialCluster, and without TLS.
+func startFixed(ctx context.Context, in *instance) ([]*embed.Member, error) {
+	return startMembers(ctx, in, nil)
 }
 
 func startDialed(ctx context.Context, in *instance, secure *tls.Config) error {
@@ -77,6 +86,10 @@ func startMembers(ctx context.Context, in *instance, secure *tls.Config) (cluste
 		}
 		cluster = append(cluster, m)
 	}
+	return leaderFirst(ctx, cluster)
+}
+
+func leaderFirst(ctx context.Context, cluster []*embed.Member) ([]*embed.Member, error) {
 	leader, err := awaitLeader(ctx, cluster, func(m *embed.Member) bool { return m.Node().IsLeader() })
 	if err != nil {
 		return nil, err

@@ -44,11 +44,14 @@ type system struct {
 }
 
 var systems = []system{
-	{name: "do", label: "raftlock Do, in process", family: "raftlock", dashes: "8 4", start: throughDo(startAtLeader)},
+	{name: "join", label: "raftlock Do, Join, leader", family: "join", dashes: "8 4", start: throughDo(inProcess(startJoined, atLeader))},
+	{name: "join-follower", label: "raftlock Do, Join, follower", family: "join", dashes: "10 3 2 3", start: throughDo(inProcess(startJoined, atFollower))},
+	{name: "do", label: "raftlock Do, in process", family: "raftlock", dashes: "8 4", start: throughDo(inProcess(startFixed, atLeader))},
+	{name: "do-follower", label: "raftlock Do, at a follower", family: "raftlock", dashes: "10 3 2 3", start: throughDo(inProcess(startFixed, atFollower))},
 	{name: "do-remote", label: "raftlock Do, remote", family: "raftlock", start: throughDo(startRemote)},
-	{name: "leader", label: "raftlock raw, in process", family: "raw", dashes: "8 4", start: startAtLeader},
-	{name: "baseline", label: "raftlock raw, commit " + baseline, start: startAtLeader, commit: baseline},
-	{name: "follower", label: "raftlock raw, at a follower", family: "raw", dashes: "10 3 2 3", start: startAtFollower},
+	{name: "leader", label: "raftlock raw, in process", family: "raw", dashes: "8 4", start: inProcess(startFixed, atLeader)},
+	{name: "baseline", label: "raftlock raw, commit " + baseline, start: inProcess(startFixed, atLeader), commit: baseline},
+	{name: "follower", label: "raftlock raw, at a follower", family: "raw", dashes: "10 3 2 3", start: inProcess(startFixed, atFollower)},
 	{name: "remote", label: "raftlock raw, remote", family: "raw", start: startRemote, processes: &processes{serveMember, dialMembers}},
 	{name: "tls", label: "raftlock raw, remote, TLS", family: "raw", dashes: "2 3", start: startRemoteTLS},
 	{name: "redis", label: "Redis", family: "redis", program: redisServer, start: startRedis},

@@ -25,6 +25,8 @@ var (
 )
 
 var targets = []target{
+	{"join", "Do, Join to InitialCluster, leader", ofPairs("join", "do", []int{1, 64, 256}, 0.85, 0.85, 0.85)},
+	{"join-follower", "Do, Join to InitialCluster, follower", ofPairs("join-follower", "do-follower", []int{256}, 0.74)},
 	{"do", "Do to raw, in process", ofPairs("do", "leader", []int{64, 256, 1024}, 0.7, 0.7, 0.7)},
 	{"redis", "remote Do to Redis", ofPairs("do-remote", "redis", []int{64, 256, 1024}, 1, 1.3, 1.5)},
 	{"follower", "raw, follower to leader", ofPairs("follower", "leader", []int{256, 1024}, 0.65, 0.65)},

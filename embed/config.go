@@ -207,6 +207,11 @@ type Config struct {
 	// Logger gets what an operator wants to know. nil is silent.
 	Logger *slog.Logger
 
+	// Ephemeral says that DataDir goes with this instance, as a pod's emptyDir does. It needs Join.
+	// At Close, such a voter waits for a successor. After half of LeaveTimeout, it gives its seat up
+	// without one, down to one voter. Instances without Ephemeral are preferred as voters.
+	Ephemeral bool
+
 	keys *secret.Keyring // of Secret; nil without one
 }
 

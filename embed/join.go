@@ -51,7 +51,7 @@ func openJoined(a *assembly) (core, error) {
 		return nil, err
 	}
 	in, err := instance.Open(instance.Config{
-		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Audit: cfg.Audit,
+		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Ephemeral: cfg.Ephemeral, Audit: cfg.Audit,
 		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
 		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance,
 		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },

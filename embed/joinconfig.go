@@ -73,8 +73,8 @@ func (c *Config) validateJoinAddresses(fault func(field, format string, args ...
 
 // validateWithoutJoin refuses settings that would have no effect.
 func (c *Config) validateWithoutJoin(fault func(field, format string, args ...any)) {
-	if c.AdvertisePeer != "" || c.Zone != "" || c.Voters != 0 || c.AutoInit || c.InitPause != 0 || c.VoterGrace != 0 || c.LeaveTimeout != 0 {
-		fault("Join", "is required for AdvertisePeer, Zone, Voters, VoterGrace, LeaveTimeout, AutoInit and InitPause")
+	if c.AdvertisePeer != "" || c.Zone != "" || c.Voters != 0 || c.Ephemeral || c.AutoInit || c.InitPause != 0 || c.VoterGrace != 0 || c.LeaveTimeout != 0 {
+		fault("Join", "is required for AdvertisePeer, Zone, Voters, VoterGrace, LeaveTimeout, Ephemeral, AutoInit and InitPause")
 	}
 }
 

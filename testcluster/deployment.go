@@ -123,14 +123,17 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 func (d *Deployment) Instances() []*Instance { return slices.Clone(d.running) }
 
 // Start starts an instance with a new name, address and disk. It does not wait. zone may be empty.
-func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, d.newDisk()) }
+func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, d.newDisk(false)) }
+
+// StartEphemeral is Start with embed.Config.Ephemeral. A restart keeps that setting.
+func (d *Deployment) StartEphemeral(zone string) *Instance { return d.start("", zone, d.newDisk(true)) }
 
 // Restart starts an instance that has ended at a new address, with its name and its disk.
 func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(), old.zone, old.disk) }
 
 // RestartEmpty is Restart with an empty disk.
 func (d *Deployment) RestartEmpty(old *Instance) *Instance {
-	return d.start(old.Name(), old.zone, d.newDisk())
+	return d.start(old.Name(), old.zone, d.newDisk(old.disk.ephemeral))
 }
 
 func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
@@ -150,7 +153,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	i.core, err = instance.Open(instance.Config{
 		Node: raftlock.Config{Name: name, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
-		Disk: disk, Transport: nic{i.transport, i.process}, Resolve: d.resolve,
+		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, i.process}, Resolve: d.resolve,
 	})
 	if err != nil {
 		d.tb.Fatalf("testcluster: start an instance: %v", err)
@@ -187,7 +190,7 @@ func (d *Deployment) Init(pause time.Duration) error {
 // Replace is one step of a rolling update: it starts an instance, waits until that is ready, and stops old.
 func (d *Deployment) Replace(old *Instance) *Instance {
 	d.tb.Helper()
-	next := d.Start(old.zone)
+	next := d.start("", old.zone, d.newDisk(old.disk.ephemeral))
 	d.await("ready instance", func() bool { return chans.IsClosed(next.Ready()) })
 	d.Stop(old)
 	return next

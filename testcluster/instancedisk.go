@@ -12,10 +12,12 @@ type instanceDisk struct {
 	member  *raftlock.MemoryStorage
 	faults  *faults
 	process process // that has the disk now
+
+	ephemeral bool
 }
 
-func (d *Deployment) newDisk() *instanceDisk {
-	disk := &instanceDisk{member: raftlock.NewMemoryStorage(), faults: new(faults)}
+func (d *Deployment) newDisk(ephemeral bool) *instanceDisk {
+	disk := &instanceDisk{member: raftlock.NewMemoryStorage(), faults: new(faults), ephemeral: ephemeral}
 	disk.faults.mu.dice = dice(d.cfg.Seed, "disk", strconv.Itoa(d.started))
 	return disk
 }

@@ -30,6 +30,7 @@ type Config struct {
 	Host          string
 	Address, Zone string
 	Voters        int
+	Ephemeral     bool
 	// InitPause is 0 without AutoInit.
 	Grace, LeaveTimeout, InitPause time.Duration
 	Audit                          *slog.Logger
@@ -96,6 +97,7 @@ type knowledge struct {
 	seat      *seat              // nil in a client
 	policy    client.RetryPolicy // for the client of each seat
 	closing   bool
+	resigns   bool // see autopilot.Report
 	view      view
 	viewAt    time.Time
 	listed    []string // by the last look-up

@@ -70,12 +70,16 @@ func (v *view) voters() (n int) {
 // stop the next instance, while the cluster survives no failure.
 func (v *view) holdsBack(r *autopilot.Report) bool {
 	place, listed := v.seat(r.Name)
-	return v.voters() < autopilot.MinVoters || listed && (!place.Voter || place.Node != r.Node)
+	votes := place.Voter && place.Node == r.Node
+	if v.voters() < autopilot.MinVoters { // that is enough only if all instances vote
+		return !votes || v.Next.Reason != autopilot.NoSuccessor || v.Protocol < autopilot.Protocol
+	}
+	return listed && !votes
 }
 
 func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
-		ID: k.ID, Name: k.Name, Address: in.cfg.Address, Zone: in.cfg.Zone, Closing: k.closing,
+		ID: k.ID, Name: k.Name, Address: in.cfg.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
 	}
 	if k.seat != nil {

@@ -2,11 +2,8 @@ package instance
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -93,56 +90,4 @@ func (in *Instance) takeSeat(v *view) error {
 	}
 	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "member", "why", "the leader has chosen it")
 	return in.openSeat(v.Seats, false)
-}
-
-// Leave announces that the instance closes, and waits up to LeaveTimeout until it has no seat.
-// It does not wait if there is no successor. The host's calls work meanwhile, and afterwards.
-func (in *Instance) Leave() {
-	in.update(func(k *knowledge) { k.closing = true })
-	in.hurry()
-	ctx, cancel := context.WithTimeout(in.life.Ctx, in.cfg.LeaveTimeout)
-	defer cancel()
-	if k := in.currentState(); in.hasLeader(&k) {
-		in.ask(ctx, k.view.Leader) // or the leader could choose this instance after its end
-	}
-	for in.hasSeat() && ctx.Err() == nil {
-		if !in.hasSuccessor(ctx) {
-			in.log.Info("this instance closes, and keeps its seat: it has no successor")
-			return
-		}
-		_ = in.life.Pause(ctx, in.interval) // its error is the loop's condition
-	}
-	if in.Node() != nil && in.life.Ctx.Err() == nil {
-		in.log.Warn("this instance closes, and keeps its seat: no successor was ready in time", "timeout", in.cfg.LeaveTimeout)
-	}
-}
-
-// hasSeat includes a seat that is offered: its node may be starting.
-func (in *Instance) hasSeat() bool {
-	k := in.currentState()
-	place, listed := k.view.seat(k.Name)
-	return k.seat != nil || listed && !place.Voter && in.hasLeader(&k)
-}
-
-// hasSuccessor asks all instances before it says no: a new leader has not heard of them yet.
-func (in *Instance) hasSuccessor(ctx context.Context) bool {
-	byView := func() bool {
-		k := in.currentState()
-		return in.hasLeader(&k) && (!in.report(&k).Voter || autopilot.HasSuccessor(k.view.voters(), k.view.Instances))
-	}
-	if byView() {
-		return true
-	}
-	addrs, _ := in.resolve(ctx) // those that it finds have to do
-	k := in.currentState()
-	for _, r := range k.view.Instances {
-		addrs = append(addrs, r.Address)
-	}
-	others := map[uint64]autopilot.Report{}
-	for _, a := range in.survey(ctx, addrs, func(r autopilot.Report) bool { return !r.Closing && !r.Voter }) {
-		if a.Err == nil {
-			others[a.Report.ID] = a.Report
-		}
-	}
-	return byView() || autopilot.HasSuccessor(0, slices.Collect(maps.Values(others)))
 }

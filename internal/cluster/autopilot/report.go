@@ -29,6 +29,9 @@ type Report struct {
 
 	// Protocol is that of its build. Version 1 sends none.
 	Protocol int `json:"protocol,omitempty"`
+	// Ephemeral: its disk goes with it. Resigns: it closes, and gives its seat up also without a successor.
+	Ephemeral bool `json:"ephemeral,omitempty"`
+	Resigns   bool `json:"resigns,omitempty"`
 }
 
 // OldestProtocol is the version that all these instances know.

@@ -57,6 +57,8 @@ const (
 	TooFew      Reason = "too_few_voters"
 	TooMany     Reason = "too_many_voters"
 	Closing     Reason = "closing"
+	Resigned    Reason = "resigned"
+	Ephemeral   Reason = "ephemeral"
 	Dead        Reason = "dead"
 	DiskLost    Reason = "disk_lost"
 	Zones       Reason = "zones"
@@ -82,20 +84,22 @@ func (s Step) Why() string {
 		TooFew: "the cluster has too few voters", TooMany: "is one voter too many", Closing: "is closing", Dead: "is dead",
 		DiskLost: "has lost its data", Zones: "shares its zone with another voter", Stalled: "has not caught up in time",
 		Silent: "is silent", CatchingUp: "is catching up", NoReport: "has not reported: it may run without Join",
+		Resigned: "is closing, and its disk goes with it", Ephemeral: "has no lasting disk",
 		NoSuccessor: "no instance is free to become a voter: start one",
 	}[s.Reason])
 }
 
 // Next returns the leader's next step. It adds before it removes, and removes silent voters
-// before live ones, so a live majority stays. It never goes below MinVoters, with one exception:
-// a silent voter whose name is back with an empty disk loses its vote until it has caught up.
+// before live ones, so a live majority stays. It goes below MinVoters in only two cases. A voter
+// has resigned, so its vote is about to be lost for good. Or a silent voter's name is back with an
+// empty disk: it loses its vote until it has caught up.
 func Next(s *State) Step {
 	newcomer := s.newcomerStep()
 	if newcomer.Action == Remove {
 		return newcomer
 	}
 	voters := s.votersWorstFirst()
-	if len(voters) > s.Want {
+	if len(voters) > s.Want || s.mustShrink(voters) {
 		return s.remove(voters)
 	}
 	if newcomer.Action == Wait {
@@ -117,6 +121,15 @@ func Next(s *State) Step {
 		return voters[0].step(Replace)
 	}
 	return Step{Action: Wait, Reason: NoSuccessor}
+}
+
+// mustShrink reports whether a voter has to go without a successor. An older instance would never
+// get ready in so small a cluster.
+func (s *State) mustShrink(voters []voter) bool {
+	has := func(fault Reason) bool {
+		return slices.ContainsFunc(voters, func(v voter) bool { return v.fault == fault })
+	}
+	return len(voters) > 1 && has(Resigned) && !has(NoReport) && OldestProtocol(s.Instances) >= Protocol
 }
 
 // Holder returns the instance that has a seat, or may take a vacant one; nil if none has reported.
@@ -149,11 +162,14 @@ func (s *State) newcomerStep() (step Step) {
 
 type voter struct {
 	Seat
-	zone  string
-	fault Reason // "" if it has none
+	zone      string
+	ephemeral bool
+	fault     Reason // "" if it has none
 }
 
-func (v voter) mustGo() bool { return v.fault == DiskLost || v.fault == Dead || v.fault == Closing }
+func (v voter) mustGo() bool {
+	return slices.Contains([]Reason{DiskLost, Dead, Resigned, Closing}, v.fault)
+}
 
 func (v voter) step(action Action) Step {
 	return Step{Action: action, Name: v.Name, Reason: cmp.Or(v.fault, TooMany), About: v.Name}
@@ -162,7 +178,7 @@ func (v voter) step(action Action) Step {
 func (s *State) judge(seat Seat) voter {
 	v, holder := voter{Seat: seat}, s.Holder(seat)
 	if holder != nil {
-		v.zone = holder.Zone
+		v.zone, v.ephemeral = holder.Zone, holder.Ephemeral
 	}
 	gone := holder == nil && seat.Silent >= s.ReportTimeout
 	switch {
@@ -174,6 +190,8 @@ func (s *State) judge(seat Seat) voter {
 		v.fault = Silent
 	case holder == nil:
 		v.fault = NoReport
+	case holder.Resigns:
+		v.fault = Resigned
 	case holder.Closing:
 		v.fault = Closing
 	}
@@ -187,11 +205,20 @@ func (s *State) votersWorstFirst() (voters []voter) {
 			voters = append(voters, s.judge(seat))
 		}
 	}
-	faults, inZone, leads := []Reason{DiskLost, Dead, Silent, Closing, NoReport, ""}, countZones(voters), map[string]int{s.Leader: 1}
+	faults, inZone := []Reason{DiskLost, Dead, Silent, Resigned, Closing, NoReport, ""}, countZones(voters)
 	slices.SortStableFunc(voters, func(a, b voter) int {
-		return cmp.Or(slices.Index(faults, a.fault)-slices.Index(faults, b.fault), inZone[b.zone]-inZone[a.zone], leads[a.Name]-leads[b.Name])
+		return cmp.Or(slices.Index(faults, a.fault)-slices.Index(faults, b.fault), rank(b.ephemeral)-rank(a.ephemeral),
+			inZone[b.zone]-inZone[a.zone], rank(a.Name == s.Leader)-rank(b.Name == s.Leader))
 	})
 	return voters
+}
+
+// rank sorts false before true.
+func rank(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
 }
 
 func countZones(voters []voter) map[string]int {
@@ -217,24 +244,32 @@ func (s *State) remove(voters []voter) Step {
 	return step
 }
 
-// balance adds a voter if that spreads the voters over more zones. A later step removes another.
+// balance adds a voter if that brings a lasting disk, or else spreads the voters over more zones.
+// A later step removes another.
 func (s *State) balance(voters []voter) Step {
 	worst := voters[0]
 	if worst.fault != "" {
 		return worst.step(Wait)
 	}
-	if next, inZone := s.candidate(voters); next != nil && inZone[next.Zone]+1 < inZone[worst.zone] {
+	switch next, inZone := s.candidate(voters); {
+	case next == nil:
+	case worst.ephemeral && !next.Ephemeral:
+		return Step{Action: Add, Name: next.Name, Address: next.Address, Reason: Ephemeral, About: worst.Name}
+	case worst.ephemeral == next.Ephemeral && inZone[next.Zone]+1 < inZone[worst.zone]:
 		return Step{Action: Add, Name: next.Name, Address: next.Address, Reason: Zones, About: worst.Name}
 	}
 	return Step{}
 }
 
-// candidate returns a free instance in the zone with the fewest voters, or nil.
+// candidate returns a free instance, or nil. It prefers a lasting disk, and then the zone with the fewest voters.
 func (s *State) candidate(voters []voter) (best *Report, inZone map[string]int) {
 	inZone = countZones(voters)
 	for i, r := range s.Instances {
 		seated := slices.ContainsFunc(s.Seats, func(seat Seat) bool { return seat.Name == r.Name })
-		if !seated && !r.Closing && (best == nil || inZone[r.Zone] < inZone[best.Zone]) {
+		if seated || r.Closing {
+			continue
+		}
+		if best == nil || cmp.Or(rank(r.Ephemeral)-rank(best.Ephemeral), inZone[r.Zone]-inZone[best.Zone]) < 0 {
 			best = &s.Instances[i]
 		}
 	}

@@ -83,3 +83,18 @@ func TestReleasedStepsKeepTheirWords(t *testing.T) {
 		}
 	})
 }
+
+func TestShrinkingNeedsAllInstancesUpgraded(t *testing.T) {
+	s := &State{Want: 3, Grace: time.Hour, Leader: "a"}
+	for i, name := range []string{"a", "b", "c"} {
+		node := uint64(i + 1)
+		s.Seats = append(s.Seats, Seat{Name: name, Node: node, Voter: true, Live: true})
+		s.Instances = append(s.Instances, Report{Name: name, Node: node, Closing: name == "b", Resigns: name == "b", Protocol: Protocol})
+	}
+	if step := Next(s); step.Action != Remove || step.Name != "b" {
+		t.Errorf("with new builds: %+v", step)
+	}
+	if s.Instances[2].Protocol = 0; Next(s).Action != Wait {
+		t.Errorf("with an old build: %+v", Next(s))
+	}
+}

@@ -17,9 +17,10 @@ func (s *Server) registerJoin(cmd *cobra.Command) {
 	f.IntVar(&s.cfg.Voters, "voters", 0, "with --join: `number` of voters, 3 or 5; default: 3")
 	f.DurationVar(&s.cfg.VoterGrace, "voter-grace", 0, "with --join: how long a voter may be silent before it is replaced; default: 10s")
 	f.DurationVar(&s.cfg.LeaveTimeout, "leave-timeout", 0, "with --join: how long a voter that stops waits for its successor; default: 20s")
+	f.BoolVar(&s.cfg.Ephemeral, "ephemeral", false, "with --join: the data directory goes with this instance, so a voter gives its seat up when it stops")
 	f.BoolVar(&s.cfg.AutoInit, "auto-init", false, "found a cluster without raftlock init; safe only if --join lists every instance that runs")
 	f.DurationVar(&s.cfg.InitPause, "init-pause", 0, "with --auto-init: how long a new cluster grants nothing; give the longest TTL of your programs")
-	flags.FromEnvironment(cmd, "join", "advertise-peer", "zone", "voters", "voter-grace", "leave-timeout", "auto-init", "init-pause")
+	flags.FromEnvironment(cmd, "join", "advertise-peer", "zone", "voters", "voter-grace", "leave-timeout", "ephemeral", "auto-init", "init-pause")
 }
 
 // applyJoin serves clients at the port of the peers, unless the command line gives them their own.

@@ -51,6 +51,8 @@ type Instance struct {
 	Waiting string
 	// Changes counts those that this instance has made as the leader.
 	Changes map[Change]uint64
+	// FailureTolerance is how many more voters may fail. It is 0 without a leader.
+	FailureTolerance int
 }
 
 // Change is a kind of change of the voters, such as "remove" because of "dead".

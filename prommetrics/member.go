@@ -55,6 +55,11 @@ func instanceMetrics(t *table) {
 			s.value(1, s.Instance.Role)
 		}
 	}, "role")
+	t.gauge("failure_tolerance", "How many more voters may fail, with Join. 0 means that the cluster survives no failure.", func(s sample) {
+		if s.Instance.Role != "" {
+			s.value(float64(s.Instance.FailureTolerance))
+		}
+	})
 	t.gauge("voter_change_waiting", "1 while a change of the voters is pending. Only the leader reports it.", func(s sample) {
 		if s.Instance.Waiting != "" {
 			s.value(1, s.Instance.Waiting)

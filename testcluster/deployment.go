@@ -87,14 +87,14 @@ func (i *Instance) Node() *raftlock.Node { return i.core.Node() }
 // Ready is closed when embed.Start would return.
 func (i *Instance) Ready() <-chan struct{} { return i.core.Ready() }
 
-// Deploy starts at least three instances, founds a cluster, and waits until it has its voters.
+// Deploy starts instances, founds a cluster, and waits until it has its voters.
 func Deploy(tb testing.TB, instances int) *Deployment {
 	tb.Helper()
 	d := NewDeployment(tb, DeploymentConfig{})
 	for range instances {
 		d.Start("")
 	}
-	if err := d.Init(0); err != nil {
+	if err := d.InitExpect(0, instances); err != nil {
 		tb.Fatalf("testcluster: init: %v", err)
 	}
 	d.Settle()
@@ -177,14 +177,21 @@ func (d *Deployment) resolve(context.Context) (addrs []string, _ error) {
 }
 
 // Init does what `raftlock init --pause` does. It gives up after 30 s.
-func (d *Deployment) Init(pause time.Duration) error {
+func (d *Deployment) Init(pause time.Duration) error { return d.InitExpect(pause, 0) }
+
+// InitExpect is Init with `--expect`, which one or two instances need.
+func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 	if len(d.running) == 0 {
 		return errors.New("testcluster: no instance runs")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	at := d.running[0].transport
-	return instance.Init(ctx, at, []string{at.Addr()}, instance.InitRequest{Pause: pause})
+	return d.running[0].operator().Init(ctx, instance.InitRequest{Pause: pause, Expect: instances})
+}
+
+// operator is a command on the instance's machine.
+func (i *Instance) operator() instance.Operator {
+	return instance.Operator{Transport: i.transport, Addresses: []string{i.transport.Addr()}}
 }
 
 // Replace is one step of a rolling update: it starts an instance, waits until that is ready, and stops old.

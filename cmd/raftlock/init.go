@@ -4,16 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
-	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/adapter/instance"
-	"github.com/raftlock/raftlock/internal/adapter/peerwire"
-	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 )
 
@@ -29,7 +27,7 @@ func initCommand() *cobra.Command {
 		Short: "Found a cluster of instances that were started with --join",
 		Long: `Founds a cluster. Run it once, when at least three instances are up. Give the address
 of one of them, or of --join, as --endpoints. It needs the secret, or an instance's
-certificate.
+certificate. For one or two instances, give their number as --expect.
 
 It refuses unless every address behind --join answers, and no instance has ever met a
 cluster. Make sure that no instance of an earlier cluster runs anywhere else.
@@ -44,6 +42,7 @@ It exits with 1 if a cluster exists or has existed, and with 69 after --timeout.
 	}
 	cmd.Flags().DurationVar(&i.request.Pause, "pause", 0, "how long the new cluster grants nothing; required")
 	cmd.Flags().Int64Var(&i.request.TokenAbove, "token-above", 0, "the greatest `token` that your databases have seen; needed only if a clock is wrong")
+	cmd.Flags().IntVar(&i.request.Expect, "expect", 0, "found only with exactly this `number` of instances; default: three or more")
 	i.Register(cmd)
 	i.RegisterTimeout(cmd)
 	return cmd
@@ -56,26 +55,22 @@ func (i *initFlags) run(cmd *cobra.Command, _ []string) error {
 	if err := i.request.Validate(); err != nil {
 		return exit.Misuse("%w", err)
 	}
-	cfg, err := i.Config()
-	if err != nil {
-		return err
+	if cmd.Flags().Changed("expect") && i.request.Expect == 0 {
+		return exit.Misuse("--expect must be at least 1")
 	}
-	source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
-	if err != nil {
-		return err
-	}
-	transport := peerwire.NewDialer(source, peerwire.CheckHost, nil)
-	defer func() { _ = transport.Close() }() // it has no listener that could fail
-	ctx, cancel := context.WithTimeout(cmd.Context(), cfg.RequestTimeout)
-	defer cancel()
-	switch err := instance.Init(ctx, transport, cfg.Endpoints, i.request); {
+	switch err := operate(cmd, &i.Flags, func(ctx context.Context, o instance.Operator) error { return o.Init(ctx, i.request) }); {
+	case errors.Is(err, instance.ErrServes):
+		return errors.New("the cluster already serves: there is nothing to do")
 	case errors.Is(err, autopilot.ErrClusterExists):
-		return fmt.Errorf("%w: see `raftlock status`; if it has lost its majority, see docs/guides/join.md", err)
-	case errors.Is(err, context.DeadlineExceeded):
-		return exit.New(exit.NoCluster, errors.New(view.Harmless(err.Error())))
+		return fmt.Errorf("%w, but no leader answers: bring most voters back, or run `raftlock recover --live`", err)
 	case err != nil:
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "The cluster is founded. It grants locks after %v.\n", i.request.Pause)
+	text := fmt.Sprintf("The cluster is founded. It grants locks after %v.\n", i.request.Pause)
+	if n := i.request.Expect; n > 0 && n < autopilot.MinVoters {
+		text += "With fewer than three instances, it survives no failure. They can restart on their disks.\n" +
+			"To replace them by new instances, run them with Ephemeral (--ephemeral).\n"
+	}
+	_, err := io.WriteString(cmd.OutOrStdout(), text)
 	return err
 }

@@ -83,7 +83,7 @@ func (s *service) found() {
 	defer dialer.Close()
 	ctx, cancel := context.WithTimeout(s.Context(), 2*time.Minute)
 	defer cancel()
-	if err := instance.Init(ctx, dialer, strings.Split(s.members, ","), instance.InitRequest{}); err != nil {
+	if err := (instance.Operator{Transport: dialer, Addresses: strings.Split(s.members, ",")}).Init(ctx, instance.InitRequest{}); err != nil {
 		s.Fatal(err)
 	}
 }

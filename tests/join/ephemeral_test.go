@@ -21,7 +21,7 @@ func ephemeral(t *testing.T, instances int, test func(*testing.T, *testcluster.D
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
 		startEphemeral(d, instances)
-		check(t, d.Init(0))
+		check(t, d.InitExpect(0, instances))
 		verify := keepsLock(t, d)
 		test(t, d)
 		verify()

@@ -129,7 +129,7 @@ func newFleet(tb testing.TB, size int) *fleet {
 	defer dialer.Close()
 	ctx, cancel := context.WithTimeout(tb.Context(), patience)
 	defer cancel()
-	check(tb, instance.Init(ctx, dialer, []string{peersName + ":" + f.port}, instance.InitRequest{}))
+	check(tb, (instance.Operator{Transport: dialer, Addresses: []string{peersName + ":" + f.port}}).Init(ctx, instance.InitRequest{}))
 	f.admin = f.dial()
 	f.settle()
 	return f

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -27,7 +28,7 @@ func TestInstancesWaitForOneInit(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
 		wantWaiting(t, start(d, 3)[0], "raftlock init")
 		check(t, d.Init(0))
-		if err := d.Init(0); !errors.Is(err, autopilot.ErrClusterExists) {
+		if err := d.Init(0); !errors.Is(err, instance.ErrServes) {
 			t.Errorf("the second init: %v", err)
 		}
 	})
@@ -69,4 +70,31 @@ func TestLostMajorityNeedsAnOperator(t *testing.T) {
 		}
 		_ = held.Release(t.Context()) // it is lost
 	})
+}
+
+func TestOneOrTwoInstancesAreACluster(t *testing.T) {
+	for n := 1; n <= 2; n++ {
+		synctest.Test(t, func(t *testing.T) {
+			d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
+			all := start(d, n)
+			for _, wrong := range []int{0, 3 - n} {
+				if err := d.InitExpect(0, wrong); !strings.Contains(fmt.Sprint(err), "--expect") {
+					t.Fatalf("%d instances, and --expect %d: %v", n, wrong, err)
+				}
+			}
+			check(t, d.InitExpect(0, n))
+			verify := keepsLock(t, d)
+			d.Stop(all...)
+			for _, old := range all {
+				d.Restart(old)
+			}
+			verify()
+			time.Sleep(time.Second)
+			for _, i := range d.Instances() {
+				if health, err := i.Client().Health(t.Context(), &client.HealthRequest{}); err != nil || !strings.Contains(health.Message, "survives no failure") {
+					t.Errorf("%+v, %v", health, err)
+				}
+			}
+		})
+	}
 }

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -19,6 +17,7 @@ import (
 type InitRequest struct {
 	Pause      time.Duration `json:"pause_ns"`
 	TokenAbove int64         `json:"token_above,omitempty"`
+	Expect     int           `json:"expect,omitempty"` // instances; see autopilot.Founding
 }
 
 // Validate refuses values that no cluster can begin with.
@@ -27,6 +26,8 @@ func (r InitRequest) Validate() error {
 	switch {
 	case r.Pause < 0 || r.Pause > maxPause:
 		return fmt.Errorf("the pause %v is not within 0 and 10 years", r.Pause)
+	case r.Expect < 0:
+		return fmt.Errorf("the number of instances %d is negative", r.Expect)
 	case r.TokenAbove < 0 || r.TokenAbove > fsm.MaxTokenFloor:
 		return fmt.Errorf("the token %d is not within 0 and %d", r.TokenAbove, fsm.MaxTokenFloor)
 	}
@@ -36,37 +37,6 @@ func (r InitRequest) Validate() error {
 type initCall struct {
 	request InitRequest
 	verdict chan autopilot.Verdict
-}
-
-// Init asks the instances at addrs in turn to found a cluster, and waits until that serves. It
-// retries until ctx ends, except after autopilot.ErrClusterExists.
-func Init(ctx context.Context, transport raftlock.Transport, addrs []string, req InitRequest) error {
-	question, why := &message{Init: &req}, errors.New("no answer")
-	for i := 0; ctx.Err() == nil; i++ {
-		addr := addrs[i%len(addrs)]
-		answer, err := askOnce(ctx, transport, addr, question)
-		switch {
-		case errors.Is(err, autopilot.ErrClusterExists):
-			return err
-		case err == nil && answer.Ready:
-			return nil
-		case err == nil:
-			question, why = &message{}, errors.New("the cluster is founded, but does not have its voters yet")
-		case ctx.Err() == nil && question.Init != nil:
-			why = fmt.Errorf("%s: %w", addr, err)
-		}
-		clock.Clock{}.Sleep(ctx, 200*time.Millisecond)
-	}
-	return fmt.Errorf("%w: %w", why, ctx.Err())
-}
-
-func askOnce(ctx context.Context, transport raftlock.Transport, addr string, question *message) (*message, error) {
-	s, err := transport.Dial(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = s.Close() }() // the answer is here, or the error that matters
-	return exchange(ctx, s, question)
 }
 
 // serveInit founds a cluster. With relay, it may ask the founder to.
@@ -103,7 +73,7 @@ func (in *Instance) serveInit(req InitRequest, relay bool) error {
 // tryFounding makes one round of the founding. req is nil unless an operator asks. The error is
 // one of the disk.
 func (in *Instance) tryFounding(req *InitRequest) (autopilot.Verdict, error) {
-	verdict := in.judgeFounding()
+	verdict := in.judgeFounding(cmp.Or(req, &InitRequest{}).Expect)
 	if err := in.store(func(s *state) { s.Promise = cmp.Or(verdict.Promise, s.Promise) }); err != nil {
 		return verdict, err
 	}
@@ -128,7 +98,7 @@ func (in *Instance) tryFounding(req *InitRequest) (autopilot.Verdict, error) {
 	return verdict, err
 }
 
-func (in *Instance) judgeFounding() autopilot.Verdict {
+func (in *Instance) judgeFounding(expect int) autopilot.Verdict {
 	if in.currentState().KnowsCluster {
 		return autopilot.Verdict{Obstacle: autopilot.ErrClusterExists}
 	}
@@ -136,7 +106,7 @@ func (in *Instance) judgeFounding() autopilot.Verdict {
 	if err != nil {
 		return autopilot.Verdict{Obstacle: err}
 	}
-	return autopilot.Founding(in.stored.ID, in.survey(in.life.Ctx, addrs, func(r autopilot.Report) bool { return r.KnowsCluster }))
+	return autopilot.Founding(in.stored.ID, expect, in.survey(in.life.Ctx, addrs, func(r autopilot.Report) bool { return r.KnowsCluster }))
 }
 
 // found makes this instance the only voter of a new cluster. The pilot adds the others.

@@ -48,6 +48,7 @@ type view struct {
 	Last          autopilot.Step     `json:"-"` // the leader's last change, if that is recent
 	Pause         time.Duration      `json:"pause_ns,omitempty"`
 	Protocol      int                `json:"protocol,omitempty"` // the oldest of all instances
+	Missing       []string           `json:"missing,omitempty"`  // the voters that do not answer
 }
 
 func (v *view) seat(name string) (autopilot.Seat, bool) {
@@ -65,6 +66,9 @@ func (v *view) voters() (n int) {
 	}
 	return n
 }
+
+// failureTolerance is how many more voters may fail.
+func (v *view) failureTolerance() int { return max(0, (v.voters()-1)/2-len(v.Missing)) }
 
 // holdsBack reports whether an instance must not call itself ready yet. A deployment would then
 // stop the next instance, while the cluster survives no failure.

@@ -70,10 +70,17 @@ func (in *Instance) notes() (notes []string) {
 	if why := in.problem(&k); why != "" {
 		return []string{why}
 	}
-	if k.view.LeaderName != k.Name || !in.hasLeader(&k) {
+	if !in.hasLeader(&k) {
 		return nil
 	}
-	if next := k.view.Next; next.Action != autopilot.None {
+	small := k.view.voters() < autopilot.MinVoters
+	if small {
+		notes = append(notes, "with fewer than three voters, the cluster survives no failure")
+	}
+	if k.view.LeaderName != k.Name {
+		return notes
+	}
+	if next := k.view.Next; next.Action != autopilot.None && (!small || next.Reason != autopilot.NoSuccessor) {
 		notes = append(notes, "a change of the voters is waiting: "+next.Why())
 	}
 	if last := k.view.Last; last.Action != autopilot.None && last.Reason != autopilot.TooFew { // growth needs no attention
@@ -161,6 +168,9 @@ func (in *Instance) Metrics(ctx context.Context) metrics.Member {
 	if !k.seat.serves() {
 		all.Ready = in.problem(&k) == ""
 		all.Raft.HasLeader = all.Ready
+	}
+	if in.hasLeader(&k) {
+		all.Instance.FailureTolerance = k.view.failureTolerance()
 	}
 	all.LocksLost = in.tunnels.locks.GetMetrics().(metrics.ClientSource).Measured().LocksLost
 	if all.Instance.Role = in.Role(); all.Raft.IsLeader {

@@ -1,6 +1,7 @@
 package autopilot
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -34,9 +35,10 @@ type Verdict struct {
 
 // Founding decides whether a new cluster may begin. All addresses of one look-up must have been
 // asked after that look-up. The founder must not promise anything else before it has founded.
+// expect is the operator's number of instances, or 0 for any from MinVoters on.
 //
 // It assumes that a look-up lists every instance that runs. founding.pml checks the rules.
-func Founding(self uint64, answers []Answer) Verdict {
+func Founding(self uint64, expect int, answers []Answer) Verdict {
 	if i := slices.IndexFunc(answers, func(a Answer) bool { return a.Report.KnowsCluster }); i >= 0 {
 		return Verdict{Obstacle: fmt.Errorf("%w: %s has met it", ErrClusterExists, answers[i].Report.Name)}
 	}
@@ -56,8 +58,6 @@ func Founding(self uint64, answers []Answer) Verdict {
 		return Verdict{Obstacle: errors.New("the addresses behind Join do not include this instance")}
 	case len(names) != len(ids):
 		return Verdict{Obstacle: errors.New("two instances have the same name")}
-	case len(ids) < MinVoters:
-		return Verdict{Obstacle: fmt.Errorf("a cluster needs %d instances, and Join lists %d", MinVoters, len(ids))}
 	}
 	v := Verdict{Promise: fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, ids))), Founder: byID[ids[0]]}
 	var pauses []time.Duration
@@ -69,7 +69,21 @@ func Founding(self uint64, answers []Answer) Verdict {
 	if slices.Min(pauses) > 0 {
 		v.AutoPause = slices.Max(pauses)
 	}
+	v.Obstacle = cmp.Or(checkSize(expect, slices.Collect(maps.Values(byID))), v.Obstacle)
 	return v
+}
+
+func checkSize(expect int, all []Report) error {
+	switch n := len(all); {
+	case expect != 0 && n != expect:
+		return fmt.Errorf("--expect is %d, and Join lists %d", expect, n)
+	case n >= MinVoters:
+	case expect == 0:
+		return fmt.Errorf("a cluster needs %d instances, and Join lists %d; for a smaller one, run `raftlock init --expect %d`", MinVoters, n, n)
+	case OldestProtocol(all) < Protocol:
+		return fmt.Errorf("an instance runs an older build, which needs %d instances: upgrade it", MinVoters)
+	}
+	return nil
 }
 
 // unanswered names one address for each kind of failure, or is nil. An address that is only

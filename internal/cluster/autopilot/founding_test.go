@@ -31,10 +31,10 @@ func TestFoundingNeedsEveryRule(t *testing.T) {
 			answers = append(answers, Answer{Report: Report{ID: id, Name: fmt.Sprint(id), Address: fmt.Sprint(id), AutoPause: time.Duration(id)}})
 		}
 		for i := range answers {
-			answers[i].Report.Promise = Founding(2, answers).Promise
+			answers[i].Report.Promise = Founding(2, 0, answers).Promise
 		}
 		change(answers)
-		if v := Founding(2, answers); !strings.Contains(fmt.Sprint(v.Obstacle), want) || v.Obstacle == nil && (v.Founder.ID != 1 || v.AutoPause != 3) {
+		if v := Founding(2, 0, answers); !strings.Contains(fmt.Sprint(v.Obstacle), want) || v.Obstacle == nil && (v.Founder.ID != 1 || v.AutoPause != 3) {
 			t.Errorf("%+v, want %q", v, want)
 		}
 	}
@@ -46,7 +46,7 @@ func TestPromiseCoversTheSetOfInstances(t *testing.T) {
 		for _, id := range ids {
 			answers = append(answers, Answer{Report: Report{ID: id, Name: fmt.Sprint(id)}})
 		}
-		return Founding(1, answers).Promise
+		return Founding(1, 0, answers).Promise
 	}
 	if promise(1, 2, 3) != promise(3, 1, 2) {
 		t.Error("the order of the answers changes the promise")
@@ -69,14 +69,14 @@ func TestReleasedPromiseFoundsACluster(t *testing.T) {
 			answers = append(answers, Answer{Report: r})
 		}
 		self := sample.Reports[0]
-		if v := Founding(self.ID, answers); v.Obstacle != nil || v.Promise != self.Promise || v.Founder.Name != sample.Founder {
+		if v := Founding(self.ID, 0, answers); v.Obstacle != nil || v.Promise != self.Promise || v.Founder.Name != sample.Founder {
 			t.Errorf("%+v, want the promise %s and the founder %s", v, self.Promise, sample.Founder)
 		}
 	})
 }
 
 func TestObstacleNamesEachKindOfFailureOnce(t *testing.T) {
-	got := Founding(1, []Answer{
+	got := Founding(1, 0, []Answer{
 		{Address: "a:1", Err: errors.New("read c:71->a:1: reset")}, {Address: "b:1", Err: errors.New("read c:82->b:1: reset")},
 		{Address: "c:1"}, {Address: "d:1", Err: errors.New("wrong secret")},
 	}).Obstacle
@@ -85,7 +85,7 @@ func TestObstacleNamesEachKindOfFailureOnce(t *testing.T) {
 	}
 }
 
-// Two of three instances may found here, which allows more than three of three.
+// Any number of instances may found here, which covers each value of --expect.
 func TestLongFoundingModel(t *testing.T) {
 	testsize.LongOnly(t)
 	if _, err := exec.LookPath("spin"); err != nil {
@@ -93,7 +93,7 @@ func TestLongFoundingModel(t *testing.T) {
 	}
 	model, _ := filepath.Abs("founding.pml")
 	for _, without := range []string{"nothing", "ALL_ANSWER", "NONE_MET", "SAME_SET"} {
-		rules := strings.Replace("-DN=3 -DMIN=2 -DALL_ANSWER=1 -DNONE_MET=1 -DSAME_SET=1", without+"=1", without+"=0", 1)
+		rules := strings.Replace("-DN=3 -DMIN=1 -DALL_ANSWER=1 -DNONE_MET=1 -DSAME_SET=1", without+"=1", without+"=0", 1)
 		search := exec.Command("sh", "-c", "spin "+rules+` -a "$0" && gcc -DSAFETY -o pan pan.c && ./pan -m1000000 -w20`, model)
 		search.Dir = t.TempDir()
 		out, err := search.CombinedOutput()

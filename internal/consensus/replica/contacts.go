@@ -15,6 +15,8 @@ type Contacts struct {
 	Changing bool
 	// Heard has the nodes that have spoken within two election timeouts, and this one.
 	Heard map[uint64]bool
+	// Missing names the voters that are silent, or whose connection has ended.
+	Missing []string
 }
 
 // Contacts returns a value that belongs to the caller.
@@ -28,6 +30,11 @@ func (r *Replica) Contacts() Contacts {
 	c.Settled, c.Heard = r.ticks-r.leader.since > limit, map[uint64]bool{r.cfg.Self: true}
 	for node := range r.links.heard {
 		c.Heard[node] = r.links.silence(node, r.ticks) <= limit
+	}
+	for _, m := range r.roster.Members {
+		if m.Voter && (!c.Heard[m.Node] || !r.Connected(m.Node)) {
+			c.Missing = append(c.Missing, m.Name)
+		}
 	}
 	return c
 }

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/adapter/peerwire"
+	"github.com/raftlock/raftlock/internal/base/certs"
+)
+
+// operate runs a command that talks to the peer ports of instances, within --timeout.
+func operate(cmd *cobra.Command, f *connect.Flags, run func(context.Context, instance.Operator) error) error {
+	cfg, err := f.Config()
+	if err != nil {
+		return err
+	}
+	source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+	if err != nil {
+		return err
+	}
+	transport := peerwire.NewDialer(source, peerwire.CheckHost, nil)
+	defer func() { _ = transport.Close() }() // it has no listener that could fail
+	ctx, cancel := context.WithTimeout(cmd.Context(), cfg.RequestTimeout)
+	defer cancel()
+	err = run(ctx, instance.Operator{Transport: transport, Addresses: cfg.Endpoints})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return exit.New(exit.NoCluster, errors.New(view.Harmless(err.Error())))
+	}
+	return err
+}

@@ -1,0 +1,101 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+)
+
+// ErrServes is autopilot.ErrClusterExists for a cluster that has a leader.
+var ErrServes = fmt.Errorf("%w, and it serves", autopilot.ErrClusterExists)
+
+var errOlderBuild = errors.New("it runs an older build: upgrade it")
+
+const (
+	operatorPause = 200 * time.Millisecond
+	// dialLimit leaves time for the other addresses.
+	dialLimit = 5 * time.Second
+	// electionLimit is how long instances that have just restarted may take to find their leader.
+	electionLimit = 5 * time.Second
+)
+
+// Operator is the side of a command that talks to the instances at their peer ports.
+type Operator struct {
+	Transport raftlock.Transport
+	Addresses []string
+}
+
+// Init asks the instances in turn to found a cluster, and waits until that serves. It
+// retries until ctx ends, except after autopilot.ErrClusterExists.
+func (o Operator) Init(ctx context.Context, req InitRequest) error {
+	err := o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
+		if req.Expect != 0 {
+			if err := requireProtocol(ctx, s); err != nil {
+				return false, err
+			}
+		}
+		_, err := exchange(ctx, s, &message{Init: &req})
+		return errors.Is(err, autopilot.ErrClusterExists), err
+	})
+	if err == nil {
+		return o.awaitCluster(ctx, "the cluster is founded, but does not have its voters yet")
+	}
+	ctx, cancel := context.WithTimeout(ctx, electionLimit)
+	defer cancel()
+	if errors.Is(err, autopilot.ErrClusterExists) && o.awaitCluster(ctx, "") == nil {
+		return ErrServes
+	}
+	return err
+}
+
+// awaitCluster waits until an instance is ready, and hears a leader.
+func (o Operator) awaitCluster(ctx context.Context, meanwhile string) error {
+	return o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
+		if answer, err := exchange(ctx, s, &message{}); err != nil || !answer.Ready || answer.Leader == "" {
+			return false, errors.New(meanwhile)
+		}
+		return true, nil
+	})
+}
+
+// retry tries the addresses in turn, until try succeeds or calls its error final. When ctx ends,
+// it prefers an instance's explanation to a failed dial.
+func (o Operator) retry(ctx context.Context, try func(raftlock.PeerStream) (final bool, _ error)) error {
+	var explained, unreached error
+	for i := 0; ctx.Err() == nil; i++ {
+		addr := o.Addresses[i%len(o.Addresses)]
+		dialing, cancel := context.WithTimeout(ctx, dialLimit)
+		s, err := o.Transport.Dial(dialing, addr)
+		cancel()
+		why, final := &unreached, false
+		if err == nil {
+			why = &explained
+			final, err = try(s)
+			_ = s.Close() // the answer is here, or the error that matters
+		}
+		if err == nil || final {
+			return err
+		}
+		if ctx.Err() == nil {
+			*why = fmt.Errorf("%s: %w", addr, err)
+		}
+		clock.Clock{}.Sleep(ctx, operatorPause/2+rand.N(operatorPause)) // two commands must not keep step
+	}
+	return fmt.Errorf("%w: %w", cmp.Or(explained, unreached, errors.New("no answer")), ctx.Err())
+}
+
+// requireProtocol refuses an instance that would ignore a part of the next question.
+func requireProtocol(ctx context.Context, s raftlock.PeerStream) error {
+	answer, err := exchange(ctx, s, &message{})
+	if err == nil && answer.From.Protocol < autopilot.Protocol {
+		return errOlderBuild
+	}
+	return err
+}

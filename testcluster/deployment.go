@@ -87,6 +87,12 @@ func (i *Instance) Node() *raftlock.Node { return i.core.Node() }
 // Ready is closed when embed.Start would return.
 func (i *Instance) Ready() <-chan struct{} { return i.core.Ready() }
 
+// Probe returns nil if embed.Member.HealthHandler would answer with 200.
+func (i *Instance) Probe(ctx context.Context) error {
+	_, err := i.core.Backend().Health(ctx, &client.HealthRequest{})
+	return err
+}
+
 // Deploy starts instances, founds a cluster, and waits until it has its voters.
 func Deploy(tb testing.TB, instances int) *Deployment {
 	tb.Helper()

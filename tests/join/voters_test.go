@@ -133,3 +133,21 @@ func TestHoldsAndWaitsOutlastChangesOfTheRole(t *testing.T) {
 		check(t, <-waited)
 	})
 }
+
+// Each new instance starts as its predecessor dies, and the next one dies when it passes its probe.
+func TestProbeHoldsARolloutWithoutCloseBack(t *testing.T) {
+	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
+		for _, old := range d.Instances() {
+			next, begun := d.Start(""), time.Now()
+			if <-next.Ready(); time.Since(begun) > 4*time.Second {
+				t.Errorf("Ready came after %v", time.Since(begun))
+			}
+			for time.Sleep(time.Second); next.Probe(t.Context()) != nil; time.Sleep(time.Second) {
+				if time.Since(begun) > 20*time.Second {
+					t.Fatal(next.Probe(t.Context()))
+				}
+			}
+			d.Kill(old)
+		}
+	})
+}

@@ -100,9 +100,10 @@ type knowledge struct {
 	resigns   bool // see autopilot.Report
 	view      view
 	viewAt    time.Time
-	listed    []string // by the last look-up
-	obstacle  string   // to a founding
-	unreached string   // the last address that did not answer, and why
+	newUntil  time.Time // see holdsRolloutBack
+	listed    []string  // by the last look-up
+	obstacle  string    // to a founding
+	unreached string    // the last address that did not answer, and why
 }
 
 func (in *Instance) currentState() knowledge {
@@ -210,6 +211,7 @@ func (in *Instance) turn() error {
 	}
 	serves := in.hasLeader(&k) && !k.view.holdsBack(in.report(&k)) || k.seat.serves() && k.seat.resumed
 	if serves && !chans.IsClosed(in.ready) {
+		in.update(func(k *knowledge) { k.newUntil = time.Now().Add(2 * in.cfg.Grace) })
 		close(in.ready)
 	}
 	in.warnOfWait()

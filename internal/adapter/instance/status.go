@@ -103,10 +103,24 @@ func (in *Instance) annotate(health *client.HealthStatus) {
 	}
 }
 
+// holdsRolloutBack reports whether a ready instance must still fail its probes. A deployment would
+// otherwise stop a second voter before the first is replaced. After one probe has passed, all do.
+func (in *Instance) holdsRolloutBack(k *knowledge) bool {
+	if time.Now().After(k.newUntil) || !in.hasLeader(k) {
+		return false
+	}
+	if len(k.view.Missing) > 0 && !in.report(k).Voter {
+		return true
+	}
+	in.update(func(k *knowledge) { k.newUntil = time.Time{} })
+	return false
+}
+
 // Health is that of the node. An instance without one is healthy while it hears a leader.
 func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
-	k, ready := s.in.currentState(), chans.IsClosed(s.in.ready)
-	if k.seat.serves() && ready {
+	ready, k := chans.IsClosed(s.in.ready), s.in.currentState()
+	waits := ready && s.in.holdsRolloutBack(&k)
+	if k.seat.serves() && ready && !waits {
 		health, err := k.seat.locks.Health(ctx, req)
 		s.in.annotate(health)
 		return health, err
@@ -115,6 +129,9 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 	health.Uptime = time.Since(s.in.started)
 	_, health.RaftLeaderAddress = s.in.Leader()
 	why := s.in.problem(&k)
+	if waits {
+		why = fmt.Sprintf("the voter %s is silent: this new instance waits until it is back or replaced", strings.Join(k.view.Missing, ", "))
+	}
 	if why == "" && ready {
 		return health, nil
 	}

@@ -2,17 +2,14 @@ package instance
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -20,6 +17,7 @@ import (
 type contact struct {
 	autopilot.Report
 	leader string
+	roster uint64
 	at     time.Time
 }
 
@@ -49,9 +47,9 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 		return nil
 	}
 	if in.mu.heard[from.ID].Report != *from {
-		in.hurry()
+		in.noteNews()
 	}
-	in.mu.heard[from.ID] = contact{*from, m.Leader, time.Now()}
+	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
 	if v := m.View; v != nil && cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) >= 0 {
 		if v.Index > k.view.Index {
 			in.hurry()
@@ -61,12 +59,13 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 	return nil
 }
 
-// contacts returns the instances that were heard lately, the latest first. It forgets the others.
+// contacts returns the instances that were heard lately, the latest first.
 func (in *Instance) contacts() []contact {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= in.reportTimeout })
-	return slices.SortedFunc(maps.Values(in.mu.heard), func(a, b contact) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.Name, b.Name)) })
+	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= 4*in.reportTimeout }) // until then, the same report is no news
+	all := slices.SortedFunc(maps.Values(in.mu.heard), func(a, b contact) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.Name, b.Name)) })
+	return slices.DeleteFunc(all, func(c contact) bool { return time.Since(c.at) >= in.reportTimeout })
 }
 
 // addressOf is where a member is now, or "". A member may restart at another address.
@@ -84,127 +83,4 @@ func (in *Instance) addressOf(name string) string {
 		}
 	}
 	return place.Address
-}
-
-func (in *Instance) resolve(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
-	defer cancel()
-	return in.cfg.Resolve(ctx)
-}
-
-// lookUp follows the addresses behind Join while there is no leader.
-func (in *Instance) lookUp() {
-	for ended := error(nil); ended == nil; ended = in.life.Pause(in.life.Ctx, 2*in.interval) {
-		if k := in.currentState(); in.hasLeader(&k) {
-			continue
-		}
-		addrs, err := in.resolve(in.life.Ctx)
-		if err == nil || len(addrs) > 0 {
-			in.update(func(k *knowledge) { k.listed = addrs })
-			in.hurry()
-		}
-	}
-}
-
-// choosePolls reports to the leader. The longer that is silent, the more others it asks.
-func (in *Instance) choosePolls(k *knowledge) {
-	wanted, contacts := []string{k.view.Leader}, in.contacts()
-	if time.Since(k.viewAt) > 2*in.interval {
-		for _, s := range k.view.Seats {
-			wanted = append(wanted, s.Address)
-		}
-		for _, c := range contacts {
-			wanted = append(wanted, c.leader)
-		}
-	}
-	if !in.hasLeader(k) {
-		wanted = append(wanted, k.listed...)
-	}
-	for addr, stop := range in.polls {
-		if !slices.Contains(wanted, addr) {
-			stop()
-			delete(in.polls, addr)
-		}
-	}
-	for _, addr := range wanted {
-		if addr != "" && addr != in.cfg.Address && in.polls[addr] == nil {
-			ctx, stop := context.WithCancel(in.life.Ctx)
-			in.polls[addr] = stop
-			in.life.Go("report to an instance", func() { in.poll(ctx, addr) })
-		}
-	}
-}
-
-// poll reports to an address once an interval, until ctx ends.
-func (in *Instance) poll(ctx context.Context, addr string) {
-	for ended := error(nil); ended == nil; ended = in.life.Pause(ctx, 2*in.interval) {
-		s, _, err := in.dial(ctx, addr, in.message())
-		if err != nil {
-			if ctx.Err() == nil {
-				in.update(func(k *knowledge) { k.unreached = fmt.Sprintf("%s: %v", addr, err) })
-			}
-			continue
-		}
-		for err == nil && in.life.Pause(ctx, in.interval) == nil {
-			_, err = in.talk(ctx, s, in.message())
-		}
-		_ = s.Close() // nothing is under way
-	}
-}
-
-// dial opens a stream with a first question. After a success, the caller closes the stream.
-func (in *Instance) dial(ctx context.Context, addr string, question *message) (raftlock.PeerStream, *message, error) {
-	dialing, cancel := context.WithTimeout(ctx, in.reportTimeout)
-	defer cancel()
-	s, err := in.cfg.Transport.Dial(dialing, addr)
-	if err != nil {
-		return nil, nil, err
-	}
-	question.From = in.message().From // it may have begun to close during the dial
-	answer, err := in.talk(ctx, s, question)
-	if err != nil {
-		_ = s.Close() // err is what matters
-	}
-	return s, answer, err
-}
-
-func (in *Instance) talk(ctx context.Context, s raftlock.PeerStream, question *message) (*message, error) {
-	limit := in.reportTimeout
-	if question.Init != nil {
-		limit *= 10 // the founder asks all others, and writes
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	answer, err := exchange(ctx, s, question)
-	if err != nil {
-		return nil, err
-	}
-	return answer, in.hear(s, answer)
-}
-
-func (in *Instance) ask(ctx context.Context, addr string) autopilot.Answer {
-	s, answer, err := in.dial(ctx, addr, in.message())
-	if err != nil {
-		return autopilot.Answer{Address: addr, Err: err}
-	}
-	_ = s.Close() // it has answered
-	return autopilot.Answer{Address: addr, Report: *answer.From}
-}
-
-// survey asks all addresses at once. If one answer is enough, the other questions fail.
-func (in *Instance) survey(ctx context.Context, addrs []string, enough func(autopilot.Report) bool) []autopilot.Answer {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
-	answers := make([]autopilot.Answer, len(addrs))
-	var all sync.WaitGroup
-	for i, addr := range addrs {
-		all.Go(func() {
-			if answers[i] = in.ask(ctx, addr); answers[i].Err == nil && enough(answers[i].Report) {
-				cancel()
-			}
-		})
-	}
-	all.Wait()
-	return answers
 }

@@ -74,6 +74,9 @@ func (in *Instance) serveInit(req InitRequest, relay bool) error {
 // one of the disk.
 func (in *Instance) tryFounding(req *InitRequest) (autopilot.Verdict, error) {
 	verdict := in.judgeFounding(cmp.Or(req, &InitRequest{}).Expect)
+	if verdict.Promise != "" && verdict.Promise != in.stored.Promise {
+		in.noteNews()
+	}
 	if err := in.store(func(s *state) { s.Promise = cmp.Or(verdict.Promise, s.Promise) }); err != nil {
 		return verdict, err
 	}

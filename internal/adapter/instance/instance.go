@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -74,19 +75,23 @@ type Instance struct {
 	ready, done chan struct{}
 	closeErr    error // set before done is closed
 
+	news atomic.Bool // something has changed since the last round of the founding
+
 	longTTLs, refusals loglimit.Limiter
 
 	// These belong to the goroutine of run.
 	stored           state
-	polls            map[string]context.CancelFunc // by address
-	pilot            *pilot                        // of the last term that it has led
+	polls            map[string]poll // by address
+	pilot            *pilot          // of the last term that it has led
 	surveyed, warnAt time.Time
 	knewCluster      bool // KnowsCluster, when the present wait began
 
 	mu struct {
 		sync.Mutex
 		knowledge
-		heard   map[uint64]contact // by the instance's ID
+		heard   map[uint64]contact      // by the instance's ID
+		links   map[string]*link        // by address
+		answers map[string]listedAnswer // for each of listed
 		changes map[metrics.Change]uint64
 	}
 }
@@ -101,6 +106,7 @@ type knowledge struct {
 	view      view
 	viewAt    time.Time
 	newUntil  time.Time // see holdsRolloutBack
+	lookedUp  bool      // the first look-up is over
 	listed    []string  // by the last look-up
 	obstacle  string    // to a founding
 	unreached string    // the last address that did not answer, and why
@@ -135,9 +141,10 @@ func Open(cfg Config) (*Instance, error) {
 	in := &Instance{
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, reportTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), inits: make(chan initCall), ready: make(chan struct{}), done: make(chan struct{}),
-		polls: map[string]context.CancelFunc{}, started: time.Now(),
+		polls: map[string]poll{}, started: time.Now(),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
+	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}
 	if err := in.open(); err != nil {
 		in.life.End(err)
 		return nil, errors.Join(err, in.release())
@@ -215,7 +222,7 @@ func (in *Instance) turn() error {
 		close(in.ready)
 	}
 	in.warnOfWait()
-	if k.KnowsCluster || time.Since(in.surveyed) < 2*in.interval {
+	if since := time.Since(in.surveyed); k.KnowsCluster || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout {
 		return nil
 	}
 	_, err := in.tryFounding(nil)
@@ -224,6 +231,11 @@ func (in *Instance) turn() error {
 
 // hurry makes the next turn begin now.
 func (in *Instance) hurry() { chans.Signal(in.wake) }
+
+func (in *Instance) noteNews() {
+	in.news.Store(true)
+	in.hurry()
+}
 
 // Name is the configured name, or the one that the instance has chosen.
 func (in *Instance) Name() string { return in.cfg.Node.Name }

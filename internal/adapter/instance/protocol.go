@@ -28,8 +28,9 @@ type message struct {
 	Tunnel bool         `json:"tunnel,omitempty"`
 	Init   *InitRequest `json:"init,omitempty"`
 
-	Leader string `json:"leader,omitempty"` // its address, as far as the sender knows
-	View   *view  `json:"view,omitempty"`   // in a leader's answer
+	Leader string `json:"leader,omitempty"`        // its address, as far as the sender knows
+	Roster uint64 `json:"roster,string,omitempty"` // the index in the view of that leader
+	View   *view  `json:"view,omitempty"`          // in a leader's answer
 	Ready  bool   `json:"ready,omitempty"`
 	Error  string `json:"error,omitempty"`
 	Final  bool   `json:"final,omitempty"` // Error is autopilot.ErrClusterExists
@@ -98,7 +99,7 @@ func (in *Instance) message() *message {
 	k := in.currentState()
 	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Ready: chans.IsClosed(in.ready)}
 	if in.hasLeader(&k) {
-		m.Leader = k.view.Leader
+		m.Leader, m.Roster = k.view.Leader, k.view.Index
 	}
 	return m
 }

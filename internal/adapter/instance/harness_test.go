@@ -1,0 +1,112 @@
+package instance
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testutil/memnet"
+)
+
+// site is instances on a network in memory. Unlike testcluster.Deployment, it can hold two clusters.
+type site struct {
+	tb      testing.TB
+	network *memnet.Network
+	dials   atomic.Int64
+	join    atomic.Pointer[[]string]
+}
+
+func newSite(tb testing.TB, join ...string) *site {
+	s := &site{tb: tb, network: memnet.New()}
+	s.list(join...)
+	return s
+}
+
+func (s *site) list(hosts ...string) {
+	var addrs []string
+	for _, host := range hosts {
+		addrs = append(addrs, host+":1")
+	}
+	s.join.Store(&addrs)
+}
+
+func (s *site) open(host string, disk *memoryDisk, adjust ...func(*Config)) (*Instance, error) {
+	cfg := Config{
+		Host: host, Address: host + ":1", Disk: disk, Transport: countingTransport{s.network.Transport(host + ":1"), &s.dials},
+		Resolve: func(context.Context) ([]string, error) { return slices.Clone(*s.join.Load()), nil },
+	}
+	for _, change := range adjust {
+		change(&cfg)
+	}
+	in, err := Open(cfg)
+	if err == nil {
+		s.tb.Cleanup(func() { _ = in.Close() })
+	}
+	return in, err
+}
+
+func (s *site) start(host string, adjust ...func(*Config)) *Instance {
+	in, err := s.open(host, &memoryDisk{member: raftlock.NewMemoryStorage()}, adjust...)
+	s.check(err)
+	return in
+}
+
+// found lists only these hosts, and makes them a cluster.
+func (s *site) found(hosts ...string) (all []*Instance) {
+	s.list(hosts...)
+	for _, host := range hosts {
+		all = append(all, s.start(host))
+	}
+	s.init(all[0], len(all))
+	return all
+}
+
+func (s *site) init(at *Instance, expect int) {
+	ctx, cancel := context.WithTimeout(s.tb.Context(), time.Minute)
+	defer cancel()
+	s.check(operatorAt(at).Init(ctx, InitRequest{Expect: expect}))
+	time.Sleep(2 * time.Second)
+}
+
+func operatorAt(in *Instance) Operator {
+	return Operator{in.cfg.Transport, []string{in.cfg.Host + ":1"}}
+}
+
+func (s *site) check(err error) {
+	s.tb.Helper()
+	if err != nil {
+		s.tb.Fatal(err)
+	}
+}
+
+type countingTransport struct {
+	raftlock.Transport
+	dials *atomic.Int64
+}
+
+func (t countingTransport) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	t.dials.Add(1)
+	return t.Transport.Dial(ctx, addr)
+}
+
+type memoryDisk struct {
+	state  []byte
+	member *raftlock.MemoryStorage
+}
+
+func (d *memoryDisk) Load() ([]byte, error)           { return d.state, nil }
+func (d *memoryDisk) Save(state []byte) error         { d.state = state; return nil }
+func (d *memoryDisk) Open() (raftlock.Storage, error) { return d.member.Reopen(), nil }
+func (d *memoryDisk) Erase() error                    { d.member = raftlock.NewMemoryStorage(); return nil }
+func (d *memoryDisk) Close() error                    { return nil }
+
+func (d *memoryDisk) Member() (string, error) {
+	found, err := d.member.Reopen().Load()
+	if err != nil || found.Identity == nil || found.Identity.ClusterID == 0 {
+		return "", err
+	}
+	return found.Identity.Name, nil
+}

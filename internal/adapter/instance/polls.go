@@ -1,0 +1,147 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+)
+
+func (in *Instance) resolve(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
+	defer cancel()
+	return in.cfg.Resolve(ctx)
+}
+
+// lookUp follows the addresses behind Join while there is no leader. The leader follows them, too:
+// they may lead to a second cluster, or to a recovered one.
+func (in *Instance) lookUp() {
+	for ended := error(nil); ended == nil; {
+		k, pause := in.currentState(), 2*in.interval
+		switch {
+		case !in.hasLeader(&k):
+			in.refreshListed()
+		case k.view.LeaderName == k.Name:
+			strangers := in.refreshListed()
+			for _, c := range append(in.contacts(), contact{Report: *in.report(&k)}) {
+				strangers = slices.DeleteFunc(strangers, func(addr string) bool { return addr == c.Address })
+			}
+			in.survey(in.life.Ctx, strangers, askAll)
+			pause = in.reportTimeout / 2
+		}
+		ended = in.life.Pause(in.life.Ctx, pause)
+	}
+}
+
+// askAll is for a survey that needs every answer.
+func askAll(autopilot.Report) bool { return false }
+
+// refreshListed looks Join up, and returns its addresses. A failure keeps the earlier ones.
+func (in *Instance) refreshListed() []string {
+	addrs, err := in.resolve(in.life.Ctx)
+	addrs = slices.Sorted(slices.Values(addrs))
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if k := &in.mu.knowledge; (err == nil || len(addrs) > 0) && !slices.Equal(addrs, k.listed) {
+		k.listed = addrs
+		maps.DeleteFunc(in.mu.answers, func(addr string, _ listedAnswer) bool { return !slices.Contains(addrs, addr) })
+		for _, addr := range addrs {
+			if _, known := in.mu.answers[addr]; !known {
+				in.mu.answers[addr] = listedAnswer{pending: true, at: time.Now()}
+			}
+		}
+		in.noteNews()
+	}
+	in.mu.lookedUp = true
+	return slices.Clone(in.mu.listed)
+}
+
+// listedAnswer is what an address behind Join has said last.
+type listedAnswer struct {
+	autopilot.Answer
+	pending bool // it is listed since at, and its first question is still open
+	at      time.Time
+}
+
+func (in *Instance) noteAnswer(a autopilot.Answer) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if a.Err != nil {
+		in.mu.unreached = fmt.Sprintf("%s: %v", a.Address, a.Err)
+	}
+	if old, listed := in.mu.answers[a.Address]; listed {
+		if in.mu.answers[a.Address] = (listedAnswer{Answer: a, at: time.Now()}); (old.Err == nil) != (a.Err == nil) {
+			in.noteNews()
+		}
+	}
+}
+
+// poll is a goroutine that reports to one address.
+type poll struct {
+	urgent bool // it does not back off
+	stop   context.CancelFunc
+}
+
+// wantedPolls names the leader. The longer that is silent, the more others it names. An address is
+// urgent if it may soon lead.
+func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
+	led, late := in.hasLeader(k), time.Since(k.viewAt) > 2*in.interval
+	urgent = map[string]bool{k.view.Leader: led}
+	if !led {
+		for _, addr := range k.listed {
+			urgent[addr] = false
+		}
+	}
+	if late {
+		for _, s := range k.view.Seats {
+			urgent[s.Address] = led
+		}
+	}
+	for _, c := range in.contacts() {
+		if late || c.roster > k.view.Index {
+			urgent[c.leader] = true
+		}
+		if late && c.Node != 0 {
+			urgent[c.Address] = true
+		}
+	}
+	delete(urgent, "")
+	delete(urgent, in.cfg.Address)
+	return urgent
+}
+
+func (in *Instance) choosePolls(k *knowledge) {
+	wanted := in.wantedPolls(k)
+	for addr, p := range in.polls {
+		if urgent, ok := wanted[addr]; !ok || urgent != p.urgent {
+			p.stop()
+			delete(in.polls, addr)
+		}
+	}
+	for addr, urgent := range wanted {
+		if _, runs := in.polls[addr]; !runs {
+			ctx, stop := context.WithCancel(in.life.Ctx)
+			in.polls[addr] = poll{urgent, stop}
+			in.life.Go("report to an instance", func() { in.poll(ctx, addr, urgent) })
+		}
+	}
+	in.closeIdleLinks()
+}
+
+// poll reports to an address until ctx ends. Its longest pause keeps the stream open.
+func (in *Instance) poll(ctx context.Context, addr string, urgent bool) {
+	for pause, ended := in.interval, error(nil); ended == nil; ended = in.life.Pause(ctx, pause) {
+		switch answer := in.ask(ctx, addr); {
+		case !urgent:
+			pause = min(2*pause, in.reportTimeout)
+		case answer.Err != nil:
+			pause = 2 * in.interval
+		default:
+			pause = in.interval
+		}
+	}
+}

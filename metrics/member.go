@@ -53,6 +53,8 @@ type Instance struct {
 	Changes map[Change]uint64
 	// FailureTolerance is how many more voters may fail. It is 0 without a leader.
 	FailureTolerance int
+	// TwoClusters says that the addresses behind Join lead to two clusters.
+	TwoClusters bool
 }
 
 // Change is a kind of change of the voters, such as "remove" because of "dead".

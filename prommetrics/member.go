@@ -60,6 +60,11 @@ func instanceMetrics(t *table) {
 			s.value(float64(s.Instance.FailureTolerance))
 		}
 	})
+	t.gauge("two_clusters", "1 while the addresses behind Join lead to two clusters.", func(s sample) {
+		if s.Instance.Role != "" {
+			s.flag(s.Instance.TwoClusters)
+		}
+	})
 	t.gauge("voter_change_waiting", "1 while a change of the voters is pending. Only the leader reports it.", func(s sample) {
 		if s.Instance.Waiting != "" {
 			s.value(1, s.Instance.Waiting)

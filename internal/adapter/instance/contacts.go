@@ -39,8 +39,7 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 	defer in.mu.Unlock()
 	k := &in.mu.knowledge
 	if from.Cluster != 0 && k.Cluster != 0 && from.Cluster != k.Cluster {
-		return fmt.Errorf("%s belongs to cluster %x, and %s to %x: empty the data directory of the one that is left from an old cluster",
-			from.Name, from.Cluster, k.Name, k.Cluster)
+		return &autopilot.ForeignError{Cluster: from.Cluster, Text: fmt.Sprintf("%s belongs to cluster %016x, and %s to %016x", from.Name, from.Cluster, k.Name, k.Cluster)}
 	}
 	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
 	if from.ID == k.ID {
@@ -50,7 +49,7 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 		in.noteNews()
 	}
 	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
-	if v := m.View; v != nil && cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) >= 0 {
+	if v := m.View; v != nil && cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) >= 0 && in.mayFollow(from) {
 		if v.Index > k.view.Index {
 			in.hurry()
 		}

@@ -77,7 +77,7 @@ type Instance struct {
 
 	news atomic.Bool // something has changed since the last round of the founding
 
-	longTTLs, refusals loglimit.Limiter
+	longTTLs, refusals, conflicts loglimit.Limiter
 
 	// These belong to the goroutine of run.
 	stored           state
@@ -108,6 +108,7 @@ type knowledge struct {
 	newUntil  time.Time // see holdsRolloutBack
 	lookedUp  bool      // the first look-up is over
 	listed    []string  // by the last look-up
+	conflict  string    // the text of autopilot.TwoClusters
 	obstacle  string    // to a founding
 	unreached string    // the last address that did not answer, and why
 }
@@ -206,6 +207,7 @@ func (in *Instance) run() error {
 }
 
 func (in *Instance) turn() error {
+	in.watchForSecondCluster()
 	in.lead()
 	k := in.currentState()
 	if err := in.flush(); err != nil { // a cluster is on disk before it is used

@@ -56,7 +56,7 @@ func (in *Instance) lead() {
 	v := view{
 		Index: seen.Roster.Index, Term: seen.Term, Leader: in.cfg.Address, LeaderName: k.Name, LeaderClients: in.cfg.Node.ClientAddress,
 		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause, Protocol: autopilot.OldestProtocol(state.Instances),
-		Missing: seen.Missing,
+		Missing: seen.Missing, Conflict: k.conflict,
 	}
 	if time.Since(p.lastAt) < recent {
 		v.Last = p.last

@@ -34,6 +34,8 @@ type message struct {
 	Ready  bool   `json:"ready,omitempty"`
 	Error  string `json:"error,omitempty"`
 	Final  bool   `json:"final,omitempty"` // Error is autopilot.ErrClusterExists
+	// Foreign is the cluster of an instance that refuses one of another cluster.
+	Foreign uint64 `json:"foreign,string,omitempty"`
 }
 
 // view is the cluster as a leader has seen it, after a majority has confirmed that leader.
@@ -50,6 +52,7 @@ type view struct {
 	Pause         time.Duration      `json:"pause_ns,omitempty"`
 	Protocol      int                `json:"protocol,omitempty"` // the oldest of all instances
 	Missing       []string           `json:"missing,omitempty"`  // the voters that do not answer
+	Conflict      string             `json:"conflict,omitempty"` // the text of autopilot.TwoClusters
 }
 
 func (v *view) seat(name string) (autopilot.Seat, bool) {
@@ -86,6 +89,7 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
 		ID: k.ID, Name: k.Name, Address: in.cfg.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
+		Blocked: k.Cluster == 0 && k.conflict != "",
 	}
 	if k.seat != nil {
 		place, _ := k.view.seat(k.Name)
@@ -128,6 +132,8 @@ func exchange(ctx context.Context, s raftlock.PeerStream, question *message) (*m
 		return nil, errors.New("it runs without Join")
 	case answer.Final:
 		return nil, autopilot.ErrClusterExists
+	case answer.Foreign != 0:
+		return nil, &autopilot.ForeignError{Cluster: answer.Foreign, Text: input.Printable(answer.Error, 1000)}
 	case answer.Error != "" || answer.From == nil:
 		return nil, errors.New(input.Printable(answer.Error, 1000))
 	}
@@ -152,7 +158,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 		question, refused := in.admit(s, frame)
 		if refused != nil {
 			in.refusals.Warn(in.log, time.Now(), "another instance was refused", "reason", refused)
-			refuse(s, &message{Error: refused.Error()})
+			refuse(s, in.refusal(refused))
 			return
 		}
 		idle.Stop()
@@ -162,6 +168,14 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 		}
 		idle.Reset(2 * in.reportTimeout)
 	}
+}
+
+func (in *Instance) refusal(why error) *message {
+	m := &message{Error: why.Error()}
+	if _, foreign := errors.AsType[*autopilot.ForeignError](why); foreign {
+		m.Foreign = in.currentState().Cluster
+	}
+	return m
 }
 
 func refuse(s raftlock.PeerStream, answer any) {

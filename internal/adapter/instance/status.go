@@ -44,6 +44,8 @@ func (in *Instance) problem(k *knowledge) string {
 		return "this instance has ended"
 	case in.hasLeader(k), k.seat.serves() && k.seat.loop.Leader().Lead != 0:
 		return ""
+	case k.conflict != "":
+		return k.conflict
 	case k.KnowsCluster:
 		return "no leader answers" + because(k.unreached) + ": bring most voters back; if they are gone for good, stop all instances, " +
 			"empty their data directories, and found a new cluster as docs/guides/join.md says"
@@ -72,6 +74,9 @@ func (in *Instance) notes() (notes []string) {
 	}
 	if !in.hasLeader(&k) {
 		return nil
+	}
+	if conflict := in.twoClusters(&k); conflict != "" {
+		notes = append(notes, conflict)
 	}
 	small := k.view.voters() < autopilot.MinVoters
 	if small {
@@ -133,6 +138,7 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 		why = fmt.Sprintf("the voter %s is silent: this new instance waits until it is back or replaced", strings.Join(k.view.Missing, ", "))
 	}
 	if why == "" && ready {
+		s.in.annotate(health)
 		return health, nil
 	}
 	health.Status = client.HealthStatusNotServing
@@ -189,6 +195,7 @@ func (in *Instance) Metrics(ctx context.Context) metrics.Member {
 	if in.hasLeader(&k) {
 		all.Instance.FailureTolerance = k.view.failureTolerance()
 	}
+	all.Instance.TwoClusters = in.twoClusters(&k) != ""
 	all.LocksLost = in.tunnels.locks.GetMetrics().(metrics.ClientSource).Measured().LocksLost
 	if all.Instance.Role = in.Role(); all.Raft.IsLeader {
 		all.Instance.Waiting = string(k.view.Next.Reason)

@@ -266,7 +266,7 @@ func (s *State) candidate(voters []voter) (best *Report, inZone map[string]int) 
 	inZone = countZones(voters)
 	for i, r := range s.Instances {
 		seated := slices.ContainsFunc(s.Seats, func(seat Seat) bool { return seat.Name == r.Name })
-		if seated || r.Closing {
+		if seated || r.Closing || r.Blocked {
 			continue
 		}
 		if best == nil || cmp.Or(rank(r.Ephemeral)-rank(best.Ephemeral), inZone[r.Zone]-inZone[best.Zone]) < 0 {

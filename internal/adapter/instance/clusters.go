@@ -1,0 +1,55 @@
+package instance
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+)
+
+// listedAnswers returns own, and the recent answers of the addresses behind Join. It is complete
+// when each address has had its time to answer. in.mu is held.
+func (in *Instance) listedAnswers(own *autopilot.Report) (answers []autopilot.Answer, complete bool) {
+	answers, complete = []autopilot.Answer{{Address: own.Address, Report: *own}}, in.mu.lookedUp
+	for _, addr := range in.mu.listed {
+		switch a := in.mu.answers[addr]; {
+		case a.pending:
+			complete = complete && (addr == in.cfg.Address || time.Since(a.at) >= in.reportTimeout/2)
+		case time.Since(a.at) < 3*in.reportTimeout:
+			answers = append(answers, a.Answer)
+		}
+	}
+	return answers, complete
+}
+
+// mayFollow reports whether this instance may take the view of a leader. in.mu is held.
+func (in *Instance) mayFollow(leader *autopilot.Report) bool {
+	if in.mu.Cluster != 0 {
+		return true // hear refuses those of other clusters
+	}
+	answers, complete := in.listedAnswers(leader)
+	return complete && autopilot.TwoClusters(answers) == nil
+}
+
+// watchForSecondCluster keeps knowledge.conflict up to date, and logs it.
+func (in *Instance) watchForSecondCluster() {
+	var err error
+	in.update(func(k *knowledge) {
+		answers, _ := in.listedAnswers(&autopilot.Report{Address: in.cfg.Address, Cluster: k.Cluster})
+		if err, k.conflict = autopilot.TwoClusters(answers), ""; err != nil {
+			k.conflict = err.Error()
+		}
+	})
+	if err != nil {
+		in.conflicts.Warn(in.log, time.Now(), "two clusters may grant the same locks", "reason", err)
+	}
+}
+
+// twoClusters describes what this instance or its leader has found, or is "".
+func (in *Instance) twoClusters(k *knowledge) string {
+	if in.hasLeader(k) {
+		return cmp.Or(k.conflict, input.Printable(k.view.Conflict, 1000))
+	}
+	return k.conflict
+}

@@ -1,0 +1,36 @@
+package instance
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+func TestNewcomerJoinsNeitherOfTwoClusters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		first := s.found("a", "b")
+		s.network.Partition([]string{"a:1", "b:1"}, []string{"c:1"})
+		second := s.found("c")[0]
+		s.network.Heal()
+		s.start("renamed", func(cfg *Config) { cfg.Node.ClusterName = "other" })
+		s.network.Isolate("silent:1")
+		s.list("a", "b", "c", "new", "renamed", "silent")
+		newcomer := s.start("new")
+		time.Sleep(15 * time.Second)
+		for _, in := range append(first, second, newcomer) {
+			health, err := in.Backend().Health(t.Context(), &client.HealthRequest{})
+			if (err != nil) != (in == newcomer) || !strings.Contains(health.Message, "two clusters") || !in.Metrics(t.Context()).Instance.TwoClusters {
+				t.Errorf("%s says %q: %v", in.Name(), health.Message, err)
+			}
+		}
+		s.check(second.Close())
+		time.Sleep(10 * time.Second)
+		if newcomer.ClusterID() != first[0].ClusterID() || newcomer.Role() != "voter" || first[0].Metrics(t.Context()).Instance.TwoClusters {
+			t.Errorf("with one cluster left, the newcomer is a %s of %q", newcomer.Role(), newcomer.ClusterID())
+		}
+	})
+}

@@ -1,0 +1,38 @@
+package autopilot
+
+import (
+	"errors"
+	"fmt"
+)
+
+// ForeignError is the answer of an instance that belongs to another cluster than its asker.
+type ForeignError struct {
+	Cluster uint64
+	Text    string
+}
+
+func (e *ForeignError) Error() string { return e.Text }
+
+// cluster is the ID that an answer names, or 0. An instance with another secret or cluster name names none.
+func (a *Answer) cluster() uint64 {
+	if foreign, ok := errors.AsType[*ForeignError](a.Err); ok {
+		return foreign.Cluster
+	}
+	return a.Report.Cluster
+}
+
+// TwoClusters returns an error if the answers name more than one cluster.
+func TwoClusters(answers []Answer) error {
+	var first *Answer
+	for i := range answers {
+		switch a := &answers[i]; {
+		case a.cluster() == 0:
+		case first == nil:
+			first = a
+		case a.cluster() != first.cluster():
+			return fmt.Errorf("the addresses behind Join lead to two clusters: %s has %016x, and %s has %016x; stop all instances of one of them",
+				first.Address, first.cluster(), a.Address, a.cluster())
+		}
+	}
+	return nil
+}

@@ -217,3 +217,27 @@ func TestInstanceWithoutAVoteForwardsWithTheCallersLimits(t *testing.T) {
 		return startedCalls(t, extra, "Acquire") == before
 	})
 }
+
+func TestCopyOfAVotersDirectoryIsRefused(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, names(3)...)
+	s.adjust = func(cfg *embed.Config) {
+		joining(s, "")(cfg)
+		cfg.LeaveTimeout = 1
+	}
+	wantError(t, "close", s.start(names(3)...)["n1"].Close(), nil)
+	wantError(t, "copy", os.CopyFS(filepath.Join(s.dir, "copy"), os.DirFS(filepath.Join(s.dir, "n1"))), nil)
+	original := s.start("n1")["n1"]
+	s.move("copy")
+	config := func() embed.Config {
+		cfg := s.config("copy")
+		cfg.Name = ""
+		return cfg
+	}
+	clone := openMember(t, config())
+	awaitDone(t, clone)
+	wantError(t, "the end of the copy", clone.Err(), raftlock.ErrLocked)
+	acquire(t, original, "a", "holder")
+	wantError(t, "close", errors.Join(clone.Close(), original.Close()), nil)
+	refusesOpen(t, config, raftlock.ErrLocked, "a copy of", s.addrs["n1"])
+}

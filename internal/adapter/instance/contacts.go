@@ -43,6 +43,9 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 	}
 	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
 	if from.ID == k.ID {
+		in.hearTwin(m)
+	}
+	if from.ID == k.ID || m.Process.ID != 0 && m.Process.Age == 0 { // a copy must not replace the report of its original
 		return nil
 	}
 	if in.mu.heard[from.ID].Report != *from {

@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -69,6 +70,10 @@ type Instance struct {
 	// An instance reports once an interval. An answer may take reportTimeout, and counts for as long.
 	interval, reportTimeout time.Duration
 
+	processID uint64
+	hadSeat   bool          // at its start
+	unique    chan struct{} // closed when no original of its directory has answered
+
 	tunnels     *tunnels
 	wake        chan struct{}
 	inits       chan initCall
@@ -99,18 +104,19 @@ type Instance struct {
 // knowledge can be copied: what it points to is replaced, and not changed.
 type knowledge struct {
 	state
-	seat      *seat              // nil in a client
-	policy    client.RetryPolicy // for the client of each seat
-	closing   bool
-	resigns   bool // see autopilot.Report
-	view      view
-	viewAt    time.Time
-	newUntil  time.Time // see holdsRolloutBack
-	lookedUp  bool      // the first look-up is over
-	listed    []string  // by the last look-up
-	conflict  string    // the text of autopilot.TwoClusters
-	obstacle  string    // to a founding
-	unreached string    // the last address that did not answer, and why
+	seat        *seat              // nil in a client
+	policy      client.RetryPolicy // for the client of each seat
+	closing     bool
+	resigns     bool // see autopilot.Report
+	view        view
+	viewAt      time.Time
+	newUntil    time.Time // see holdsRolloutBack
+	uniqueSince time.Time // when unique was closed
+	lookedUp    bool      // the first look-up is over
+	listed      []string  // by the last look-up
+	conflict    string    // the text of autopilot.TwoClusters
+	obstacle    string    // to a founding
+	unreached   string    // the last address that did not answer, and why
 }
 
 func (in *Instance) currentState() knowledge {
@@ -142,7 +148,7 @@ func Open(cfg Config) (*Instance, error) {
 	in := &Instance{
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, reportTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), inits: make(chan initCall), ready: make(chan struct{}), done: make(chan struct{}),
-		polls: map[string]poll{}, started: time.Now(),
+		polls: map[string]poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
 	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}
@@ -170,10 +176,16 @@ func (in *Instance) open() error {
 	if in.tunnels, err = openTunnels(in); err != nil {
 		return err
 	}
-	if seated {
+	if in.hadSeat = seated; seated {
+		lastAddress := in.stored.Address
+		in.update(func(k *knowledge) { k.KnowsCluster = true })
+		in.life.Go("look for an original", func() { in.lookForOriginal(lastAddress) })
 		if err := in.resumeSeat(); err != nil {
 			return err
 		}
+	} else {
+		in.update(func(k *knowledge) { k.uniqueSince = time.Now() })
+		close(in.unique)
 	}
 	if err := in.flush(); err != nil {
 		return err
@@ -210,7 +222,7 @@ func (in *Instance) turn() error {
 	in.watchForSecondCluster()
 	in.lead()
 	k := in.currentState()
-	if err := in.flush(); err != nil { // a cluster is on disk before it is used
+	if err := cmp.Or(in.flush(), k.refuseCopy()); err != nil { // a cluster is on disk before it is used
 		return err
 	}
 	in.choosePolls(&k)

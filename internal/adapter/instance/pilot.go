@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -36,7 +37,7 @@ type sighting struct{ first, live time.Time }
 // lead publishes a view and begins the next step, if this instance is the leader.
 func (in *Instance) lead() {
 	k := in.currentState()
-	if k.seat == nil || !k.seat.node.IsLeader() {
+	if k.seat == nil || !k.seat.node.IsLeader() || !chans.IsClosed(in.unique) {
 		return
 	}
 	idle := in.pilot == nil || in.pilot.collect() // first, so that the roster has the last step

@@ -23,6 +23,7 @@ const messagePrefix = `{"instance":`
 type message struct {
 	From        *autopilot.Report `json:"instance"` // nil from raftlock init; it must come first
 	ClusterName string            `json:"cluster_name"`
+	Process     autopilot.Process `json:"process,omitzero"`
 
 	// Tunnel asks to carry gRPC on the rest of the stream.
 	Tunnel bool         `json:"tunnel,omitempty"`
@@ -101,7 +102,7 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 
 func (in *Instance) message() *message {
 	k := in.currentState()
-	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Ready: chans.IsClosed(in.ready)}
+	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Process: in.process(&k), Ready: chans.IsClosed(in.ready)}
 	if in.hasLeader(&k) {
 		m.Leader, m.Roster = k.view.Leader, k.view.Index
 	}

@@ -22,7 +22,7 @@ type seat struct {
 
 // serves reports whether calls can go to the node. s may be nil.
 func (s *seat) serves() bool {
-	return s != nil && chans.IsClosed(s.node.Ready()) && s.node.Err() == nil
+	return s != nil && chans.IsClosed(s.in.unique) && chans.IsClosed(s.node.Ready()) && s.node.Err() == nil
 }
 
 // openSeat starts a node on what the disk holds. An empty one asks others for its admission.
@@ -48,7 +48,6 @@ func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) 
 }
 
 func (in *Instance) resumeSeat() error {
-	in.update(func(k *knowledge) { k.KnowsCluster = true })
 	err := in.openSeat(nil, true)
 	if errors.Is(err, raftlock.ErrRemoved) {
 		return in.erase()

@@ -34,6 +34,11 @@ type state struct {
 	Pause        time.Duration `json:"pause_ns,omitempty"` // of the cluster's founding
 	// Discard: the member's storage is half made or half erased, and must not be started.
 	Discard bool `json:"discard,omitempty"`
+
+	// Address is where other instances reach this one.
+	Address string `json:"address,omitempty"`
+	// CopyOf is where another process has answered with this directory's ID.
+	CopyOf string `json:"copy_of,omitempty"`
 }
 
 // load reads the disk, and reports whether it has a member.
@@ -48,12 +53,15 @@ func (in *Instance) load() (seated bool, err error) {
 		}
 	}
 	s, member := in.stored, ""
+	if err := s.refuseCopy(); err != nil {
+		return false, err
+	}
 	if !s.Discard {
 		if member, err = in.cfg.Disk.Member(); err != nil {
 			return false, err
 		}
 	}
-	s.ID = cmp.Or(s.ID, bootstrap.RandomID())
+	s.ID, s.Address = cmp.Or(s.ID, bootstrap.RandomID()), in.cfg.Address
 	s.Name = cmp.Or(in.cfg.Node.Name, member, s.Name, fmt.Sprintf("%.57s-%06x", in.cfg.Host, s.ID&0xffffff))
 	in.mu.state, in.cfg.Node.Name = s, s.Name
 	return member != "", nil

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -51,8 +52,8 @@ func (t *nodeTransport) Serve(accept func(raftlock.PeerStream)) error {
 }
 
 func (t *nodeTransport) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
-	if t.ctx.Err() != nil {
-		return nil, net.ErrClosed
+	if !t.awaitUnique(ctx) {
+		return nil, cmp.Or(ctx.Err(), net.ErrClosed)
 	}
 	s, err := t.in.cfg.Transport.Dial(ctx, addr)
 	if err != nil {
@@ -61,8 +62,19 @@ func (t *nodeTransport) Dial(ctx context.Context, addr string) (raftlock.PeerStr
 	return bind(t.ctx, s), nil
 }
 
+// awaitUnique keeps the node from its peers while it may be a copy. It returns false if the node or ctx has ended.
+func (t *nodeTransport) awaitUnique(ctx context.Context) bool {
+	select {
+	case <-t.in.unique:
+	case <-t.ctx.Done():
+	case <-ctx.Done():
+	}
+	return t.ctx.Err() == nil && ctx.Err() == nil
+}
+
 // handOver gives the node a stream whose first frame was read already.
 func (t *nodeTransport) handOver(s raftlock.PeerStream, first []byte) {
+	t.awaitUnique(t.ctx)
 	t.mu.Lock()
 	if t.ctx.Err() != nil {
 		t.mu.Unlock()

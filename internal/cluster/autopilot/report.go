@@ -32,7 +32,7 @@ type Report struct {
 	// Ephemeral: its disk goes with it. Resigns: it closes, and gives its seat up also without a successor.
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	Resigns   bool `json:"resigns,omitempty"`
-	// Blocked: it cannot take a seat now, or run the one that it has.
+	// Blocked: it cannot take a seat now.
 	Blocked bool `json:"blocked,omitempty"`
 }
 

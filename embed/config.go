@@ -213,6 +213,7 @@ type Config struct {
 	Ephemeral bool
 
 	keys *secret.Keyring // of Secret; nil without one
+	late *lateHost       // nil if AdvertisePeer is sure
 }
 
 // ParseCluster reads a list of members for Config.InitialCluster, as a flag or an environment

@@ -53,7 +53,7 @@ func openJoined(a *assembly) (core, error) {
 	in, err := instance.Open(instance.Config{
 		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Ephemeral: cfg.Ephemeral, Audit: cfg.Audit,
 		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
-		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance,
+		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance, Relocate: cfg.relocator(),
 		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },
 	})
 	if err != nil {
@@ -87,7 +87,7 @@ func listenJoining(cfg *Config, bind listenFunc) (err error) {
 		}
 	}
 	if cfg.AdvertisePeer == "" {
-		if cfg.AdvertisePeer, err = ownAddress(cfg); err != nil {
+		if err := cfg.findOwnAddress(); err != nil {
 			return fmt.Errorf("config: AdvertisePeer: is required: %w", err)
 		}
 	}
@@ -116,16 +116,6 @@ func listenByJoin(cfg *Config, bind listenFunc) (l net.Listener, err error) {
 		}
 	}
 	return nil, fmt.Errorf("no address in Join is free: add one for this instance: %w", err)
-}
-
-func ownAddress(cfg *Config) (string, error) {
-	host, port, err := net.SplitHostPort(cfg.PeerListener.Addr().String())
-	if err == nil && isWildcard(host) {
-		ctx, cancel := context.WithTimeout(context.Background(), readyLimit)
-		defer cancel()
-		host, err = locate.OwnHost(ctx, cfg.Join)
-	}
-	return net.JoinHostPort(host, port), err
 }
 
 func hostName() string {

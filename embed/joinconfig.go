@@ -98,7 +98,7 @@ func (c *Config) setJoinTLS() {
 	host, _, _ := net.SplitHostPort(c.Join[0])
 	switch {
 	case c.keys != nil:
-		c.ClientTLS = c.keys.TLS(c.hosts()...)
+		c.ClientTLS = c.keys.TLSFor(c.currentHosts())
 	case c.hasPeerTLS() && len(c.Join) == 1 && locate.IsName(host): // no certificate knows the next instance's address
 		c.PeerTLS = cmp.Or(c.PeerTLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 		c.PeerTLS.ServerName = cmp.Or(c.PeerTLS.ServerName, host)
@@ -130,7 +130,7 @@ func (c *Config) checkOwnCertificate(own *certificates) error {
 	}
 	host, _, _ := net.SplitHostPort(c.AdvertisePeer)
 	switch err := t.Certificates[0].Leaf.VerifyHostname(cmp.Or(t.ServerName, host)); {
-	case err == nil:
+	case err == nil, t.ServerName == "" && c.late != nil: // the address may still change
 		return nil
 	case t.ServerName != "":
 		return fmt.Errorf("config: PeerTLS: the certificates of all instances must name %q: %w", t.ServerName, err)

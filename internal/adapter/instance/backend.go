@@ -40,7 +40,10 @@ func (in *Instance) ClusterID() string {
 func (in *Instance) Leader() (name, clientAddress string) {
 	switch k := in.currentState(); {
 	case k.seat.serves():
-		return k.seat.node.Leader()
+		if name, clientAddress = k.seat.node.Leader(); name == k.view.LeaderName && in.hasLeader(&k) {
+			clientAddress = k.view.LeaderClients // a node knows only the address that its peer has started with
+		}
+		return name, clientAddress
 	case in.hasLeader(&k) && k.view.LeaderName != k.Name:
 		return k.view.LeaderName, k.view.LeaderClients
 	}

@@ -15,7 +15,7 @@ func (in *Instance) listedAnswers(own *autopilot.Report) (answers []autopilot.An
 	for _, addr := range in.mu.listed {
 		switch a := in.mu.answers[addr]; {
 		case a.pending:
-			complete = complete && (addr == in.cfg.Address || time.Since(a.at) >= in.reportTimeout/2)
+			complete = complete && (addr == in.mu.Address || time.Since(a.at) >= in.reportTimeout/2)
 		case time.Since(a.at) < 3*in.reportTimeout:
 			answers = append(answers, a.Answer)
 		}
@@ -36,7 +36,7 @@ func (in *Instance) mayFollow(leader *autopilot.Report) bool {
 func (in *Instance) watchForSecondCluster() {
 	var err error
 	in.update(func(k *knowledge) {
-		answers, _ := in.listedAnswers(&autopilot.Report{Address: in.cfg.Address, Cluster: k.Cluster})
+		answers, _ := in.listedAnswers(&autopilot.Report{Address: k.Address, Cluster: k.Cluster})
 		if err, k.conflict = autopilot.TwoClusters(answers), ""; err != nil {
 			k.conflict = err.Error()
 		}

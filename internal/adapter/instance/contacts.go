@@ -74,7 +74,7 @@ func (in *Instance) contacts() []contact {
 func (in *Instance) addressOf(name string) string {
 	k := in.currentState()
 	if name == k.Name {
-		return in.cfg.Address
+		return k.Address
 	}
 	place, _ := k.view.seat(name)
 	if place.Address == "" || !in.hasLeader(&k) {

@@ -9,7 +9,7 @@ import (
 // enableDirectCalls lets the host's client call the tunnel's service without gRPC while this instance leads.
 func (in *Instance) enableDirectCalls(locks client.Client, service *lockservice.Service) {
 	locks.(interface{ SetLocal(grpcclient.Local) }).SetLocal(grpcclient.Local{
-		Address: in.cfg.Address, DefaultTTL: in.cfg.Node.Limits.DefaultTTL, Call: service.Direct(),
+		Address: in.address(), DefaultTTL: in.cfg.Node.Limits.DefaultTTL, Call: service.Direct(),
 		IsLeader: func() bool {
 			node := in.Node()
 			return node != nil && node.IsLeader()

@@ -122,7 +122,7 @@ func (in *Instance) found(req InitRequest) error {
 		return err
 	}
 	cluster := bootstrap.RandomID()
-	founder := logstate.Founder{Name: in.Name(), Address: in.cfg.Address, ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
+	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
 	err = logstate.Found(in.life.Ctx, disk, founder, logstate.Options{Now: time.Now(), Pause: &req.Pause, TokenAbove: req.TokenAbove})
 	if err := errors.Join(err, disk.Close()); err != nil {
 		return fmt.Errorf("found a cluster: %w", err)

@@ -52,6 +52,9 @@ type Config struct {
 	// Resolve returns the addresses behind Join. With an error, some are missing.
 	// It may be called concurrently.
 	Resolve func(context.Context) ([]string, error)
+	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
+	// behind Join, and to the instances that were heard. It may be called concurrently.
+	Relocate func(ctx context.Context, listed, heard []string) (peer, client string)
 }
 
 func (c *Config) setDefaults() {
@@ -88,6 +91,7 @@ type Instance struct {
 	stored           state
 	polls            map[string]poll // by address
 	pilot            *pilot          // of the last term that it has led
+	directAt         string          // the own address, as the host's client knows it
 	surveyed, warnAt time.Time
 	knewCluster      bool // KnowsCluster, when the present wait began
 
@@ -104,19 +108,20 @@ type Instance struct {
 // knowledge can be copied: what it points to is replaced, and not changed.
 type knowledge struct {
 	state
-	seat        *seat              // nil in a client
-	policy      client.RetryPolicy // for the client of each seat
-	closing     bool
-	resigns     bool // see autopilot.Report
-	view        view
-	viewAt      time.Time
-	newUntil    time.Time // see holdsRolloutBack
-	uniqueSince time.Time // when unique was closed
-	lookedUp    bool      // the first look-up is over
-	listed      []string  // by the last look-up
-	conflict    string    // the text of autopilot.TwoClusters
-	obstacle    string    // to a founding
-	unreached   string    // the last address that did not answer, and why
+	seat          *seat              // nil in a client
+	policy        client.RetryPolicy // for the client of each seat
+	closing       bool
+	resigns       bool // see autopilot.Report
+	view          view
+	viewAt        time.Time
+	newUntil      time.Time // see holdsRolloutBack
+	uniqueSince   time.Time // when unique was closed
+	clientAddress string
+	lookedUp      bool     // the first look-up is over
+	listed        []string // by the last look-up
+	conflict      string   // the text of autopilot.TwoClusters
+	obstacle      string   // to a founding
+	unreached     string   // the last address that did not answer, and why
 }
 
 func (in *Instance) currentState() knowledge {
@@ -225,6 +230,10 @@ func (in *Instance) turn() error {
 	if err := cmp.Or(in.flush(), k.refuseCopy()); err != nil { // a cluster is on disk before it is used
 		return err
 	}
+	if k.Address != in.directAt {
+		in.directAt = k.Address
+		in.enableDirectCalls(in.tunnels.locks, in.tunnels.service)
+	}
 	in.choosePolls(&k)
 	in.tunnels.follow(&k)
 	if err := in.followRoster(&k); err != nil {
@@ -253,6 +262,8 @@ func (in *Instance) noteNews() {
 
 // Name is the configured name, or the one that the instance has chosen.
 func (in *Instance) Name() string { return in.cfg.Node.Name }
+
+func (in *Instance) address() string { return in.currentState().Address }
 
 // Client is the host's client. All callers share it, and its Close does nothing.
 func (in *Instance) Client() client.Client {

@@ -55,7 +55,7 @@ func (in *Instance) lead() {
 	}
 	p, state := in.pilot, in.observe(&k, seen)
 	v := view{
-		Index: seen.Roster.Index, Term: seen.Term, Leader: in.cfg.Address, LeaderName: k.Name, LeaderClients: in.cfg.Node.ClientAddress,
+		Index: seen.Roster.Index, Term: seen.Term, Leader: k.Address, LeaderName: k.Name, LeaderClients: k.clientAddress,
 		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause, Protocol: autopilot.OldestProtocol(state.Instances),
 		Missing: seen.Missing, Conflict: k.conflict,
 	}
@@ -103,9 +103,9 @@ func (in *Instance) observe(k *knowledge, seen replica.Contacts) *autopilot.Stat
 			Name: m.Name, Address: m.Address, Node: m.Node, Voter: m.Voter, Live: seen.Heard[m.Node], Silent: now.Sub(s.live), Age: now.Sub(s.first),
 		}
 		if holder := state.Holder(place); holder != nil {
-			place.Address, holder.Voter = holder.Address, m.Voter
+			place.Address, place.ClientAddress, holder.Voter = holder.Address, holder.ClientAddress, m.Voter
 		} else if old, ok := k.view.seat(m.Name); ok && (old.Node == m.Node || old.Node == 0) {
-			place.Address = old.Address
+			place.Address, place.ClientAddress = old.Address, old.ClientAddress
 		}
 		state.Seats = append(state.Seats, place)
 	}

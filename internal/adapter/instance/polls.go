@@ -11,10 +11,23 @@ import (
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 )
 
+// resolve returns the addresses behind Join. They may show that this instance has a better address.
 func (in *Instance) resolve(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
 	defer cancel()
-	return in.cfg.Resolve(ctx)
+	listed, err := in.cfg.Resolve(ctx)
+	if in.cfg.Relocate == nil {
+		return listed, err
+	}
+	var heard []string
+	for _, c := range in.contacts() {
+		heard = append(heard, c.Address)
+	}
+	if peer, client := in.cfg.Relocate(ctx, listed, heard); peer != in.address() {
+		in.log.Info("this instance has found its address", "peer_address", peer)
+		in.update(func(k *knowledge) { k.Address, k.clientAddress = peer, client })
+	}
+	return listed, err
 }
 
 // lookUp follows the addresses behind Join while there is no leader. The leader follows them, too:
@@ -110,7 +123,7 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 		}
 	}
 	delete(urgent, "")
-	delete(urgent, in.cfg.Address)
+	delete(urgent, k.Address)
 	return urgent
 }
 

@@ -88,9 +88,9 @@ func (v *view) holdsBack(r *autopilot.Report) bool {
 
 func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
-		ID: k.ID, Name: k.Name, Address: in.cfg.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
+		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
-		Blocked: k.Cluster == 0 && k.conflict != "",
+		ClientAddress: k.clientAddress, Blocked: k.Cluster == 0 && k.conflict != "",
 	}
 	if k.seat != nil {
 		place, _ := k.view.seat(k.Name)
@@ -194,7 +194,7 @@ func (in *Instance) admit(s raftlock.PeerStream, frame []byte) (_ *message, err 
 	case len(frame) > maxQuestion || json.Unmarshal(frame, question) != nil || question.From == nil && question.Tunnel:
 		err = errors.New("the message is malformed")
 	case question.From == nil:
-		err = speaksFor(s, in.Name(), in.cfg.Address)
+		err = speaksFor(s, in.Name(), in.address())
 	default:
 		question.View = nil // only an instance that was dialled is believed
 		err = in.hear(s, question)

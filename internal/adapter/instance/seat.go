@@ -29,7 +29,8 @@ func (s *seat) serves() bool {
 func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {
 	s, cfg := &seat{nodeTransport: newNodeTransport(in), resumed: resumed}, in.cfg.Node
 	cfg.Transport, cfg.Warnings, cfg.Readmit = s.nodeTransport, in.warnings, false // the pilot readmits
-	cfg.InitialCluster = map[string]string{cfg.Name: in.cfg.Address}
+	cfg.ClientAddress = in.currentState().clientAddress
+	cfg.InitialCluster = map[string]string{cfg.Name: in.address()}
 	for _, other := range others {
 		if other.Voter && other.Address != "" {
 			cfg.InitialCluster[other.Name] = other.Address
@@ -59,7 +60,7 @@ func (in *Instance) resumeSeat() error {
 func (in *Instance) followRoster(k *knowledge) error {
 	place, listed := k.view.seat(in.Name())
 	if k.seat == nil {
-		if listed && place.Node == 0 && place.Address == in.cfg.Address && in.hasLeader(k) && !k.closing {
+		if listed && place.Node == 0 && place.Address == in.address() && in.hasLeader(k) && !k.closing {
 			return in.takeSeat(&k.view)
 		}
 		return nil

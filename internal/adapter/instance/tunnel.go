@@ -27,7 +27,7 @@ type tunnels struct {
 }
 
 func openTunnels(in *Instance) (_ *tunnels, err error) {
-	t := &tunnels{own: address(in.cfg.Address), conns: make(chan net.Conn)}
+	t := &tunnels{own: address(in.address()), conns: make(chan net.Conn)}
 	if t.locks, err = in.dialThroughTunnels(); err != nil {
 		return nil, err
 	}
@@ -45,13 +45,12 @@ func openTunnels(in *Instance) (_ *tunnels, err error) {
 	})
 	t.server = lockservice.NewServer(t.service, nil)
 	t.service.RegisterStream(t.server)
-	in.enableDirectCalls(t.locks, t.service)
 	in.life.Go("serve instances", func() { _ = t.server.Serve(t) }) // only close ends it
 	return t, nil
 }
 
 func (in *Instance) dialTunnel(ctx context.Context, addr string) (net.Conn, error) {
-	if addr == in.cfg.Address {
+	if addr == in.address() {
 		return in.tunnels.dialOwn(ctx)
 	}
 	question := in.message()
@@ -60,7 +59,7 @@ func (in *Instance) dialTunnel(ctx context.Context, addr string) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	return &tunnel{PeerStream: s, local: address(in.cfg.Address), remote: address(addr), closed: func() {}}, nil
+	return &tunnel{PeerStream: s, local: address(in.address()), remote: address(addr), closed: func() {}}, nil
 }
 
 // dialOwn connects in memory, so that a call on the leader makes no network hop.
@@ -85,7 +84,7 @@ func (t *tunnels) follow(k *knowledge) {
 		}
 	}
 	if len(addrs) == 0 || k.seat != nil {
-		addrs = append(addrs, string(t.own))
+		addrs = append(addrs, k.Address)
 	}
 	t.locks.(interface{ SetEndpoints([]string) }).SetEndpoints(addrs)
 }

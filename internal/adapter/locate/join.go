@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 
@@ -37,26 +36,39 @@ func IsName(host string) bool {
 	return err != nil && !parse.IsLoopback(host)
 }
 
-// OwnHost returns the IP address at which other instances probably reach this machine: that of
-// its route to them. If DNS lists none yet, the machine must have only one.
-func OwnHost(ctx context.Context, join []string) (string, error) {
+// OwnHost returns the IP address at which other instances reach this machine: that of its route to
+// them. While DNS lists no other machine, the result is not sure, and BetterHost must correct it.
+func OwnHost(ctx context.Context, join []string) (host string, sure bool) {
 	addrs, _ := Resolve(ctx, join) // the first instance may not be listed yet
-	if host := routedHost(addrs, func(addr string) string { return sourceHost(ctx, addr) }); host != "" {
-		return host, nil
+	if host = routedHost("", addrs, func(addr string) string { return sourceHost(ctx, addr) }); host != "" {
+		return host, !parse.IsLoopback(host)
 	}
-	own, err := net.InterfaceAddrs()
-	if err != nil {
-		return "", err
+	own, _ := net.InterfaceAddrs() // a lone instance needs none
+	return cmp.Or(onlyHost(own), "127.0.0.1"), false
+}
+
+// BetterHost returns this machine's address on the route to the first group that has another
+// machine. It keeps the present one if that is as good.
+func BetterHost(ctx context.Context, present string, groups ...[]string) string {
+	for _, addrs := range groups {
+		host := routedHost(present, addrs, func(addr string) string { return sourceHost(ctx, addr) })
+		if host != "" && !parse.IsLoopback(host) && ctx.Err() == nil {
+			return host
+		}
 	}
-	return onlyHost(own)
+	return present
 }
 
 // routedHost returns a loopback address only if no route leaves this machine. Many systems
 // resolve their own name to one.
-func routedHost(addrs []string, source func(addr string) string) (host string) {
+func routedHost(preferred string, addrs []string, source func(addr string) string) (host string) {
 	for _, addr := range addrs {
-		if host == "" || parse.IsLoopback(host) {
-			host = cmp.Or(source(addr), host)
+		switch own := source(addr); {
+		case own == "":
+		case !parse.IsLoopback(own) && (own == preferred || preferred == ""):
+			return own
+		case host == "" || parse.IsLoopback(host):
+			host = own
 		}
 	}
 	return host
@@ -73,8 +85,8 @@ func sourceHost(ctx context.Context, addr string) string {
 	return host
 }
 
-// onlyHost prefers IPv4.
-func onlyHost(own []net.Addr) (string, error) {
+// onlyHost prefers IPv4. It returns "" unless there is exactly one.
+func onlyHost(own []net.Addr) string {
 	var v4, all []string
 	for _, addr := range own {
 		if n, ok := addr.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
@@ -85,9 +97,9 @@ func onlyHost(own []net.Addr) (string, error) {
 	}
 	switch {
 	case len(v4) == 1:
-		return v4[0], nil
+		return v4[0]
 	case len(all) == 1:
-		return all[0], nil
+		return all[0]
 	}
-	return "", fmt.Errorf("no address is listed behind Join yet, and this machine has %v", all)
+	return ""
 }

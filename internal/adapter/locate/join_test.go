@@ -9,8 +9,8 @@ import (
 )
 
 func TestOwnHostIsThatOfTheRoute(t *testing.T) {
-	if host, err := OwnHost(t.Context(), []string{testport.Reserve(t)}); host != "127.0.0.1" {
-		t.Errorf("%q, %v", host, err)
+	if host, sure := OwnHost(t.Context(), []string{testport.Reserve(t)}); host != "127.0.0.1" || sure {
+		t.Errorf("%q, %v", host, sure)
 	}
 }
 
@@ -22,18 +22,18 @@ func TestOwnHostIsNotGuessedAmongSeveral(t *testing.T) {
 		for ip := range strings.FieldsSeq(ips) {
 			own = append(own, &net.IPNet{IP: net.ParseIP(ip)})
 		}
-		if got, err := onlyHost(own); got != want || (err == nil) != (want != "") {
-			t.Errorf("%s: %q, %v", ips, got, err)
+		if got := onlyHost(own); got != want {
+			t.Errorf("%s: %q", ips, got)
 		}
 	}
 }
 
 func TestOwnHostPrefersARouteToAnotherMachine(t *testing.T) {
-	routes := map[string]string{"self": "127.0.0.1", "other": "192.0.2.1"}
+	routes := map[string]string{"self": "127.0.0.1", "other": "192.0.2.1", "v6": "2001:db8::1"}
 	for addrs, want := range map[string]string{
-		"self unrouted other": "192.0.2.1", "other self": "192.0.2.1", "self unrouted": "127.0.0.1", "unrouted": "",
+		"self unrouted other": "192.0.2.1", "other self": "192.0.2.1", "self unrouted": "127.0.0.1", "unrouted": "", "other v6": "2001:db8::1",
 	} {
-		if got := routedHost(strings.Fields(addrs), func(addr string) string { return routes[addr] }); got != want {
+		if got := routedHost("2001:db8::1", strings.Fields(addrs), func(addr string) string { return routes[addr] }); got != want {
 			t.Errorf("%s: got %q, want %q", addrs, got, want)
 		}
 	}

@@ -31,12 +31,15 @@ const (
 
 // TLS returns an instance's configuration to listen and to dial. Its certificate renews itself,
 // and also names hosts, for clients that check those.
-func (k *Keyring) TLS(hosts ...string) *tls.Config {
+func (k *Keyring) TLS(hosts ...string) *tls.Config { return k.TLSFor(func() []string { return hosts }) }
+
+// TLSFor is TLS for hosts that may change.
+func (k *Keyring) TLSFor(hosts func() []string) *tls.Config {
 	pool := x509.NewCertPool()
 	for _, ca := range k.authorities {
 		pool.AddCert(ca.cert)
 	}
-	own := &renewing{ca: k.authorities[0], hosts: append([]string{InstanceName}, hosts...)}
+	own := &renewing{ca: k.authorities[0], hosts: hosts}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ServerName: InstanceName, SessionTicketsDisabled: true,
 		RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
@@ -130,10 +133,11 @@ func (ca authority) issue(name string, expires time.Time, hosts []string) (*tls.
 // renewing is an instance's certificate.
 type renewing struct {
 	ca    authority
-	hosts []string
+	hosts func() []string
 
 	mu     sync.Mutex
 	pair   *tls.Certificate
+	named  []string // by pair
 	issued time.Time
 }
 
@@ -141,9 +145,9 @@ func (r *renewing) get() (_ *tls.Certificate, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now().Round(0) // certificates follow the wall clock, also if it is set back
-	if r.pair == nil || now.Sub(r.issued).Abs() >= renewAfter {
-		r.issued = now
-		r.pair, err = r.ca.issue(InstanceName, now.Add(renewAfter+clockSkew), r.hosts)
+	if hosts := r.hosts(); r.pair == nil || !slices.Equal(hosts, r.named) || now.Sub(r.issued).Abs() >= renewAfter {
+		r.issued, r.named = now, hosts
+		r.pair, err = r.ca.issue(InstanceName, now.Add(renewAfter+clockSkew), append([]string{InstanceName}, hosts...))
 	}
 	return r.pair, err
 }

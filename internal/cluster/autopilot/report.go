@@ -28,7 +28,8 @@ type Report struct {
 	AutoPause time.Duration `json:"auto_pause_ns,omitempty"`
 
 	// Protocol is that of its build. Version 1 sends none.
-	Protocol int `json:"protocol,omitempty"`
+	Protocol      int    `json:"protocol,omitempty"`
+	ClientAddress string `json:"client_address,omitempty"`
 	// Ephemeral: its disk goes with it. Resigns: it closes, and gives its seat up also without a successor.
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	Resigns   bool `json:"resigns,omitempty"`

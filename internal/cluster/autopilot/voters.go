@@ -30,6 +30,8 @@ type Seat struct {
 	Address string `json:"address"`
 	Node    uint64 `json:"node,string"` // 0 while it is vacant
 	Voter   bool   `json:"voter"`
+	// ClientAddress is "" if it serves no clients, or has not told where.
+	ClientAddress string `json:"client_address,omitempty"`
 
 	Live   bool          `json:"-"` // raft hears it
 	Silent time.Duration `json:"-"` // since it was last live, or first seen by this leader

@@ -195,6 +195,19 @@ func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 	return d.running[0].operator().Init(ctx, instance.InitRequest{Pause: pause, Expect: instances})
 }
 
+// Recover does what `raftlock recover --live --pause` does at an instance, with these as `--gone`.
+// empty is `--empty`. It may be called from any goroutine.
+func (i *Instance) Recover(ctx context.Context, pause time.Duration, empty bool, gone ...*Instance) error {
+	req := instance.RecoverRequest{Pause: pause, Empty: empty}
+	for _, g := range gone {
+		req.Gone = append(req.Gone, g.Name(), g.transport.Addr())
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	_, err := i.operator().Recover(ctx, req)
+	return err
+}
+
 // operator is a command on the instance's machine.
 func (i *Instance) operator() instance.Operator {
 	return instance.Operator{Transport: i.transport, Addresses: []string{i.transport.Addr()}}

@@ -34,3 +34,12 @@ func operate(cmd *cobra.Command, f *connect.Flags, run func(context.Context, ins
 	}
 	return err
 }
+
+// registerOperator adds the flags of operate to a command that may have to move a whole lock table.
+func registerOperator(cmd *cobra.Command, f *connect.Flags) {
+	f.Register(cmd)
+	f.RegisterTimeout(cmd)
+	timeout := cmd.Flags().Lookup("timeout")
+	_ = timeout.Value.Set("2m") // it is a duration
+	timeout.DefValue = timeout.Value.String()
+}

@@ -42,20 +42,32 @@ func (r *recovering) complete(cmd *cobra.Command) error {
 }
 
 func recoverCommand() *cobra.Command {
-	r := &recovering{}
+	r, live := &recovering{}, &liveRecovery{}
 	cmd := &cobra.Command{
-		Use:   "recover --data-dir DIR",
-		Short: "Make a new cluster from one member, after most disks are lost",
-		Long: `Makes a new cluster from the data directory of one member. Stop ALL members first,
-and run it on ONE of them. Then start all as usual, the others with empty directories.
+		Use:   "recover (--live --pause DURATION | --data-dir DIR)",
+		Short: "Make a cluster serve again, after most voters are lost",
+		Long: `With --live, it recovers running instances that use --join. The instance with the best
+log goes on, and nothing has to restart. It needs the rights of raftlock init. Each
+voter, and each address behind --join, must answer or be named in --gone. Make sure
+that those are off: if most old voters still run, two clusters grant the same locks.
+
+Otherwise it makes a new cluster from the data directory of one member. Stop ALL members
+first, and run it on ONE of them. Then start all, the others with empty directories.
 
 Holders that this member knows keep their locks. It may not know all of them. So the
 new cluster grants nothing for --pause. docs/guides/disasters.md has the steps.
 
 If the command is interrupted, run it again.`,
-		Example: "  raftlock recover --data-dir /var/lib/raftlock --dry-run\n  raftlock recover --data-dir /var/lib/raftlock --pause 30s",
-		Args:    flags.Exactly(),
+		Example: "  raftlock recover --live --endpoints billing-peers:7101 --secret-file lock.secret --pause 30s --dry-run\n" +
+			"  raftlock recover --data-dir /var/lib/raftlock --dry-run\n  raftlock recover --data-dir /var/lib/raftlock --pause 30s",
+		Args: flags.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if live.on {
+				return live.run(cmd, r)
+			}
+			if len(live.gone) > 0 || live.empty {
+				return exit.Misuse("--gone and --empty need --live")
+			}
 			if err := r.complete(cmd); err != nil {
 				return err
 			}
@@ -67,6 +79,7 @@ If the command is interrupted, run it again.`,
 		},
 	}
 	r.register(cmd, "data `directory` of the member that is left")
+	live.register(cmd)
 	return cmd
 }
 

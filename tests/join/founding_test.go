@@ -46,7 +46,6 @@ func TestAutoInitNeedsThreeAndAllAnswers(t *testing.T) {
 	})
 }
 
-// It follows "Most voters are lost" in docs/guides/join.md.
 func TestLostMajorityNeedsAnOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 8 * time.Second
@@ -58,7 +57,7 @@ func TestLostMajorityNeedsAnOperator(t *testing.T) {
 		survivor := d.Instances()[0] // it was only a client
 		d.Kill(survivor)
 		d.Restart(survivor)
-		wantWaiting(t, start(d, 3)[0], "stop all instances")
+		wantWaiting(t, start(d, 3)[0], "recover --live")
 		if err := d.Init(0); !errors.Is(err, autopilot.ErrClusterExists) {
 			t.Errorf("init beside a survivor: %v", err)
 		}

@@ -42,6 +42,9 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 		return &autopilot.ForeignError{Cluster: from.Cluster, Text: fmt.Sprintf("%s belongs to cluster %016x, and %s to %016x", from.Name, from.Cluster, k.Name, k.Cluster)}
 	}
 	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
+	if k.Cluster == 0 {
+		k.HeardOf = cmp.Or(k.HeardOf, from.Cluster, from.HeardOf)
+	}
 	if from.ID == k.ID {
 		in.hearTwin(m)
 	}

@@ -1,8 +1,9 @@
 package instance
 
 import (
+	"github.com/raftlock/raftlock"
+
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -34,26 +35,14 @@ func (r InitRequest) Validate() error {
 	return nil
 }
 
-type initCall struct {
-	request InitRequest
-	verdict chan autopilot.Verdict
-}
-
 // serveInit founds a cluster. With relay, it may ask the founder to.
 func (in *Instance) serveInit(req InitRequest, relay bool) error {
 	if err := req.Validate(); err != nil {
 		return err
 	}
-	call := initCall{req, make(chan autopilot.Verdict, 1)}
-	select {
-	case in.inits <- call:
-	case <-in.life.Ctx.Done():
-	}
-	var verdict autopilot.Verdict
-	select {
-	case verdict = <-call.verdict:
-	case <-in.life.Ctx.Done():
-		return context.Cause(in.life.Ctx)
+	verdict, err := inTurn(in, func() (autopilot.Verdict, error) { return in.tryFounding(&req) })
+	if err != nil {
+		return err
 	}
 	switch {
 	case verdict.Obstacle != nil || verdict.Founder.ID == in.currentState().ID:
@@ -117,14 +106,10 @@ func (in *Instance) found(req InitRequest) error {
 	if err := errors.Join(in.erase(), in.setDiscard(true)); err != nil {
 		return err
 	}
-	disk, err := in.cfg.Disk.Open()
-	if err != nil {
-		return err
-	}
 	cluster := bootstrap.RandomID()
 	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
-	err = logstate.Found(in.life.Ctx, disk, founder, logstate.Options{Now: time.Now(), Pause: &req.Pause, TokenAbove: req.TokenAbove})
-	if err := errors.Join(err, disk.Close()); err != nil {
+	options := logstate.Options{Now: time.Now(), Pause: &req.Pause, TokenAbove: req.TokenAbove}
+	if err := in.withStorage(func(disk raftlock.Storage) error { return logstate.Found(in.life.Ctx, disk, founder, options) }); err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
 	in.update(func(k *knowledge) {

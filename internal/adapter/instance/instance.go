@@ -79,7 +79,7 @@ type Instance struct {
 
 	tunnels     *tunnels
 	wake        chan struct{}
-	inits       chan initCall
+	tasks       chan func() error // see inTurn
 	ready, done chan struct{}
 	closeErr    error // set before done is closed
 
@@ -92,6 +92,8 @@ type Instance struct {
 	polls            map[string]poll // by address
 	pilot            *pilot          // of the last term that it has led
 	directAt         string          // the own address, as the host's client knows it
+	stoppedLog       autopilot.Log   // while a recovery has stopped the node
+	stoppedNode      uint64          // its id; 0 without a log
 	surveyed, warnAt time.Time
 	knewCluster      bool // KnowsCluster, when the present wait began
 
@@ -152,7 +154,7 @@ func Open(cfg Config) (*Instance, error) {
 	election := time.Duration(cfg.Node.ElectionTicks) * cfg.Node.TickInterval
 	in := &Instance{
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, reportTimeout: max(4*election, 2*time.Second),
-		wake: make(chan struct{}, 1), inits: make(chan initCall), ready: make(chan struct{}), done: make(chan struct{}),
+		wake: make(chan struct{}, 1), tasks: make(chan func() error), ready: make(chan struct{}), done: make(chan struct{}),
 		polls: map[string]poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
@@ -211,15 +213,34 @@ func (in *Instance) run() error {
 		select {
 		case <-ticker.C:
 		case <-in.wake:
-		case call := <-in.inits:
-			verdict, err := in.tryFounding(&call.request)
-			if err != nil {
+		case task := <-in.tasks:
+			if err := task(); err != nil {
 				return err
 			}
-			call.verdict <- verdict
 		case <-in.life.Ctx.Done():
 			return context.Cause(in.life.Ctx)
 		}
+	}
+}
+
+// inTurn runs a task on the goroutine of run. The task's error is one of the disk, and ends the instance.
+func inTurn[T any](in *Instance, task func() (T, error)) (none T, _ error) {
+	result := make(chan T, 1)
+	select {
+	case in.tasks <- func() error {
+		value, err := task()
+		if err == nil {
+			result <- value
+		}
+		return err
+	}:
+	case <-in.life.Ctx.Done():
+	}
+	select {
+	case value := <-result:
+		return value, nil
+	case <-in.life.Ctx.Done():
+		return none, context.Cause(in.life.Ctx)
 	}
 }
 
@@ -236,7 +257,11 @@ func (in *Instance) turn() error {
 	}
 	in.choosePolls(&k)
 	in.tunnels.follow(&k)
-	if err := in.followRoster(&k); err != nil {
+	follow := in.followRoster
+	if k.Recovery.Stopped {
+		follow = in.awaitRecovery
+	}
+	if err := follow(&k); err != nil {
 		return err
 	}
 	serves := in.hasLeader(&k) && !k.view.holdsBack(in.report(&k)) || k.seat.serves() && k.seat.resumed

@@ -122,6 +122,9 @@ func (in *Instance) talk(ctx context.Context, s raftlock.PeerStream, question *m
 	if question.Init != nil {
 		limit *= 10 // the founder asks all others, and writes
 	}
+	if question.Step != nil {
+		limit = question.Step.limit(limit)
+	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	answer, err := exchange(ctx, s, question)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 )
 
@@ -53,6 +54,28 @@ func (o Operator) Init(ctx context.Context, req InitRequest) error {
 		return ErrServes
 	}
 	return err
+}
+
+// Recover asks the instances in turn to lead a live recovery, and waits until the cluster has a
+// leader. It repeats an attempt that was interrupted, but not one that was refused.
+func (o Operator) Recover(ctx context.Context, req RecoverRequest) (plan RecoveryPlan, err error) {
+	err = o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
+		answer, err := exchange(ctx, s, &message{Recover: &req})
+		switch {
+		case err != nil:
+			return false, err
+		case answer.Plan == nil:
+			return true, fmt.Errorf("%q: %w", answer.From.Name, errOlderBuild)
+		case len(answer.Plan.Survivors) == 0:
+			return true, errors.New(input.Printable(answer.Plan.Refusal, 64<<10))
+		}
+		plan = *answer.Plan
+		return true, nil
+	})
+	if err != nil || req.DryRun {
+		return plan, err
+	}
+	return plan, o.awaitCluster(ctx, "the cluster is recovered, but this instance does not hear its leader yet")
 }
 
 // awaitCluster waits until an instance is ready, and hears a leader.

@@ -29,6 +29,12 @@ type message struct {
 	Tunnel bool         `json:"tunnel,omitempty"`
 	Init   *InitRequest `json:"init,omitempty"`
 
+	// Recover asks to lead a live recovery, and Plan answers that. Step is one of its steps, and Remains answers that.
+	Recover *RecoverRequest    `json:"recover,omitempty"`
+	Plan    *RecoveryPlan      `json:"plan,omitempty"`
+	Step    *recoveryStep      `json:"step,omitempty"`
+	Remains *autopilot.Remains `json:"remains,omitempty"`
+
 	Leader string `json:"leader,omitempty"`        // its address, as far as the sender knows
 	Roster uint64 `json:"roster,string,omitempty"` // the index in the view of that leader
 	View   *view  `json:"view,omitempty"`          // in a leader's answer
@@ -90,7 +96,7 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
 		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
-		ClientAddress: k.clientAddress, Blocked: k.Cluster == 0 && k.conflict != "",
+		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: k.Recovery.Stopped || k.Cluster == 0 && k.conflict != "",
 	}
 	if k.seat != nil {
 		place, _ := k.view.seat(k.Name)
@@ -210,6 +216,12 @@ func (in *Instance) answer(question *message) *message {
 		if err := in.serveInit(*question.Init, question.From == nil); err != nil {
 			return &message{Error: err.Error(), Final: errors.Is(err, autopilot.ErrClusterExists)}
 		}
+	}
+	if question.Recover != nil {
+		return in.serveRecover(*question.Recover)
+	}
+	if question.Step != nil {
+		return in.serveStep(*question.Step)
 	}
 	k, answer := in.currentState(), in.message()
 	if k.seat != nil && k.seat.node.IsLeader() && in.hasLeader(&k) && k.view.LeaderName == k.Name {

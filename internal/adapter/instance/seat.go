@@ -49,6 +49,9 @@ func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) 
 }
 
 func (in *Instance) resumeSeat() error {
+	if in.currentState().Recovery.Stopped {
+		return in.readStoppedLog()
+	}
 	err := in.openSeat(nil, true)
 	if errors.Is(err, raftlock.ErrRemoved) {
 		return in.erase()

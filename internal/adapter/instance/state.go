@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 )
 
@@ -39,6 +40,9 @@ type state struct {
 	Address string `json:"address,omitempty"`
 	// CopyOf is where another process has answered with this directory's ID.
 	CopyOf string `json:"copy_of,omitempty"`
+
+	HeardOf  uint64            `json:"heard_of,string,omitempty"`
+	Recovery autopilot.Attempt `json:"recovery,omitzero"`
 }
 
 // load reads the disk, and reports whether it has a member.

@@ -46,9 +46,10 @@ func (in *Instance) problem(k *knowledge) string {
 		return ""
 	case k.conflict != "":
 		return k.conflict
+	case k.Recovery.Stopped:
+		return "a recovery has begun: if it was interrupted, run `raftlock recover --live` again"
 	case k.KnowsCluster:
-		return "no leader answers" + because(k.unreached) + ": bring most voters back; if they are gone for good, stop all instances, " +
-			"empty their data directories, and found a new cluster as docs/guides/join.md says"
+		return "no leader answers" + because(k.unreached) + ": bring most voters back; if they are gone for good, run `raftlock recover --live`"
 	case in.cfg.InitPause > 0:
 		return "no cluster was found, and none can be founded yet" + because(k.obstacle)
 	}

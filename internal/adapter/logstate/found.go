@@ -39,6 +39,35 @@ func Found(ctx context.Context, disk storage.Storage, f Founder, o Options) erro
 	return s.WriteFirst(ctx, disk, storage.Identity{Name: f.Name, ClusterName: f.ClusterName}, nil)
 }
 
+// Continue recovers a storage for a cluster that chooses its voters. No place waits for the other members.
+func Continue(ctx context.Context, disk storage.Storage, f Founder, o Options) error {
+	old, id, err := Read(disk)
+	if err != nil {
+		return err
+	}
+	next, err := old.successorAlone(f, id.Members[id.Name], o)
+	if err != nil {
+		return err
+	}
+	return next.Install(ctx, disk)
+}
+
+// ContinueEmpty is Continue for an empty storage. Only the cluster's ID is kept.
+func ContinueEmpty(ctx context.Context, disk storage.Storage, f Founder, o Options) error {
+	node := bootstrap.RandomID()
+	next, err := Empty(f.Cluster).successorAlone(f, storage.MemberID{NodeID: node, Incarnation: node}, o)
+	if err != nil {
+		return err
+	}
+	return next.WriteFirst(ctx, disk, storage.Identity{Name: f.Name, ClusterName: f.ClusterName}, nil)
+}
+
+func (s *State) successorAlone(f Founder, self storage.MemberID, o Options) (*State, error) {
+	s.Header.Members.Members = []membership.Member{{Name: f.Name, Address: f.Address}}
+	next, _, err := s.Successor(f.Name, self, o)
+	return next, err
+}
+
 // WriteFirst makes an empty storage that of the state's only voter. id has only the two names.
 func (s *State) WriteFirst(ctx context.Context, disk storage.Storage, id storage.Identity, configured []string) error {
 	if _, err := disk.Load(); err != nil {

@@ -18,6 +18,9 @@ import (
 	"github.com/raftlock/raftlock/storage"
 )
 
+// ErrNeverServed is the error of Read for a storage without a log.
+var ErrNeverServed = errors.New("this member has never served, and knows no locks: use another member's directory")
+
 // State is all that is known of the old cluster.
 type State struct {
 	Header snapshot.Header // as of the last entry
@@ -41,7 +44,7 @@ func Read(disk storage.Storage) (*State, *storage.Identity, error) {
 			"if it has met another cluster by mistake, correct the addresses, and let it serve again first")
 	}
 	if found.Identity == nil || !found.Identity.Started || found.Snapshot.GetIndex() == 0 {
-		return nil, nil, errors.New("this member has never served, and knows no locks: use another member's directory")
+		return nil, nil, ErrNeverServed
 	}
 	s, err := firstState(disk, &found)
 	if err != nil {

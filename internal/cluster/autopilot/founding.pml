@@ -1,4 +1,4 @@
-/* A Spin model of Founding. TestLongFoundingModel runs it.
+/* A Spin model of Founding. TestLongModels runs it.
  *
  * Instances start and die at any time, and any question may get no answer. A look-up lists all
  * that run. A stale address never answers, so it only ends a round. A restart with the same disk

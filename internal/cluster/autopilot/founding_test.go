@@ -1,18 +1,14 @@
 package autopilot
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/testutil/released"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestFoundingNeedsEveryRule(t *testing.T) {
@@ -82,27 +78,5 @@ func TestObstacleNamesEachKindOfFailureOnce(t *testing.T) {
 	}).Obstacle
 	if want := "a:1 has not answered: read c:71->a:1: reset; d:1 has not answered: wrong secret"; fmt.Sprint(got) != want {
 		t.Errorf("%v, want %q", got, want)
-	}
-}
-
-// Any number of instances may found here, which covers each value of --expect.
-func TestLongFoundingModel(t *testing.T) {
-	testsize.LongOnly(t)
-	if _, err := exec.LookPath("spin"); err != nil {
-		t.Skip("spin is not installed")
-	}
-	model, _ := filepath.Abs("founding.pml")
-	for _, without := range []string{"nothing", "ALL_ANSWER", "NONE_MET", "SAME_SET"} {
-		rules := strings.Replace("-DN=3 -DMIN=1 -DALL_ANSWER=1 -DNONE_MET=1 -DSAME_SET=1", without+"=1", without+"=0", 1)
-		search := exec.Command("sh", "-c", "spin "+rules+` -a "$0" && gcc -DSAFETY -o pan pan.c && ./pan -m1000000 -w20`, model)
-		search.Dir = t.TempDir()
-		out, err := search.CombinedOutput()
-		want := "assertion violated (met==0)"
-		if without == "nothing" {
-			want = "errors: 0"
-		}
-		if err != nil || !bytes.Contains(out, []byte(want)) || bytes.Contains(out, []byte("too small")) {
-			t.Errorf("without %s: %v, want %q:\n%s", without, err, want, out)
-		}
 	}
 }

@@ -33,6 +33,8 @@ type Report struct {
 	// Ephemeral: its disk goes with it. Resigns: it closes, and gives its seat up also without a successor.
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	Resigns   bool `json:"resigns,omitempty"`
+	// HeardOf is the cluster that others have named, while it has none itself.
+	HeardOf uint64 `json:"heard_of,string,omitempty"`
 	// Blocked: it cannot take a seat now.
 	Blocked bool `json:"blocked,omitempty"`
 }

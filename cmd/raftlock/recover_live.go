@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/base/parse"
+)
+
+// liveRecovery has the flags of recover --live.
+type liveRecovery struct {
+	connect.Flags
+	on, empty bool
+	gone      []string
+}
+
+func (l *liveRecovery) register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&l.on, "live", false, "recover running instances, through one of --endpoints; it needs --pause")
+	f.StringArrayVar(&l.gone, "gone", nil, "with --live: `names` or addresses of instances that are off for good, separated by commas")
+	f.BoolVar(&l.empty, "empty", false, "with --live: if no instance has a log, go on without the locks and job records")
+	registerOperator(cmd, &l.Flags)
+}
+
+func (l *liveRecovery) run(cmd *cobra.Command, r *recovering) error {
+	if !cmd.Flags().Changed("pause") {
+		return exit.Misuse("--pause is required: give the longest TTL of your programs")
+	}
+	req := instance.RecoverRequest{
+		Pause: r.pause, TokenAbove: r.options.TokenAbove, Gone: parse.List(strings.Join(l.gone, ",")), Empty: l.empty, DryRun: true,
+	}
+	if err := req.Validate(); err != nil {
+		return exit.Misuse("%w", err)
+	}
+	out := cmd.OutOrStdout()
+	return operate(cmd, &l.Flags, func(ctx context.Context, o instance.Operator) error {
+		plan, err := o.Recover(ctx, req)
+		if err != nil {
+			return err
+		}
+		if _, err := io.WriteString(out, describePlan(&plan, &req)); err != nil {
+			return err
+		}
+		if req.DryRun = r.options.DryRun; req.DryRun {
+			_, err = fmt.Fprintln(out, "This was a dry run: nothing has changed.")
+		} else if plan, err = o.Recover(ctx, req); err == nil {
+			_, err = fmt.Fprintf(out, "The cluster is recovered at %s. It grants locks after %v.\n", view.Harmless(plan.Survivors[0].Name), req.Pause)
+		}
+		return err
+	})
+}
+
+func describePlan(plan *instance.RecoveryPlan, req *instance.RecoverRequest) string {
+	var text strings.Builder
+	line := func(format string, args ...any) { text.WriteString(view.Harmless(fmt.Sprintf(format, args...)) + "\n") }
+	line("These instances of cluster %016x answer:", plan.Cluster)
+	for _, s := range plan.Survivors {
+		if s.Index == 0 {
+			line("  %s at %s has no log", s.Name, s.Address)
+		} else {
+			line("  %s at %s knows the log up to term %d, index %d", s.Name, s.Address, s.Term, s.Index)
+		}
+	}
+	if len(req.Gone) > 0 {
+		line("You vouch that these are off for good: %s.", strings.Join(req.Gone, ", "))
+	}
+	if best := plan.Survivors[0]; best.Index == 0 {
+		line("%s becomes the first voter. All locks and job records are lost.", best.Name)
+	} else {
+		line("%s becomes the first voter, with the locks and job records that it knows.", best.Name)
+	}
+	line("The cluster then grants nothing for %v.", req.Pause)
+	return text.String()
+}

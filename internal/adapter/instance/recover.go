@@ -1,0 +1,165 @@
+package instance
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+)
+
+// RecoverRequest has the operator's decisions about a live recovery. See autopilot.Recovery.
+type RecoverRequest struct {
+	Pause      time.Duration `json:"pause_ns"`
+	TokenAbove int64         `json:"token_above,omitempty"`
+	Gone       []string      `json:"gone,omitempty"`
+	Empty      bool          `json:"empty,omitempty"`
+	DryRun     bool          `json:"dry_run,omitempty"`
+}
+
+// maxGoneBytes lets the request fit into a question.
+const maxGoneBytes = 6 << 10
+
+// Validate refuses values that no recovery can use.
+func (r RecoverRequest) Validate() error {
+	if n := len(strings.Join(r.Gone, `","`)); n > maxGoneBytes {
+		return fmt.Errorf("the list of those that are gone has %d bytes, and may have %d: take their addresses out of DNS", n, maxGoneBytes)
+	}
+	if slices.Contains(r.Gone, "") {
+		return errors.New("the list of those that are gone has an empty entry")
+	}
+	return InitRequest{Pause: r.Pause, TokenAbove: r.TokenAbove}.Validate()
+}
+
+// RecoveryPlan tells the operator what a recovery would do, or has done.
+type RecoveryPlan struct {
+	// Refusal says why there is no recovery. Asking again would not help.
+	Refusal string `json:"refusal,omitempty"`
+	Cluster uint64 `json:"cluster,string,omitempty"`
+	// Survivors begins with the instance that makes the new cluster.
+	Survivors []PlannedSurvivor `json:"survivors,omitempty"`
+}
+
+// PlannedSurvivor is an instance that takes part. Index is 0 if it has no log.
+type PlannedSurvivor struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Term    uint64 `json:"term"`
+	Index   uint64 `json:"index,string"`
+}
+
+// serveRecover leads one attempt. An instance does that for the command, which may reach no other.
+func (in *Instance) serveRecover(req RecoverRequest) *message {
+	plan, refused := autopilot.Plan{}, req.Validate()
+	if refused == nil {
+		plan, refused = autopilot.Recovery(in.findSurvivors(), req.Gone, req.Empty)
+	}
+	if refused == nil && !req.DryRun {
+		in.cfg.Audit.Info("recover", "instance", in.Name(), "gone", req.Gone, "empty", req.Empty)
+		var err error
+		if plan, err = in.carryOut(plan, req); err != nil {
+			return &message{Error: err.Error()}
+		}
+	}
+	answer := in.message()
+	if answer.Plan = (&RecoveryPlan{Cluster: plan.Cluster}); refused != nil {
+		answer.Plan.Refusal = refused.Error()
+	}
+	for _, s := range plan.Survivors {
+		answer.Plan.Survivors = append(answer.Plan.Survivors, PlannedSurvivor{s.Report.Name, s.Address, s.Log.Term, s.Log.Index})
+	}
+	return answer
+}
+
+// findSurvivors asks the addresses behind Join, and then those that only instances and rosters name.
+func (in *Instance) findSurvivors() (asked []autopilot.Survivor) {
+	ask := func(addrs []string) (fresh []autopilot.Survivor) {
+		for _, addr := range slices.Compact(slices.Sorted(slices.Values(addrs))) {
+			if addr != "" && !slices.ContainsFunc(asked, func(s autopilot.Survivor) bool { return s.Address == addr }) {
+				fresh = append(fresh, autopilot.Survivor{Answer: autopilot.Answer{Address: addr}})
+			}
+		}
+		_ = in.stepAll(fresh, recoveryStep{Kind: stepAsk}) // each has its own error
+		return fresh
+	}
+	listed, err := in.resolve(in.life.Ctx)
+	asked = append(ask(append(listed, in.address())), unresolved(err)...)
+	var named []string
+	for _, c := range in.contacts() {
+		named = append(named, c.Address)
+	}
+	for _, s := range asked {
+		for _, seat := range s.Log.Seats {
+			named = append(named, seat.Address)
+		}
+	}
+	return append(asked, slices.DeleteFunc(ask(named), func(s autopilot.Survivor) bool { return s.Err != nil })...)
+}
+
+// unresolved makes a silent address of each name whose look-up has failed.
+func unresolved(err error) (names []autopilot.Survivor) {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, one := range joined.Unwrap() {
+			names = append(names, unresolved(one)...)
+		}
+	} else if err != nil {
+		failed, _ := errors.AsType[*net.DNSError](err)
+		names = append(names, autopilot.Survivor{Answer: autopilot.Answer{Address: cmp.Or(failed, &net.DNSError{Name: "DNS"}).Name, Err: err}})
+	}
+	return names
+}
+
+// carryOut takes the three steps. It plans again when the logs can no longer change.
+func (in *Instance) carryOut(plan autopilot.Plan, req RecoverRequest) (_ autopilot.Plan, err error) {
+	attempt := bootstrap.RandomID()
+	if err = in.stepAll(plan.Survivors, recoveryStep{Kind: stepPromise, Attempt: attempt}); err != nil {
+		return plan, err
+	}
+	if plan, err = autopilot.Recovery(plan.Survivors, req.Gone, req.Empty); err != nil {
+		return plan, err
+	}
+	best := plan.Survivors[0].Report
+	choice := autopilot.Choice{Instance: best.ID, Label: fmt.Sprintf("%s@%06x", best.Name, attempt&0xffffff)}
+	if err = in.stepAll(plan.Survivors, recoveryStep{Kind: stepChoose, Choice: choice}); err != nil {
+		return plan, err
+	}
+	above := max(req.TokenAbove, int64(plan.Roster)) // the new roster's index is above the tokens
+	return plan, in.stepAll(slices.Clone(plan.Survivors[:1]), recoveryStep{Kind: stepInstall, Cluster: plan.Cluster, Pause: req.Pause, TokenAbove: above})
+}
+
+// stepAll takes a step at all survivors at once, and replaces their answers. It returns the first failure.
+func (in *Instance) stepAll(survivors []autopilot.Survivor, step recoveryStep) error {
+	var all sync.WaitGroup
+	for i := range survivors {
+		all.Go(func() { in.stepAt(&survivors[i], step) })
+	}
+	all.Wait()
+	for _, s := range survivors {
+		if s.Err != nil {
+			return fmt.Errorf("the step %q has failed at %s: %w", step.Kind, s.Address, s.Err)
+		}
+	}
+	return nil
+}
+
+func (in *Instance) stepAt(s *autopilot.Survivor, step recoveryStep) {
+	step.Instance, step.Seen = s.Report.ID, s.Attempt.ID
+	question := in.message()
+	question.Step = &step
+	stream, answer, err := in.dial(in.life.Ctx, s.Address, question)
+	if s.Err = err; err != nil {
+		return
+	}
+	_ = stream.Close() // it has answered
+	if s.Report = *answer.From; answer.Remains != nil {
+		s.Remains = *answer.Remains
+	} else if step.Kind != stepAsk {
+		s.Err = errOlderBuild
+	}
+}

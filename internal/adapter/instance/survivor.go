@@ -1,0 +1,215 @@
+package instance
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/membership"
+)
+
+// An instance's part in a live recovery. Package autopilot has the rules, and recover.go leads the steps.
+
+// The kinds of a recoveryStep. Only stepAsk changes nothing.
+const (
+	stepAsk     = "ask"
+	stepPromise = "promise"
+	stepChoose  = "choose"
+	stepInstall = "install"
+)
+
+// logLimit is how long an instance may take to read or write its whole state.
+const logLimit = 5 * time.Minute
+
+type recoveryStep struct {
+	Kind string `json:"kind"`
+	// Instance and Seen are what the step expects: the instance's ID, and that of its last attempt.
+	Instance uint64 `json:"instance,string,omitempty"`
+	Seen     uint64 `json:"seen,string,omitempty"`
+
+	Attempt uint64           `json:"attempt,string,omitempty"` // to promise
+	Choice  autopilot.Choice `json:"choice,omitzero"`          // to choose
+
+	Cluster    uint64        `json:"cluster,string,omitempty"` // these three are to install
+	Pause      time.Duration `json:"pause_ns,omitempty"`
+	TokenAbove int64         `json:"token_above,omitempty"`
+}
+
+func (s *recoveryStep) limit(reportTimeout time.Duration) time.Duration {
+	if s.Kind == stepAsk {
+		return 3 * reportTimeout // a turn may wait for silent addresses
+	}
+	return logLimit
+}
+
+func (in *Instance) serveStep(step recoveryStep) *message {
+	answer, err := inTurn(in, func() (*message, error) {
+		if refused := in.checkStep(&step); refused != nil {
+			return &message{Error: refused.Error()}, nil
+		}
+		if err := in.takeStep(&step); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
+		k, answer := in.currentState(), in.message()
+		answer.Remains = &autopilot.Remains{Attempt: k.Recovery, Log: in.knownLog(&k), HasLeader: in.knowsLeader(&k)}
+		return answer, nil
+	})
+	if err != nil {
+		return &message{Error: err.Error()}
+	}
+	return answer
+}
+
+// knowsLeader also counts a leader whose view has not come yet.
+func (in *Instance) knowsLeader(k *knowledge) bool {
+	return in.hasLeader(k) || k.seat != nil && k.seat.loop.Leader().Lead != 0
+}
+
+func (in *Instance) checkStep(step *recoveryStep) error {
+	switch k := in.currentState(); {
+	case step.Kind == stepAsk:
+		return nil
+	case in.knowsLeader(&k):
+		return errors.New("it hears a leader")
+	case step.Instance != k.ID || step.Seen != k.Recovery.ID:
+		return errors.New("another recovery has taken over")
+	case !chans.IsClosed(in.unique):
+		return errors.New("it has just started")
+	case step.Kind == stepPromise, step.Kind == stepChoose && k.Recovery.Stopped:
+		return nil
+	case step.Kind == stepInstall && k.Recovery.Choice.Instance == k.ID && step.Cluster != 0 && step.Cluster == cmp.Or(k.Cluster, step.Cluster):
+		return InitRequest{Pause: step.Pause, TokenAbove: step.TokenAbove}.Validate()
+	}
+	return fmt.Errorf("the step %.20q does not fit", step.Kind)
+}
+
+func (in *Instance) takeStep(step *recoveryStep) error {
+	switch step.Kind {
+	case stepPromise:
+		return in.promise(step.Attempt)
+	case stepChoose:
+		return in.store(func(s *state) { s.Recovery.Choice = step.Choice })
+	case stepInstall:
+		return in.install(step)
+	}
+	return nil
+}
+
+// promise stops the node, so that its log no longer changes.
+func (in *Instance) promise(attempt uint64) error {
+	if err := in.store(func(s *state) { s.Recovery.ID, s.Recovery.Stopped, s.KnowsCluster = attempt, true, true }); err != nil {
+		return err
+	}
+	in.cfg.Audit.Info("recover", "instance", in.Name(), "step", stepPromise)
+	node := in.Node()
+	if node == nil {
+		return nil
+	}
+	if err := node.Close(); err != nil {
+		return err
+	}
+	in.update(func(k *knowledge) { k.seat = nil })
+	return in.readStoppedLog()
+}
+
+func (in *Instance) withStorage(use func(raftlock.Storage) error) error {
+	disk, err := in.cfg.Disk.Open()
+	if err != nil {
+		return fmt.Errorf("open data directory: %w", err)
+	}
+	return errors.Join(use(disk), disk.Close())
+}
+
+func (in *Instance) readStoppedLog() error {
+	return in.withStorage(func(disk raftlock.Storage) error {
+		s, id, err := logstate.Read(disk)
+		if errors.Is(err, logstate.ErrNeverServed) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		in.stoppedLog, in.stoppedNode = logOf(s.Header.Term, s.Header.Index, &s.Header.Members), id.Incarnation
+		return nil
+	})
+}
+
+func logOf(term, index uint64, roster *membership.Roster) autopilot.Log {
+	log := autopilot.Log{Term: term, Index: index, Roster: roster.Index}
+	for _, m := range roster.Members {
+		log.Seats = append(log.Seats, autopilot.Seat{Name: m.Name, Address: m.Address, Node: m.Node, Voter: m.Voter})
+	}
+	return log
+}
+
+// knownLog is final only once the node is stopped.
+func (in *Instance) knownLog(k *knowledge) autopilot.Log {
+	log := in.stoppedLog
+	if k.seat != nil && k.seat.loop.IsRunning() {
+		log, _ = loop.Look(in.life.Ctx, k.seat.loop, func(r *replica.Replica) autopilot.Log { // after an error, the node has ended
+			_, index, term := r.LogRange()
+			return logOf(term, index, r.KnownMembers())
+		})
+	}
+	if k.view.Index >= log.Roster { // it has the newer addresses
+		log.Roster, log.Seats = k.view.Index, k.view.Seats
+	}
+	return log
+}
+
+// install makes this instance the only voter of the recovered cluster. The pilot adds the others.
+func (in *Instance) install(step *recoveryStep) error {
+	write := logstate.Continue
+	if in.stoppedLog.Index == 0 {
+		if err := errors.Join(in.erase(), in.setDiscard(true)); err != nil {
+			return err
+		}
+		write = logstate.ContinueEmpty
+	}
+	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: step.Cluster}
+	options := logstate.Options{Now: time.Now(), Pause: &step.Pause, TokenAbove: step.TokenAbove}
+	if err := in.withStorage(func(disk raftlock.Storage) error { return write(in.life.Ctx, disk, founder, options) }); err != nil {
+		return err
+	}
+	if err := in.endRecovery(func(s *state) { s.Cluster, s.Pause, s.Discard = step.Cluster, step.Pause, false }); err != nil {
+		return err
+	}
+	in.cfg.Audit.Info("recover", "instance", in.Name(), "step", stepInstall, "pause", step.Pause, "token_above", step.TokenAbove)
+	return in.openSeat(nil, false)
+}
+
+// endRecovery makes this instance refuse the steps of all attempts that have begun.
+func (in *Instance) endRecovery(change func(*state)) error {
+	next := autopilot.Attempt{ID: bootstrap.RandomID()}
+	in.stoppedLog, in.stoppedNode = autopilot.Log{}, 0
+	return in.store(func(s *state) {
+		s.Recovery = next
+		change(s)
+	})
+}
+
+// awaitRecovery is followRoster for a stopped instance. The leader may be that of the recovered
+// cluster, or the old voters may have returned.
+func (in *Instance) awaitRecovery(k *knowledge) error {
+	if !in.hasLeader(k) {
+		return nil
+	}
+	seated := slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Node == in.stoppedNode })
+	keeps := in.stoppedNode != 0 && (seated || k.view.Index < in.stoppedLog.Roster)
+	if err := in.endRecovery(func(s *state) { s.Discard = !keeps }); err != nil {
+		return err
+	}
+	if keeps {
+		return in.resumeSeat()
+	}
+	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "client", "why", "the cluster has a leader again")
+	return in.erase()
+}

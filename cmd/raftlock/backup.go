@@ -1,31 +1,46 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
+	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/recovery"
 )
 
 func backupCommand() *cobra.Command {
 	var dir string
+	var live bool
+	var remote connect.Flags
 	cmd := &cobra.Command{
-		Use:   "backup --data-dir DIR FILE",
+		Use:   "backup (--live | --data-dir DIR) FILE",
 		Short: "Write the locks of a member to a file",
-		Long: `Writes the locks that a member knows to FILE, for raftlock restore. The member may
+		Long: `Writes the locks and job records to FILE, for raftlock restore. With --live, it asks any
+instance that uses --join, and needs the rights of raftlock init.
+
+Otherwise it reads the data directory of a member, which may
 run meanwhile. The command needs room for a copy of the data directory beside FILE.
 If it is killed, the copy stays. A backup to that directory removes it after 12 hours.
 An existing FILE is replaced. It must be a regular file.`,
-		Example: "  raftlock backup --data-dir /var/lib/raftlock locks.backup",
-		Args:    flags.Exactly("FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if dir == "" {
-				return exit.Misuse("--data-dir is required")
+		Example: "  raftlock backup --live --endpoints billing-peers:7101 --secret-file lock.secret locks.backup\n" +
+			"  raftlock backup --data-dir /var/lib/raftlock locks.backup",
+		Args: flags.Exactly("FILE"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			var held int
+			switch {
+			case live:
+				held, err = recovery.Receive(args[0], func(w io.Writer) error { return fetchBackup(cmd, &remote, w) })
+			case dir == "":
+				return exit.Misuse("--data-dir is required, or else --live")
+			default:
+				held, err = recovery.Backup(cmd.Context(), dir, args[0])
 			}
-			held, err := recovery.Backup(cmd.Context(), dir, args[0])
 			if err != nil {
 				return err
 			}
@@ -35,5 +50,17 @@ An existing FILE is replaced. It must be a regular file.`,
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "", "data `directory` of a member")
 	flags.FromEnvironment(cmd, "data-dir")
+	cmd.Flags().BoolVar(&live, "live", false, "ask a running instance, one of --endpoints")
+	registerOperator(cmd, &remote)
 	return cmd
+}
+
+func fetchBackup(cmd *cobra.Command, remote *connect.Flags, w io.Writer) error {
+	return operate(cmd, remote, func(ctx context.Context, o instance.Operator) error {
+		current, err := o.Backup(ctx, w)
+		if err == nil && !current {
+			_, err = fmt.Fprintln(cmd.ErrOrStderr(), "WARNING: the cluster has no leader, so the backup may lack the latest changes.")
+		}
+		return err
+	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"fmt"
 	"io"
 	"maps"
@@ -18,12 +19,15 @@ import (
 func restoreCommand() *cobra.Command {
 	r, to := &recovering{}, recovery.Target{}
 	var file, members string
-	var empty bool
+	var empty, alone bool
 	cmd := &cobra.Command{
-		Use:   "restore (--from FILE | --empty) --name NAME --data-dir DIR",
+		Use:   "restore (--from FILE | --empty) [--name NAME] --data-dir DIR",
 		Short: "Make a new cluster from a backup, after all disks are lost",
 		Long: `Makes the data directory of the first member of a new cluster. Stop ALL members first,
 and run it on ONE of them. Then start all as usual, the others with empty directories.
+
+For instances that use --join, leave --name out: the instance takes its name from the
+directory. If it is started with a name, give that as --name, and add --alone.
 
 The new cluster grants nothing for --pause, and its tokens are greater than all
 before. docs/guides/disasters.md has the steps.
@@ -35,7 +39,10 @@ If the command is interrupted, run it again before you start any member.`,
 			if err := r.complete(cmd); err != nil {
 				return err
 			}
-			if to.Members, err = restoredMembers(members, to.Name, file, empty); err != nil {
+			if to.Name == "" && members == "" {
+				to.Name, alone = "restored-"+strings.ToLower(rand.Text()[:6]), true
+			}
+			if to.Members, err = restoredMembers(members, to.Name, file, empty, alone); err != nil {
 				return err
 			}
 			to.Dir = r.dir
@@ -54,6 +61,7 @@ If the command is interrupted, run it again before you start any member.`,
 	f.StringVar(&file, "from", "", "`file` that raftlock backup has written")
 	f.BoolVar(&empty, "empty", false, "there is no backup: begin without locks")
 	f.StringVar(&to.Name, "name", "", "`name` of the member that gets the directory")
+	f.BoolVar(&alone, "alone", false, "keep no places for other members, so --name may be new; for instances that use --join")
 	f.StringVar(&to.ClusterName, "cluster-name", "", "`name` of the cluster, as for serve; default: raftlock")
 	f.StringVar(&members, "initial-cluster", "", "all members, as for serve: `name=host:port,...`; default: those in the backup")
 	flags.FromEnvironment(cmd, "name", "cluster-name", "initial-cluster")
@@ -75,12 +83,16 @@ func assumptions(to *recovery.Target, report *recovery.Report) (text string) {
 }
 
 // restoredMembers checks the flags of restore, and returns the names in --initial-cluster.
-func restoredMembers(members, name, file string, empty bool) ([]string, error) {
+func restoredMembers(members, name, file string, empty, alone bool) ([]string, error) {
 	switch {
 	case name == "":
 		return nil, exit.Misuse("--name is required")
 	case empty == (file != ""):
 		return nil, exit.Misuse("give either --from or --empty")
+	case alone && members != "":
+		return nil, exit.Misuse("give either --alone or --initial-cluster")
+	case alone:
+		return []string{name}, nil
 	case members == "" && empty:
 		return nil, exit.Misuse("--empty needs --initial-cluster")
 	case members == "":

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"time"
 
@@ -76,6 +77,20 @@ func (o Operator) Recover(ctx context.Context, req RecoverRequest) (plan Recover
 		return plan, err
 	}
 	return plan, o.awaitCluster(ctx, "the cluster is recovered, but this instance does not hear its leader yet")
+}
+
+// Backup writes a snapshot to w. It reports whether its source has a leader.
+func (o Operator) Backup(ctx context.Context, w io.Writer) (current bool, err error) {
+	err = o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
+		answer, err := exchange(ctx, s, &message{Backup: true})
+		if err != nil || !answer.Backup {
+			return false, cmp.Or(err, errOlderBuild)
+		}
+		defer bind(ctx, s).unbind()
+		current, err = answer.Leader != "", receiveParts(s, w)
+		return true, cmp.Or(ctx.Err(), err)
+	})
+	return current, err
 }
 
 // awaitCluster waits until an instance is ready, and hears a leader.

@@ -34,6 +34,8 @@ type message struct {
 	Plan    *RecoveryPlan      `json:"plan,omitempty"`
 	Step    *recoveryStep      `json:"step,omitempty"`
 	Remains *autopilot.Remains `json:"remains,omitempty"`
+	// Backup asks for a snapshot. In an answer, it says that one follows: see backup.go.
+	Backup bool `json:"backup,omitempty"`
 
 	Leader string `json:"leader,omitempty"`        // its address, as far as the sender knows
 	Roster uint64 `json:"roster,string,omitempty"` // the index in the view of that leader
@@ -169,6 +171,10 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 			return
 		}
 		idle.Stop()
+		if question.Backup {
+			in.serveBackup(s, question.From == nil)
+			return
+		}
 		if send(s, in.answer(question)) == nil && question.Tunnel {
 			in.tunnels.serve(s, question.From.Address)
 			return

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,6 +38,30 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if !walstore.HasCluster(dir) {
 		return 0, fmt.Errorf("%s is not the data directory of a member that has served", dir)
 	}
+	return replace(dir, file, func(whole string) (s *logstate.State, err error) {
+		for attempt := 0; attempt < copyAttempts && s == nil && ctx.Err() == nil; attempt++ {
+			s, err = readCopy(dir, filepath.Join(filepath.Dir(whole), "copy"))
+		}
+		if err = cmp.Or(ctx.Err(), err); err != nil {
+			return nil, fmt.Errorf("read %s: %w", dir, err)
+		}
+		return s, write(whole, func(w io.Writer) error { return s.Table.View().WriteSnapshot(w, s.Header) })
+	})
+}
+
+// Receive is Backup for a snapshot that fetch writes. It reads the snapshot back before it keeps it.
+func Receive(file string, fetch func(io.Writer) error) (held int, err error) {
+	return replace("", file, func(whole string) (*logstate.State, error) {
+		if err := write(whole, fetch); err != nil {
+			return nil, err
+		}
+		return readBackup(whole)
+	})
+}
+
+// replace lets fill write a backup in a temporary directory, and then renames it to file.
+// dir is the data directory that is read, or "".
+func replace(dir, file string, fill func(whole string) (*logstate.State, error)) (held int, err error) {
 	if old, err := os.Lstat(file); err == nil && !old.Mode().IsRegular() { // such as /dev/stdout
 		return 0, fmt.Errorf("%s is not a regular file, and the backup would replace it: give another name", file)
 	}
@@ -53,15 +78,9 @@ func Backup(ctx context.Context, dir, file string) (held int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, dirtree.Remove(scratch)) }()
-	var s *logstate.State
-	for attempt := 0; attempt < copyAttempts && s == nil && ctx.Err() == nil; attempt++ {
-		s, err = readCopy(dir, filepath.Join(scratch, "copy"))
-	}
-	if err = cmp.Or(ctx.Err(), err); err != nil {
-		return 0, fmt.Errorf("read %s: %w", dir, err)
-	}
 	whole := filepath.Join(scratch, "backup")
-	if err := write(s, whole); err != nil {
+	s, err := fill(whole)
+	if err != nil {
 		return 0, err
 	}
 	return s.Table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
@@ -98,12 +117,12 @@ func readCopy(dir, scratch string) (*logstate.State, error) {
 	return s, err
 }
 
-func write(s *logstate.State, name string) error {
+func write(name string, content func(io.Writer) error) error {
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	if err = s.Table.View().WriteSnapshot(file, s.Header); err == nil {
+	if err = content(file); err == nil {
 		err = file.Sync()
 	}
 	return errors.Join(err, file.Close())

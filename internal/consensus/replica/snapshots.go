@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -167,6 +168,9 @@ func (s *TakenSnapshot) Write(ctx context.Context, to storage.Storage) (err erro
 	s.view = nil // it would keep the old pages of the table
 	return err
 }
+
+// Export writes the snapshot as a backup.
+func (s *TakenSnapshot) Export(w io.Writer) error { return s.view.WriteSnapshot(w, s.Header) }
 
 // Commit makes the written snapshot the beginning of the log, on disk and in memory. It
 // must be called between two writes of the log.

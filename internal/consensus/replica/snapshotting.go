@@ -34,7 +34,7 @@ func (r *Replica) startSnapshot() {
 		return
 	}
 	r.log.wanted = false
-	taken, err := r.freeze()
+	taken, err := r.Freeze()
 	if err != nil {
 		r.cfg.Logger.Error("no snapshot can be taken", "error", err)
 		r.SnapshotFailed()
@@ -43,8 +43,8 @@ func (r *Replica) startSnapshot() {
 	s.taking, r.out.Snapshot = true, taken
 }
 
-// freeze returns the state of this replica as it is now.
-func (r *Replica) freeze() (*TakenSnapshot, error) {
+// Freeze returns the state of this replica as it is now.
+func (r *Replica) Freeze() (*TakenSnapshot, error) {
 	term, err := r.log.Term(r.applied)
 	if err != nil {
 		return nil, fmt.Errorf("term of entry %d: %w", r.applied, err)

@@ -278,7 +278,7 @@ func TestRule7MemberThatGotASnapshotCatchesUpWithTime(t *testing.T) {
 	l.elect(n)
 	far.cut = true
 	l.acquire(n, "a", "me", 30*time.Second)
-	taken, err := n.r.freeze()
+	taken, err := n.r.Freeze()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -424,7 +424,7 @@ func missedGrant(t *testing.T, l *harness, sender, far *testNode) (*raftpb.Messa
 // offerOf is the present state of a leader, as it arrives at another member.
 func offerOf(t *testing.T, sender, far *testNode) (*raftpb.Message, *fsm.Loaded) {
 	t.Helper()
-	taken, err := sender.r.freeze()
+	taken, err := sender.r.Freeze()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -489,7 +489,7 @@ func TestInstalledSnapshotBringsItsMembers(t *testing.T) {
 	}
 	n.r.Begin(l.now)
 	n.r.restore(&fsm.Loaded{Header: &header, Table: NewTable()})
-	next, err := n.r.freeze()
+	next, err := n.r.Freeze()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -537,7 +537,7 @@ func TestSnapshotOfOnlyEmptyEntriesCanBeRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.boot(n)
-	taken, err := n.r.freeze()
+	taken, err := n.r.Freeze()
 	if err != nil {
 		t.Fatal(err)
 	}

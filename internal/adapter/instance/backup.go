@@ -1,0 +1,109 @@
+package instance
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+)
+
+// After the answer to Backup, each frame begins with one of these. The parts make up a snapshot.
+const (
+	backupPart byte = 'p'
+	backupEnd  byte = 'e'
+
+	backupPartBytes = 256 << 10
+)
+
+// serveBackup sends a snapshot. With relay, it prefers the leader's to its own, and that to a follower's.
+func (in *Instance) serveBackup(s raftlock.PeerStream, relay bool) {
+	ctx, cancel := context.WithTimeout(in.life.Ctx, logLimit)
+	defer cancel()
+	defer bind(ctx, s).unbind()
+	k := in.currentState()
+	if relay && in.hasLeader(&k) && k.view.LeaderName != k.Name && in.relayBackup(ctx, s, k.view.Leader) || in.sendBackup(ctx, s, k.seat) {
+		return
+	}
+	for _, c := range in.contacts() {
+		if relay && c.Node != 0 && in.relayBackup(ctx, s, c.Address) {
+			return
+		}
+	}
+	refuse(s, &message{Error: "no voter that can send a backup answers: use --data-dir on a voter's machine"})
+}
+
+// sendBackup returns false if it has sent nothing. A node that has not served may lack committed entries.
+func (in *Instance) sendBackup(ctx context.Context, s raftlock.PeerStream, seat *seat) bool {
+	if !seat.serves() {
+		return false
+	}
+	taken, _ := loop.Look(ctx, seat.loop, func(r *replica.Replica) *replica.TakenSnapshot {
+		taken, _ := r.Freeze() // after either error, the caller tries another voter
+		return taken
+	})
+	if taken == nil {
+		return false
+	}
+	in.cfg.Audit.Info("backup", "instance", in.Name())
+	sendParts(s, in.message(), taken.Export)
+	return true
+}
+
+// relayBackup returns false if it has sent nothing.
+func (in *Instance) relayBackup(ctx context.Context, s raftlock.PeerStream, addr string) bool {
+	question := in.message()
+	question.Backup = true
+	source, answer, err := in.dial(ctx, addr, question)
+	if err != nil {
+		return false
+	}
+	source = bind(ctx, source)
+	defer func() { _ = source.Close() }() // it was only read
+	if answer.Backup {
+		sendParts(s, answer, func(w io.Writer) error { return receiveParts(source, w) })
+	}
+	return answer.Backup
+}
+
+// sendParts sends no backupEnd after a failure, so the receiver notices that.
+func sendParts(s raftlock.PeerStream, answer *message, write func(io.Writer) error) {
+	answer.Backup = true
+	w := bufio.NewWriterSize(partWriter{s}, backupPartBytes)
+	if send(s, answer) == nil && write(w) == nil && w.Flush() == nil && s.Send([]byte{backupEnd}) == nil {
+		_, _ = s.Recv() // until the peer has read it
+	}
+}
+
+type partWriter struct{ raftlock.PeerStream }
+
+func (w partWriter) Write(b []byte) (int, error) {
+	for part := range slices.Chunk(b, backupPartBytes) {
+		if err := w.Send(append([]byte{backupPart}, part...)); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}
+
+func receiveParts(s raftlock.PeerStream, w io.Writer) error {
+	for {
+		frame, err := s.Recv()
+		switch {
+		case err != nil:
+			return fmt.Errorf("the backup has broken off: %w", err)
+		case len(frame) == 0 || frame[0] != backupPart && frame[0] != backupEnd:
+			return errors.New("a part of the backup is malformed")
+		case frame[0] == backupEnd:
+			return nil
+		}
+		if _, err := w.Write(frame[1:]); err != nil {
+			return err
+		}
+	}
+}

@@ -50,7 +50,7 @@ type Client struct {
 	clock      clock.Clock
 	pool       *pool
 	defaultTTL atomic.Int64
-	local      *Local // nil without SetLocal
+	local      atomic.Pointer[Local] // nil without SetLocal
 	sweeper    sweeper
 	exchanges  sync.Pool // of *exchange, for lock calls
 
@@ -169,5 +169,5 @@ func (c *Client) GetLeaderAddress() string { return c.pool.leader() }
 // IsConnected reports whether a connection stands, or the local member leads. Before the first
 // call no connection stands.
 func (c *Client) IsConnected() bool {
-	return c.life.Err() == nil && (c.local.leads() || c.pool.connected())
+	return c.life.Err() == nil && (c.local.Load().leads() || c.pool.connected())
 }

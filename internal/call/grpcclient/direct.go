@@ -28,8 +28,8 @@ type Local struct {
 	Call func(context.Context, *callstream.Request) callstream.Reply
 }
 
-// SetLocal enables direct attempts. Call it before the client is used.
-func (c *Client) SetLocal(member Local) { c.local = &member }
+// SetLocal enables direct attempts. Call it again if the address changes.
+func (c *Client) SetLocal(member Local) { c.local.Store(&member) }
 
 // leads is false for nil.
 func (m *Local) leads() bool { return m != nil && m.IsLeader() }
@@ -81,20 +81,21 @@ func (x *exchange) endDirect() (w watch) {
 // tryDirect makes the first attempt as a function call, if the local member leads.
 func (x *exchange) tryDirect(ctx context.Context) (_ *failure.Failure, tried bool) {
 	c := x.client
-	if !c.local.leads() {
+	local := c.local.Load()
+	if !local.leads() {
 		return nil, false
 	}
-	e, others := c.pool.localEndpoint(c.local.Address, x.Begun)
+	e, others := c.pool.localEndpoint(local.Address, x.Begun)
 	if e == nil {
 		return nil, false
 	}
 	defer c.pool.done(e)
-	if c.DefaultTTL() != c.local.DefaultTTL {
-		c.defaultTTL.Store(int64(c.local.DefaultTTL))
+	if c.DefaultTTL() != local.DefaultTTL {
+		c.defaultTTL.Store(int64(local.DefaultTTL))
 	}
 	x.at, x.rounds, x.Sent = e, 1, x.Begun
 	item := x.item(ctx)
-	reply := c.local.Call(x.beginDirect(ctx, cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)), item)
+	reply := local.Call(x.beginDirect(ctx, cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)), item)
 	w := x.endDirect()
 	f, err := x.takeReply(&reply, nil)
 	if w.ctx == nil {

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/testutil/released"
@@ -20,4 +21,11 @@ func TestReleasedMessagesAreReadAndWritten(t *testing.T) {
 			t.Errorf("a release would take %s for a member's hello", written)
 		}
 	})
+}
+
+func TestWordsOfProtocol2(t *testing.T) {
+	got := fmt.Sprintf("%s %s %s %s %c %c", stepAsk, stepPromise, stepChoose, stepInstall, backupPart, backupEnd)
+	if got != "ask promise choose install p e" {
+		t.Errorf("the steps of a recovery, and the frames of a backup, are %q", got)
+	}
 }

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -44,6 +46,8 @@ type world struct {
 	down    []*testcluster.Instance // their disks are kept
 	cluster atomic.Value
 	grants  atomic.Int64
+
+	ephemeral bool
 }
 
 func simulate(t *testing.T, dice *rand.Rand) {
@@ -56,6 +60,7 @@ func simulate(t *testing.T, dice *rand.Rand) {
 	if dice.IntN(3) == 0 { // without AutoInit, DNS may also lack instances
 		cfg.InitPause, cfg.ListAfter = 0, w.span()
 	}
+	w.ephemeral = dice.IntN(2) == 0
 	w.Deployment = testcluster.NewDeployment(t, cfg)
 	for range 3 + dice.IntN(4) {
 		w.add()
@@ -66,8 +71,14 @@ func simulate(t *testing.T, dice *rand.Rand) {
 	w.rage()
 	verify := keepsLock(t, w.Deployment)
 	w.loseDisk()
-	w.rage()
-	w.loseDisk()
+	switch w.rage(); {
+	case dice.IntN(2) == 0:
+		w.loseMajority()
+	case w.ephemeral:
+		w.shrinkAndGrow()
+	default:
+		w.loseDisk()
+	}
 	if verify(); w.grants.Load() == 0 {
 		t.Error("nothing was granted")
 	}
@@ -75,7 +86,13 @@ func simulate(t *testing.T, dice *rand.Rand) {
 
 func (w *world) span() time.Duration { return time.Duration(w.dice.Int64N(int64(2 * time.Second))) }
 
-func (w *world) add() { w.employ(w.Start(fmt.Sprint("zone", w.dice.IntN(3)))) }
+func (w *world) add() {
+	start := w.Start
+	if w.ephemeral {
+		start = w.StartEphemeral
+	}
+	w.employ(start(fmt.Sprint("zone", w.dice.IntN(3))))
+}
 
 // employ lets an instance contend for a lock, and watch for a second cluster.
 func (w *world) employ(i *testcluster.Instance) {
@@ -186,4 +203,49 @@ func (w *world) loseDisk() {
 		w.end(w.Stop, voters...)
 	}
 	w.Settle()
+}
+
+// shrinkAndGrow closes all instances but one or two for good. One of them may be killed instead.
+func (w *world) shrinkAndGrow() {
+	w.Settle()
+	staying := w.some(2)
+	leaving := slices.DeleteFunc(w.Instances(), func(i *testcluster.Instance) bool { return slices.Contains(staying, i) })
+	if len(leaving) > 1 && w.dice.IntN(2) == 0 {
+		w.end(w.Kill, leaving[0])
+		leaving = leaving[1:]
+	}
+	w.end(w.Stop, leaving...)
+	for range 2 + w.dice.IntN(2) {
+		time.Sleep(w.span())
+		w.add()
+	}
+}
+
+// loseMajority kills most voters for good. Two operators recover at once, while an instance restarts.
+func (w *world) loseMajority() {
+	voters := w.Settle()
+	w.dice.Shuffle(len(voters), func(a, b int) { voters[a], voters[b] = voters[b], voters[a] })
+	gone := voters[:(len(voters)+1)/2]
+	w.end(w.Kill, gone...)
+	w.add()
+	for _, i := range w.Instances() {
+		w.DelayDisk(i, w.span()/20, w.span()/20) // so that the steps take time
+	}
+	time.Sleep(4 * time.Second)
+	ctx, interrupt := context.WithTimeout(w.ctx, w.span())
+	defer interrupt()
+	var operators sync.WaitGroup
+	for _, at := range w.some(2) {
+		operators.Go(func() { _ = at.Recover(ctx, time.Second, false, gone...) }) // either may fail
+	}
+	time.Sleep(w.span() / 2)
+	victim := w.some(1)[0]
+	w.end(w.Kill, victim)
+	w.employ(w.Restart(victim))
+	operators.Wait()
+	mendAll(w.Deployment)
+	time.Sleep(5 * time.Second)
+	if err := w.some(1)[0].Recover(w.ctx, time.Second, false, gone...); err != nil && !strings.Contains(err.Error(), "hears a leader") {
+		w.t.Fatalf("the repeat: %v", err)
+	}
 }

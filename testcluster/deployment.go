@@ -69,7 +69,7 @@ type Instance struct {
 	transport *memnet.Transport
 	locks     client.Client
 	warp      *clock.Warp
-	process   process
+	process   *process
 }
 
 // Name is the name that the instance has chosen.
@@ -150,8 +150,8 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	host := fmt.Sprintf("i%04d", d.started)
 	addr := host + ".invalid:7101"
 	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr), warp: clock.NewWarp()}
-	i.process = newProcess(i.warp.Clock())
-	disk.process = i.process
+	i.process = new(newProcess(i.warp.Clock()))
+	disk.process = *i.process
 	d.mu.Lock()
 	d.listed[addr] = listing{from: time.Now().Add(d.cfg.ListAfter)}
 	d.mu.Unlock()
@@ -159,12 +159,12 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	i.core, err = instance.Open(instance.Config{
 		Node: raftlock.Config{Name: name, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
-		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, i.process}, Resolve: d.resolve,
+		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
 	})
 	if err != nil {
 		d.tb.Fatalf("testcluster: start an instance: %v", err)
 	}
-	i.locks = d.recorder.Client(pausable{i.core.Client(), i.process}, host)
+	i.locks = d.recorder.Client(pausable{i.core.Client(), *i.process}, host)
 	d.running = append(d.running, i)
 	return i
 }

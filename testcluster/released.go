@@ -82,8 +82,7 @@ func heldLocks(cl *Client) (held []*client.LockInfo, err error) {
 }
 
 func isRecord(l *client.LockInfo) bool {
-	_, err := jobrecord.Parse(l)
-	return err == nil || l.Metadata["once_until"] != ""
+	return jobrecord.IsRecord(l.LockID) || l.Metadata["once_until"] != ""
 }
 
 func describe(held []*client.LockInfo) string {

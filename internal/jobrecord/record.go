@@ -2,7 +2,6 @@ package jobrecord
 
 import (
 	"cmp"
-	"crypto/rand"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,15 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
-)
-
-const (
-	infix       = ":job:"
-	randomChars = 16
-	suffixBytes = len(infix) + randomChars + len(input.DoneSuffix)
-
-	// MaxName is the longest name of a job, in bytes.
-	MaxName = input.MaxID - suffixBytes
 )
 
 // State says what has become of a record's due time.
@@ -59,14 +49,6 @@ type Record struct {
 
 	SucceededAt, FailedAt time.Time
 	Error                 string
-}
-
-// NewLock returns an unused name for a record of a job.
-func NewLock(job string) string { return job + infix + rand.Text()[:randomChars] + input.DoneSuffix }
-
-// Filter selects the records of the jobs whose names match a pattern.
-func Filter(pattern string) *client.LockFilter {
-	return &client.LockFilter{LockIDPattern: pattern + infix + strings.Repeat("?", randomChars) + input.DoneSuffix, OnlyHeld: true}
 }
 
 // Compare orders the records of one job. A success beats all other news of its due time.

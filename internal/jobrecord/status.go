@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -54,10 +53,10 @@ func newest(ctx context.Context, c client.RaftLockClient, pattern string) (map[s
 			return nil, err
 		}
 		r, err := Parse(lock)
-		if err != nil {
+		if err != nil || !IsRecord(r.Lock) {
 			continue // one odd lock must not hide all jobs
 		}
-		name := r.Lock[:strings.LastIndex(r.Lock, infix)]
+		name := JobOf(r.Lock)
 		if other, ok := records[name]; !ok || Compare(r, other) > 0 {
 			records[name] = r
 		}

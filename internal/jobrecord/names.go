@@ -1,0 +1,46 @@
+package jobrecord
+
+import (
+	"crypto/rand"
+	"strings"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
+)
+
+// Records and controls have suffixes of one length. So one pattern without * finds both, and
+// both fit the longest name.
+const (
+	stem         = ":job"
+	infix        = stem + ":"
+	controlInfix = stem + "-"
+	randomChars  = 16
+	suffixBytes  = len(infix) + randomChars + len(input.DoneSuffix)
+
+	// MaxName is the longest name of a job, in bytes.
+	MaxName = input.MaxID - suffixBytes
+)
+
+// NewLock returns an unused name for a record of a job.
+func NewLock(job string) string { return job + infix + rand.Text()[:randomChars] + input.DoneSuffix }
+
+// IsRecord reports whether a lock of this name stores any state of a job: a record or a control.
+// The lock that a run holds does not.
+func IsRecord(lock string) bool { return JobOf(lock) != "" }
+
+// JobOf returns the job whose state a lock of this name stores, or "".
+func JobOf(lock string) string {
+	end := len(lock) - suffixBytes
+	if end <= 0 || !strings.HasSuffix(lock, input.DoneSuffix) {
+		return ""
+	}
+	if mark := lock[end : end+len(infix)]; mark != infix && mark != controlInfix {
+		return ""
+	}
+	return lock[:end]
+}
+
+// Filter selects the records and controls of the jobs whose names match a pattern.
+func Filter(pattern string) *client.LockFilter {
+	return &client.LockFilter{LockIDPattern: pattern + stem + strings.Repeat("?", 1+randomChars) + input.DoneSuffix, OnlyHeld: true}
+}

@@ -241,3 +241,17 @@ func TestCopyOfAVotersDirectoryIsRefused(t *testing.T) {
 	wantError(t, "close", errors.Join(clone.Close(), original.Close()), nil)
 	refusesOpen(t, config, raftlock.ErrLocked, "a copy of", s.addrs["n1"])
 }
+
+func TestVoterThatGotASecretTooEarlyBlamesTLS(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, names(3)...)
+	s.adjust = func(cfg *embed.Config) { cfg.TickInterval = 0 }
+	wantError(t, "close", s.start(names(3)...)["n1"].Close(), nil)
+	s.adjust = joining(s, secret.New())
+	m := s.open("n1")
+	eventually(t, "the advice about TLS", func() bool {
+		probe := httptest.NewRecorder()
+		m.HealthHandler().ServeHTTP(probe, httptest.NewRequest("GET", "/", nil))
+		return strings.HasPrefix(probe.Body.String(), "TLS with other instances fails")
+	})
+}

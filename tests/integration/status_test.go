@@ -288,7 +288,7 @@ func TestNewcomerWarnsOfNoLostMajority(t *testing.T) {
 		replaceHung(t, c, newcomer)
 		defer c.MendDisk(newcomer)
 		c.Crash(down)
-		time.Sleep(5 * time.Second)
+		time.Sleep(15 * time.Second) // longer than a restart
 		if log := clusterhooks.Of(c).LogText(); !strings.Contains(log, `"a member cannot be reached" member=`+name(newcomer)) || strings.Contains(log, "has no majority") {
 			t.Error("three of four voters are up: the new member must warn only of the fourth")
 		}

@@ -32,11 +32,12 @@ func (in *Instance) mayFollow(leader *autopilot.Report) bool {
 	return complete && autopilot.TwoClusters(answers) == nil
 }
 
-// watchForSecondCluster keeps knowledge.conflict up to date, and logs it.
-func (in *Instance) watchForSecondCluster() {
+// judgeAnswers keeps knowledge.unreached and knowledge.conflict up to date, and logs the latter.
+func (in *Instance) judgeAnswers() {
 	var err error
 	in.update(func(k *knowledge) {
 		answers, _ := in.listedAnswers(&autopilot.Report{Address: k.Address, Cluster: k.Cluster})
+		k.unreached = autopilot.Unanswered(answers)
 		if err, k.conflict = autopilot.TwoClusters(answers), ""; err != nil {
 			k.conflict = err.Error()
 		}

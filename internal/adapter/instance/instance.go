@@ -88,14 +88,14 @@ type Instance struct {
 	longTTLs, refusals, conflicts loglimit.Limiter
 
 	// These belong to the goroutine of run.
-	stored           state
-	polls            map[string]poll // by address
-	pilot            *pilot          // of the last term that it has led
-	directAt         string          // the own address, as the host's client knows it
-	stoppedLog       autopilot.Log   // while a recovery has stopped the node
-	stoppedNode      uint64          // its id; 0 without a log
-	surveyed, warnAt time.Time
-	knewCluster      bool // KnowsCluster, when the present wait began
+	stored      state
+	polls       map[string]poll // by address
+	pilot       *pilot          // of the last term that it has led
+	directAt    string          // the own address, as the host's client knows it
+	stoppedLog  autopilot.Log   // while a recovery has stopped the node
+	stoppedNode uint64          // its id; 0 without a log
+	surveyed    time.Time
+	logged      logged
 
 	mu struct {
 		sync.Mutex
@@ -123,7 +123,7 @@ type knowledge struct {
 	listed        []string // by the last look-up
 	conflict      string   // the text of autopilot.TwoClusters
 	obstacle      string   // to a founding
-	unreached     string   // the last address that did not answer, and why
+	unreached     error    // why addresses behind Join do not answer
 }
 
 func (in *Instance) currentState() knowledge {
@@ -179,7 +179,7 @@ func (in *Instance) open() error {
 	if err != nil {
 		return fmt.Errorf("open data directory: %w", err)
 	}
-	in.log, in.warnAt = in.cfg.Node.Logger.With("instance", in.Name()), time.Now().Add(in.reportTimeout)
+	in.log = in.cfg.Node.Logger.With("instance", in.Name())
 	if in.tunnels, err = openTunnels(in); err != nil {
 		return err
 	}
@@ -245,7 +245,7 @@ func inTurn[T any](in *Instance, task func() (T, error)) (none T, _ error) {
 }
 
 func (in *Instance) turn() error {
-	in.watchForSecondCluster()
+	in.judgeAnswers()
 	in.lead()
 	k := in.currentState()
 	if err := cmp.Or(in.flush(), k.refuseCopy()); err != nil { // a cluster is on disk before it is used
@@ -269,7 +269,7 @@ func (in *Instance) turn() error {
 		in.update(func(k *knowledge) { k.newUntil = time.Now().Add(2 * in.cfg.Grace) })
 		close(in.ready)
 	}
-	in.warnOfWait()
+	in.logChanges()
 	if since := time.Since(in.surveyed); k.KnowsCluster || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout {
 		return nil
 	}

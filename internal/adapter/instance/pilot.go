@@ -137,7 +137,7 @@ func (in *Instance) begin(s *seat, seen replica.Contacts, step autopilot.Step) {
 			return // reports are still on their way
 		}
 		if step != p.waits && step.Action == autopilot.Wait {
-			in.cfg.Audit.Info("voters", "leader", in.Name(), "action", step.Action, "why", step.Why())
+			in.cfg.Audit.Debug("voters", "leader", in.Name(), "action", step.Action, "why", step.Why())
 		}
 		p.waits = step
 		return
@@ -173,9 +173,9 @@ func (in *Instance) change(s *seat, req *membership.Request, step autopilot.Step
 	ctx, cancel := context.WithTimeout(in.life.Ctx, 4*in.reportTimeout)
 	defer cancel()
 	audit := in.cfg.Audit.With("leader", in.Name(), "action", step.Action, "member", step.Name, "why", step.Why())
-	audit.Info("voters", "result", "asked")
+	audit.Debug("voters", "result", "asked")
 	if f, _ := s.loop.ChangeMembers(ctx, req); f != nil { // f says why ctx has ended
-		audit.Warn("voters", "result", "unknown", "error", f.Message)
+		audit.Info("voters", "result", "unknown", "error", f.Message)
 		_ = in.life.Pause(ctx, in.interval) // after an error, it has waited long enough
 		return false
 	}

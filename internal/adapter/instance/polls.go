@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -83,9 +82,6 @@ type listedAnswer struct {
 func (in *Instance) noteAnswer(a autopilot.Answer) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if a.Err != nil {
-		in.mu.unreached = fmt.Sprintf("%s: %v", a.Address, a.Err)
-	}
 	if old, listed := in.mu.answers[a.Address]; listed {
 		if in.mu.answers[a.Address] = (listedAnswer{Answer: a, at: time.Now()}); (old.Err == nil) != (a.Err == nil) {
 			in.noteNews()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -29,7 +30,7 @@ func (s *seat) serves() bool {
 func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {
 	s, cfg := &seat{nodeTransport: newNodeTransport(in), resumed: resumed}, in.cfg.Node
 	cfg.Transport, cfg.Warnings, cfg.Readmit = s.nodeTransport, in.warnings, false // the pilot readmits
-	cfg.ClientAddress = in.currentState().clientAddress
+	cfg.ClientAddress, cfg.Logger = in.currentState().clientAddress, slog.New(nodeLog{cfg.Logger.Handler()})
 	cfg.InitialCluster = map[string]string{cfg.Name: in.address()}
 	for _, other := range others {
 		if other.Voter && other.Address != "" {

@@ -17,9 +17,6 @@ import (
 	"github.com/raftlock/raftlock/metrics"
 )
 
-// warnInterval is how often the log repeats that there is no cluster.
-const warnInterval = 10 * time.Second
-
 // Role is "client", "learner" or "voter".
 func (in *Instance) Role() string {
 	switch r := in.message().From; {
@@ -39,6 +36,10 @@ func (in *Instance) problem(k *knowledge) string {
 		}
 		return " (" + input.Printable(detail, 1000) + ")"
 	}
+	unreached := ""
+	if k.unreached != nil {
+		unreached = k.unreached.Error()
+	}
 	switch {
 	case in.life.Ctx.Err() != nil:
 		return "this instance has ended"
@@ -48,23 +49,14 @@ func (in *Instance) problem(k *knowledge) string {
 		return k.conflict
 	case k.Recovery.Stopped:
 		return "a recovery has begun: if it was interrupted, run `raftlock recover --live` again"
+	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error
+		return "TLS with other instances fails" + because(unreached) + ": give all instances the same secret, or certificates of one CA"
 	case k.KnowsCluster:
-		return "no leader answers" + because(k.unreached) + ": bring most voters back; if they are gone for good, run `raftlock recover --live`"
+		return "no leader answers" + because(unreached) + ": bring most voters back; if they are gone for good, run `raftlock recover --live`"
 	case in.cfg.InitPause > 0:
 		return "no cluster was found, and none can be founded yet" + because(k.obstacle)
 	}
 	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
-}
-
-// warnOfWait says nothing at first: a leader may be near.
-func (in *Instance) warnOfWait() {
-	k := in.currentState()
-	if why := in.problem(&k); why == "" || in.knewCluster != k.KnowsCluster {
-		in.warnAt, in.knewCluster = time.Now().Add(in.reportTimeout), k.KnowsCluster
-	} else if in.life.Ctx.Err() == nil && time.Now().After(in.warnAt) {
-		in.log.Warn("this instance waits for a cluster", "reason", why)
-		in.warnAt = time.Now().Add(warnInterval)
-	}
 }
 
 // notes say what the cluster waits for, and why it has changed. Only the leader tells the latter.

@@ -42,7 +42,7 @@ func Founding(self uint64, expect int, answers []Answer) Verdict {
 	if i := slices.IndexFunc(answers, func(a Answer) bool { return a.Report.KnowsCluster }); i >= 0 {
 		return Verdict{Obstacle: fmt.Errorf("%w: %s has met it", ErrClusterExists, answers[i].Report.Name)}
 	}
-	if err := unanswered(answers); err != nil {
+	if err := Unanswered(answers); err != nil {
 		return Verdict{Obstacle: err}
 	}
 	byID, names := map[uint64]Report{}, map[string]bool{}
@@ -86,9 +86,9 @@ func checkSize(expect int, all []Report) error {
 	return nil
 }
 
-// unanswered names one address for each kind of failure, or is nil. An address that is only
+// Unanswered names one address for each kind of failure, or is nil. An address that is only
 // out of date must not hide that all others refuse the secret.
-func unanswered(answers []Answer) error {
+func Unanswered(answers []Answer) error {
 	var kinds, texts []string
 	for _, a := range answers {
 		if a.Err == nil {

@@ -249,6 +249,9 @@ type absence struct {
 	told  string
 }
 
+// restartTimeouts is how many election timeouts a peer may take for a restart: 10 s by default.
+const restartTimeouts = 20
+
 // tell logs that a peer is out of reach, when that has lasted for longer than members
 // need to start.
 func (o *outbox) tell(away *absence, err error) {
@@ -256,7 +259,7 @@ func (o *outbox) tell(away *absence, err error) {
 	if away.since.IsZero() {
 		away.since = now
 	}
-	if why := plainly(err); why != away.told && now.Sub(away.since) >= maxRedial && o.ctx.Err() == nil {
+	if why := plainly(err); why != away.told && now.Sub(away.since) >= restartTimeouts*o.peers.cfg.ElectionTimeout && o.ctx.Err() == nil {
 		o.peers.warnUnreachable(o.name, why)
 		away.told = why
 	}

@@ -28,7 +28,8 @@ func (l raftLogger) Warning(v ...any) { l.to.Warn(fmt.Sprint(v...)) }
 // Warningf logs two warnings at debug level. A healthy member causes them after a restart,
 // if it is due to campaign before it has applied its log.
 func (l raftLogger) Warningf(format string, v ...any) {
-	if strings.Contains(format, "is unpromotable and can not campaign") || strings.Contains(format, "pending configuration changes") {
+	if strings.Contains(format, "is unpromotable and can not campaign") || strings.Contains(format, "pending configuration changes") ||
+		strings.Contains(format, "quorum is not active") { // package peers warns if that lasts
 		l.Debugf(format, v...)
 		return
 	}

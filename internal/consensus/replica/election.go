@@ -48,7 +48,7 @@ func (r *Replica) refresh() {
 	switch {
 	case r.lead == old.lead:
 	case r.lead == 0:
-		r.cfg.Logger.Info("there is no leader: calls wait for the next one", "term", r.term, "was", r.NameOf(old.lead))
+		r.cfg.Logger.Debug("there is no leader: calls wait for the next one", "term", r.term, "was", r.NameOf(old.lead))
 	default:
 		r.cfg.Recorder.NewLeader()
 		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.NameOf(r.lead))

@@ -1,0 +1,100 @@
+package instance
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// logBook keeps the lines of instances, without what differs from run to run.
+type logBook struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (b *logBook) Write(line []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lines = append(b.lines, strings.TrimSpace(string(line)))
+	return len(line), nil
+}
+
+// take returns the new lines, sorted.
+func (b *logBook) take() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer func() { b.lines = nil }()
+	return strings.Join(slices.Sorted(slices.Values(b.lines)), "\n")
+}
+
+func (b *logBook) attach(cfg *Config) {
+	cfg.Node.Logger = slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+		if slices.Contains([]string{"level", "msg", "role", "action", "error"}, a.Key) {
+			return a
+		}
+		return slog.Attr{}
+	}}))
+}
+
+func TestLogOfACleanRollout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, book := newSite(t, "a", "b", "c"), new(logBook)
+		var all []*Instance
+		for _, host := range []string{"a", "b", "c"} {
+			all = append(all, s.start(host, book.attach))
+			time.Sleep(3 * time.Second)
+		}
+		s.init(all[0], 3)
+		for i, old := range all {
+			old.Leave()
+			s.check(old.Close())
+			time.Sleep(5 * time.Second)
+			in, err := s.open(old.cfg.Host, old.cfg.Disk.(*memoryDisk), book.attach)
+			s.check(err)
+			all[i] = in
+			time.Sleep(3 * time.Second)
+		}
+		if log := book.take(); strings.Contains(log, "WARN") {
+			t.Errorf("the first start and the restarts warn:\n%s", log)
+		}
+
+		for i, old := range all {
+			s.start(fmt.Sprint("new", i), book.attach)
+			time.Sleep(2 * time.Second)
+			leaders, transfer := 1, "" // the new instance names its first leader
+			if old.Node().IsLeader() {
+				leaders, transfer = 4, "\nlevel=INFO msg=voters action=transfer"
+			}
+			old.Leave()
+			s.check(old.Close())
+			time.Sleep(3 * time.Second)
+			const leader = "level=INFO msg=\"there is a leader\"\n"
+			want := strings.Repeat(leader, leaders) + `level=INFO msg=role role=client
+level=INFO msg=role role=member
+level=INFO msg=voters action=add
+level=INFO msg=voters action=remove` + transfer
+			if got := book.take(); got != want && (transfer == "" || got != leader+want) { // the old leader may hear its successor
+				t.Errorf("the log of a replacement is\n%s\nwant\n%s", got, want)
+			}
+		}
+	})
+}
+
+func TestLastingOutageWarns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, book := newSite(t), new(logBook)
+		voters := s.found("a", "b", "c")
+		<-s.start("d", book.attach).Ready()
+		s.check(errors.Join(voters[0].Close(), voters[1].Close()))
+		time.Sleep(outageGrace + warnInterval/2)
+		if log := book.take(); strings.Count(log, `WARN msg="this instance waits for a cluster"`) != 1 {
+			t.Errorf("want one warning:\n%s", log)
+		}
+	})
+}

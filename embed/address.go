@@ -37,17 +37,17 @@ func (c *Config) findOwnAddress() error {
 }
 
 // relocator is instance.Config.Relocate.
-func (c *Config) relocator() func(ctx context.Context, listed, heard []string) (peer, client string) {
+func (c *Config) relocator() func(ctx context.Context, listed, heard []string) (peer, client string, sure bool) {
 	if c.late == nil {
 		return nil
 	}
-	return func(ctx context.Context, listed, heard []string) (peer, client string) {
-		host := locate.BetterHost(ctx, *c.late.Load(), listed, heard)
+	return func(ctx context.Context, listed, heard []string) (peer, client string, sure bool) {
+		host, sure := locate.BetterHost(ctx, *c.late.Load(), listed, heard)
 		c.late.Store(&host)
 		if client = c.AdvertiseClient; c.late.servesClients && client != "" {
 			client = withHost(client, host)
 		}
-		return withHost(c.AdvertisePeer, host), client
+		return withHost(c.AdvertisePeer, host), client, sure
 	}
 }
 

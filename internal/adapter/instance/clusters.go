@@ -24,12 +24,12 @@ func (in *Instance) listedAnswers(own *autopilot.Report) (answers []autopilot.An
 }
 
 // mayFollow reports whether this instance may take the view of a leader. in.mu is held.
-func (in *Instance) mayFollow(leader *autopilot.Report) bool {
+func (in *Instance) mayFollow(leader *autopilot.Report, v *view) bool {
 	if in.mu.Cluster != 0 {
-		return true // hear refuses those of other clusters
+		return v.Index >= in.mu.Roster // hear refuses those of other clusters
 	}
 	answers, complete := in.listedAnswers(leader)
-	return complete && autopilot.TwoClusters(answers) == nil
+	return v.Conflict == "" && complete && autopilot.TwoClusters(answers) == nil
 }
 
 // judgeAnswers keeps knowledge.unreached and knowledge.conflict up to date, and logs the latter.

@@ -20,7 +20,13 @@ func TestNewcomerJoinsNeitherOfTwoClusters(t *testing.T) {
 		s.network.Isolate("silent:1")
 		s.list("a", "b", "c", "new", "renamed", "silent")
 		newcomer := s.start("new")
-		time.Sleep(15 * time.Second)
+		time.Sleep(5 * time.Second)
+		s.list("a", "b", "c", "new", "renamed", "silent", "late")
+		late := s.start("late", withoutDNS)
+		if time.Sleep(10 * time.Second); late.ClusterID() != "" {
+			t.Error("an instance without DNS has joined a cluster")
+		}
+		s.check(late.Close())
 		for _, in := range append(first, second, newcomer) {
 			health, err := in.Backend().Health(t.Context(), &client.HealthRequest{})
 			if (err != nil) != (in == newcomer) || !strings.Contains(health.Message, "two clusters") || !in.Metrics(t.Context()).Instance.TwoClusters {
@@ -28,7 +34,7 @@ func TestNewcomerJoinsNeitherOfTwoClusters(t *testing.T) {
 			}
 		}
 		s.check(second.Close())
-		time.Sleep(10 * time.Second)
+		time.Sleep(20 * time.Second)
 		if newcomer.ClusterID() != first[0].ClusterID() || newcomer.Role() != "voter" || first[0].Metrics(t.Context()).Instance.TwoClusters {
 			t.Errorf("with one cluster left, the newcomer is a %s of %q", newcomer.Role(), newcomer.ClusterID())
 		}

@@ -55,11 +55,11 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 		in.noteNews()
 	}
 	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
-	if v := m.View; v != nil && cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) >= 0 && in.mayFollow(from) {
+	if v := m.View; v != nil && cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) >= 0 && in.mayFollow(from, v) {
 		if v.Index > k.view.Index {
 			in.hurry()
 		}
-		k.view, k.viewAt, k.Cluster, k.Pause = *v, time.Now(), from.Cluster, v.Pause
+		k.view, k.viewAt, k.Cluster, k.Pause, k.Roster = *v, time.Now(), from.Cluster, v.Pause, v.Index
 	}
 	return nil
 }

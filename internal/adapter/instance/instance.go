@@ -54,7 +54,7 @@ type Config struct {
 	Resolve func(context.Context) ([]string, error)
 	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
 	// behind Join, and to the instances that were heard. It may be called concurrently.
-	Relocate func(ctx context.Context, listed, heard []string) (peer, client string)
+	Relocate func(ctx context.Context, listed, heard []string) (peer, client string, sure bool)
 }
 
 func (c *Config) setDefaults() {
@@ -119,6 +119,7 @@ type knowledge struct {
 	newUntil      time.Time // see holdsRolloutBack
 	uniqueSince   time.Time // when unique was closed
 	clientAddress string
+	located       bool     // Relocate was sure
 	lookedUp      bool     // the first look-up is over
 	listed        []string // by the last look-up
 	conflict      string   // the text of autopilot.TwoClusters

@@ -64,7 +64,7 @@ func (in *Instance) lead() {
 	}
 	in.update(func(k *knowledge) {
 		if v.Index >= k.view.Index {
-			k.view, k.viewAt = v, time.Now()
+			k.view, k.viewAt, k.Roster = v, time.Now(), v.Index
 		}
 	})
 	if idle && !seen.Changing {

@@ -22,10 +22,11 @@ func (in *Instance) resolve(ctx context.Context) ([]string, error) {
 	for _, c := range in.contacts() {
 		heard = append(heard, c.Address)
 	}
-	if peer, client := in.cfg.Relocate(ctx, listed, heard); peer != in.address() {
+	peer, client, sure := in.cfg.Relocate(ctx, listed, heard)
+	if peer != in.address() {
 		in.log.Info("this instance has found its address", "peer_address", peer)
-		in.update(func(k *knowledge) { k.Address, k.clientAddress = peer, client })
 	}
+	in.update(func(k *knowledge) { k.Address, k.clientAddress, k.located = peer, client, sure })
 	return listed, err
 }
 
@@ -44,6 +45,8 @@ func (in *Instance) lookUp() {
 			}
 			in.survey(in.life.Ctx, strangers, askAll)
 			pause = in.reportTimeout / 2
+		case in.cfg.Relocate != nil && !k.located: // the leader may have found this instance first
+			in.refreshListed()
 		}
 		ended = in.life.Pause(in.life.Ctx, pause)
 	}

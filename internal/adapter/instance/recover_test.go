@@ -124,3 +124,21 @@ func TestReturningMajorityEndsAnInterruptedRecovery(t *testing.T) {
 		}
 	})
 }
+
+// The operator has vouched wrongly, and the old majority replaces the recovered voter while that is down.
+func TestRestartedVoterKeepsTheRecoveredLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWreck(t)
+		w.check(w.recover())
+		w.wantLock()
+		w.check(errors.Join(w.left[0].Close(), w.left[1].Close(), w.left[2].Close()))
+		w.restart(w.lost[0])
+		w.restart(w.lost[1])
+		w.start("f")
+		time.Sleep(20 * time.Second)
+		first := w.restart(w.left[0])
+		if time.Sleep(5 * time.Second); first.Node() == nil {
+			t.Error("it has erased its log because of an older roster")
+		}
+	})
+}

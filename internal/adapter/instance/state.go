@@ -41,6 +41,8 @@ type state struct {
 	// CopyOf is where another process has answered with this directory's ID.
 	CopyOf string `json:"copy_of,omitempty"`
 
+	// Roster is the index of the newest view. A leader with an older one may be from before a recovery.
+	Roster   uint64            `json:"roster,string,omitempty"`
 	HeardOf  uint64            `json:"heard_of,string,omitempty"`
 	Recovery autopilot.Attempt `json:"recovery,omitzero"`
 }

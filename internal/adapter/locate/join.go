@@ -49,14 +49,14 @@ func OwnHost(ctx context.Context, join []string) (host string, sure bool) {
 
 // BetterHost returns this machine's address on the route to the first group that has another
 // machine. It keeps the present one if that is as good.
-func BetterHost(ctx context.Context, present string, groups ...[]string) string {
+func BetterHost(ctx context.Context, present string, groups ...[]string) (_ string, found bool) {
 	for _, addrs := range groups {
 		host := routedHost(present, addrs, func(addr string) string { return sourceHost(ctx, addr) })
 		if host != "" && !parse.IsLoopback(host) && ctx.Err() == nil {
-			return host
+			return host, true
 		}
 	}
-	return present
+	return present, false
 }
 
 // routedHost returns a loopback address only if no route leaves this machine. Many systems

@@ -23,3 +23,14 @@ func TestFoundingLeavesAMarginAboveAKnownToken(t *testing.T) {
 		t.Errorf("tokens begin only %d above the known one", got-known)
 	}
 }
+
+// Otherwise a second recovery would prefer an old voter's log to the recovered one.
+func TestRecoveredTermIsAboveThoseOfUnknownLogs(t *testing.T) {
+	disk := raftlock.NewMemoryStorage()
+	if err := ContinueEmpty(t.Context(), disk, Founder{Name: "a", Cluster: 7}, Options{Now: time.Now()}); err != nil {
+		t.Fatal(err)
+	}
+	if s, _, err := Read(disk.Reopen()); err != nil || s.Header.Term < uint64(time.Now().Unix()) {
+		t.Errorf("%+v, %v", s, err)
+	}
+}

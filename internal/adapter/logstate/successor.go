@@ -83,8 +83,11 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 		// index with two terms cannot be read.
 		index += s.term
 	}
+	// A later recovery compares logs by their terms. Elections are rarer than the clock's seconds,
+	// so this term is above that of any log from before.
+	term := max(s.term+1, uint64(r.TokenFloor)/indexSpread)
 	next := &State{Table: s.Table.Recovered(r.TokenFloor), Header: snapshot.Header{
-		Format: s.Header.Format, Cluster: s.Header.Cluster, Index: index, Term: s.term + 1,
+		Format: s.Header.Format, Cluster: s.Header.Cluster, Index: index, Term: term,
 		Conf: snapshot.Conf{Voters: []uint64{self.NodeID}},
 	}}
 	next.Header.Members, r.Others = vacated(&s.Header.Members, name, self, index)

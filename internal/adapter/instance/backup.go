@@ -9,8 +9,10 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
 // After the answer to Backup, each frame begins with one of these. The parts make up a snapshot.
@@ -27,32 +29,59 @@ func (in *Instance) serveBackup(s raftlock.PeerStream, relay bool) {
 	defer cancel()
 	defer bind(ctx, s).unbind()
 	k := in.currentState()
-	if relay && in.hasLeader(&k) && k.view.LeaderName != k.Name && in.relayBackup(ctx, s, k.view.Leader) || in.sendBackup(ctx, s, k.seat) {
+	if relay && in.hasLeader(&k) && k.view.LeaderName != k.Name && in.relayBackup(ctx, s, k.view.Leader) || in.sendBackup(ctx, s, &k) {
 		return
 	}
 	for _, c := range in.contacts() {
-		if relay && c.Node != 0 && in.relayBackup(ctx, s, c.Address) {
+		if relay && (c.Node != 0 || c.Blocked) && in.relayBackup(ctx, s, c.Address) {
 			return
 		}
 	}
 	refuse(s, &message{Error: "no voter that can send a backup answers: use --data-dir on a voter's machine"})
 }
 
-// sendBackup returns false if it has sent nothing. A node that has not served may lack committed entries.
-func (in *Instance) sendBackup(ctx context.Context, s raftlock.PeerStream, seat *seat) bool {
-	if !seat.serves() {
-		return false
+// sendBackup returns false if it has sent nothing.
+func (in *Instance) sendBackup(ctx context.Context, s raftlock.PeerStream, k *knowledge) bool {
+	var export exporter
+	switch { // after an error, the caller tries another voter
+	case k.Recovery.Stopped:
+		export, _ = inTurn(in, in.exportStoppedLog)
+	case k.seat != nil && k.seat.loop.IsRunning():
+		export, _ = loop.Look(ctx, k.seat.loop, exportReplica)
 	}
-	taken, _ := loop.Look(ctx, seat.loop, func(r *replica.Replica) *replica.TakenSnapshot {
-		taken, _ := r.Freeze() // after either error, the caller tries another voter
-		return taken
-	})
-	if taken == nil {
+	if export == nil {
 		return false
 	}
 	in.cfg.Audit.Info("backup", "instance", in.Name())
-	sendParts(s, in.message(), taken.Export)
+	sendParts(s, in.message(), export)
 	return true
+}
+
+// exporter writes a snapshot. It is nil if there is none.
+type exporter = func(io.Writer) error
+
+// exportReplica refuses a replica that is empty, or still reads its log.
+func exportReplica(r *replica.Replica) exporter {
+	if s := r.Status(); s.Applied <= snapshot.FirstIndex || s.Applied < s.Commit && s.Lead == 0 {
+		return nil
+	}
+	taken, err := r.Freeze()
+	if err != nil {
+		return nil
+	}
+	return taken.Export
+}
+
+func (in *Instance) exportStoppedLog() (export exporter, err error) {
+	if in.stoppedNode == 0 {
+		return nil, nil
+	}
+	err = in.withStorage(func(disk raftlock.Storage) error {
+		s, _, err := logstate.Read(disk)
+		export = func(w io.Writer) error { return s.Table.View().WriteSnapshot(w, s.Header) }
+		return err
+	})
+	return export, err
 }
 
 // relayBackup returns false if it has sent nothing.

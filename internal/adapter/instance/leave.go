@@ -31,7 +31,7 @@ func (in *Instance) Leave() {
 		_ = in.life.Pause(ctx, in.interval) // its error is the loop's condition
 	}
 	switch k := in.currentState(); {
-	case k.seat == nil || in.life.Ctx.Err() != nil:
+	case k.seat == nil && !(in.cfg.Ephemeral && k.Recovery.Stopped) || in.life.Ctx.Err() != nil:
 	case in.cfg.Ephemeral:
 		in.log.Warn("this instance closes with its seat and its log; if the cluster does not serve afterwards, run `raftlock recover --live`",
 			"reason", in.whySeatIsKept(&k), "timeout", in.cfg.LeaveTimeout)
@@ -52,11 +52,12 @@ func (in *Instance) whySeatIsKept(k *knowledge) string {
 	return "the leader has not removed it in time"
 }
 
-// hasSeat includes a seat that is offered: its node may be starting.
+// hasSeat includes a seat that is offered: its node may be starting. During a recovery, an
+// ephemeral disk may have the only log.
 func (in *Instance) hasSeat() bool {
 	k := in.currentState()
 	place, listed := k.view.seat(k.Name)
-	return k.seat != nil || listed && !place.Voter && in.hasLeader(&k)
+	return k.seat != nil || in.cfg.Ephemeral && k.Recovery.Stopped || listed && !place.Voter && in.hasLeader(&k)
 }
 
 // hasSuccessor asks all instances before it says no: a new leader has not heard of them yet.

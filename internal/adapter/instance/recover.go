@@ -94,12 +94,17 @@ func (in *Instance) findSurvivors() (asked []autopilot.Survivor) {
 	for _, c := range in.contacts() {
 		named = append(named, c.Address)
 	}
-	for _, s := range asked {
-		for _, seat := range s.Log.Seats {
-			named = append(named, seat.Address)
+	behindJoin := len(asked)
+	for fresh := asked; len(fresh) > 0; asked = append(asked, fresh...) {
+		for _, s := range fresh {
+			for _, seat := range s.Log.Seats {
+				named = append(named, seat.Address)
+			}
 		}
+		fresh = ask(named)
 	}
-	return append(asked, slices.DeleteFunc(ask(named), func(s autopilot.Survivor) bool { return s.Err != nil })...)
+	// Of the others, only voters must answer, and the plan names those.
+	return append(asked[:behindJoin], slices.DeleteFunc(asked[behindJoin:], func(s autopilot.Survivor) bool { return s.Err != nil })...)
 }
 
 // unresolved makes a silent address of each name whose look-up has failed.

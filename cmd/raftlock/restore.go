@@ -16,6 +16,9 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/recovery"
 )
 
+// restoredPrefix begins the name that restore makes up.
+const restoredPrefix = "restored-"
+
 func restoreCommand() *cobra.Command {
 	r, to := &recovering{}, recovery.Target{}
 	var file, members string
@@ -40,7 +43,7 @@ If the command is interrupted, run it again before you start any member.`,
 				return err
 			}
 			if to.Name == "" && members == "" {
-				to.Name, alone = "restored-"+strings.ToLower(rand.Text()[:6]), true
+				to.Name, alone = restoredPrefix+strings.ToLower(rand.Text()[:6]), true
 			}
 			if to.Members, err = restoredMembers(members, to.Name, file, empty, alone); err != nil {
 				return err
@@ -75,6 +78,9 @@ func assumptions(to *recovery.Target, report *recovery.Report) (text string) {
 	if len(to.Members) == 0 {
 		names := slices.Sorted(slices.Values(append([]string{to.Name}, report.Others...)))
 		text += fmt.Sprintf("WARNING: the backup has the members %s. If you have others now, "+remedy, strings.Join(names, ", "), to.Name, "--initial-cluster")
+	}
+	if strings.HasPrefix(to.Name, restoredPrefix) {
+		text += "The directory is for an instance with --join and without a name. For any other, restore again with --name.\n"
 	}
 	if to.ClusterName == "" {
 		text += fmt.Sprintf(`WARNING: the cluster gets the name "raftlock". If you use another, `+remedy, to.Name, "--cluster-name")

@@ -81,6 +81,10 @@ func (p Proxy) Renew(ctx context.Context, req *client.RenewRequest) (*client.Ren
 }
 
 func (p Proxy) Release(ctx context.Context, by Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req.Force { // the member's log knows only this instance
+		req = new(*req)
+		req.Reason = fmt.Sprintf("for %s from %s: %s", by.Name, by.Address, req.Reason)
+	}
 	return p.Client.Release(p.restrict(ctx, by.Quota), req)
 }
 

@@ -22,6 +22,9 @@ import (
 // open at a member. If waits take these places at all of its endpoints, further acquires and
 // reads wait too.
 //
+// If the cluster uses Join, the client also keeps one call open that tells it the voters' addresses.
+// So it follows a rollout while DNS is out of date.
+//
 // Let no proxy or interceptor repeat calls. A copy of an Acquire that arrives after the
 // release takes the lock again, for one TTL.
 //

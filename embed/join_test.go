@@ -255,3 +255,28 @@ func TestVoterThatGotASecretTooEarlyBlamesTLS(t *testing.T) {
 		return strings.HasPrefix(probe.Body.String(), "TLS with other instances fails")
 	})
 }
+
+func TestRemoteClientOutlastsItsOnlyEndpoint(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, names(3)...), secret.New()
+	s.adjust = joining(s, text)
+	var leader *embed.Member
+	members := s.start(names(3)...)
+	eventually(t, "a leader", func() bool {
+		for _, leader = range members {
+			if leader.Metrics(t.Context()).Raft.IsLeader {
+				return true
+			}
+		}
+		return false
+	})
+	locks, err := client.Dial(client.Config{Endpoints: []string{leader.ClientAddr()}, TLS: clientTLS(t, text, "billing"), EnableMetrics: true})
+	wantError(t, "dial", err, nil)
+	defer locks.Close()
+	lists := func() bool { return errorOf(locks.GetLocks(t.Context(), &client.GetLocksRequest{})) == nil }
+	eventually(t, "two connections to each voter", func() bool {
+		return lists() && locks.GetMetrics().GetConnectionCount() >= 6
+	})
+	wantError(t, "close", leader.Close(), nil)
+	eventually(t, "an answer of another voter", lists)
+}

@@ -140,7 +140,7 @@ func (m *Member) ClientAddr() string {
 // What the host should set on it, so that clients that ping every
 // 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
 // PermitWithoutStream: true}. An instance that is no member registers nothing.
-// With Join, every instance registers it. Without a vote, it forwards lock calls to the leader.
+// With Join, every instance registers it, and raftlock.Discovery. Without a vote, it forwards lock calls to the leader.
 //
 // The member cannot limit the connections, open calls or unread answers of that server.
 // A hostile client can fill its memory, so let only your programs connect.

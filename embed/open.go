@@ -41,8 +41,9 @@ type assembly struct {
 	cfg     *Config
 	bind    listenFunc
 	shared  *lockservice.Shared
-	problem func() (text string, fatal bool) // lockservice.Config.Problem
-	members lockservice.Membership           // nil if the core never has a node
+	problem func() (text string, fatal bool)   // lockservice.Config.Problem
+	members lockservice.Membership             // nil if the core never has a node
+	voters  func() ([]string, <-chan struct{}) // lockservice.Config.Voters; nil without Join
 
 	// opened is what a failure must close, the newest first. The listeners in cfg come last.
 	opened []io.Closer
@@ -123,7 +124,7 @@ func (a *assembly) nodeConfig(maxAccepted int) (_ raftlock.Config, _ *peerwire.T
 func (a *assembly) serve() {
 	m, cfg := a.Member, a.cfg
 	served := lockservice.Config{
-		Backend: m.core.Backend(), Cluster: m.core.ClusterID, Leader: m.core.Leader,
+		Backend: m.core.Backend(), Cluster: m.core.ClusterID, Leader: m.core.Leader, Voters: a.voters,
 		Problem: a.problem, Gate: cfg.gate(), Shared: a.shared, Logger: cfg.Logger,
 	}
 	if cfg.ServeMembers {

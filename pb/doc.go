@@ -6,7 +6,8 @@
 // meaning; what is added gets a field number from 100 up. The tests hold every
 // number, and CI holds the generated files to the contract. members.proto has the
 // service raftlock.Members, for operators, by the same rules. stream.proto has the service
-// raftlock.Calls, which carries many calls on one stream.
+// raftlock.Calls, which carries many calls on one stream. discovery.proto has raftlock.Discovery,
+// which tells where the voters are.
 //
 // Most programs should use package client, which speaks this protocol and adds
 // retries, the way to the leader and a lock's local end. From here they need

@@ -54,9 +54,14 @@ type Deployment struct {
 	recorder *history.Recorder
 	running  []*Instance
 	started  int
+	dialed   int
+	front    *front
+	ending   sync.WaitGroup
 
-	mu     sync.Mutex
-	listed map[string]listing // by address
+	mu          sync.Mutex
+	listed      map[string]listing // by address
+	cached      []string
+	cachedUntil time.Time
 }
 
 type listing struct{ from, until time.Time }
@@ -70,6 +75,7 @@ type Instance struct {
 	locks     client.Client
 	warp      *clock.Warp
 	process   *process
+	port      *clientPort
 }
 
 // Name is the name that the instance has chosen.
@@ -114,9 +120,11 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 		tb.Fatalf("testcluster: Voters must be 3 or 5, and no duration may be negative: %+v", cfg)
 	}
 	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: history.New(), listed: map[string]listing{}}
+	d.front = &front{doors: map[string]*door{}}
 	tb.Cleanup(func() {
 		d.Heal()
 		d.Kill(d.Instances()...)
+		d.ending.Wait()
 		if err := d.recorder.History().Check(history.Bounds{Late: time.Hour}).Err(); err != nil {
 			tb.Errorf("testcluster: the cluster has broken a promise to its clients: %v", err)
 		}
@@ -157,13 +165,14 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	d.mu.Unlock()
 	var err error
 	i.core, err = instance.Open(instance.Config{
-		Node: raftlock.Config{Name: name, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
+		Node: raftlock.Config{Name: name, ClientAddress: addr, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
 		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
 	})
 	if err != nil {
 		d.tb.Fatalf("testcluster: start an instance: %v", err)
 	}
+	i.port = d.openClientPort(i)
 	i.locks = d.recorder.Client(pausable{i.core.Client(), *i.process}, host)
 	d.running = append(d.running, i)
 	return i
@@ -172,6 +181,9 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 func (d *Deployment) resolve(context.Context) (addrs []string, _ error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if time.Now().Before(d.cachedUntil) {
+		return slices.Clone(d.cached), nil
+	}
 	for addr, l := range d.listed {
 		if !l.until.IsZero() && time.Since(l.until) >= 0 {
 			delete(d.listed, addr)
@@ -224,27 +236,27 @@ func (d *Deployment) Replace(old *Instance) *Instance {
 
 // Stop closes instances at the same moment, and waits for their end. Voters wait for successors.
 // It first ends their pauses, and mends their disks.
-func (d *Deployment) Stop(instances ...*Instance) {
-	d.end(instances, func(i *Instance) error {
-		i.warp.Resume()
-		i.disk.faults.mend()
-		i.core.Leave()
-		return i.core.Close()
-	})
+func (d *Deployment) Stop(instances ...*Instance) { d.BeginStop(instances...)() }
+
+// BeginStop is Stop in the background, as when pods are deleted. Instances no longer lists them.
+// Call wait before you restart one of them.
+func (d *Deployment) BeginStop(instances ...*Instance) (wait func()) {
+	return d.end(instances, (*Instance).close)
 }
 
 // Kill ends instances without a word to the others.
 func (d *Deployment) Kill(instances ...*Instance) {
 	d.end(instances, func(i *Instance) error {
 		defer i.disk.faults.mend()
+		i.port.cut()
 		i.process.kill()
 		_ = i.transport.Close() // in memory: no error
 		i.warp.Resume()         // so that it can end
 		return i.core.Close()
-	})
+	})()
 }
 
-func (d *Deployment) end(instances []*Instance, how func(*Instance) error) {
+func (d *Deployment) end(instances []*Instance, how func(*Instance) error) (wait func()) {
 	var all sync.WaitGroup
 	for _, i := range instances {
 		all.Go(func() {
@@ -253,14 +265,17 @@ func (d *Deployment) end(instances []*Instance, how func(*Instance) error) {
 					d.tb.Errorf("testcluster: instance %s has failed: %v", i.Name(), err)
 				}
 			}
+			i.port.cut()
+			i.port.door.stop()
 			d.network.Retire(i.transport.Addr())
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.listed[i.transport.Addr()] = listing{until: time.Now().Add(d.cfg.UnlistAfter)}
 		})
 	}
-	all.Wait()
+	d.ending.Go(all.Wait)
 	d.running = slices.DeleteFunc(d.running, func(i *Instance) bool { return slices.Contains(instances, i) })
+	return all.Wait
 }
 
 // Partition cuts the links between some instances and all others that run now, until Heal.

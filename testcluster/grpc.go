@@ -96,13 +96,17 @@ type door struct {
 
 // open has a member serve.
 func (f *front) open(address string, node *raftlock.Node, p process) {
-	service := lockservice.New(lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader})
+	f.serve(address, lockservice.New(lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader}), p)
+}
+
+func (f *front) serve(address string, service *lockservice.Service, p process) *door {
 	d := &door{listener: bufconn.Listen(64 << 10), server: lockservice.NewServer(service, f.tls)}
 	service.RegisterStream(d.server)
 	d.serving.Go(func() { _ = d.server.Serve(stoppable{d.listener, p}) }) // until shut; it has nothing else to tell
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.doors[address] = d
+	return d
 }
 
 // shut breaks a member's connections. Its calls end when the member does.

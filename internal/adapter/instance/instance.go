@@ -96,6 +96,7 @@ type Instance struct {
 	stoppedNode uint64          // its id; 0 without a log
 	surveyed    time.Time
 	logged      logged
+	announced   []string // see announceVoters
 
 	mu struct {
 		sync.Mutex
@@ -104,6 +105,8 @@ type Instance struct {
 		links   map[string]*link        // by address
 		answers map[string]listedAnswer // for each of listed
 		changes map[metrics.Change]uint64
+
+		votersChanged chan struct{}
 	}
 }
 
@@ -160,6 +163,7 @@ func Open(cfg Config) (*Instance, error) {
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
 	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}
+	in.mu.votersChanged = make(chan struct{})
 	if err := in.open(); err != nil {
 		in.life.End(err)
 		return nil, errors.Join(err, in.release())
@@ -258,6 +262,7 @@ func (in *Instance) turn() error {
 	}
 	in.choosePolls(&k)
 	in.tunnels.follow(&k)
+	in.announceVoters()
 	follow := in.followRoster
 	if k.Recovery.Stopped {
 		follow = in.awaitRecovery

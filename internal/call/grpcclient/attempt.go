@@ -108,6 +108,9 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	if told(recoveredTrailer, trailer) != "" {
 		callctx.OptionsOf(ctx).Report.TellRecovered()
 	}
+	if !x.asksMember() {
+		c.offerWatch(ctx, header)
+	}
 	if x.isLockCall() && c.mayStream(ctx) {
 		c.pool.offerStream(c.life, e)
 	}

@@ -40,7 +40,7 @@ type Metrics interface {
 }
 
 // Client talks to one cluster. It has no goroutine but gRPC's, and those for streams, withdrawals,
-// look-ups, pings and connections that are closed. Its methods may be called concurrently.
+// look-ups, pings, the voters, and connections that are closed. Its methods may be called concurrently.
 type Client struct {
 	Policy      atomic.Pointer[retry.Policy] // must be set before the first call
 	Withdrawals withdrawal.Tracker
@@ -51,6 +51,7 @@ type Client struct {
 	pool       *pool
 	defaultTTL atomic.Int64
 	local      atomic.Pointer[Local] // nil without SetLocal
+	watching   atomic.Bool           // see offerWatch
 	sweeper    sweeper
 	exchanges  sync.Pool // of *exchange, for lock calls
 

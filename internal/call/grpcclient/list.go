@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// rebuild makes the list anew: an endpoint for each address of the configured names and of the
-// leader. It keeps those that exist, and retires all others. p.mu is held.
+// rebuild makes the list anew: an endpoint for each address of the configured names, of the leader,
+// and of the voters that were reached. It keeps those that exist, and retires all others. p.mu is held.
 //
 // Only the first call can fail, because all endpoints have the same options.
 func (p *pool) rebuild() (err error) {
@@ -22,6 +22,11 @@ func (p *pool) rebuild() (err error) {
 		}
 		for _, addr := range addrs {
 			err = cmp.Or(err, p.add(old, name, addr))
+		}
+	}
+	for _, v := range p.mu.voters {
+		if v.name != "" {
+			err = cmp.Or(err, p.add(old, v.name, v.addr))
 		}
 	}
 	p.retire(slices.DeleteFunc(old, func(e *endpoint) bool { return slices.Contains(p.mu.list, e) }))
@@ -92,7 +97,12 @@ func (c *Client) SetEndpoints(addrs []string) {
 func (p *pool) isConfigured(e *endpoint) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Contains(p.mu.configured, e.name)
+	return p.listsAddress(e)
+}
+
+// listsAddress reports whether the configured endpoints lead to e. p.mu is held.
+func (p *pool) listsAddress(e *endpoint) bool {
+	return slices.Contains(p.mu.configured, e.name) && (e.addr == e.name || slices.Contains(p.mu.resolved[e.name], e.addr))
 }
 
 // retire closes endpoints that nobody uses; the others are closed when their last

@@ -24,20 +24,24 @@ type pool struct {
 	clock clock.Clock
 	hosts *hosts
 
+	voterReached chan struct{} // wakes the watch of the voters
+
 	mu struct {
 		sync.Mutex
 		list          []*endpoint
 		configured    []string            // host:port
 		resolved      map[string][]string // the addresses behind those that were looked up
-		leader        string              // as last heard, a name; "" when unknown
-		cluster       string              // the id that is pinned; "" before the first answer
-		clusterSource string              // the endpoint that told it
+		voters        []*voter
+		leader        string // as last heard, a name; "" when unknown
+		cluster       string // the id that is pinned; "" before the first answer
+		clusterSource string // the endpoint that told it
 		closed        bool
 
 		reconnected, hurried time.Time // when reconnect and hurry last ran
 	}
 	// closing is for endpoints that are given up. gRPC may take seconds to close a
 	// connection whose other side reads nothing, and no call shall wait for that.
+	// It also has the goroutines of reach.
 	closing sync.WaitGroup
 }
 
@@ -47,7 +51,7 @@ const wakeInterval = 100 * time.Millisecond
 // newPool makes the endpoints of a configuration. Each name is one endpoint
 // until it has been looked up.
 func newPool(cfg *Config, tap *wiretap) (*pool, error) {
-	p := &pool{cfg: cfg, tap: tap}
+	p := &pool{cfg: cfg, tap: tap, voterReached: make(chan struct{}, 1)}
 	p.hosts = newHosts(cfg, p.spread)
 	p.mu.configured, p.mu.resolved = cfg.Endpoints, map[string][]string{}
 	if err := p.rebuild(); err != nil {

@@ -47,6 +47,11 @@ func newHosts(cfg *Config, found func(name string, addrs []string)) *hosts {
 	return h
 }
 
+// SetLookup replaces DNS. Call it before the first call.
+func (c *Client) SetLookup(lookup func(ctx context.Context, host string) ([]string, error)) {
+	c.pool.hosts.lookup = lookup
+}
+
 // outdate allows the next look-up at once. A new leader may mean that instances are being replaced.
 func (h *hosts) outdate() {
 	h.mu.Lock()

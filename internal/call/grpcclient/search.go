@@ -133,6 +133,9 @@ func (c *Client) ping(ctx context.Context, e *endpoint, l lane) (answered, leade
 	}
 	address := told(leaderHeader, header, trailer)
 	alien := c.hearHeaders(e, header, trailer) != ""
+	if err == nil && !alien {
+		c.offerWatch(ctx, header) // a first call that waits has had no answer yet
+	}
 	if status.Code(err) == codes.ResourceExhausted { // the identity is over its limit, but the headers still name the leader
 		return !alien, address != ""
 	}

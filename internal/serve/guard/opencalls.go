@@ -47,7 +47,8 @@ type openCalls struct {
 func (o openCalls) TagRPC(ctx context.Context, info *stats.RPCTagInfo) context.Context {
 	c := caller{gate: o.gate, call: CallOf(ctx, short(info.FullMethodName), nil)}
 	host, _, _ := net.SplitHostPort(c.call.From) // "" for a socket of this machine
-	mayWait := c.call.Method == pb.RaftLock_Acquire_FullMethodName || c.call.Method == pb.RaftLock_GetLocks_FullMethodName
+	mayWait := c.call.Method == pb.RaftLock_Acquire_FullMethodName || c.call.Method == pb.RaftLock_GetLocks_FullMethodName ||
+		c.call.Method == pb.Discovery_WatchVoters_FullMethodName
 	ended, ok := o.gate.accounts.open(cmp.Or(c.call.Name(), host), mayWait, maxRequest+headerBytes(ctx), o.limit)
 	if ok {
 		context.AfterFunc(ctx, ended)

@@ -74,6 +74,7 @@ var rules = map[string]rule{
 
 	// These tell nothing about locks.
 	pb.RaftLock_Ping_FullMethodName:                                  {kind: pings},
+	pb.Discovery_WatchVoters_FullMethodName:                          {kind: pings},
 	healthpb.Health_Check_FullMethodName:                             known,
 	healthpb.Health_List_FullMethodName:                              known,
 	healthpb.Health_Watch_FullMethodName:                             known,

@@ -39,6 +39,7 @@ const (
 	LeaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
 
+	discoveryHeader  = "raftlock-discovery" // says that pb.Discovery is served
 	recoveredTrailer = "raftlock-recovered"
 )
 
@@ -55,6 +56,10 @@ type Config struct {
 	// Leader returns the leader's name and where it serves clients, both empty
 	// while none is known. It must not block.
 	Leader func() (name, clientAddress string)
+
+	// Voters, unless it is nil, is served as pb.Discovery. It returns the voters' client addresses
+	// in order, and what is closed when they change. It must not block.
+	Voters func() (addrs []string, changed <-chan struct{})
 
 	// Members, unless it is nil, is served as pb.Members beside the locks.
 	Members Membership
@@ -135,6 +140,9 @@ func (s *Service) Register(registrar grpc.ServiceRegistrar) { s.register(registr
 
 func (s *Service) register(registrar grpc.ServiceRegistrar, own bool) {
 	registrar.RegisterService(s.wrap(pb.RaftLock_ServiceDesc, own), s)
+	if s.cfg.Voters != nil {
+		registrar.RegisterService(s.wrap(pb.Discovery_ServiceDesc, own), discovery{service: s, ownPort: own})
+	}
 	if s.cfg.Members != nil {
 		registrar.RegisterService(s.wrap(pb.Members_ServiceDesc, own), membersFace{service: s, members: s.cfg.Members})
 	}
@@ -230,6 +238,9 @@ func (s *Service) sign(ctx context.Context) {
 	}
 	if s.defaultTTL != "" {
 		header.Set(ttlHeader, s.defaultTTL)
+	}
+	if s.cfg.Voters != nil {
+		header.Set(discoveryHeader, "1")
 	}
 	_ = grpc.SetHeader(ctx, header) // it fails when the caller is gone
 }

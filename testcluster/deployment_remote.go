@@ -1,0 +1,92 @@
+package testcluster
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+)
+
+// joinHost is the DNS name of all instances.
+const joinHost = "instances.invalid"
+
+// Dial returns the client of a remote program, which knows only the DNS name in Join. The address
+// of an instance that has ended is silent, as that of a deleted pod is. Partitions do not affect
+// the client. The test's cleanup closes it.
+func (d *Deployment) Dial() client.Client {
+	d.tb.Helper()
+	remote, err := client.Dial(client.Config{
+		Endpoints: []string{joinHost + ":7101"}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(d.connect)}, Stream: client.StreamOn,
+	})
+	if err != nil {
+		d.tb.Fatalf("testcluster: dial: %v", err)
+	}
+	remote.(interface {
+		SetLookup(func(context.Context, string) ([]string, error))
+	}).SetLookup(d.lookUpHosts)
+	d.tb.Cleanup(func() { _ = remote.Close() }) // it has no error
+	d.dialed++
+	return d.recorder.Client(remote, fmt.Sprint("remote", d.dialed))
+}
+
+// CacheDNS makes DNS repeat its present answer for ttl, to instances and to remote clients.
+func (d *Deployment) CacheDNS(ttl time.Duration) {
+	addrs, _ := d.resolve(context.Background()) // in memory: no error
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cached, d.cachedUntil = addrs, time.Now().Add(ttl)
+}
+
+func (d *Deployment) lookUpHosts(ctx context.Context, _ string) ([]string, error) {
+	hosts, err := d.resolve(ctx)
+	for i, addr := range hosts {
+		hosts[i], _, _ = net.SplitHostPort(addr)
+	}
+	return hosts, err
+}
+
+func (d *Deployment) connect(ctx context.Context, addr string) (net.Conn, error) {
+	if host, _, _ := net.SplitHostPort(addr); host == joinHost {
+		if listed, _ := d.resolve(ctx); len(listed) > 0 {
+			addr = listed[0]
+		}
+	}
+	conn, err := d.front.dial(ctx, addr)
+	if err != nil {
+		<-ctx.Done()
+	}
+	return conn, err
+}
+
+// clientPort is where an instance serves remote clients.
+type clientPort struct {
+	service *lockservice.Service
+	door    *door
+	cut     func() // breaks the connections; it may be called again
+}
+
+func (d *Deployment) openClientPort(i *Instance) *clientPort {
+	addr := i.transport.Addr()
+	service := lockservice.New(lockservice.Config{Backend: i.core.Backend(), Cluster: i.core.ClusterID, Leader: i.core.Leader, Voters: i.core.Voters})
+	return &clientPort{service, d.front.serve(addr, service, *i.process), sync.OnceFunc(func() { d.front.shut(addr) })}
+}
+
+// close takes the steps of embed.Member.Close.
+func (i *Instance) close() error {
+	i.warp.Resume()
+	i.disk.faults.mend()
+	i.core.Leave()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = i.port.service.Drain(ctx) // the node fails the calls that are late
+	err := i.core.Close()
+	defer time.AfterFunc(time.Second/2, i.port.cut).Stop()
+	i.port.door.server.GracefulStop()
+	return err
+}

@@ -62,7 +62,8 @@ func rootCommand() *cobra.Command {
 repairs the members of a lock cluster. To see a cluster at work, run: raftlock demo
 
 Commands that talk to a cluster need --endpoints, the client addresses of its members.
-A flag that the help shows with [$RAFTLOCK_...] can also come from that variable.`,
+A flag that the help shows with [$RAFTLOCK_...] can also come from that variable.
+Without --secret-file, TLS flags and --insecure, the secret comes from RAFTLOCK_SECRET.`,
 		Example:           "  raftlock lock nightly-report -- ./report\n  raftlock ls\n  raftlock status",
 		Version:           buildinfo.Version(),
 		SilenceErrors:     true, // run prints the error, once

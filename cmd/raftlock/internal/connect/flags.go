@@ -62,11 +62,11 @@ func (c *Flags) Config() (client.Config, error) {
 	if err := checkEndpoints(cfg.Endpoints); err != nil {
 		return client.Config{}, err
 	}
-	if c.secretFile != "" {
+	if c.secretFile != "" || c.UsesSecretVariable() {
 		err := c.setSecret(&cfg)
 		return cfg, err
 	}
-	if c.secure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
+	if c.asksForTLS() {
 		err := c.setTLS(&cfg)
 		return cfg, err
 	}
@@ -76,6 +76,10 @@ func (c *Flags) Config() (client.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+func (c *Flags) asksForTLS() bool {
+	return c.secure || c.ca != "" || c.cert != "" || c.key != "" || c.server != ""
 }
 
 // checkEndpoints refuses malformed endpoints. It connects to none.

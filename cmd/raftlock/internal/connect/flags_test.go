@@ -41,3 +41,13 @@ func TestEndpointIsNotMistakenForAnotherMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestSecretVariableYieldsToEveryOtherSetting(t *testing.T) {
+	t.Setenv(SecretVariable, "damaged")
+	for i, c := range []Flags{{}, {secretFile: "f"}, {secure: true}, {insecure: true}, {ca: "f"}, {cert: "f"}, {key: "f"}, {server: "s"}} {
+		c.endpoints = []string{"localhost:1"}
+		if _, err := c.Config(); (err != nil && strings.Contains(err.Error(), SecretVariable)) != (i == 0) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

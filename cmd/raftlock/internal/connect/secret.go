@@ -12,11 +12,25 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// ReadSecret reads and checks the file of --secret-file.
+// SecretVariable has the text of the secret. It counts only if no flag or other variable says how to
+// secure the connections.
+const SecretVariable = "RAFTLOCK_SECRET"
+
+// UsesSecretVariable reports whether the secret comes from SecretVariable.
+func (c *Flags) UsesSecretVariable() bool {
+	return c.secretFile == "" && !c.asksForTLS() && !c.insecure && os.Getenv(SecretVariable) != ""
+}
+
+// ReadSecret reads and checks the file of --secret-file. Without a file, it reads SecretVariable.
 func ReadSecret(file string) (text string, keys *secret.Keyring, err error) {
-	switch {
+	switch text = os.Getenv(SecretVariable); {
+	case file == "" && text == "":
+		return "", nil, exit.Misuse("--secret-file is required, or the variable %s", SecretVariable)
 	case file == "":
-		return "", nil, exit.Misuse("--secret-file is required")
+		if keys, err = secret.Parse(text); err != nil {
+			return "", nil, exit.Misuse("environment variable %s: %w", SecretVariable, err)
+		}
+		return text, keys, nil
 	case strings.Contains(file, secret.Prefix): // the error of the file system would repeat it
 		return "", nil, exit.Misuse("--secret-file takes the name of a file, not the secret itself")
 	}

@@ -1,12 +1,9 @@
 package flags
 
 import (
-	"errors"
-	"math"
 	"strconv"
-	"strings"
 
-	"github.com/dustin/go-humanize"
+	"github.com/raftlock/raftlock/internal/base/bytesize"
 )
 
 // Size is a flag for a number of bytes, such as 256MiB, 256Mi, 1.5GB or 1048576.
@@ -14,9 +11,9 @@ type Size int64
 
 // Set implements pflag.Value.
 func (s *Size) Set(text string) error {
-	bytes, err := humanize.ParseBytes(strings.TrimSpace(text))
-	if err != nil || bytes > math.MaxInt64 || strings.Contains(text, ",") { // the parser would read 1,5GB as 15GB
-		return errors.New("give a size like 256MiB or 1.5GiB")
+	bytes, err := bytesize.Parse(text)
+	if err != nil {
+		return err
 	}
 	*s = Size(bytes)
 	return nil

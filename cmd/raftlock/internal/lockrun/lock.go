@@ -329,6 +329,9 @@ func (l *Lock) environment(held holding) (env []string) {
 			env = append(env, entry)
 		}
 	}
+	if l.conn.UsesSecretVariable() { // whoever has it can take the cluster apart
+		env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, connect.SecretVariable+"=") })
+	}
 	if l.due != "" {
 		env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, "RAFTLOCK_DUE=") })
 		env = append(env, "RAFTLOCK_DUE="+l.due)

@@ -107,9 +107,15 @@ func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 	return cfg, err
 }
 
+// hasSecret reports whether the member runs with a secret, from its file or from the variable.
+func (s *Server) hasSecret() bool {
+	decided := s.cfg.Insecure || s.client != tlsFlags{} || s.peer != tlsFlags{} || s.cfg.PeerCheck != ""
+	return s.secretFile != "" || !decided && os.Getenv(connect.SecretVariable) != ""
+}
+
 // setTLS reads the secret, and checks the certificate files.
 func (s *Server) setTLS(cfg *embed.Config) (err error) {
-	if s.secretFile != "" {
+	if s.hasSecret() {
 		if cfg.Secret, _, err = connect.ReadSecret(s.secretFile); err != nil {
 			return err
 		}
@@ -158,7 +164,7 @@ func newLogger(out io.Writer, format, least string) (*slog.Logger, error) {
 // trustsClients reports whether only known clients are served. They may change the
 // members then: whoever has to replace a lost disk cannot first restart the others.
 func (s *Server) trustsClients() bool {
-	return s.client.ca != "" || connect.IsLoopback(s.cfg.ListenClient) || s.secretFile != ""
+	return s.client.ca != "" || connect.IsLoopback(s.cfg.ListenClient) || s.hasSecret()
 }
 
 // Run runs the member until it fails, or the command's context ends.
@@ -252,7 +258,7 @@ func flagged(err error) error {
 // checkHTTP applies the rule of the client port to an HTTP port.
 func (s *Server) checkHTTP(flag, addr string) error {
 	switch {
-	case addr == "" || s.secretFile != "" || s.cfg.Insecure || connect.IsLoopback(addr):
+	case addr == "" || s.hasSecret() || s.cfg.Insecure || connect.IsLoopback(addr):
 	case s.client.cert == "":
 		return exit.Misuse("%s %s is not a loopback address, so it needs TLS: give --client-cert and --client-key, or --insecure", flag, addr)
 	case s.guarding.policy == "" && !s.guarding.noPolicy:

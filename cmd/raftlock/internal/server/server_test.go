@@ -34,3 +34,12 @@ func TestLogFlagsAsPeopleSpellThem(t *testing.T) {
 		t.Errorf("the log is %q", got)
 	}
 }
+
+func TestSecretVariableYieldsToEveryOtherSetting(t *testing.T) {
+	t.Setenv("RAFTLOCK_SECRET", "set")
+	for i, s := range []*Server{{}, {client: tlsFlags{ca: "f"}}, {peer: tlsFlags{cert: "f"}}, {cfg: embed.Config{Insecure: true}}, {cfg: embed.Config{PeerCheck: "off"}}} {
+		if s.hasSecret() != (i == 0) {
+			t.Errorf("case %d uses the variable: %t", i, s.hasSecret())
+		}
+	}
+}

@@ -30,13 +30,19 @@ many locks are held, its version, and whether it can serve. The leader also repo
 versions of the others, and how far they are behind.
 
 It exits with 0 if all of them serve, with 1 if some do not, and with 69 if none
-answers. Only --endpoints count for that, so name every member there.`,
+answers. Only --endpoints count for that, so name every member there.
+
+With --cluster, one address is enough, also that of an instance without a vote. It then
+lists all instances, and says how many voters may fail. It exits with 1 if there is no
+leader, if a member is missing or a voter does not serve, or if there are two clusters.`,
 		Example: `  raftlock status --endpoints 10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
+  raftlock status --cluster --endpoints billing-peers:7101 --secret-file lock.secret
   raftlock status --json`,
 		Args: flags.Exactly(),
 		RunE: s.run,
 	}
-	cmd.Flags().BoolVar(&s.json, "json", false, "print a JSON array, one object for each endpoint")
+	cmd.Flags().BoolVar(&s.json, "json", false, "print a JSON array, one object for each endpoint; with --cluster, one object")
+	cmd.Flags().BoolVar(&s.cluster, "cluster", false, "judge the whole cluster, as the endpoints that answer see it")
 	s.Register(cmd)
 	s.RegisterTimeout(cmd)
 	return cmd
@@ -44,7 +50,7 @@ answers. Only --endpoints count for that, so name every member there.`,
 
 type asking struct {
 	connect.Flags
-	json bool
+	json, cluster bool
 }
 
 // memberView is an endpoint's answer as --json shows it.
@@ -86,6 +92,9 @@ func (s *asking) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	cfg.RetryPolicy = client.RetryPolicy{InitialBackoff: time.Millisecond} // once: to repeat is up to the user
+	if s.cluster {
+		return s.runCluster(cmd, cfg)
+	}
 	views := make([]memberView, len(cfg.Endpoints))
 	errs := make([]error, len(cfg.Endpoints))
 	var all sync.WaitGroup

@@ -157,7 +157,7 @@ func (s nodeBackend) GetStatus(ctx context.Context, req *client.GetStatusRequest
 			status.Members = append(status.Members, &client.MemberStatus{Name: r.Name, Role: "Client", Answers: true})
 		}
 	}
-	slices.SortFunc(status.Members, func(a, b *client.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(status.Members, compareNames)
 	return status, nil
 }
 
@@ -171,8 +171,27 @@ func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bo
 	}
 	if withMembers {
 		status.Members = []*client.MemberStatus{{Name: k.Name, Role: role, Answers: true, Problem: s.in.problem(k), Version: buildinfo.Version()}}
+		status.Members = append(status.Members, s.otherMembers(ctx)...)
+		slices.SortFunc(status.Members, compareNames)
 	}
 	return status
+}
+
+func compareNames(a, b *client.MemberStatus) int { return cmp.Compare(a.Name, b.Name) }
+
+// otherMembers asks a voter about the other instances. It returns nil if none answers.
+func (s nodeBackend) otherMembers(ctx context.Context) []*client.MemberStatus {
+	if !s.forwards() {
+		return nil
+	}
+	const limit = 2500 * time.Millisecond // an attempt gets half, and a voter waits 1 s for a silent member
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	status, err := s.in.tunnels.locks.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
+	if err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(status.Members, func(m *client.MemberStatus) bool { return m.Name == s.in.Name() })
 }
 
 // Metrics are those of the node, which begin anew with each seat, and those of the instance.

@@ -167,6 +167,13 @@ func (c *Client) Close() error {
 // GetLeaderAddress returns the leader that the last answer named.
 func (c *Client) GetLeaderAddress() string { return c.pool.leader() }
 
+// ClusterID returns the id of the cluster that the client stays with; "" before the first answer.
+func (c *Client) ClusterID() string {
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	return c.pool.mu.cluster
+}
+
 // IsConnected reports whether a connection stands, or the local member leads. Before the first
 // call no connection stands.
 func (c *Client) IsConnected() bool {

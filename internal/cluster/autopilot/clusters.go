@@ -21,6 +21,10 @@ func (a *Answer) cluster() uint64 {
 	return a.Report.Cluster
 }
 
+// TwoClustersText begins the error of TwoClusters. `raftlock status --cluster` looks for it in the
+// status of instances, so do not change it.
+const TwoClustersText = "the addresses behind Join lead to two clusters"
+
 // TwoClusters returns an error if the answers name more than one cluster.
 func TwoClusters(answers []Answer) error {
 	var first *Answer
@@ -30,7 +34,7 @@ func TwoClusters(answers []Answer) error {
 		case first == nil:
 			first = a
 		case a.cluster() != first.cluster():
-			return fmt.Errorf("the addresses behind Join lead to two clusters: %s has %016x, and %s has %016x; stop all instances of one of them",
+			return fmt.Errorf(TwoClustersText+": %s has %016x, and %s has %016x; stop all instances of one of them",
 				first.Address, first.cluster(), a.Address, a.cluster())
 		}
 	}

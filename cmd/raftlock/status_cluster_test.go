@@ -1,0 +1,66 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+)
+
+func awaitClusterStatus(t *testing.T, code int, words string, args ...string) {
+	t.Helper()
+	eventually(t, "a status with "+words, func() bool {
+		var out strings.Builder
+		return run(t.Context(), append([]string{"status", "--cluster"}, args...), &out, &out) == code && strings.Contains(out.String(), words)
+	})
+}
+
+func TestClusterStatusFromAnyOneInstance(t *testing.T) {
+	t.Parallel()
+	file, text := newSecretFile(t)
+	with, first, other := "--secret-file="+file, testport.Reserve(t), testport.Reserve(t)
+	open := func(addr string, join ...string) *embed.Member {
+		m, err := embed.Open(embed.Config{Join: join, ListenPeer: addr, Secret: text, DataDir: t.TempDir(), LeaveTimeout: 1, VoterGrace: time.Hour})
+		noError(t, err)
+		t.Cleanup(func() { _ = m.Close() })
+		return m
+	}
+	add := func() *embed.Member {
+		m := open(testport.Reserve(t), first)
+		eventually(t, "a ready instance", func() bool { return chans.IsClosed(m.Ready()) })
+		return m
+	}
+	awaitClusterStatus(t, 69, "no member can be reached", with, "--endpoints", first)
+	for _, addr := range []string{first, other} {
+		open(addr, addr)
+		awaitClusterStatus(t, 1, "raftlock init", with, "--endpoints", addr)
+		wantRun(t, 0, "founded", "init", with, "--endpoints", addr, "--pause=0s", "--expect=1", "--timeout=2m")
+	}
+	awaitClusterStatus(t, 1, "the endpoints lead to two clusters", with, "--endpoints", first+","+other)
+	second := add()
+	awaitClusterStatus(t, 0, "Voters: 2. The cluster survives no failure.", with, "--endpoints", second.PeerAddr())
+	third, withoutVote := add(), add()
+	awaitClusterStatus(t, 0, `"failure_tolerance": 1`, with, "--json", "--endpoints", withoutVote.PeerAddr())
+
+	noError(t, withoutVote.Close()) // so nobody can take the seat
+	noError(t, third.Close())
+	awaitClusterStatus(t, 1, "PROBLEM: "+third.Name()+" does not answer", with, "--endpoints", second.PeerAddr())
+	awaitClusterStatus(t, 1, "PROBLEM: the addresses behind Join lead to two clusters", with, "--endpoints", open(testport.Reserve(t), first, other).PeerAddr())
+}
+
+func TestClusterStatusOfFixedMembers(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 3, nil)
+	awaitClusterStatus(t, 0, "Voters: 3. The cluster survives the failure of 1.", "--endpoints", f.members[0].ClientAddr())
+	noError(t, f.members[2].Close())
+	awaitClusterStatus(t, 1, "does not answer\nVoters: 3. The cluster survives no failure.", "--endpoints", f.endpoints())
+}
+
+func TestClusterStatusFailsIfAPolicyHidesTheMembers(t *testing.T) {
+	if v := judgeCluster([]clusterAnswer{{endpoint: "a:1", health: "serving"}}); v.Healthy || !strings.Contains(v.Problems[0], "policy") {
+		t.Errorf("the verdict is %+v", v)
+	}
+}

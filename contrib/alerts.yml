@@ -26,6 +26,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader, and cannot grant or renew locks."
 
+      - alert: RaftlockTwoClusters
+        expr: max by (job) (raftlock_two_clusters) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The addresses behind Join lead to two clusters, which grant the same locks."
+
+      - alert: RaftlockSurvivesNoFailure
+        # A cluster that has been small for a day is taken to be small on purpose.
+        expr: max by (job) (raftlock_failure_tolerance) == 0 and max by (job) (max_over_time(raftlock_failure_tolerance[1d])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has lost voters, and the next failure stops all locks."
+
       - alert: RaftlockLeaderChangesOften
         expr: increase(raftlock_raft_leader_changes_total[15m]) > 4
         labels: {severity: warning}

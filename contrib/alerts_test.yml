@@ -188,6 +188,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'raftlock_two_clusters{job="raftlock", instance="n1"}', values: 0x5 1x20}
+      - {series: 'raftlock_two_clusters{job="raftlock", instance="n2"}', values: 0x25}
+      - {series: 'raftlock_failure_tolerance{job="raftlock", instance="n1"}', values: 1x5 0x20}
+      - {series: 'raftlock_failure_tolerance{job="staging", instance="s1"}', values: 0x25}
+    alert_rule_test:
+      - {alertname: RaftlockTwoClusters, eval_time: 5m}
+      - alertname: RaftlockTwoClusters
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: raftlock}
+            exp_annotations: {summary: "The addresses behind Join lead to two clusters, which grant the same locks."}
+      - {alertname: RaftlockSurvivesNoFailure, eval_time: 14m}
+      - alertname: RaftlockSurvivesNoFailure
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "The cluster has lost voters, and the next failure stops all locks."}
+
+  - interval: 1m
+    input_series:
       - {series: 'raftlock_tls_handshake_failures_total{job="raftlock", instance="n1", side="client"}', values: 0 1x15 2+5x20}
     alert_rule_test:
       - {alertname: RaftlockHandshakesFail, eval_time: 14m}

@@ -2,7 +2,13 @@
 #
 #   raftlock secret | kubectl create secret generic raftlock-secret --from-file=secret=/dev/stdin
 #   kubectl apply -f kubernetes-join.yaml
-#   kubectl exec deploy/raftlock -- raftlock init --pause 30s --timeout 2m
+#
+# When the pods are running (none is ready before init):
+#
+#   kubectl exec deploy/raftlock -- /raftlock init --pause 30s --timeout 2m
+#   kubectl exec deploy/raftlock -- /raftlock status --cluster
+#
+# With one or two replicas, give init that number as --expect. prometheus-join.yml scrapes the metrics.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,6 +20,7 @@ spec:
   selector: {app: raftlock}
   ports:
     - {name: locks, port: 7101}
+    - {name: https, port: 7201}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -45,7 +52,7 @@ spec:
       automountServiceAccountToken: false
       # 20 s for a successor, and 5 s to close.
       terminationGracePeriodSeconds: 40
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532}
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -62,7 +69,9 @@ spec:
             - {name: RAFTLOCK_JOIN, value: "raftlock-peers:7101"}
             - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
             - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
-            - {name: RAFTLOCK_LISTEN_HEALTH, value: ":7201"}
+            - {name: RAFTLOCK_EPHEMERAL, value: "true"} # the emptyDir goes with its pod
+            - {name: RAFTLOCK_LISTEN_HTTP, value: ":7201"}
+            - {name: RAFTLOCK_LISTEN_HEALTH, value: ":7202"}
             - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources below with it
             # Keeps the voters on different nodes.
             - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
@@ -70,7 +79,8 @@ spec:
             - {name: RAFTLOCK_ENDPOINTS, value: "raftlock-peers:7101"}
           ports:
             - {name: locks, containerPort: 7101}
-            - {name: health, containerPort: 7201}
+            - {name: https, containerPort: 7201}
+            - {name: health, containerPort: 7202}
           readinessProbe:
             httpGet: {path: /, port: health}
             periodSeconds: 2

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"crypto/tls"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -11,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -83,6 +86,52 @@ func TestLongPrometheusScrapesTheManifest(t *testing.T) {
 	config := inContrib(t, "prometheus.yml", `(?s)(.*?)raftlock-0\S+:(\d+)`) // up to the first target
 	api := runPrometheus(t, program, local.Replace(config[0])+ports[config[1]])
 	eventually(t, "Prometheus has the member's metrics", func() bool { return hasNumber(t, api, "raftlock_build_info") })
+}
+
+func TestManifestsAreRestricted(t *testing.T) {
+	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-recover.yaml"} {
+		inContrib(t, file, `\n      securityContext: \{runAsNonRoot: true, .*seccompProfile: \{type: RuntimeDefault\}`)
+		inContrib(t, file, `securityContext:\s+allowPrivilegeEscalation: false\s+.*\s+capabilities: \{drop: \[ALL\]\}`)
+	}
+}
+
+// One pod runs with the variables of the manifest, on local addresses.
+func TestJoinManifestWorksAsWritten(t *testing.T) {
+	t.Parallel()
+	secretFile, _ := newSecretFile(t)
+	dir, https, manifest := t.TempDir(), testport.Reserve(t), inContrib(t, "kubernetes-join.yaml", `(?s)(.*)`)[0]
+	scrape := inContrib(t, "prometheus-join.yml", `(?s)ca_file: (\S+), cert_file: (\S+), key_file: (\S+), server_name: (\S+)\}.*port: (\d+)`)
+	local := strings.NewReplacer("raftlock-peers:7101", testport.Reserve(t), ":"+scrape[4], https, ":7202", testport.Reserve(t),
+		"/secret/secret", secretFile, "/data/raftlock", t.TempDir())
+	inPod := func(line string) *program {
+		p := newProgram(t, "", strings.Fields(line))
+		for _, v := range regexp.MustCompile(`name: (RAFTLOCK_\w+), value: "(.*?)"`).FindAllStringSubmatch(manifest, -1) {
+			p.Env = append(p.Env, v[1]+"="+local.Replace(v[2]))
+		}
+		return p
+	}
+	inPod("serve --leave-timeout 1ms").start()
+	kubectl := `#   kubectl exec \S+ -- ` + inContrib(t, "Dockerfile", `/out/raftlock (/\S+)`)[0] + ` (.*)\n`
+	lines := inContrib(t, "kubernetes-join.yaml", kubectl+kubectl)
+	if p := inPod(lines[0] + " --expect 1"); p.run() != 0 {
+		t.Fatalf("init: %s", &p.err)
+	}
+	eventually(t, "a good status", func() bool {
+		p := inPod(lines[1])
+		return p.run() == 0 && strings.Contains(p.out.String(), "survives no failure")
+	})
+
+	wantRun(t, 0, "Wrote", "cert", "prometheus", "--secret-file", secretFile, "--dir", dir)
+	files := certs.Files{CA: filepath.Join(dir, scrape[0]), Cert: filepath.Join(dir, scrape[1]), Key: filepath.Join(dir, scrape[2])}
+	source, err := certs.Open(&tls.Config{ServerName: scrape[3]}, files, nil)
+	noError(t, err)
+	prometheus := http.Client{Transport: &http.Transport{TLSClientConfig: source.Config(), DisableKeepAlives: true}}
+	answer, err := prometheus.Get("https://" + https + "/metrics")
+	noError(t, err)
+	defer answer.Body.Close()
+	if body, err := io.ReadAll(answer.Body); !strings.Contains(string(body), "raftlock_two_clusters 0") {
+		t.Errorf("the metrics are %.200q, %v", body, err)
+	}
 }
 
 func TestLongBootDoesNotWaitForTheUnit(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
@@ -82,11 +81,14 @@ func (s *Store) removeUnfinished() error {
 	}
 	names := []string{newWALName + tmpSuffix, newWALName, walName}
 	for _, file := range files {
-		if strings.HasPrefix(file.Name(), newWALName+".broken.") { // etcd's name for a log that it could not finish
+		if brokenLogName.MatchString(file.Name()) {
 			names = append(names, file.Name())
 		}
 	}
 	for _, name := range names {
+		if err := refuseForeignFiles(filepath.Join(s.dir, name)); err != nil {
+			return err
+		}
 		if err := dirtree.Remove(filepath.Join(s.dir, name)); err != nil {
 			return err
 		}

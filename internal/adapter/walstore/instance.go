@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/raftlock/raftlock"
 )
@@ -95,20 +94,13 @@ func (d *InstanceDir) Erase() error {
 }
 
 func (s *Store) erase() error {
+	if err := refuseForeignFiles(s.walDir()); err != nil { // while the member is whole
+		return err
+	}
 	if err := errors.Join(os.RemoveAll(s.identityPath()), syncDir(s.dir)); err != nil {
 		return err
 	}
-	files, err := os.ReadDir(s.snapshotDir())
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	for _, file := range files {
-		if strings.Contains(file.Name(), snapshotSuffix) {
-			err = errors.Join(err, os.Remove(filepath.Join(s.snapshotDir(), file.Name())), syncDir(s.snapshotDir()))
-		}
-	}
-	_ = os.Remove(s.snapshotDir()) // it stays if it has other files
-	return errors.Join(err, s.removeUnfinished(), syncDir(s.dir))
+	return errors.Join(s.eraseSnapshots(), s.removeUnfinished(), syncDir(s.dir))
 }
 
 // Close unlocks the directory.

@@ -65,10 +65,8 @@ func (s *Store) beginRestore() error {
 	if err := writeSynced(filepath.Join(s.dir, restoringName), nil); err != nil {
 		return err
 	}
-	for _, path := range []string{s.identityPath(), s.snapshotDir()} {
-		if err := dirtree.Remove(path); err != nil {
-			return err
-		}
+	if err := errors.Join(dirtree.Remove(s.identityPath()), s.eraseSnapshots()); err != nil {
+		return err
 	}
 	if err := s.removeUnfinished(); err != nil {
 		return err

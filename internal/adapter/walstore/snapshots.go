@@ -214,7 +214,7 @@ func (s *Store) removeUnnamed(found *scan) error {
 		return err
 	}
 	for _, file := range left {
-		if filepath.Ext(file.Name()) == tmpSuffix {
+		if partialSnapshotName.MatchString(file.Name()) {
 			if err := s.remove(filepath.Join(s.snapshotDir(), file.Name())); err != nil && !isInUse(err) {
 				return err
 			}

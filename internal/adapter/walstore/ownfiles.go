@@ -1,0 +1,50 @@
+package walstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+)
+
+// A data directory may also hold files of the host. So a file is deleted only if it has exactly a
+// name that this package or etcd's code gives: one of these, segmentName or snapshotName.
+var (
+	allocatedName       = regexp.MustCompile(`^(0|1|probe)\.tmp$`)
+	partialSnapshotName = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.snap\.[0-9]+\.tmp$`)
+	brokenLogName       = regexp.MustCompile(`^wal\.new\.broken\.[0-9.]+$`) // a log that etcd's code could not finish
+)
+
+// refuseForeignFiles returns an error if the directory of a log cannot be removed as a whole. Other
+// files cannot stay there, because a new log is renamed into its place.
+func refuseForeignFiles(dir string) error {
+	files, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, file := range files {
+		if name := file.Name(); file.IsDir() || !segmentName.MatchString(name) && !allocatedName.MatchString(name) {
+			return fmt.Errorf("%q is no file of raftlock, and lies where the log belongs: move it, or give raftlock a directory of its own", filepath.Join(dir, name))
+		}
+	}
+	return err
+}
+
+// eraseSnapshots removes all snapshots, and their directory unless it has other files.
+func (s *Store) eraseSnapshots() error {
+	files, err := os.ReadDir(s.snapshotDir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, file := range files {
+		if snapshotName.MatchString(file.Name()) || partialSnapshotName.MatchString(file.Name()) {
+			err = errors.Join(err, os.Remove(filepath.Join(s.snapshotDir(), file.Name())), syncDir(s.snapshotDir()))
+		}
+	}
+	if info, _ := os.Lstat(s.snapshotDir()); info != nil && info.IsDir() { // a file or a link is the host's
+		_ = os.Remove(s.snapshotDir()) // it fails unless the directory is empty
+	}
+	return err
+}

@@ -34,7 +34,7 @@ func TwoClusters(answers []Answer) error {
 		case first == nil:
 			first = a
 		case a.cluster() != first.cluster():
-			return fmt.Errorf(TwoClustersText+": %s has %016x, and %s has %016x; stop all instances of one of them",
+			return fmt.Errorf(TwoClustersText+": %s has %016x, and %s has %016x; stop all instances of the one whose tokens are lower",
 				first.Address, first.cluster(), a.Address, a.cluster())
 		}
 	}

@@ -24,6 +24,7 @@ var added = []string{
 	"Client",
 	"Dial",
 	"Do",
+	"ErrClusterReplaced",
 	"ErrLockLost",
 	"ErrMaxHold",
 	"ErrOutcomeUnknown",

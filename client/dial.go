@@ -30,7 +30,7 @@ import (
 //
 // The first cluster that answers is the one that the client stays with: a member
 // of another one refuses its calls, and the error names both. To work with a new
-// cluster at the old addresses, call Dial again.
+// cluster at the old addresses, call Dial again: see ErrClusterReplaced.
 //
 // Close ends the calls that are under way, with ErrClientClosed, withdraws those
 // that may have been applied and carry a RequestID, closes the connections and

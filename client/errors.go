@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -71,6 +72,11 @@ var (
 	// none can serve. If it is ErrOutcomeUnknown as well, a command may have
 	// been applied; otherwise a retry is safe.
 	ErrUnavailable = errors.New("service unavailable")
+
+	// ErrClusterReplaced is returned, together with ErrUnavailable, by a client of Dial when for
+	// a minute every address behind its endpoints has answered for one other cluster. Its own
+	// cluster is gone with all locks. A retry cannot help: call Dial again, or restart the program.
+	ErrClusterReplaced = grpcclient.ErrClusterReplaced
 
 	// ErrRateLimit is returned when the cluster is at one of its limits. The
 	// call changed nothing; come back after a pause.

@@ -54,7 +54,7 @@ func isTransient(err error) bool {
 // isPermanent reports whether the same call would fail in the same way again.
 func isPermanent(err error) bool {
 	return errors.Is(err, ErrClientClosed) || errors.Is(err, ErrInvalidArgument) || errors.Is(err, ErrInvalidTTL) ||
-		errors.Is(err, ErrPermissionDenied)
+		errors.Is(err, ErrPermissionDenied) || errors.Is(err, ErrClusterReplaced)
 }
 
 // gaveUp reports whether a call has timed out without an answer.

@@ -34,7 +34,7 @@ const (
 //   - If the cluster cannot be reached, Lead retries until ctx ends. It logs a warning to
 //     Config.Logger, at most once a minute.
 //   - An error that would repeat ends Lead: ErrClientClosed, ErrInvalidTTL,
-//     ErrInvalidArgument, or a denied permission.
+//     ErrInvalidArgument, ErrClusterReplaced, or a denied permission.
 //
 // If fn ignores its context, another instance leads at the same time, with a greater
 // token. So send the token with every write.

@@ -33,7 +33,8 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 //
 // Run returns ctx.Err() when ctx has ended and fn has returned. It outlasts outages. It returns
 // sooner only for an error that would repeat: client.ErrInvalidArgument, such as for a bad
-// expression, client.ErrInvalidTTL, client.ErrPermissionDenied or client.ErrClientClosed.
+// expression, client.ErrInvalidTTL, client.ErrPermissionDenied, client.ErrClusterReplaced or
+// client.ErrClientClosed.
 func Run(ctx context.Context, c client.RaftLockClient, name, expression string, fn Func, opts ...Option) error {
 	j := &job{options: options{location: time.UTC}, client: c, name: name, fn: fn, clock: clock.Of(c)}
 	for _, opt := range opts {
@@ -160,7 +161,7 @@ func (j *job) retry(ctx context.Context, call func(context.Context) error) error
 
 func isPermanent(err error) bool {
 	return errors.Is(err, client.ErrInvalidArgument) || errors.Is(err, client.ErrInvalidTTL) ||
-		errors.Is(err, client.ErrPermissionDenied) || errors.Is(err, client.ErrClientClosed)
+		errors.Is(err, client.ErrPermissionDenied) || errors.Is(err, client.ErrClientClosed) || errors.Is(err, client.ErrClusterReplaced)
 }
 
 func (j *job) report(due time.Time, err error) {

@@ -1,12 +1,15 @@
 package join
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -41,4 +44,24 @@ func TestRemoteHolderOutlastsAllInstancesBetweenTwoRenewals(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRemoteScheduleEndsAfterANewFounding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.Deploy(t, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		remote := d.Dial()
+		_, err := remote.GetLocks(ctx, &client.GetLocksRequest{})
+		check(t, err)
+		time.Sleep(time.Second)
+		d.Kill(d.Instances()...)
+		start(d, 2)
+		check(t, d.InitExpect(0, 2))
+		begun := time.Now()
+		err = schedule.Run(ctx, remote, "report", "@every 2s", func(context.Context, time.Time, int64) error { return nil })
+		if !errors.Is(err, client.ErrClusterReplaced) || !errors.Is(err, client.ErrUnavailable) || time.Since(begun) < time.Minute {
+			t.Errorf("after %v: %v", time.Since(begun), err)
+		}
+	})
 }

@@ -215,6 +215,8 @@ func (x *exchange) explain(ctx context.Context, f *failure.Failure) *failure.Fai
 		return f.Because(f.Message)
 	case x.cutOff && len(x.reasons) == 0:
 		return failure.Explained(pb.ErrorCode_TIMEOUT, failure.OutcomeNotProposed, "no endpoint was connected within the request time-out")
+	case f.Cause == nil && x.client.pool.isReplaced():
+		f = f.CausedBy(ErrClusterReplaced)
 	}
 	return f.Because(x.describeRound())
 }

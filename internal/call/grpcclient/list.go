@@ -110,6 +110,7 @@ func (p *pool) listsAddress(e *endpoint) bool {
 func (p *pool) retire(gone []*endpoint) {
 	for _, e := range gone {
 		e.retired = true
+		delete(p.mu.sightings, e)
 		if e.users == 0 {
 			p.closing.Go(e.close)
 		}

@@ -32,9 +32,10 @@ type pool struct {
 		configured    []string            // host:port
 		resolved      map[string][]string // the addresses behind those that were looked up
 		voters        []*voter
-		leader        string // as last heard, a name; "" when unknown
-		cluster       string // the id that is pinned; "" before the first answer
-		clusterSource string // the endpoint that told it
+		leader        string                 // as last heard, a name; "" when unknown
+		cluster       string                 // the id that is pinned; "" before the first answer
+		clusterSource string                 // the endpoint that told it
+		sightings     map[*endpoint]sighting // since the last answer of that cluster
 		closed        bool
 
 		reconnected, hurried time.Time // when reconnect and hurry last ran
@@ -215,6 +216,7 @@ func (p *pool) heard(e *endpoint, cluster, leader string) string {
 	if cluster != "" && p.mu.cluster == "" {
 		p.mu.cluster, p.mu.clusterSource = cluster, e.String()
 	}
+	p.noteCluster(e, cluster)
 	if cluster != "" && cluster != p.mu.cluster {
 		e.health.report(foreign, p.clock.Now())
 		return fmt.Sprintf("it belongs to cluster %q, and this client works with cluster %q, which it met at %s; "+

@@ -23,6 +23,8 @@ func Explain(err error) error {
 	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
 		return exit.Misuse("the cluster refuses this: %s", Reason(err))
 	case NotAdmitted(err): // an unknown outcome makes it ErrUnavailable, too
+	case errors.Is(err, client.ErrClusterReplaced):
+		return exit.New(exit.NoCluster, errors.New(Reason(err)))
 	case errors.Is(err, client.ErrUnavailable):
 		return exit.New(exit.NoCluster, fmt.Errorf("no member can be reached: %s; see --endpoints, and `raftlock serve` starts a member", Reason(err)))
 	case errors.Is(err, client.ErrLeaderUnavailable):

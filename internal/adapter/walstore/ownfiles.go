@@ -12,7 +12,7 @@ import (
 // A data directory may also hold files of the host. So a file is deleted only if it has exactly a
 // name that this package or etcd's code gives: one of these, segmentName or snapshotName.
 var (
-	allocatedName       = regexp.MustCompile(`^(0|1|probe)\.tmp$`)
+	scratchName         = regexp.MustCompile(`^((0|1|probe)\.tmp|\.touch)$`) // a segment that is allocated ahead, or a test of the disk
 	partialSnapshotName = regexp.MustCompile(`^[0-9a-f]{16}-[0-9a-f]{16}\.snap\.[0-9]+\.tmp$`)
 	brokenLogName       = regexp.MustCompile(`^wal\.new\.broken\.[0-9.]+$`) // a log that etcd's code could not finish
 )
@@ -25,7 +25,7 @@ func refuseForeignFiles(dir string) error {
 		return nil
 	}
 	for _, file := range files {
-		if name := file.Name(); file.IsDir() || !segmentName.MatchString(name) && !allocatedName.MatchString(name) {
+		if name := file.Name(); file.IsDir() || !segmentName.MatchString(name) && !scratchName.MatchString(name) {
 			return fmt.Errorf("%q is no file of raftlock, and lies where the log belongs: move it, or give raftlock a directory of its own", filepath.Join(dir, name))
 		}
 	}

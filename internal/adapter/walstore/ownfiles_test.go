@@ -36,7 +36,7 @@ func TestForeignFilesOutlastAStartAndAnErase(t *testing.T) {
 }
 
 func TestEraseRemovesAllOwnFiles(t *testing.T) {
-	dir := writeDir(t, map[string][]byte{firstSegment: nil, "1.tmp": nil, "probe.tmp": nil})
+	dir := writeDir(t, map[string][]byte{firstSegment: nil, "1.tmp": nil, "probe.tmp": nil, ".touch": nil})
 	snapshot := snapshotAt(dir, 30)
 	must(t, errors.Join(os.MkdirAll(filepath.Dir(snapshot), 0o700), writeSynced(snapshot, nil), writeSynced(snapshot+".12.tmp", nil)))
 	must(t, (&InstanceDir{cfg: Config{Dir: dir}}).Erase())

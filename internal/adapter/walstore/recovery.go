@@ -150,7 +150,7 @@ func (s *Store) removeAllocated() error {
 		return fmt.Errorf("read wal: %w", err)
 	}
 	for _, file := range left {
-		if !allocatedName.MatchString(file.Name()) {
+		if !scratchName.MatchString(file.Name()) {
 			continue
 		}
 		if err := os.Remove(filepath.Join(s.walDir(), file.Name())); err != nil {

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode"
 )
 
 // A secret is Prefix, and then its random bytes and their checksum in hexadecimal. The checksum
@@ -44,10 +45,11 @@ type authority struct {
 	tagKey []byte // see IsInstance
 }
 
-// Parse reads secrets that are separated by commas or white space.
+// Parse reads secrets that are separated by commas or white space. It ignores byte order marks,
+// quotes, and comments from # to the end of a line.
 func Parse(text string) (*Keyring, error) {
 	k := &Keyring{}
-	for i, one := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
+	for i, one := range split(text) {
 		raw, err := hex.DecodeString(strings.TrimPrefix(one, Prefix))
 		if err != nil || len(raw) < randomBytes || format(raw[:randomBytes]) != one {
 			return nil, fmt.Errorf("secret number %d is damaged, or is not from `raftlock secret`: a passphrase could be guessed", i+1)
@@ -62,6 +64,16 @@ func Parse(text string) (*Keyring, error) {
 		return nil, errors.New("the secret is empty: make one with `raftlock secret`")
 	}
 	return k, nil
+}
+
+func split(text string) (secrets []string) {
+	for line := range strings.Lines(text) {
+		line, _, _ = strings.Cut(line, "#")
+		secrets = append(secrets, strings.FieldsFunc(line, func(r rune) bool {
+			return unicode.IsSpace(r) || strings.ContainsRune(",\"'\uFEFF", r)
+		})...)
+	}
+	return secrets
 }
 
 // derive is part of the protocol: all builds must get the same keys and the same subject.

@@ -48,3 +48,16 @@ func TestReleasedSecretIsReadAndWritten(t *testing.T) {
 		}
 	})
 }
+
+func TestSecretIsReadAsEditorsSaveIt(t *testing.T) {
+	good, retired := New(), New()
+	want := parse(t, good).authorities[0].key
+	for _, form := range []string{"\uFEFF%s\r\n", `"%s"`, "'%s'\n", "\uFEFF# billing, don't share\n%s", "%s # since May", "# " + retired + "\n%s"} {
+		if k := parse(t, fmt.Sprintf(form, good)); len(k.authorities) != 1 || !k.authorities[0].key.Equal(want) {
+			t.Errorf("%q gives other keys", form)
+		}
+	}
+	if _, err := Parse("# " + good); err == nil {
+		t.Error("a comment alone is a secret")
+	}
+}

@@ -212,6 +212,11 @@ type Config struct {
 	// without one, down to one voter. Instances without Ephemeral are preferred as voters.
 	Ephemeral bool
 
+	// CertificateHosts adds host names or IP addresses to the certificate that Secret makes, such as
+	// that of a load balancer. HTTPS callers need them. An entry may be a list with commas, and a
+	// name may begin with "*.".
+	CertificateHosts []string
+
 	keys *secret.Keyring // of Secret; nil without one
 	late *lateHost       // nil if AdvertisePeer is sure
 }

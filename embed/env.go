@@ -20,7 +20,7 @@ import (
 //	mode       JOIN, INITIAL_CLUSTER or STANDALONE; one is required
 //	member     NAME, CLUSTER_NAME, DATA_DIR, MEMORY, READMIT
 //	addresses  LISTEN_PEER, ADVERTISE_PEER, LISTEN_CLIENT, ADVERTISE_CLIENT
-//	secret     SECRET_FILE, or else SECRET
+//	secret     SECRET_FILE, or else SECRET; CERTIFICATE_HOSTS
 //	with JOIN  EPHEMERAL, ZONE, VOTERS, VOTER_GRACE, LEAVE_TIMEOUT, AUTO_INIT, INIT_PAUSE
 //
 // RAFTLOCK_STANDALONE=true needs nothing else: Name is then "standalone", and DataDir is
@@ -33,7 +33,7 @@ func ConfigFromEnv() (Config, error) {
 		Name: getenv("NAME"), ClusterName: getenv("CLUSTER_NAME"), DataDir: getenv("DATA_DIR"), Zone: getenv("ZONE"),
 		ListenPeer: getenv("LISTEN_PEER"), AdvertisePeer: getenv("ADVERTISE_PEER"),
 		ListenClient: getenv("LISTEN_CLIENT"), AdvertiseClient: getenv("ADVERTISE_CLIENT"),
-		Join: parse.List(getenv("JOIN")),
+		Join: parse.List(getenv("JOIN")), CertificateHosts: parse.List(getenv("CERTIFICATE_HOSTS")),
 	}
 	err := errors.Join(
 		readEnv("INITIAL_CLUSTER", &cfg.InitialCluster, ParseCluster),

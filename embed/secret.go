@@ -4,16 +4,19 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 )
 
 // applySecret turns Secret into the TLS of both ports. The configuration keeps only the keys.
 func (c *Config) applySecret() (err error) {
-	if c.Secret == "" {
-		return nil
+	if err := c.cleanCertificateHosts(); err != nil || c.Secret == "" {
+		return err
 	}
 	if c.PeerTLS != nil || c.ClientTLS != nil || c.PeerTLSFiles != (TLSFiles{}) || c.ClientTLSFiles != (TLSFiles{}) || c.PeerCheck != "" {
 		return errors.New("config: Secret: replaces the certificates and the peer check: set only one of the two kinds")
@@ -25,13 +28,32 @@ func (c *Config) applySecret() (err error) {
 	return nil
 }
 
+var certificateName = regexp.MustCompile(`^(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*\.?$`)
+
+// cleanCertificateHosts splits the lists, and refuses what no client would match.
+func (c *Config) cleanCertificateHosts() error {
+	const maxHosts, maxName = 100, 253 // the certificate must fit into a handshake
+	switch c.CertificateHosts = parse.List(strings.Join(c.CertificateHosts, ",")); {
+	case len(c.CertificateHosts) > 0 && c.Secret == "":
+		return errors.New("config: CertificateHosts: needs a secret: certificate files have their own names")
+	case len(c.CertificateHosts) > maxHosts:
+		return fmt.Errorf("config: CertificateHosts: has more than %d hosts", maxHosts)
+	}
+	for _, host := range c.CertificateHosts {
+		if len(host) > maxName || net.ParseIP(host) == nil && !certificateName.MatchString(host) {
+			return fmt.Errorf("config: CertificateHosts: %.100q is no host name in ASCII, and no IP address: give it without a scheme or port", host)
+		}
+	}
+	return nil
+}
+
 // hosts are the names and addresses by which clients may know this instance.
 func (c *Config) hosts() []string {
 	addrs := append([]string{c.AdvertiseClient, c.AdvertisePeer, c.ListenClient, c.InitialCluster[c.Name]}, c.Join...)
 	if c.ClientListener != nil {
 		addrs = append(addrs, c.ClientListener.Addr().String())
 	}
-	hosts := []string{"localhost", "127.0.0.1", "::1"}
+	hosts := append([]string{"localhost", "127.0.0.1", "::1"}, c.CertificateHosts...)
 	for _, addr := range addrs {
 		if host, _, err := net.SplitHostPort(addr); err == nil && !isWildcard(host) && !slices.Contains(hosts, host) {
 			hosts = append(hosts, host)

@@ -4,8 +4,15 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"net"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
@@ -93,5 +100,66 @@ func TestSecretSeparatesInstancesFromPrograms(t *testing.T) {
 	defer dialer.Close()
 	if _, err := dialer.Dial(t.Context(), members["n1"].PeerAddr()); err == nil {
 		t.Error("the peer port accepts a program's certificate")
+	}
+}
+
+// startWithSecret starts three instances with Join, and returns one of them.
+func startWithSecret(t *testing.T, hosts ...string) (_ *site, _ *embed.Member, text string) {
+	s, text := newSite(t, names(3)...), secret.New()
+	s.adjust = func(cfg *embed.Config) {
+		joining(s, text)(cfg)
+		cfg.CertificateHosts, cfg.LeaveTimeout = hosts, 1
+	}
+	return s, s.start(names(3)...)["n1"], text
+}
+
+// dialWithFiles returns a client with the files of `raftlock cert`. It knows m by a name that no certificate has.
+func dialWithFiles(t *testing.T, m *embed.Member, text, name string, expires time.Time) client.Client {
+	keys, err := secret.Parse(text)
+	wantError(t, "parse", err, nil)
+	made, err := keys.Client(name, expires)
+	wantError(t, "issue", err, nil)
+	write := func(content []byte) string {
+		file := filepath.Join(t.TempDir(), "pem")
+		wantError(t, "write", os.WriteFile(file, content, 0o600), nil)
+		return file
+	}
+	locks, err := client.Dial(client.Config{
+		Endpoints: []string{"unlisted.example:7101"}, NoLookup: true, TLSFiles: client.TLSFiles{Cert: write(made.Cert), Key: write(made.Key), CA: write(made.CA)},
+		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", m.ClientAddr()) })},
+	})
+	wantError(t, "dial", err, nil)
+	t.Cleanup(func() { _ = locks.Close() })
+	return locks
+}
+
+func TestSecretServesOtherHostNames(t *testing.T) {
+	t.Parallel()
+	_, m, text := startWithSecret(t, "locks.example, *.billing.example", "192.0.2.7")
+	server := httptest.NewUnstartedServer(m.APIHandler())
+	server.TLS = m.StatusTLS()
+	server.StartTLS()
+	defer server.Close()
+	for host, named := range map[string]bool{"locks.example": true, "eu.billing.example": true, "192.0.2.7": true, "localhost": true, "unlisted.example": false} {
+		config := clientTLS(t, text, "billing")
+		config.ServerName = host
+		conn, err := tls.Dial("tcp", server.Listener.Addr().String(), config)
+		if err == nil {
+			_ = conn.Close()
+		}
+		if (err == nil) != named {
+			t.Errorf("%s: the error is %v", host, err)
+		}
+	}
+	locks := dialWithFiles(t, m, text, "billing", time.Now().Add(time.Hour))
+	wantError(t, "a Go client", errorOf(locks.GetStatus(t.Context(), &client.GetStatusRequest{})), nil)
+}
+
+func TestBadCertificateHostsAreRefused(t *testing.T) {
+	text := secret.New()
+	for hosts, text := range map[string]string{"locks": "", "locks:7301": text, "https://locks": text, "bücher": text, "*": text, strings.Repeat("a,", 101): text} {
+		if _, err := embed.Open(embed.Config{Secret: text, CertificateHosts: []string{hosts}}); err == nil || !strings.Contains(err.Error(), "CertificateHosts") {
+			t.Errorf("%q: %v", hosts, err)
+		}
 	}
 }

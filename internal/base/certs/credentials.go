@@ -50,7 +50,7 @@ type reloading struct {
 
 func (r *reloading) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	r.source.CheckExpiry(time.Now()) // a client has no goroutine that would
-	secured, info, err := credentials.NewTLS(r.source.Config()).ClientHandshake(ctx, authority, conn)
+	secured, info, err := credentials.NewTLS(r.source.dialConfig()).ClientHandshake(ctx, authority, conn)
 	return secured, info, r.source.Explain(err)
 }
 

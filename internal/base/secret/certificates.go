@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +23,15 @@ import (
 
 // InstanceName is the name in the certificates of all who have the secret.
 const InstanceName = "instance.raftlock"
+
+// caPrefix begins the name of a secret's CA. 16 hexadecimal digits follow.
+const caPrefix = "raftlock CA "
+
+var caName = regexp.MustCompile("^" + caPrefix + "[0-9a-f]{16}$")
+
+// Issued reports whether a certificate names a secret's CA as its issuer, as that CA itself does.
+// It checks no signature, so ask only about a certificate that you trust.
+func Issued(cert *x509.Certificate) bool { return caName.MatchString(cert.Issuer.CommonName) }
 
 const (
 	// An instance's certificate is valid for clockSkew before and after its time in use.

@@ -87,7 +87,7 @@ func derive(random []byte) (authority, error) {
 		return authority{}, err
 	}
 	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: fmt.Sprintf("raftlock CA %x", keys[64:])},
+		Subject:   pkix.Name{CommonName: fmt.Sprintf("%s%x", caPrefix, keys[64:])},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}

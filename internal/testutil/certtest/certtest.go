@@ -32,6 +32,7 @@ type Leaf struct {
 	Name       string    // its common name
 	ClientOnly bool      // else it is for servers, too
 	Expires    time.Time // default: in a year
+	Hosts      []string  // more DNS names
 }
 
 const year = 365 * 24 * time.Hour
@@ -78,6 +79,7 @@ func (ca *CA) issue(tb testing.TB, leaf Leaf) *CA {
 		Subject: pkix.Name{CommonName: leaf.Name}, NotAfter: leaf.Expires,
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
+	template.DNSNames = append(template.DNSNames, leaf.Hosts...)
 	if leaf.Expires.IsZero() {
 		template.NotAfter = time.Now().Add(year)
 	}

@@ -51,6 +51,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.StringVar(&s.cfg.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this member, if it differs from --listen-client")
 	f.StringVar(&s.cfg.ListenPeer, "listen-peer", "", "`address` to listen at for the other members; default: this member's in --initial-cluster")
 	f.StringVar(&s.secretFile, "secret-file", "", "`file` with the output of raftlock secret; it replaces all certificate files")
+	f.StringArrayVar(&s.cfg.CertificateHosts, "certificate-hosts", nil, "with --secret-file: more `names` at which HTTPS callers reach this instance: host,host,...")
 	s.client.register(cmd, "client", "clients")
 	s.peer.register(cmd, "peer", "other members")
 	f.StringVar((*string)(&s.cfg.PeerCheck), "peer-check", "", "what a peer's certificate must name: host, name (the member's name, too) or off; default: host")
@@ -68,7 +69,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 	f.StringVar(&s.level, "log-level", "info", "lowest `level` to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "`format` of the log: text or json")
 	flags.FromEnvironment(cmd, "name", "data-dir", "initial-cluster", "standalone", "readmit", "cluster-name", "secret-file", "listen-client", "advertise-client",
-		"listen-peer", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
+		"listen-peer", "certificate-hosts", "client-cert", "client-key", "client-ca", "peer-cert", "peer-key", "peer-ca", "peer-check", "insecure", "allow-member-changes",
 		"tick-interval", "election-ticks", "listen-health", "listen-http", "listen-api", "allow-page-release", "log-level", "log-format")
 }
 
@@ -249,7 +250,7 @@ func flagged(err error) error {
 		"InitialCluster", "--initial-cluster", "set Standalone", "give --standalone", "Standalone", "--standalone",
 		"config: ListenPeer:", "--listen-peer:", "config: PeerCheck:", "--peer-check:", "config: Secret:", "--secret-file:",
 		"config: ListenClient:", "--listen-client:", "config: AdvertiseClient:", "--advertise-client:",
-		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:",
+		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:", "config: CertificateHosts:", "--certificate-hosts:",
 		"config: TickInterval:", "--tick-interval:", "config: ElectionTicks:", "--election-ticks:",
 		"(or set Insecure)", "(or give --insecure)",
 	).Replace(withJoinFlags(withLimitFlags(err.Error()))))

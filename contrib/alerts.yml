@@ -121,6 +121,12 @@ groups:
         annotations:
           summary: "The {{ $labels.side }} certificate of {{ $labels.instance }} expires within seven days."
 
+      - alert: RaftlockCallerCertificateExpires
+        expr: min by (job, caller) (raftlock_tls_caller_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of the caller {{ $labels.caller }} expires within seven days, or has expired."
+
       - alert: RaftlockHandshakesFail
         expr: rate(raftlock_tls_handshake_failures_total[5m]) > 0
         for: 10m

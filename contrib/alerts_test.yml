@@ -188,6 +188,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'raftlock_tls_caller_certificate_expiry_timestamp_seconds{job="raftlock", instance="n1", caller="billing"}', values: 605100x10}
+      - {series: 'raftlock_tls_caller_certificate_expiry_timestamp_seconds{job="raftlock", instance="n2", caller="billing"}', values: 605100x10}
+      - {series: 'raftlock_tls_caller_certificate_expiry_timestamp_seconds{job="raftlock", instance="n1", caller="shop"}', values: 9000000x10}
+    alert_rule_test:
+      - {alertname: RaftlockCallerCertificateExpires, eval_time: 4m}
+      - alertname: RaftlockCallerCertificateExpires
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, caller: billing}
+            exp_annotations: {summary: "The certificate of the caller billing expires within seven days, or has expired."}
+
+  - interval: 1m
+    input_series:
       - {series: 'raftlock_two_clusters{job="raftlock", instance="n1"}', values: 0x5 1x20}
       - {series: 'raftlock_two_clusters{job="raftlock", instance="n2"}', values: 0x25}
       - {series: 'raftlock_failure_tolerance{job="raftlock", instance="n1"}', values: 1x5 0x20}

@@ -10,8 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
 // TLSFiles names the files of a certificate, its key, and the CAs of the other side.
@@ -49,6 +51,7 @@ const (
 // certificates are those of a member's ports.
 type certificates struct {
 	peer, client *certs.Source // nil without TLS
+	callers      certs.Callers
 	log          *slog.Logger
 	logged       atomic.Int64 // when a failed handshake was last logged, in Unix nanoseconds
 }
@@ -63,6 +66,7 @@ func openCertificates(cfg *Config) (*certificates, error) {
 	if c.log == nil {
 		c.log = slog.New(slog.DiscardHandler)
 	}
+	c.callers.Log = c.log
 	open := func(field, side string, base *tls.Config, files TLSFiles) (*certs.Source, error) {
 		source, err := certs.Open(base, certs.Files(files), c.log.With("side", side))
 		if err != nil {
@@ -96,6 +100,7 @@ func (c *certificates) watch(done <-chan struct{}) {
 		for _, port := range c.ports() {
 			port.source.CheckExpiry(time.Now())
 		}
+		c.callers.Check(time.Now())
 		select {
 		case <-ticker.C:
 		case <-done:
@@ -120,8 +125,16 @@ func (c *certificates) health() (problem string, fatal bool) {
 	return strings.Join(problems, "; "), fatal
 }
 
+// sawCaller remembers a caller's certificate. Those of instances renew themselves.
+func (c *certificates) sawCaller(call access.Call) {
+	if name := call.Name(); c.client != nil && name != secret.InstanceName {
+		c.callers.Saw(strings.ToValidUTF8(name, "?"), call.Certificate, time.Now())
+	}
+}
+
 // handshakeFailed logs a failed handshake at the client port, unless it has just logged one.
 func (c *certificates) handshakeFailed(remote net.Addr, err error) {
+	c.callers.Refused(fmt.Sprint(remote), err, time.Now())
 	now, last := time.Now().UnixNano(), c.logged.Load()
 	if time.Duration(now-last).Abs() >= handshakeQuiet && c.logged.CompareAndSwap(last, now) {
 		c.log.Warn("a client's TLS handshake failed: check its certificate and its CA",

@@ -46,9 +46,9 @@ func TestConfigFromEnvReadsEachVariable(t *testing.T) {
 		want      embed.Config
 	}{
 		{
-			[]string{`JOIN="a:1, b:1,"`, "STANDALONE=no", "SECRET=" + text, "EPHEMERAL=yes", "ZONE=z", "VOTERS=5", "VOTER_GRACE=1s",
+			[]string{`JOIN="a:1, b:1,"`, "STANDALONE=no", "SECRET=" + text, "EPHEMERAL=yes", "ZONE=z", "CERTIFICATE_HOSTS=x, y", "VOTERS=5", "VOTER_GRACE=1s",
 				"LEAVE_TIMEOUT=1m", "AUTO_INIT=on", "INIT_PAUSE=1d", "ADVERTISE_PEER=a:1", "MEMORY=256Mi"},
-			embed.Config{Join: []string{"a:1", "b:1"}, Secret: text, Ephemeral: true, Zone: "z", Voters: 5, VoterGrace: time.Second,
+			embed.Config{Join: []string{"a:1", "b:1"}, Secret: text, Ephemeral: true, Zone: "z", CertificateHosts: []string{"x", "y"}, Voters: 5, VoterGrace: time.Second,
 				LeaveTimeout: time.Minute, AutoInit: true, InitPause: 24 * time.Hour, AdvertisePeer: "a:1", Memory: 256 << 20},
 		},
 		{

@@ -20,6 +20,7 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 	all.Disk.Bytes = m.logSize.get(ctx)
 	all.Disk.Free, all.SchedulingDelay = m.host.free.Load(), time.Duration(m.host.delay.Load())
 	all.RPCs = m.service.RPCs()
+	all.CallerCertificates = m.certs.callers.Ends()
 	all.TLS = map[string]metrics.TLS{}
 	for _, port := range m.TLSStatus() {
 		all.TLS[port.Side] = metrics.TLS{CertificateEnd: port.Expires, HandshakeFailures: port.HandshakeFailures}

@@ -236,6 +236,10 @@ func (s *scrapes) playNetwork(t *testing.T) {
 
 	loseALock(t, remote)
 	ca.Issue(t, files, certtest.Leaf{Name: "n1", Expires: time.Now().Add(1000 * time.Hour)})
+	renewed, err := client.Dial(client.Config{Endpoints: []string{m.ClientAddr()}, TLSFiles: client.TLSFiles(files)})
+	wantError(t, "dial", err, nil)
+	defer renewed.Close()
+	mustTake(t, renewed, "renewed", "holder", longTTL)
 	if err := os.WriteFile(cfg.DataDir+"/wal/grown.tmp", []byte("a new segment would take 16 MiB of calls"), 0o600); err != nil {
 		t.Fatal(err)
 	}

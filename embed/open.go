@@ -127,6 +127,7 @@ func (a *assembly) serve() {
 		Backend: m.core.Backend(), Cluster: m.core.ClusterID, Leader: m.core.Leader, Voters: a.voters,
 		Problem: a.problem, Gate: cfg.gate(), Shared: a.shared, Logger: cfg.Logger,
 	}
+	served.Gate.ObserveCertificates(m.certs.sawCaller)
 	if cfg.ServeMembers {
 		served.Members = a.members
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
@@ -114,6 +115,7 @@ func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Cal
 	switch {
 	case m.certs.client != nil:
 		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS, w.Header())
+		m.certs.callers.Refused(who.From, err, time.Now())
 	case r.TLS == nil && !m.page.insecure && !isLoopback(r.RemoteAddr):
 		err = errors.New("without TLS, this member shows itself only to its own machine: use TLS, or set Insecure")
 	case r.TLS == nil && !m.page.insecure && !isLoopback(r.Host) && !isLoopback(r.Host+":80"):

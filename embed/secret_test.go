@@ -163,3 +163,28 @@ func TestBadCertificateHostsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestCallersCertificateIsNamedBeforeAndAfterItExpires(t *testing.T) {
+	t.Parallel()
+	s, m, text := startWithSecret(t)
+	end := time.Now().Add(time.Hour).Truncate(time.Second)
+	wantError(t, "status", errorOf(dialWithFiles(t, m, text, "billing", end).GetStatus(t.Context(), &client.GetStatusRequest{})), nil)
+	keys, err := secret.Parse(text)
+	wantError(t, "parse", err, nil)
+	own, err := keys.TLS().GetCertificate(nil)
+	wantError(t, "issue", err, nil)
+	instance, err := x509.ParseCertificate(own.Certificate[0])
+	wantError(t, "read", err, nil)
+	for _, cert := range []*x509.Certificate{instance, clientTLS(t, text, "worker").Certificates[0].Leaf} {
+		askAPI(t, m, &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}, "locks", "", 200)
+	}
+	if errorOf(dialWithFiles(t, m, text, "late", time.Now().Add(-time.Hour)).GetStatus(t.Context(), &client.GetStatusRequest{})) == nil {
+		t.Error("an expired certificate is accepted")
+	}
+	for caller, words := range map[string]string{"billing": "expires soon", "worker": "expires soon", "late": "has expired"} {
+		eventually(t, "the warning about "+caller, func() bool { return s.log.says(words, "caller="+caller) })
+	}
+	if ends := m.Metrics(t.Context()).CallerCertificates; len(ends) != 2 || !ends["billing"].Equal(end) {
+		t.Errorf("the metrics have %v", ends)
+	}
+}

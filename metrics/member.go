@@ -41,6 +41,10 @@ type Member struct {
 
 	// Instance is filled only with embed.Config.Join.
 	Instance Instance
+
+	// CallerCertificates says when the certificates of recent callers expire, by their names.
+	// Only members of package embed fill it.
+	CallerCertificates map[string]time.Time
 }
 
 // Instance describes an instance of a cluster that chooses its voters.

@@ -161,6 +161,11 @@ func networkMetrics(t *table) {
 			}
 		}
 	}, "side")
+	t.gauge("tls_caller_certificate_expiry_timestamp_seconds", "When the certificate of a recent caller expires, in Unix time.", func(s sample) {
+		for caller, end := range s.CallerCertificates {
+			s.value(float64(end.Unix()), caller)
+		}
+	}, "caller")
 	t.counter("tls_handshake_failures_total", "TLS handshakes that failed.", func(s sample) {
 		for side, tls := range s.TLS {
 			s.count(tls.HandshakeFailures, side)

@@ -83,8 +83,11 @@ func (s *Source) findExpiry() Expiry {
 	if len(chain) == 0 {
 		return Expiry{}
 	}
-	first := slices.MinFunc(chain, byEnd)
-	return Expiry{first.NotAfter, first.Subject.String(), min(maxNotice, first.NotAfter.Sub(first.NotBefore)/5)}
+	return expiryOf(slices.MinFunc(chain, byEnd))
+}
+
+func expiryOf(cert *x509.Certificate) Expiry {
+	return Expiry{cert.NotAfter, cert.Subject.String(), min(maxNotice, cert.NotAfter.Sub(cert.NotBefore)/5)}
 }
 
 // lastCA is the CA that lasts longest among those that issued the chain. If none did, it

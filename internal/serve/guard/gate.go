@@ -34,6 +34,7 @@ type Gate struct {
 	accounts  accounts
 
 	isInstance func(*x509.Certificate) bool // nil without a secret
+	observe    func(access.Call)            // may be nil
 }
 
 // NewGate returns a gate. Without authorize, everybody may do everything. audit may be nil.
@@ -43,6 +44,10 @@ func NewGate(authorize access.Func, audit *slog.Logger) *Gate {
 	}
 	return &Gate{authorize: authorize, audit: audit, auditing: make(chan struct{}, maxAuditing)}
 }
+
+// ObserveCertificates tells observe of each call that has a certificate, also of a refused one.
+// Call it before the gate is used.
+func (g *Gate) ObserveCertificates(observe func(access.Call)) { g.observe = observe }
 
 // AdmitsAll reports whether the gate has no Authorize.
 func (g *Gate) AdmitsAll() bool { return g.authorize == nil }
@@ -116,6 +121,9 @@ func (g *Gate) Count(ctx context.Context, call Call) error {
 // count finds out who calls, and counts the call against the limits of that identity.
 func (g *Gate) count(ctx context.Context, call Call) (*caller, error) {
 	c := &caller{gate: g, call: call}
+	if g.observe != nil && call.Certificate != nil {
+		g.observe(call.Call)
+	}
 	if g.AdmitsAll() || c.isInstance() {
 		// Health and reflection claim nothing: a host's check of credentials often misses them.
 		if !strings.HasPrefix(call.Method, "/grpc.") {

@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net"
+	"time"
 
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/base/connmem"
 )
@@ -14,9 +16,10 @@ import (
 // It makes them itself, because net/http does not say when one is over.
 type tlsListener struct {
 	*connlimit.Listener
-	config *tls.Config
-	turns  *connlimit.Turns
-	memory *connmem.Budget
+	config  *tls.Config
+	turns   *connlimit.Turns
+	memory  *connmem.Budget
+	callers *certs.Callers // only logs refusals
 
 	greeted chan net.Conn
 	open    context.Context // ends with the error of the listener below
@@ -27,7 +30,7 @@ func listenTLS(plain *connlimit.Listener, config *tls.Config, log *slog.Logger) 
 	open, end := context.WithCancelCause(context.Background())
 	l := &tlsListener{
 		Listener: plain, config: config, turns: connlimit.NewTurns(), memory: connmem.New(0, log),
-		greeted: make(chan net.Conn), open: open,
+		greeted: make(chan net.Conn), open: open, callers: &certs.Callers{Log: log},
 	}
 	go func() {
 		for {
@@ -48,9 +51,12 @@ func (l *tlsListener) greet(raw *connlimit.Conn) {
 	inTurns := l.turns.Begin(raw, raw.Gone())
 	socket := l.memory.Handshake(inTurns)
 	conn := tls.Server(socket, l.config)
-	_ = conn.HandshakeContext(ctx) // net/http gets the error again, and answers a client without TLS
+	err := conn.HandshakeContext(ctx) // net/http gets the error again, and answers a client without TLS
 	socket.EndAndKeep(raw.Gone())
 	inTurns.End()
+	if err != nil {
+		l.callers.Refused(raw.RemoteAddr().String(), err, time.Now())
+	}
 	select {
 	case l.greeted <- conn:
 	case <-l.open.Done():

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -23,7 +24,7 @@ import (
 )
 
 // askAPI sends a request from this machine, which is a GET without a body.
-func askAPI(t *testing.T, m *embed.Member, from *tls.ConnectionState, path, body string, status int) (answer map[string]any) {
+func askAPI(t *testing.T, m *embed.Member, from *tls.ConnectionState, path, body string, status int, keys ...string) (answer map[string]any) {
 	t.Helper()
 	r, w := httptest.NewRequest("POST", "http://localhost/v1/"+path, strings.NewReader(body)), httptest.NewRecorder()
 	if body == "" {
@@ -31,6 +32,7 @@ func askAPI(t *testing.T, m *embed.Member, from *tls.ConnectionState, path, body
 	}
 	r.RemoteAddr, r.TLS = "127.0.0.1:1", from
 	r.Header.Set("Content-Type", "application/json")
+	r.Header["Idempotency-Key"] = keys
 	m.APIHandler().ServeHTTP(w, r)
 	if err := json.Unmarshal(w.Body.Bytes(), &answer); err != nil || w.Code != status {
 		t.Fatalf("%s %s: got %d, want %d: %s", path, body, w.Code, status, w.Body)
@@ -105,6 +107,32 @@ func TestAPILeasesWorkAtAllInstancesWithASecret(t *testing.T) {
 		askAPI(t, all[other], ada, "acquire", `{"lock": "b2"}`, 429)
 		askAPI(t, all[other], ada, "renew", held, 200)
 		askAPI(t, all[other], ada, "release", held, 200)
+	}
+}
+
+func TestAPIWithJoinComparesKeysAndEndsWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	const key = "3f2b8c1e-9d4a-4b7e-8a6f-0c5d2e1f7a9b"
+	s, text := newSite(t, names(3)...), secret.New()
+	s.adjust = func(cfg *embed.Config) {
+		joining(s, text)(cfg)
+		cfg.LeaveTimeout = 1
+	}
+	all := s.start(names(3)...)
+	worker := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{clientTLS(t, text, "worker").Certificates[0].Leaf}}
+	eventually(t, "the cluster allows shares", func() bool {
+		return errorOf(all["n1"].Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "b", ClientID: "c", RequestID: "r", Limit: 2})) == nil
+	})
+	for _, m := range all {
+		askAPI(t, m, worker, "acquire", `{"lock": "a", "ttl": "1h", "shared": true}`, 200, key)
+		askAPI(t, m, worker, "acquire", `{"lock": "a"}`, 422, key)
+	}
+	if page := fmt.Sprint(askAPI(t, all["n1"], worker, "locks?lock=a", "", 200)); !strings.Contains(page, "[caller:worker at 127.0.0.1") {
+		t.Errorf("the listing is %s", page)
+	}
+	wantError(t, "close", errors.Join(all["n2"].Close(), all["n3"].Close()), nil)
+	if p := askAPI(t, all["n1"], worker, "acquire", `{"lock": "a", "wait": "100ms"}`, 503); !strings.Contains(fmt.Sprint(p), "did not serve in time") {
+		t.Errorf("the request has not ended at its deadline: %v", p)
 	}
 }
 

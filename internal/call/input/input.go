@@ -33,6 +33,8 @@ const (
 	DoneSuffix = ":done"
 	// LeadKey is in the metadata of Lead's calls. They are meant to wait for a long time.
 	LeadKey = "raftlock_lead"
+	// CallerKey is in the metadata of grants over HTTP. It tells people who has asked, and from where.
+	CallerKey = "raftlock_caller"
 )
 
 // Fault is what is wrong with a field.

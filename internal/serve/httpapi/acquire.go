@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"net/http"
 	"regexp"
 	"strings"
 
@@ -36,15 +37,23 @@ func (q *request) acquire() *problem {
 	if ask.Attempt == 1 {
 		q.ctx = callctx.Options{Request: unkeyed}.In(q.ctx)
 	}
-	q.call.Lock, q.call.Waits = ask.LockID, ask.Wait
+	q.call.Lock, q.call.Waits, q.wait = ask.LockID, ask.Wait, ask.WaitTimeout
 	held := lease{Lock: ask.LockID, Client: ask.ClientID, TTL: ask.TTL, Instance: q.Instance}
 	var result *client.AcquireResult
+	asked := permitsOf(ask.Weight, ask.Limit)
+	granted := asked
 	if p := q.do(func(ctx context.Context, locks guard.Client) (err error) {
 		held.Identity = guard.IdentityOf(ctx)
-		result, err = locks.Acquire(ctx, 0, ask)
+		ask.Metadata = withNotes(ask.Metadata, describeCaller(cmp.Or(held.Identity, q.call.Name()), q.call.From), asked)
+		if result, err = locks.Acquire(ctx, 0, ask); err == nil && ask.Attempt > 1 {
+			granted, err = grantedPermits(ctx, locks, result.Lock)
+		}
 		return err
 	}); p != nil {
 		return p
+	}
+	if granted != asked {
+		return invalid(`this Idempotency-Key has a grant with other values of "shared", "permits" or "limit": use a new key`).with(http.StatusUnprocessableEntity)
 	}
 	if ask.Attempt == 1 && (q.ctx.Err() != nil || !unkeyed.Reserve()) {
 		return problemOf(&pb.ErrorDetail{Code: pb.ErrorCode_UNAVAILABLE, Message: "the request has ended before its answer, and is withdrawn"})
@@ -54,7 +63,7 @@ func (q *request) acquire() *problem {
 	return q.answer(encode(grant{held.String(), held.Token, result.Lock.Floor, q.validityOf(result.Lock)}))
 }
 
-var randomUUID = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
+var randomUUID = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-[47][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 
 // acquireRequest reads the body and the key. Attempt is 1 only without a key: with one, another
 // member may have got an earlier attempt.
@@ -70,7 +79,7 @@ func (q *request) acquireRequest() (*client.AcquireRequest, *problem) {
 	if keys := q.r.Header["Idempotency-Key"]; keys == nil {
 		ask.RequestID, ask.Attempt = rand.Text(), 1
 	} else if ask.RequestID, ask.Attempt = strings.ToLower(strings.Trim(keys[0], `"`)), 2; len(keys) > 1 || !randomUUID.MatchString(ask.RequestID) {
-		return nil, invalid("Idempotency-Key must be one random UUID (version 4), because workers with the same key share one grant")
+		return nil, invalid("Idempotency-Key must be one random UUID (version 4 or 7), because workers with the same key share one grant")
 	}
 	// Listings show the ClientID, so it must not give the key away.
 	sum := sha256.Sum256([]byte(ask.RequestID + q.call.Name()))
@@ -87,6 +96,10 @@ func decodeAcquire(body []byte) (*client.AcquireRequest, *problem) {
 		return nil, p
 	}
 	switch fault := input.ID("lock", ask.LockID); {
+	case ask.LockID == "":
+		return nil, invalid(`the field "lock" is missing or empty: give the name of the lock`)
+	case len(ask.LockID) > input.MaxID:
+		return nil, invalid(`the field "lock" has more than %d bytes`, input.MaxID)
 	case fault != nil:
 		return nil, invalid("%s", fault.Why)
 	case ask.Weight < 1 || ask.Weight > ask.Limit:

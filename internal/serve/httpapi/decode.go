@@ -48,6 +48,9 @@ func (q *request) tooLarge() *problem {
 // decode reads one JSON object into the pointers of fields. json.Unmarshal would accept a repeated
 // field, a name in capitals and broken UTF-8. A proxy could then see another lock than the member.
 func decode(body []byte, fields map[string]any) *problem {
+	if body = bytes.TrimPrefix(body, []byte("\uFEFF")); len(body) == 0 {
+		return invalid("the body is missing: send a JSON object")
+	}
 	if !utf8.Valid(body) {
 		return invalid("the body is not UTF-8")
 	}

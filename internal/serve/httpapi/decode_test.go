@@ -15,7 +15,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add("prefix=a&after=b&limit=5")
 	f.Fuzz(func(t *testing.T, text string) {
 		var plain struct{ Lock, Lease string }
-		err := json.Unmarshal([]byte(text), &plain)
+		err := json.Unmarshal([]byte(strings.TrimPrefix(text, "\uFEFF")), &plain)
 		if ask, p := decodeAcquire([]byte(text)); p != nil {
 			if p.Status != 400 || p.Detail == "" || len(p.Detail) > 1024 {
 				t.Errorf("refused with %+v", p)

@@ -5,6 +5,9 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/peer"
@@ -35,11 +38,19 @@ type request struct {
 	ctx     context.Context
 	call    lockservice.Call
 	arrived time.Time
+	wait    time.Duration // that an acquire has asked for
 }
 
 type route struct {
 	method, rpc string
 	serve       func(*request) *problem // it has answered if it returns nil
+}
+
+func (r route) methods() []string {
+	if r.method == http.MethodGet {
+		return []string{http.MethodGet, http.MethodHead} // net/http drops the body
+	}
+	return []string{r.method}
 }
 
 var routes = map[string]route{
@@ -70,8 +81,8 @@ func (q *request) serve() *problem {
 		return forbidden(err.Error())
 	case !found:
 		return invalid("the paths are /v1/acquire, /v1/renew, /v1/release and /v1/locks").with(http.StatusNotFound)
-	case q.r.Method != route.method:
-		q.w.Header().Set("Allow", route.method)
+	case !slices.Contains(route.methods(), q.r.Method):
+		q.w.Header().Set("Allow", strings.Join(route.methods(), ", "))
 		return invalid("use %s", route.method).with(http.StatusMethodNotAllowed)
 	case q.r.Header["Origin"] != nil:
 		// Browsers send it with every POST. Even the own origin may be a foreign name for this address.
@@ -89,7 +100,20 @@ func (q *request) serve() *problem {
 func (q *request) do(run func(context.Context, guard.Client) error) *problem {
 	// The server's WriteTimeout must not end a wait. Not every ResponseWriter has deadlines.
 	_ = http.NewResponseController(q.w).SetWriteDeadline(time.Time{})
-	return problemOf(q.Service.Do(q.ctx, q.call, run))
+	ctx, cancel := context.WithCancel(q.ctx)
+	var watching sync.WaitGroup
+	var stuck bool
+	watching.Go(func() {
+		defer cancel()
+		stuck = q.isStuck(ctx)
+	})
+	p := problemOf(q.Service.Do(ctx, q.call, run))
+	cancel()
+	if watching.Wait(); stuck && p != nil && p.Status >= http.StatusInternalServerError {
+		p.Status, p.Code = http.StatusServiceUnavailable, pb.ErrorCode_UNAVAILABLE.String()
+		p.Detail = "the cluster did not serve in time, and may have no majority: ask another instance (" + p.Detail + ")"
+	}
+	return p
 }
 
 // reject counts a request that cannot be made as a call. An unknown caller is not told what is wrong.

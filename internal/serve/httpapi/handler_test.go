@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +16,7 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 			}
 		}
 		for body, cause := range map[string]string{
-			`{}`: "lock", `[]`: "object", `{"lock"`: "not JSON", try + try: "not JSON", "{\"lock\": \"\xff\"}": "UTF-8",
+			`{}`: `"lock" is missing`, "\uFEFF": "body is missing", `[]`: "object", `{"lock"`: "not JSON", try + try: "not JSON", "{\"lock\": \"\xff\"}": "UTF-8",
 			`{"Lock": "a"}`: "unknown field", `{"lock": "a", "lock": "b"}`: "repeated",
 			`{"lock": "a", "ttl": 30}`: "duration", `{"lock": "a", "wait": "-1s"}`: "negative", `{"lock": "a", "ttl": "1ms"}`: "ttl",
 			`{"lock": "a", "priority": 5000}`: "priority", `{"lock": "a", "permits": 2}`: "limit",
@@ -26,10 +27,11 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		for _, bad := range []string{"order-7", "", "00000000-0000-0000-0000-000000000000", strings.Replace(key, "-4", "-5", 1)} {
 			refused(400, "random UUID", "acquire", try, "Idempotency-Key", bad)
 		}
-		for query, cause := range map[string]string{"x=1": "unknown", "limit=0": "limit", "prefix=*": "prefix", "lock=a&limit=1": "only", "lock=": "lock"} {
+		for query, cause := range map[string]string{"x=1": "unknown", "limit=0": "limit", "prefix=*": "prefix", "lock=a&prefix=b": "only", "lock=": "lock"} {
 			refused(400, cause, "locks?"+query, "")
 		}
 		refused(400, "lease", "release", `{"lease": "x"}`)
+		refused(400, `"lease" is missing`, "renew", `{}`)
 		refused(413, "65536", "acquire", try+strings.Repeat(" ", maxBody))
 		refused(415, "Content-Type", "acquire", try, "Content-Type", "text/plain")
 		refused(403, "web pages", "acquire", try, "Origin", "http://example.com")
@@ -51,5 +53,18 @@ func TestDrainEndsWaitsAndCallsAreCounted(t *testing.T) {
 		a.equal("unknown after a wait", waiting(503)["outcome_unknown"], true)
 		a.equal("unknown for a new call", a.want(503, 0, "acquire", try)["outcome_unknown"], false)
 		a.equal("counts", service.RPCs()[0].Handled, map[string]int{"OK": 1, "Unavailable": 2})
+	})
+}
+
+func TestWhatOrdinaryToolsSendIsAccepted(t *testing.T) {
+	inCluster(t, func(a *api) {
+		a.want(200, 0, "acquire", "\uFEFF"+try, "Idempotency-Key", strings.Replace(key, "-4", "-7", 1))
+		a.want(200, 0, "acquire", `{"lock": "b", "wait": "0s", "priority": 0, "metadata": {}, "shared": false, "permits": 1, "limit": 1}`)
+		a.equal("locks", len(a.want(200, 0, "locks?lock=a&limit=100&prefix=&after=", "")["locks"].([]any)), 1)
+		for path, status := range map[string]int{"/v1/locks": 200, "/v1/acquire": 405} {
+			w := httptest.NewRecorder()
+			a.handlers[0].ServeHTTP(w, httptest.NewRequest("HEAD", path, nil))
+			a.equal("HEAD "+path, w.Code, status)
+		}
 	})
 }

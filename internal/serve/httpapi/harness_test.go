@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -33,7 +34,7 @@ type api struct {
 // inCluster lets each caller do everything with locks, except for eve.
 func inCluster(t *testing.T, test func(*api)) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &api{T: t, cluster: testcluster.New(t, 3), spec: jsonschema.NewCompiler()}
+		a := &api{T: t, cluster: testcluster.New(t, 3), spec: closedSpec(t)}
 		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
 			if call.From == "eve" {
 				return access.Rights{Identity: "eve", Limits: access.Limits{CallsPerSecond: 1}}, nil
@@ -86,7 +87,7 @@ func (a *api) start(ctx context.Context, member int, path, body string, headers 
 		case status != http.StatusOK:
 			_, response, _ = strings.Cut(a.schema(response).Ref.Location, "#/")
 		case body != "":
-			a.conforms(operation+"/requestBody/content/application~1json/schema", body)
+			a.conforms(operation+"/requestBody/content/application~1json/schema", strings.TrimPrefix(body, "\uFEFF"))
 		}
 		return a.conforms(response+"/content/"+escape(w.Header().Get("Content-Type"))+"/schema", w.Body.String())
 	}
@@ -98,7 +99,7 @@ func (a *api) want(status, member int, path, body string, headers ...string) obj
 }
 
 func (a *api) schema(pointer string) *jsonschema.Schema {
-	return a.spec.MustCompile("../../../docs/reference/openapi.json#/" + pointer)
+	return a.spec.MustCompile("openapi.json#/" + pointer)
 }
 
 func (a *api) conforms(pointer, body string) (value object) {
@@ -125,3 +126,26 @@ func (a *api) look(lock string) object {
 }
 
 func leaseOf(grant object) string { return fmt.Sprintf(`{"lease": %q}`, grant["lease"]) }
+
+// closedSpec is the OpenAPI file without room for later fields, so it must name all present ones.
+func closedSpec(t *testing.T) *jsonschema.Compiler {
+	var spec object
+	text, err := os.ReadFile("../../../docs/reference/openapi.json")
+	if err := cmp.Or(err, json.Unmarshal(text, &spec)); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(string(text), `"default":`) {
+		t.Error("generators take a field with a default for a required one")
+	}
+	for name, schema := range spec["components"].(object)["schemas"].(object) {
+		if closed := schema.(object)["additionalProperties"] == false; closed != (name == "Acquire" || name == "Lease") {
+			t.Errorf("%s: requests must forbid more fields, and answers must allow them", name)
+		}
+		schema.(object)["additionalProperties"] = false
+	}
+	compiler := jsonschema.NewCompiler()
+	if err := compiler.AddResource("openapi.json", spec); err != nil {
+		t.Fatal(err)
+	}
+	return compiler
+}

@@ -40,6 +40,9 @@ func decodeLease(body []byte) (l lease, _ *problem) {
 	if p := decode(body, map[string]any{"lease": &given}); p != nil {
 		return l, p
 	}
+	if given == "" {
+		return l, invalid(`the field "lease" is missing or empty: give the one from the answer of /v1/acquire`)
+	}
 	text, _ := base64.RawURLEncoding.DecodeString(given) // the comparison below finds every fault
 	if parts := strings.SplitN(string(text), "\n", 8); len(parts) == 8 {
 		token, _ := strconv.ParseInt(parts[3], 10, 64)

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -25,6 +26,7 @@ type page struct {
 type heldLock struct {
 	Lock      string            `json:"lock"`
 	Holder    string            `json:"holder"`
+	Caller    string            `json:"caller,omitempty"`
 	Token     int64             `json:"token,string"`
 	ExpiresIn int64             `json:"expires_in_ms"`
 	Holders   int32             `json:"holders"`
@@ -72,7 +74,7 @@ func (q *request) pageOf(found *client.GetLocksResult) page {
 	for _, l := range found.Locks {
 		p.Locks = append(p.Locks, heldLock{
 			Lock: l.LockID, Holder: l.OwnerID, Token: l.Version, ExpiresIn: max(0, l.ExpiresAt.Sub(now).Milliseconds()),
-			Holders: max(l.HolderCount, 1), Waiters: l.WaiterCount, Metadata: l.Metadata,
+			Holders: max(l.HolderCount, 1), Waiters: l.WaiterCount, Caller: l.Metadata[input.CallerKey], Metadata: withoutNotes(l.Metadata),
 		})
 		if found.HasMore {
 			p.Next = l.LockID
@@ -97,12 +99,14 @@ func decodeQuery(raw string) (lock string, list *client.GetLocksRequest, _ *prob
 	}
 	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), "100"))
 	switch {
-	case query.Has("lock") && len(query) > 1:
-		return "", nil, invalid(`"lock" must be the only parameter`)
-	case query.Has("lock"):
-		return query.Get("lock"), nil, nil
 	case err != nil || limit < 1 || limit > maxPage:
 		return "", nil, invalid(`"limit" must be from 1 to %d`, maxPage)
+	case query.Has("lock") && query.Get("prefix")+query.Get("after") != "":
+		return "", nil, invalid(`"prefix" and "after" work only without "lock"`)
+	case query.Has("lock") && query.Get("lock") == "":
+		return "", nil, invalid(`the parameter "lock" is empty: give a name, or leave it out`)
+	case query.Has("lock"):
+		return query.Get("lock"), nil, nil
 	case strings.ContainsAny(query.Get("prefix"), "*?"):
 		return "", nil, invalid(`"prefix" must not contain * or ?`)
 	}

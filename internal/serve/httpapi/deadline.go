@@ -1,0 +1,46 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/serve/guard"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Without a majority, a request ends lateAfter and probeLimit after its wait. The promise is 5 s.
+const (
+	lateAfter  = 2500 * time.Millisecond
+	probeLimit = 2 * time.Second
+)
+
+// isStuck returns true when the request's answer is overdue, and false when ctx ends. A wait may go
+// on while the cluster answers: elections pause it, and a retry keeps the wait of its first attempt.
+func (q *request) isStuck(ctx context.Context) bool {
+	var timers clock.Clock
+	for timers.Sleep(ctx, q.wait); timers.Sleep(ctx, lateAfter); {
+		probe, cancel := context.WithTimeout(ctx, probeLimit)
+		alive := q.call.Waits && q.clusterAnswers(probe)
+		<-probe.Done()
+		if cancel(); !alive {
+			return ctx.Err() == nil
+		}
+	}
+	return false
+}
+
+// clusterAnswers reads the request's lock, which needs a majority.
+func (q *request) clusterAnswers(ctx context.Context) bool {
+	call := lockservice.Call{Call: q.call.Call}
+	call.Method = pb.RaftLock_GetLockInfo_FullMethodName
+	return q.Service.Do(ctx, call, func(ctx context.Context, locks guard.Client) error {
+		if _, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: call.Lock}); !errors.Is(err, client.ErrLockNotFound) {
+			return err
+		}
+		return nil
+	}) == nil
+}

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Lints and type-checks the Python and JavaScript of examples/http. It installs its tools
-# into bin/: with npm, and with micromamba or else pip.
+# Lints and type-checks the Python and JavaScript of examples/http, and lints the OpenAPI file.
+# It installs its tools into bin/: with npm, and with micromamba or else pip.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 tools=$PWD/bin/.linters
 python=(ruff==0.16.9 mypy==2.3.0)
-node=(@biomejs/biome@2.4.10 typescript@5.9.3 @types/node@18.19.130)
+node=(@biomejs/biome@2.4.10 typescript@5.9.3 @types/node@18.19.130 @redocly/cli@2.83.0)
 
 if [[ $(cat "$tools/versions" 2>/dev/null) != "${python[*]} ${node[*]}" ]]; then
 	rm -rf "$tools"
@@ -21,6 +21,7 @@ if [[ $(cat "$tools/versions" 2>/dev/null) != "${python[*]} ${node[*]}" ]]; then
 fi
 
 PATH=$tools/bin:$tools/node_modules/.bin:$PATH
+REDOCLY_TELEMETRY=off REDOCLY_SUPPRESS_UPDATE_NOTICE=true redocly lint --extends recommended-strict docs/reference/openapi.json
 cd examples/http
 ruff check --no-cache .
 ruff format --no-cache --diff .

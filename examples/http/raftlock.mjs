@@ -6,7 +6,8 @@ import https from "node:https";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const ATTEMPT = 5_000; // until the next member is asked; a wait keeps its place
+const ATTEMPT = 5_000; // until a request is sent again; a wait keeps its place
+const PROBE = 2_000; // in which a member must show that it still serves
 const OUTAGE = 10_000; // for how long an acquire is retried beyond its wait
 const now = () => performance.now();
 
@@ -15,6 +16,8 @@ const now = () => performance.now();
  * check throws then; call it after code that has blocked the event loop.
  * @typedef {{token: bigint, signal: AbortSignal, check: () => void}} Held
  */
+
+/** @typedef {{lock?: string, wait?: string, lease?: string}} Body */
 
 export class LockError extends Error {
   /**
@@ -45,12 +48,12 @@ export class Client {
    * Holds a lock while work runs.
    * @template T
    * @param {string} lock
-   * @param {{ttlMs?: number, waitMs?: number}} options
+   * @param {{ttlMs?: number, waitMs?: number, metadata?: Record<string, string>}} options
    * @param {(held: Held) => Promise<T>} work
    * @returns {Promise<T>}
    */
-  async withLock(lock, { ttlMs = 30_000, waitMs = 60_000 }, work) {
-    const ask = { lock, ttl: `${ttlMs}ms`, wait: `${waitMs}ms` };
+  async withLock(lock, { ttlMs = 30_000, waitMs = 60_000, metadata }, work) {
+    const ask = { lock, ttl: `${ttlMs}ms`, wait: waitMs ? `${waitMs}ms` : undefined, metadata };
     let { lease, token, deadline } = await this.#call("acquire", ask, now() + waitMs + OUTAGE, ATTEMPT);
     const ended = new AbortController();
     const { signal } = ended;
@@ -83,50 +86,84 @@ export class Client {
   }
 
   /**
-   * Asks the members in turn.
+   * Asks until a member answers.
    * @param {string} verb
-   * @param {object} body
+   * @param {Body} body
    * @param {number} until
    * @param {number} timeout of one attempt
    * @returns {Promise<{lease: string, token: string, deadline: number}>}
    */
   async #call(verb, body, until, timeout) {
     const key = randomUUID();
+    const badTLS = new Set();
     let why = "no time was left";
     for (let member = this.#member, sent = now(); sent < until; sent = now()) {
       const limit = Math.min(timeout, ATTEMPT, until - sent);
-      const { status, answer } = await this.#post(`${this.#urls[member]}/v1/${verb}`, body, key, limit);
-      if (status === 200) {
+      const { status, answer, tls, waiting } = await this.#post(this.#urls[member], verb, body, key, limit);
+      why = answer.detail;
+      if (status < 500 && (verb === "acquire" || ![421, 429].includes(status))) {
         this.#member = member;
+        if (status !== 200) throw new LockError(why, status);
         return { ...answer, deadline: sent + answer.valid_for_ms };
       }
-      why = answer.detail;
-      if (status < 500 && (verb === "acquire" || ![421, 429].includes(status))) throw new LockError(why, status);
-      member = (member + 1) % this.#urls.length;
+      if (tls && verb === "acquire" && badTLS.add(member).size === this.#urls.length) throw new LockError(why, 0);
+      if (!waiting) member = (member + 1) % this.#urls.length;
       await sleep(Math.max(0, Math.min(50, until - now())));
+      // A waiter that has lost its place must not start anew.
+      if (body.wait) body.wait = `${Math.max(Math.ceil(until - OUTAGE - now()), 1)}ms`;
     }
     throw new LockError(`${verb} got no answer: ${why}`, 0);
   }
 
   /**
+   * Makes one attempt. waiting says that the member serves, but has not granted the lock yet.
    * @param {string} url
-   * @param {object} body
+   * @param {string} verb
+   * @param {Body} body
    * @param {string} key
    * @param {number} timeout
    */
-  async #post(url, body, key, timeout) {
-    const request = (url.startsWith("https:") ? https : http).request(url, {
-      ...this.#tls,
-      method: "POST",
-      headers: { "Content-Type": "application/json", "Idempotency-Key": key },
-      signal: AbortSignal.timeout(Math.floor(timeout)),
-    });
+  async #post(url, verb, body, key, timeout) {
+    const late = new AbortController();
+    let waiting = false;
+    const timer = setTimeout(async () => {
+      if (body.wait) {
+        const probe = `${url}/v1/locks?${new URLSearchParams({ lock: body.lock ?? "" })}`;
+        waiting = (await this.#send(probe, { signal: AbortSignal.timeout(PROBE) })).status < 500;
+      }
+      late.abort();
+    }, timeout);
+    const headers = { "Content-Type": "application/json", "Idempotency-Key": key };
+    const result = await this.#send(`${url}/v1/${verb}`, { method: "POST", headers, signal: late.signal }, body);
+    clearTimeout(timer);
+    return { ...result, waiting };
+  }
+
+  /**
+   * @param {string} url
+   * @param {http.RequestOptions} options
+   * @param {Body} [body]
+   */
+  async #send(url, options, body) {
+    const request = (url.startsWith("https:") ? https : http).request(url, { ...this.#tls, ...options });
     request.on("error", () => {}); // a late error also fails the read of the body
     try {
       const [response] = await once(request.end(JSON.stringify(body)), "response");
-      return { status: response.statusCode, answer: JSON.parse(await text(response)) };
+      return { status: response.statusCode, answer: JSON.parse(await text(response)), tls: false };
     } catch (error) {
-      return { status: 503, answer: { detail: String(error) } };
+      const why = `${new URL(url).host}: ${String(error).trim()}`;
+      const advice = error instanceof SyntaxError ? "" : tlsAdvice(String(error));
+      return { status: 503, answer: { detail: advice ? `TLS failed with ${why}: ${advice}` : why }, tls: !!advice };
     }
   }
+}
+
+/**
+ * Says what to do about a TLS failure that no retry repairs.
+ * @param {string} error
+ */
+function tlsAdvice(error) {
+  if (error.includes(" alert ")) return "check that your certificate is given, not expired, and of this cluster";
+  if (/ certificate\b/.test(error)) return "check the CA file, and that the member's certificate names this host";
+  return error.includes("wrong version number") ? "check that this port uses TLS" : "";
 }

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import json
+import socket
 import ssl
 import sys
 import threading
 import time
 import uuid
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
-ATTEMPT = 5.0  # seconds until the next member is asked; a wait keeps its place
+ATTEMPT = 5.0  # seconds until a request is sent again; a wait keeps its place
+PROBE = 2.0  # seconds in which a member must show that it still serves
 OUTAGE = 10.0  # seconds for which an acquire is retried beyond its wait
 
 
@@ -28,6 +30,10 @@ class LockError(Exception):
 
 class LockLost(LockError):
     """Somebody else may hold the lock by now."""
+
+
+class _StillWaiting(Exception):
+    """The member serves, but has not granted the lock yet."""
 
 
 def _now() -> float:
@@ -60,9 +66,17 @@ class Client:
         self._member = 0
 
     @contextmanager
-    def lock(self, name: str, ttl: float = 30, wait: float = 60) -> Iterator[Held]:
+    def lock(
+        self,
+        name: str,
+        ttl: float = 30,
+        wait: float = 60,
+        metadata: Mapping[str, str] | None = None,
+    ) -> Iterator[Held]:
         """Hold a lock during a with block. Times are in seconds."""
-        ask = {"lock": name, "ttl": f"{ttl:f}s", "wait": f"{wait:f}s"}
+        ask = {"lock": name, "ttl": f"{ttl:f}s", "metadata": dict(metadata or {})}
+        if wait != 0:
+            ask["wait"] = f"{wait:f}s"
         grant, deadline = self._call("acquire", ask, _now() + wait + OUTAGE, ATTEMPT)
         lease, done = {"lease": grant["lease"]}, threading.Event()
         try:
@@ -92,43 +106,80 @@ class Client:
             held.lost.set()
 
     def _call(
-        self, verb: str, body: dict[str, str], until: float, timeout: float
+        self, verb: str, body: dict[str, Any], until: float, timeout: float
     ) -> tuple[Any, float]:
-        """Ask the members in turn. Return the answer, and the end of its validity."""
+        """Ask until a member answers. Return that, and the end of its validity."""
         key, member, why = str(uuid.uuid4()), self._member, "no time was left"
+        bad_tls: set[int] = set()
         while (sent := _now()) < until:
             try:
                 limit = min(timeout, ATTEMPT, until - sent)
                 status, answer = self._post(member, verb, body, key, limit)
+            except _StillWaiting:
+                why, step = "the request was still waiting", 0
             except (OSError, HTTPException, ValueError) as error:
-                why = str(error)
+                why, step = f"{self._urls[member].netloc}: {error}", 1
+                if advice := _tls_advice(error):
+                    why = f"TLS failed with {why}: {advice}"
+                    bad_tls.add(member)
+                if verb == "acquire" and len(bad_tls) == len(self._urls):
+                    raise LockError(why) from error
             else:
-                if status == 200:
-                    self._member = member
-                    return answer, sent + answer.get("valid_for_ms", 0) / 1000
-                why = answer.get("detail", "")
+                why, step = answer.get("detail", ""), 1
                 if status < 500 and (verb == "acquire" or status not in (421, 429)):
-                    raise LockError(why, status)
-            member = (member + 1) % len(self._urls)
+                    self._member = member
+                    if status != 200:
+                        raise LockError(why, status)
+                    return answer, sent + answer.get("valid_for_ms", 0) / 1000
+            member = (member + step) % len(self._urls)
             time.sleep(0.05)
+            if "wait" in body:  # a waiter that has lost its place must not start anew
+                body["wait"] = f"{max(until - OUTAGE - _now(), 0.001):f}s"
         raise LockError(f"{verb} got no answer: {why}")
 
     def _post(
-        self, member: int, verb: str, body: dict[str, str], key: str, timeout: float
+        self, member: int, verb: str, body: dict[str, Any], key: str, timeout: float
     ) -> tuple[int, Any]:
-        url = self._urls[member]
-        conn = (
-            HTTPSConnection(url.netloc, timeout=timeout, context=self._tls)
-            if url.scheme == "https"
-            else HTTPConnection(url.netloc, timeout=timeout)
-        )
-        try:
-            headers = {"Content-Type": "application/json", "Idempotency-Key": key}
-            conn.request("POST", f"{url.path}/v1/{verb}", json.dumps(body), headers)
-            response = conn.getresponse()
+        path = f"{self._urls[member].path}/v1/{verb}"
+        headers = {"Content-Type": "application/json", "Idempotency-Key": key}
+        with closing(self._connection(member, timeout)) as conn:
+            conn.connect()
+            # If the member has refused the certificate, only the read says so.
+            with suppress(ConnectionError, ssl.SSLEOFError):
+                conn.request("POST", path, json.dumps(body), headers)
+            try:
+                response = conn.getresponse()
+            except socket.timeout:  # noqa: UP041 (no TimeoutError before Python 3.10)
+                if "wait" in body and self._serves(member, body["lock"]):
+                    raise _StillWaiting from None
+                raise
             return response.status, json.load(response)
-        finally:
-            conn.close()
+
+    def _serves(self, member: int, lock: str) -> bool:
+        path = f"{self._urls[member].path}/v1/locks?lock={quote(lock)}"
+        with closing(self._connection(member, PROBE)) as conn:
+            try:
+                conn.request("GET", path)
+                return conn.getresponse().status < 500
+            except (OSError, HTTPException):
+                return False
+
+    def _connection(self, member: int, timeout: float) -> HTTPConnection:
+        url = self._urls[member]
+        if url.scheme == "https":
+            return HTTPSConnection(url.netloc, timeout=timeout, context=self._tls)
+        return HTTPConnection(url.netloc, timeout=timeout)
+
+
+def _tls_advice(error: Exception) -> str:
+    """Say what to do about a TLS failure that no retry repairs."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return "check the CA file, and that the member's certificate names this host"
+    if isinstance(error, ssl.SSLError) and "ALERT" in str(error):
+        return "check that your certificate is given, not expired, and of this cluster"
+    if isinstance(error, ssl.SSLError) and "WRONG_VERSION" in str(error):
+        return "check that this port uses TLS"
+    return ""
 
 
 def _watch(held: Held, done: threading.Event) -> None:

@@ -147,6 +147,21 @@ func TestLongExamples(t *testing.T) {
 			script.await(t, answer)
 		}
 	})
+	t.Run("secret", func(t *testing.T) {
+		c := serveWithSecret(t, program)
+		t.Run("nginx", func(t *testing.T) { waitBehindNginx(t, c) })
+		for name, taker := range takers {
+			t.Run(name+" explains TLS", func(t *testing.T) { explainTLS(t, c, taker) })
+		}
+	})
+	for name, taker := range takers {
+		for what, answers := range map[string]bool{" stays with a member that answers": true, " leaves a silent member": false} {
+			t.Run(name+what, func(t *testing.T) {
+				t.Parallel()
+				waitAtMembers(t, taker, answers)
+			})
+		}
+	}
 	for name, command := range workers {
 		t.Run(name+" renews and hears of a loss", func(t *testing.T) {
 			t.Parallel()

@@ -6,6 +6,7 @@
 //	raftlock watch PATTERN           print who gets and frees locks
 //	raftlock ls, get, release        look at locks, give them back, take them away
 //	raftlock status                  ask every member how it is
+//	raftlock ui                      show the status page in a browser
 //	raftlock member                  list and change the members
 //	raftlock serve                   run a member for programs that do not embed one
 //	raftlock recover, restore        make a new cluster from a survivor, or from a backup

@@ -73,7 +73,7 @@ Without --secret-file, TLS flags and --insecure, the secret comes from RAFTLOCK_
 	root.AddCommand(
 		lockCommand(), onceCommand(), cronCommand(), jobsCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
 		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
-		secretCommand(), certCommand(), initCommand(),
+		secretCommand(), certCommand(), initCommand(), uiCommand(),
 	)
 	flags.UseParsers(root)
 	return root

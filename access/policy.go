@@ -51,9 +51,9 @@ func OpenPolicy(file string) (*Policy, error) {
 	return p, nil
 }
 
-// Authorize is a Func. It looks up the name in the caller's certificate.
+// Authorize is a Func. It looks up Call.Name.
 func (p *Policy) Authorize(_ context.Context, call Call) (Rights, error) {
-	if call.Certificate == nil {
+	if call.Certificate == nil && call.User == "" {
 		return Rights{}, errors.New("the caller has no certificate")
 	}
 	rights, ok := p.current.Load().rights[call.Name()]

@@ -28,13 +28,17 @@ type Call struct {
 	From string
 	// Certificate is the caller's certificate. It is nil unless TLS has verified it.
 	Certificate *x509.Certificate
+	// User is the name that the host's own login has given to a caller over HTTP: see
+	// embed.BehindLogin. Certificate is nil then.
+	User string
 }
 
 // Name is the name in the caller's certificate: its common name, or else its first URI,
-// or else its first DNS name. It is "" without a certificate.
+// or else its first DNS name. Without a certificate it is User, which may be "".
 func (c Call) Name() string {
 	switch cert := c.Certificate; {
 	case cert == nil:
+		return c.User
 	case cert.Subject.CommonName != "":
 		return cert.Subject.CommonName
 	case len(cert.URIs) > 0:

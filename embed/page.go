@@ -46,7 +46,7 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // It follows the rules for clients, and answers 403 otherwise. Without TLS it serves only
 // callers on this machine that ask for localhost or a loopback address, unless Insecure is
 // set. If clients must use TLS or show a certificate, so must the page's callers: see
-// StatusTLS. Authorize decides what they see.
+// StatusTLS, or use BehindLogin. Authorize decides what they see.
 // With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
 // A caller that is over its calls per second gets 429. A member serves 32 viewers at a time.
 // An identity gets half of the places that others leave, so at most 16. Releases have the
@@ -109,10 +109,12 @@ func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote,
 	return guard.NewRemote(r.Context(), m.page.gate, m.page.locks, who)
 }
 
-// identify returns a request's sender, if the rules of the client port accept it.
+// identify returns a request's sender, if the host's login or the rules of the client port accept it.
 func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Call, err error) {
 	who.From = r.RemoteAddr
-	switch {
+	switch host, behindLogin := r.Context().Value(loginKey{}).(login); {
+	case behindLogin:
+		who.User, err = host.user()
 	case m.certs.client != nil:
 		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS, w.Header())
 		m.certs.callers.Refused(who.From, err, time.Now())

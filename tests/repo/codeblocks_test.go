@@ -46,6 +46,7 @@ var claims = []claim{
 	{page: "docs/guides/security.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongSecurityPage"},
 	{page: "docs/guides/security.md", source: "embed/example_access_test.go", test: "TestProgramOfTheSecurityPage"},
 	{page: "docs/guides/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},
+	{page: "docs/guides/monitoring.md", source: "embed/login_test.go", test: "TestLoginNamesTheCallerForThePolicy"},
 }
 
 var indentation = regexp.MustCompile(`(?m)^\t+`)

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 func lsCommand() *cobra.Command {
@@ -34,6 +35,7 @@ The cluster remembers a released lock for a minute. --all shows those too.`,
 	f := cmd.Flags()
 	f.BoolVar(&l.all, "all", false, "show locks that are free, too")
 	f.BoolVar(&l.contested, "contested", false, "only locks that somebody waits for")
+	f.BoolVar(&l.noJobRecords, "no-job-records", false, "hide the locks that store the state of scheduled jobs")
 	f.StringVar(&l.owner, "owner", "", "only locks whose holder's name fits this `pattern`")
 	f.Var(&l.metadata, "metadata", "only locks with this `key=value`")
 	f.BoolVar(&l.json, "json", false, "print a JSON array")
@@ -45,6 +47,7 @@ The cluster remembers a released lock for a minute. --all shows those too.`,
 type listing struct {
 	connect.Flags
 	all, contested bool
+	noJobRecords   bool
 	owner          string
 	metadata       flags.Metadata
 	json           bool
@@ -67,7 +70,9 @@ func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
 		if err != nil {
 			return connect.Explain(err)
 		}
-		views = append(views, view.LockOf(info, time.Now()))
+		if !l.noJobRecords || !jobrecord.IsRecord(info.LockID) {
+			views = append(views, view.LockOf(info, time.Now()))
+		}
 	}
 	if l.json {
 		return view.PrintJSON(cmd.OutOrStdout(), views)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 // What the commands that look at a cluster say, and those that release.
@@ -99,4 +101,19 @@ func TestPeerPortAsEndpoint(t *testing.T) {
 		_, err := execute(t.Context(), []string{"ls", "--timeout", "1s", "--endpoints", peer}, io.Discard, io.Discard)
 		return err != nil && strings.Contains(err.Error(), "client port, not its peer port")
 	})
+}
+
+func TestListingsHideJobRecordsAndNameHTTPCallers(t *testing.T) {
+	t.Parallel()
+	f, record := newFleet(t, 1, nil), jobrecord.NewLock("report")
+	for lock, caller := range map[string]string{record: "", "invoices": "worker at 10.0.0.7", "odd": "\x1b[2J"} {
+		_, err := f.client().Acquire(t.Context(), &client.AcquireRequest{LockID: lock, ClientID: "http-1", TTL: time.Hour, Metadata: map[string]string{input.CallerKey: caller}})
+		noError(t, err)
+	}
+	for args, shown := range map[string]bool{"ls": true, "ls --no-job-records": false, "top": false} {
+		said := wantRun(t, 0, "http-1 (worker at 10.0.0.7)", append(strings.Fields(args), "--endpoints", f.endpoints())...)
+		if strings.Contains(said, record) != shown || strings.Contains(said, "\x1b") {
+			t.Errorf("%s prints %q", args, said)
+		}
+	}
 }

@@ -150,7 +150,7 @@ func lockRows(locks []overview.Lock) [][]string {
 		for _, w := range l.Queue {
 			queue = append(queue, fmt.Sprintf("%s (%s)", w.Client, overview.Span(w.Waited)))
 		}
-		holder := printable(l.Holder)
+		holder := printable(view.WithCaller(l.Holder, l.Caller))
 		if l.Holders > 1 {
 			holder += fmt.Sprintf(" +%d", l.Holders-1)
 		}

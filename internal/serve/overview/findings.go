@@ -34,6 +34,7 @@ const (
 // judge makes a view, and says what is wrong in it.
 func judge(c Cluster, t Table) View {
 	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t}
+	v.Held = max(0, c.Held-t.records)
 	if c.StatusError != "" {
 		level := Down
 		if c.RateLimited() {

@@ -58,7 +58,7 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 // operator still wants to see who held what.
 func (t Table) orElse(last Table) Table {
 	if t.LocksError != "" && last.Locks != nil {
-		t.Locks, t.Matching = last.Locks, last.Matching
+		t.Locks, t.Matching, t.records = last.Locks, last.Matching, last.records
 		t.Jobs, t.MatchingJobs = last.Jobs, last.MatchingJobs
 	}
 	return t

@@ -65,10 +65,8 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
 	t := Table{Locks: []Lock{}}
-	held, err := from.GetLocks(ctx, &client.GetLocksRequest{
-		Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true}, Limit: maxLocks,
-	})
-	if err != nil {
+	held, records, err := readHeld(ctx, from, pattern)
+	if t.records = records; err != nil {
 		t.LocksError = reason(err)
 		return t
 	}

@@ -73,6 +73,8 @@ type Table struct {
 	MatchingJobs int `json:"matching_jobs,omitempty"`
 	// LocksError says why Locks is missing or out of date.
 	LocksError string `json:"locks_error,omitempty"`
+
+	records int32 // of all jobs; a view does not count them as locks
 }
 
 // Lock is a lock that is held. For a shared lock, it describes the oldest grant.
@@ -91,6 +93,8 @@ type Lock struct {
 	Queue       []Waiter `json:"queue,omitempty"`
 	// Lead marks a lock of client.Lead. Its waiters are meant to wait.
 	Lead bool `json:"lead,omitempty"`
+	// Caller is the identity and address of a holder that has asked over HTTP.
+	Caller string `json:"caller,omitempty"`
 }
 
 // Waiter is one place in a queue.
@@ -135,7 +139,7 @@ func lockOf(info *client.LockInfo, now time.Time) Lock {
 	l := Lock{
 		Name: info.LockID, Holder: info.OwnerID, Token: info.Version, Since: info.AcquiredAt.UTC(),
 		HeldFor: seconds(now.Sub(info.AcquiredAt)), Left: seconds(info.ExpiresAt.Sub(now)), Waiters: info.WaiterCount,
-		Holders: max(1, info.HolderCount), Lead: info.Metadata[input.LeadKey] != "",
+		Holders: max(1, info.HolderCount), Lead: info.Metadata[input.LeadKey] != "", Caller: info.Metadata[input.CallerKey],
 	}
 	for _, w := range info.WaitersInfo {
 		waited := seconds(now.Sub(w.EnqueuedAt))

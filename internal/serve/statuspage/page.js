@@ -60,7 +60,9 @@ function fillMember(card, member) {
   card.dataset.state = state;
   card.classList.toggle("leader", member.role === "Leader");
   put($(".name", card), member.name);
-  put($(".role", card), member.role);
+  const hasLog = member.role !== "Client";
+  put($(".role", card), hasLog ? member.role : "No vote");
+  $("dl", card).hidden = !hasLog;
   put($(".state", card), words);
   const lag = member.lag_entries;
   put($(".lag", card), lag === null ? "unknown" : `${number(lag)} ${lag === 1 ? "entry" : "entries"}`);
@@ -80,6 +82,7 @@ function fillLock(row, lock) {
   put($(".name", row), lock.name);
   put($(".token", row), `token ${lock.token}`);
   put($(".holder", row), lock.holder);
+  put($(".caller", row), lock.caller ?? "");
   put($(".others", row), lock.holders > 1 ? `and ${number(lock.holders - 1)} more` : "");
   put($(".held", row), span(lock.held_seconds));
   put($(".since", row), `since ${timeOfDay.format(new Date(lock.since))}`);

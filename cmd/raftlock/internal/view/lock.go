@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // PermitsText shows a weight and a limit as the flags take them.
@@ -95,8 +96,17 @@ func LockOf(info *client.LockInfo, now time.Time) Lock {
 
 // Holder names the first holder, and says how many others there are.
 func (v *Lock) Holder() string {
+	first := WithCaller(v.Owner, v.Metadata[input.CallerKey])
 	if v.Holders > 1 {
-		return fmt.Sprintf("%s and %d more", v.Owner, v.Holders-1)
+		return fmt.Sprintf("%s and %d more", first, v.Holders-1)
 	}
-	return v.Owner
+	return first
+}
+
+// WithCaller adds the identity and address of a holder that has asked over HTTP.
+func WithCaller(holder, caller string) string {
+	if holder == "" || caller == "" {
+		return holder
+	}
+	return holder + " (" + input.Printable(caller, input.MaxValue) + ")"
 }

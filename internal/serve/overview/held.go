@@ -1,0 +1,57 @@
+package overview
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/jobrecord"
+)
+
+// maxPage is how many locks a member lists at once.
+const maxPage = 1000
+
+// readHeld lists the first held locks that match, and counts all of them. It leaves out the records
+// of jobs, and returns how many of those the caller can see in the whole table.
+func readHeld(ctx context.Context, from Source, pattern string) (held *client.GetLocksResult, records int32, err error) {
+	if records, err = countRecords(ctx, from, "*"); err != nil {
+		return nil, 0, err
+	}
+	ask := client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true}, Limit: min(maxLocks+records, maxPage)}
+	held, skipped := &client.GetLocksResult{HasMore: true}, int32(0)
+	for held.HasMore && len(held.Locks) < maxLocks {
+		page, err := from.GetLocks(ctx, &ask)
+		if err != nil {
+			return nil, 0, err
+		}
+		if held.TotalMatching, held.HasMore = page.TotalMatching, page.HasMore && len(page.Locks) > 0; held.HasMore {
+			ask.StartAfter = page.Locks[len(page.Locks)-1].LockID
+		}
+		locks := slices.DeleteFunc(page.Locks, func(info *client.LockInfo) bool { return jobrecord.IsRecord(info.LockID) })
+		held.Locks, skipped = append(held.Locks, locks...), skipped+int32(len(page.Locks)-len(locks))
+	}
+	if held.HasMore && skipped < records {
+		matching, err := countRecords(ctx, from, pattern)
+		if err != nil {
+			return nil, 0, err
+		}
+		skipped = max(skipped, matching)
+	}
+	held.TotalMatching -= skipped
+	return held, records, nil
+}
+
+// countRecords counts the records that a pattern matches by the name of their job.
+func countRecords(ctx context.Context, from Source, pattern string) (int32, error) {
+	filter := jobrecord.Filter(pattern)
+	if !strings.HasSuffix(pattern, "*") || input.Pattern("", filter.LockIDPattern) != nil {
+		return 0, nil
+	}
+	page, err := from.GetLocks(ctx, &client.GetLocksRequest{Filter: filter, Limit: 1})
+	if err != nil {
+		return 0, err
+	}
+	return page.TotalMatching, nil
+}

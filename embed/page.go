@@ -28,10 +28,6 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 	m.page = page{insecure: cfg.Insecure, gate: gate, locks: m.core.Backend()}
 	if !m.core.listens() {
 		m.page.instance = cfg.proxyInstance()
-		m.page.handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, "this instance is a client: open the page at a member", http.StatusNotFound)
-		})
-		return
 	}
 	m.page.handler = statuspage.New(statuspage.Config{
 		ClientOf:     func(w http.ResponseWriter, r *http.Request) (overview.Source, error) { return m.clientOf(w, r) },

@@ -346,3 +346,23 @@ func TestScrapeEndsWithItsPermission(t *testing.T) {
 	visit(metrics, here, connectionOf(t, g.ca, "prometheus"), "")
 	wantError(t, "the end of the scrape", why, client.ErrPermissionDenied)
 }
+
+func TestPageAtAnInstanceThatIsNoMember(t *testing.T) {
+	t.Parallel()
+	g := newGuarded(t, 1, `{"web": {"look": ["*"]}, "lax": {"look": ["*"]}, "ada": {"look": ["*"]}, "bob": {"look": ["b*"]}}`, func(cfg *embed.Config) {
+		if cfg.Standalone = cfg.Name == "n1"; cfg.Name == "lax" {
+			cfg.Authorize = nil
+		}
+	})
+	acquire(t, g.members["n1"], "payroll", "host")
+	others := g.start("web", "lax")
+	if view := viewAt(t, others["web"], connectionOf(t, g.ca, "ada")); len(view.Locks) != 1 || view.Held != 1 {
+		t.Errorf("ada sees %+v", view)
+	}
+	for name, m := range others {
+		page := visit(m.StatusHandler(), here, connectionOf(t, g.ca, "bob"), "").Body.String()
+		if strings.Contains(page, "payroll") || !strings.Contains(page, `"counts_hidden":true`) {
+			t.Errorf("at %s, bob sees %s", name, page)
+		}
+	}
+}

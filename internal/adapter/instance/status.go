@@ -171,7 +171,8 @@ func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bo
 	}
 	if withMembers {
 		status.Members = []*client.MemberStatus{{Name: k.Name, Role: role, Answers: true, Problem: s.in.problem(k), Version: buildinfo.Version()}}
-		status.Members = append(status.Members, s.otherMembers(ctx)...)
+		others, counts := s.askVoter(ctx)
+		status.Members, status.LockStats = append(status.Members, others...), counts
 		slices.SortFunc(status.Members, compareNames)
 	}
 	return status
@@ -179,19 +180,19 @@ func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bo
 
 func compareNames(a, b *client.MemberStatus) int { return cmp.Compare(a.Name, b.Name) }
 
-// otherMembers asks a voter about the other instances. It returns nil if none answers.
-func (s nodeBackend) otherMembers(ctx context.Context) []*client.MemberStatus {
+// askVoter asks about the other instances, and the counts of locks. It returns nil if none answers.
+func (s nodeBackend) askVoter(ctx context.Context) ([]*client.MemberStatus, *client.LockManagerStats) {
 	if !s.forwards() {
-		return nil
+		return nil, nil
 	}
 	const limit = 2500 * time.Millisecond // an attempt gets half, and a voter waits 1 s for a silent member
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	status, err := s.in.tunnels.locks.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})
 	if err != nil {
-		return nil
+		return nil, nil
 	}
-	return slices.DeleteFunc(status.Members, func(m *client.MemberStatus) bool { return m.Name == s.in.Name() })
+	return slices.DeleteFunc(status.Members, func(m *client.MemberStatus) bool { return m.Name == s.in.Name() }), status.LockStats
 }
 
 // Metrics are those of the node, which begin anew with each seat, and those of the instance.

@@ -103,6 +103,10 @@ func (p Proxy) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRe
 	return p.Client.GetBackoffAdvice(p.restrict(ctx, command.Quota{}), req)
 }
 
+func (p Proxy) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+	return p.Client.GetStatus(p.restrict(ctx, command.Quota{}), req)
+}
+
 func (p Proxy) GetLockInfo(ctx context.Context, by Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	ctx, _ = p.view(ctx, by)
 	info, err := p.Client.GetLockInfo(ctx, req)

@@ -85,6 +85,11 @@ func TestSeatsReturnToLastingDisks(t *testing.T) {
 			d.Restart(old)
 		}
 		time.Sleep(5 * time.Second)
+		for _, i := range others {
+			if i.Role() != "client" {
+				t.Errorf("%s is a %s, although a lasting disk is free", i.Name(), i.Role())
+			}
+		}
 		d.Kill(others...)
 	})
 }

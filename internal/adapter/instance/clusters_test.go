@@ -13,13 +13,18 @@ func TestNewcomerJoinsNeitherOfTwoClusters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		first := s.found("a", "b")
-		s.network.Partition([]string{"a:1", "b:1"}, []string{"c:1"})
+		for _, addr := range []string{"a:1", "b:1"} { // at first, only the newcomer reaches both
+			s.network.Cut(addr, "c:1")
+			s.network.Cut("c:1", addr)
+		}
 		second := s.found("c")[0]
-		s.network.Heal()
 		s.start("renamed", func(cfg *Config) { cfg.Node.ClusterName = "other" })
 		s.network.Isolate("silent:1")
 		s.list("a", "b", "c", "new", "renamed", "silent")
 		newcomer := s.start("new")
+		time.Sleep(5 * time.Second)
+		s.network.Heal()
+		s.network.Isolate("silent:1")
 		time.Sleep(5 * time.Second)
 		s.list("a", "b", "c", "new", "renamed", "silent", "late")
 		late := s.start("late", withoutDNS)

@@ -68,7 +68,7 @@ var addedFields = map[string][]string{
 	"AcquireResult":     {"Remaining time.Duration"},
 	"ReleaseRequest":    {"Force bool", "Reason string"},
 	"CancelWaitRequest": {"RequestID string"},
-	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration"},
+	"GetLocksRequest":   {"StartAfter string", "After int64", "Wait time.Duration", "Uncounted bool"},
 	"GetLocksResult":    {"Revision int64", "Since int64", "Scope int64"},
 	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles", "NoLookup bool", "Stream StreamMode"},
 	"GetStatusRequest":  {"IncludeMembers bool"},

@@ -22,7 +22,7 @@ const pageSize = 1000
 //	}
 func Locks(ctx context.Context, c RaftLockClient, filter *LockFilter) iter.Seq2[*LockInfo, error] {
 	return func(yield func(*LockInfo, error) bool) {
-		req := &GetLocksRequest{Filter: filter, Limit: pageSize}
+		req := &GetLocksRequest{Filter: filter, Limit: pageSize, Uncounted: true}
 		for more := true; more; {
 			var page []*LockInfo
 			var err error

@@ -54,7 +54,7 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest, continues bo
 		return result, f
 	}
 	next := *req
-	next.Offset, next.After, next.Wait = 0, result.Since, 0
+	next.Offset, next.After, next.Wait, next.Uncounted = 0, result.Since, 0, true
 	for page := result; page.HasMore && len(page.Locks) > 0; {
 		last := page.Locks[len(page.Locks)-1].LockID
 		if last <= next.StartAfter {
@@ -86,7 +86,7 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest, continues bool)
 	}
 	ask := &pb.GetLocksRequest{
 		Filter: askFilter(req.Filter), Limit: req.Limit, Offset: req.Offset,
-		IncludeWaiters: req.IncludeWaiters, StartAfter: req.StartAfter, After: req.After,
+		IncludeWaiters: req.IncludeWaiters, StartAfter: req.StartAfter, After: req.After, Uncounted: req.Uncounted,
 	}
 	if req.After != 0 && req.Wait > 0 {
 		ask.Wait = durationpb.New(req.Wait)

@@ -154,6 +154,10 @@ type GetLocksRequest struct {
 	// Wait says how long to wait for a change if there is none yet, at most a
 	// minute. Zero does not wait. It means nothing without After.
 	Wait time.Duration
+
+	// Uncounted says that you do not need TotalMatching, which may then be 0. The member
+	// searches only as far as the page reaches. It means nothing with After.
+	Uncounted bool
 }
 
 // EnqueueWaiterRequest joins the queue of a lock.

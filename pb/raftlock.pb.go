@@ -945,7 +945,10 @@ type GetLocksRequest struct {
 	After int64 `protobuf:"varint,101,opt,name=after,proto3" json:"after,omitempty"`
 	// With `after`: how long to wait for a change if there is none yet; at most
 	// one minute. Zero does not wait.
-	Wait          *durationpb.Duration `protobuf:"bytes,102,opt,name=wait,proto3" json:"wait,omitempty"`
+	Wait *durationpb.Duration `protobuf:"bytes,102,opt,name=wait,proto3" json:"wait,omitempty"`
+	// The caller does not need `total_matching_filter`, so the server may stop
+	// its search at the end of the page. It means nothing with `after`.
+	Uncounted     bool `protobuf:"varint,103,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1030,13 @@ func (x *GetLocksRequest) GetWait() *durationpb.Duration {
 		return x.Wait
 	}
 	return nil
+}
+
+func (x *GetLocksRequest) GetUncounted() bool {
+	if x != nil {
+		return x.Uncounted
+	}
+	return false
 }
 
 // GetLocksResponse answers a GetLocksRequest.
@@ -3104,7 +3114,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\aversion\x18d \x01(\x03R\aversion\"s\n" +
 	"\x13GetLockInfoResponse\x12/\n" +
 	"\tlock_info\x18\x01 \x01(\v2\x12.raftlock.LockInfoR\blockInfo\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\xfc\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x15.raftlock.ErrorDetailR\x05error\"\x9a\x02\n" +
 	"\x0fGetLocksRequest\x12,\n" +
 	"\x06filter\x18\x01 \x01(\v2\x14.raftlock.LockFilterR\x06filter\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x05R\x05limit\x12\x16\n" +
@@ -3113,7 +3123,8 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\vstart_after\x18d \x01(\tR\n" +
 	"startAfter\x12\x14\n" +
 	"\x05after\x18e \x01(\x03R\x05after\x12-\n" +
-	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\x86\x02\n" +
+	"\x04wait\x18f \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x1c\n" +
+	"\tuncounted\x18g \x01(\bR\tuncounted\"\x86\x02\n" +
 	"\x10GetLocksResponse\x12(\n" +
 	"\x05locks\x18\x01 \x03(\v2\x12.raftlock.LockInfoR\x05locks\x122\n" +
 	"\x15total_matching_filter\x18\x02 \x01(\x05R\x13totalMatchingFilter\x12\x19\n" +

@@ -24,7 +24,7 @@ var fieldsOf = map[string]string{
 	"RenewResponse":         `1 renewed:bool, 2 lock:Lock, 3 error:ErrorDetail`,
 	"GetLockInfoRequest":    `1 lock_id:string, 2 include_waiters:bool, 100 version:int64`,
 	"GetLockInfoResponse":   `1 lock_info:LockInfo, 2 error:ErrorDetail`,
-	"GetLocksRequest":       `1 filter:LockFilter, 2 limit:int32, 3 offset:int32, 4 include_waiters:bool, 100 start_after:string, 101 after:int64, 102 wait:Duration`,
+	"GetLocksRequest":       `1 filter:LockFilter, 2 limit:int32, 3 offset:int32, 4 include_waiters:bool, 100 start_after:string, 101 after:int64, 102 wait:Duration, 103 uncounted:bool`,
 	"GetLocksResponse":      `1 locks:repeated LockInfo, 2 total_matching_filter:int32, 3 has_more:bool, 100 revision:int64, 101 since:int64, 102 waited:Duration, 103 scope:int64`,
 	"EnqueueWaiterRequest":  `1 lock_id:string, 2 client_id:string, 3 timeout:Duration, 4 priority:int32, 5 version:int64`,
 	"EnqueueWaiterResponse": `1 enqueued:bool, 2 position:int32, 3 estimated_wait_duration:Duration, 4 error:ErrorDetail`,

@@ -29,6 +29,9 @@ const (
 
 // Names by which metrics, the log and a recovery know the locks of client.Once and client.Lead.
 const (
+	// SmallPage is the most locks that a listing may return without a place among a member's listings.
+	SmallPage = 32
+
 	// DoneSuffix ends the name of the lock that records a job's success. It is meant to expire.
 	DoneSuffix = ":done"
 	// LeadKey is in the metadata of Lead's calls. They are meant to wait for a long time.

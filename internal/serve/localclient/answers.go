@@ -2,7 +2,6 @@ package localclient
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
-	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -215,35 +213,6 @@ func checkListing(req *client.GetLocksRequest) *failure.Failure {
 			input.Pattern("lock_id_pattern", f.LockIDPattern), input.Pattern("owner_id_pattern", f.OwnerIDPattern))
 	}
 	return failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, cmp.Or(fault, input.Changes(req.After, req.Wait, beyondNames(req.Filter))))
-}
-
-// listingOf scans the clone of the table in a reply. A limit of 0 gathers all
-// pages of it, so that they are of one moment. If only is not nil, no other locks are listed.
-func listingOf(ctx context.Context, view backend.View, op string, req *client.GetLocksRequest, rep *replica.Reply, only []string) (*client.GetLocksResult, error) {
-	query := fsm.Query{
-		Filter: filterOf(req.Filter, rep), Only: only, StartAfter: req.StartAfter,
-		Offset: int(req.Offset), Limit: int(req.Limit), Waiters: req.IncludeWaiters,
-		GivenUp: func() bool { return ctx.Err() != nil },
-	}
-	query.Filter.Visible, query.Filter.OwnerName = view.Lock, view.Owner
-	result := &client.GetLocksResult{Revision: rep.Table.Revision()}
-	for first := true; ; first = false {
-		page := rep.Table.List(&query)
-		if err := ctx.Err(); err != nil {
-			return &client.GetLocksResult{}, ErrorOf(op, failure.EndedBy(err, failure.OutcomeNotProposed), err)
-		}
-		for i := range page.Locks {
-			result.Locks = append(result.Locks, infoOf(&page.Locks[i], rep))
-		}
-		if first {
-			result.TotalMatching = int32(min(page.Total, 1<<31-1))
-		}
-		result.HasMore = page.More
-		if req.Limit > 0 || !page.More || len(page.Locks) == 0 {
-			return result, nil
-		}
-		query.StartAfter, query.Offset, query.Uncounted = page.Locks[len(page.Locks)-1].ID, 0, true
-	}
 }
 
 func filterOf(f *client.LockFilter, rep *replica.Reply) fsm.Filter {

@@ -90,7 +90,7 @@ func (c *Backend) GetLockInfo(ctx context.Context, by backend.Caller, req *clien
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, cmp.Or(missing, input.ID("lock_id", req.LockID))); f != nil {
 		return nil, ErrorOf(op, f, nil)
 	}
-	rep, err := c.read(ctx, by.View.Identity, op, replica.ReadLock, req)
+	rep, err := c.read(ctx, op, query{GetLockInfoRequest: *req, kind: replica.ReadLock, large: req.IncludeWaiters, identity: by.View.Identity})
 	if err != nil {
 		return nil, err
 	}
@@ -120,17 +120,7 @@ func (c *Backend) GetLocks(ctx context.Context, by backend.Caller, req *client.G
 	if req.After != 0 {
 		return c.awaitChanges(ctx, by.View, op, req)
 	}
-	return c.list(ctx, by.View, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
-		return listingOf(ctx, by.View, op, req, rep, nil)
+	return c.list(ctx, listing{view: by.View, op: op, req: req}, func(l listing, rep *replica.Reply) (*client.GetLocksResult, error) {
+		return l.scan(ctx, rep, nil)
 	})
-}
-
-// list reads the table, and lets scan make a listing of it.
-func (c *Backend) list(ctx context.Context, view backend.View, op string, scan func(*replica.Reply) (*client.GetLocksResult, error)) (*client.GetLocksResult, error) {
-	rep, err := c.read(ctx, view.Identity, op, replica.ReadTable, &client.GetLockInfoRequest{})
-	if err != nil {
-		return &client.GetLocksResult{}, err
-	}
-	defer rep.end()
-	return scan(&rep.Reply)
 }

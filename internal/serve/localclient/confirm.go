@@ -38,7 +38,7 @@ func (c *Backend) confirm(ctx context.Context, rep *replica.Reply) (answered boo
 	}
 	rep.Remaining = 0
 	grant := &rep.Result.Lock
-	now, err := c.runningOn().read(ctx, "", "Acquire", replica.ReadEnd, &client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version})
+	now, err := c.runningOn().read(ctx, "Acquire", query{kind: replica.ReadEnd, GetLockInfoRequest: client.GetLockInfoRequest{LockID: grant.ID, Version: grant.Version}})
 	if err != nil {
 		return false
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// maxListings is how many listings a member makes at a time. Each takes the processor and
+// maxListings is how many large listings a member makes at a time. Each takes the processor and
 // keeps a copy of the table: thousands at once would leave the loop without time.
 const maxListings = 4
 

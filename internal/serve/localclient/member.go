@@ -48,8 +48,9 @@ type Member struct {
 	loop    *loop.Loop
 	started time.Time
 
-	listings chan struct{}                         // has a token for each listing that is being made
-	listers  inflight.Keyed[string, chan struct{}] // likewise for each identity
+	listings   chan struct{}                         // has a token for each listing that is being made
+	smallScans chan struct{}                         // the same for small listings, which take a place only while they scan
+	listers    inflight.Keyed[string, chan struct{}] // likewise for each identity
 
 	acquires    acquires
 	withdrawals withdrawal.Tracker
@@ -67,7 +68,7 @@ const withdrawLimit = 30 * time.Second
 func New(cfg Config) *Member {
 	m := &Member{
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, started: cfg.Life.Clock.Now(),
-		listings: make(chan struct{}, maxListings),
+		listings: make(chan struct{}, maxListings), smallScans: make(chan struct{}, maxListings),
 	}
 	m.withdrawals.Withdraw = m.withdraw
 	return m
@@ -79,7 +80,7 @@ func (m *Member) NewClient() client.Client { return newBackend(m).As(backend.Cal
 // CatchUp returns when this member has applied all that was committed when it was
 // called. Its errors are those of a read, for the operation op.
 func (m *Member) CatchUp(ctx context.Context, op string) error {
-	_, err := newBackend(m).read(ctx, "", op, replica.ReadIndex, &client.GetLockInfoRequest{})
+	_, err := newBackend(m).read(ctx, op, query{kind: replica.ReadIndex})
 	return err
 }
 

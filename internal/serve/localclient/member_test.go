@@ -47,7 +47,7 @@ func startAlone(t *testing.T, pending int) *Member {
 	if err := cmp.Or(log.ApplySnapshot(&raftpb.Snapshot{Metadata: first.Snapshot}), log.SetHardState(first.Hard)); err != nil {
 		t.Fatal(err)
 	}
-	bounds := &replica.Limits{MaxTTL: time.Hour, DefaultTTL: time.Minute, MaxWait: time.Hour, Locks: 100, Bytes: 1 << 30, Pending: pending}
+	bounds := &replica.Limits{MaxTTL: time.Hour, DefaultTTL: time.Minute, MaxWait: time.Hour, Locks: 1000, Bytes: 1 << 30, Pending: pending}
 	life := lifetime.New(clock.Clock{}, slog.New(slog.DiscardHandler))
 	l := loop.New(loop.Config{Life: life, Storage: forgetful{}, Tick: tick, RequestTimeout: timeout})
 	life.Go("loop", func() {

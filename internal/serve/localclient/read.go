@@ -10,6 +10,15 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 )
 
+// query is what a read asks for.
+type query struct {
+	client.GetLockInfoRequest
+	kind replica.ReadKind
+	// large says that the read needs a place among the listings, in the name of identity.
+	large    bool
+	identity string
+}
+
 // reading is the reply to a read. A listing keeps its place until end is called.
 type reading struct {
 	replica.Reply
@@ -18,7 +27,7 @@ type reading struct {
 
 // read makes a linearizable read, which may be repeated until the request timeout ends. After a
 // suspend it begins anew, but only once: many suspends must not starve it.
-func (c *Backend) read(ctx context.Context, identity, op string, kind replica.ReadKind, about *client.GetLockInfoRequest) (rep reading, _ error) {
+func (c *Backend) read(ctx context.Context, op string, q query) (rep reading, _ error) {
 	if c.open.Err() != nil {
 		return rep, ErrorOf(op, failure.ClientClosed, nil)
 	}
@@ -27,8 +36,8 @@ func (c *Backend) read(ctx context.Context, identity, op string, kind replica.Re
 		before, call := m.loop.Slept(), retry.Call{Begun: m.life.Clock.Now()}
 		c.prepare(&call)
 		f := call.Run(ctx, retry.Transport{Try: func(ctx context.Context) (f *failure.Failure, advice retry.Advice) {
-			if rep, f = m.readOnce(ctx, identity, kind, about, m.life.Clock.Now().Sub(call.Begun)); f != nil {
-				if f = m.atClosing(f); !mayRepeatRead(kind, f) {
+			if rep, f = m.readOnce(ctx, q, m.life.Clock.Now().Sub(call.Begun)); f != nil {
+				if f = m.atClosing(f); !mayRepeatRead(q.kind, f) {
 					advice = retry.Never
 				}
 			}
@@ -45,20 +54,20 @@ func (c *Backend) read(ctx context.Context, identity, op string, kind replica.Re
 }
 
 // readOnce makes one attempt of a read, which has spent some of its request timeout.
-// A listing waits for its place first, and gives it back if the attempt fails.
-func (m *Member) readOnce(ctx context.Context, identity string, kind replica.ReadKind, about *client.GetLockInfoRequest, spent time.Duration) (rep reading, f *failure.Failure) {
+// A large listing waits for its place first, and gives it back if the attempt fails.
+func (m *Member) readOnce(ctx context.Context, q query, spent time.Duration) (rep reading, f *failure.Failure) {
 	rep.end = func() {}
 	patience := func() time.Duration { return min(m.loop.Patience(), m.cfg.RequestTimeout-spent) }
-	if kind == replica.ReadTable || about.IncludeWaiters {
+	if q.large {
 		begun := m.life.Clock.Now()
-		if rep.end, f = m.beginListing(ctx, identity, patience()); f != nil {
+		if rep.end, f = m.beginListing(ctx, q.identity, patience()); f != nil {
 			rep.end()
 			return reading{}, f
 		}
 		spent += m.life.Clock.Now().Sub(begun)
 	}
 	a := m.loop.NewCall(patience())
-	a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters, a.Spent = kind, about.LockID, about.Version, about.IncludeWaiters, spent
+	a.Read, a.Cmd.Lock, a.Cmd.Version, a.WithWaiters, a.Spent = q.kind, q.LockID, q.Version, q.IncludeWaiters, spent
 	sent := m.life.Clock.Now()
 	if f, err := m.loop.Await(ctx, a); f != nil {
 		rep.end()

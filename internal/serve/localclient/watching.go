@@ -27,8 +27,8 @@ func (c *Backend) awaitChanges(ctx context.Context, view backend.View, op string
 	clock := c.member.life.Clock
 	end := clock.Now().Add(req.Wait)
 	for quietUntil := req.After; ; {
-		res, err := c.list(ctx, view, op, func(rep *replica.Reply) (*client.GetLocksResult, error) {
-			return changesOf(ctx, view, op, req, rep, watch, quietUntil)
+		res, err := c.list(ctx, listing{view: view, op: op, req: req}, func(l listing, rep *replica.Reply) (*client.GetLocksResult, error) {
+			return l.changes(ctx, rep, watch, quietUntil)
 		})
 		left := end.Sub(clock.Now())
 		if err != nil || res.Since == 0 || res.TotalMatching > 0 || left <= 0 {
@@ -41,23 +41,23 @@ func (c *Backend) awaitChanges(ctx context.Context, view backend.View, op string
 	}
 }
 
-// changesOf lists the locks that have changed since req.After. None has until quietUntil. It
+// changes lists the locks that have changed since req.After. None has until quietUntil. It
 // lists all locks if the member does not know all changes.
-func changesOf(ctx context.Context, view backend.View, op string, req *client.GetLocksRequest, rep *replica.Reply, watch *watchlog.Watch, quietUntil int64) (*client.GetLocksResult, error) {
+func (l listing) changes(ctx context.Context, rep *replica.Reply, watch *watchlog.Watch, quietUntil int64) (*client.GetLocksResult, error) {
 	if ids, known := watch.Between(quietUntil, rep.Table.Revision()); known {
-		if visible := view.Lock; visible != nil { // a hidden lock must not end the wait
+		if visible := l.view.Lock; visible != nil { // a hidden lock must not end the wait
 			ids = slices.DeleteFunc(ids, func(id string) bool { return !visible(id) })
 		}
-		res, err := listingOf(ctx, view, op, req, rep, append([]string{}, ids...))
+		res, err := l.scan(ctx, rep, append([]string{}, ids...))
 		if err != nil {
 			return res, err
 		}
 		if int(res.TotalMatching) == len(ids) { // otherwise the table has forgotten a lock that was freed
-			res.Since = req.After
+			res.Since = l.req.After
 			return res, nil
 		}
 	}
-	return listingOf(ctx, view, op, req, rep, nil)
+	return l.scan(ctx, rep, nil)
 }
 
 // electionPatience is for how many election timeouts a call that waits for changes may lack a

@@ -157,14 +157,14 @@ func (s *Service) GetLocks(ctx context.Context, req *pb.GetLocksRequest) (*pb.Ge
 	}
 	ask := &client.GetLocksRequest{
 		Filter: filter, Limit: cmp.Or(req.GetLimit(), largestPage), Offset: req.GetOffset(),
-		IncludeWaiters: req.GetIncludeWaiters(), StartAfter: req.GetStartAfter(), After: req.GetAfter(),
+		IncludeWaiters: req.GetIncludeWaiters(), StartAfter: req.GetStartAfter(), After: req.GetAfter(), Uncounted: req.GetUncounted(),
 	}
 	if ask.After != 0 { // otherwise it means nothing, whatever it is
 		if ask.Wait, err = spanOf("wait", req.GetWait()); err != nil {
 			return nil, err
 		}
 	}
-	if ask.Wait == 0 {
+	if ask.Wait == 0 && !isSmall(ask) {
 		end, err := s.beginListing(ctx)
 		if err != nil {
 			return nil, err

@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -41,6 +44,11 @@ func rateLimited(format string, args ...any) error {
 
 // listingMemory is what one listing can take.
 const listingMemory = 4 << 20
+
+// isSmall reports whether a listing needs neither that memory nor, as a rule, a place in the member's queue.
+func isSmall(req *client.GetLocksRequest) bool {
+	return backend.IsNarrow(req) && req.Limit <= input.SmallPage
+}
 
 // beginListing admits a listing. Call end when it is made. In a small member, a long queue
 // of them would wait for seconds, only to find no room for the answers.

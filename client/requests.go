@@ -151,8 +151,9 @@ type GetLocksRequest struct {
 	// have a LockIDPattern only. Watch does all this for you.
 	After int64
 
-	// Wait says how long to wait for a change if there is none yet, at most a
-	// minute. Zero does not wait. It means nothing without After.
+	// Wait says how long to wait for a change if there is none yet, at most an hour.
+	// Members of an older build refuse more than a minute.
+	// Zero does not wait. It means nothing without After.
 	Wait time.Duration
 
 	// Uncounted says that you do not need TotalMatching, which may then be 0. The member

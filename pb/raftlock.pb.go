@@ -944,7 +944,7 @@ type GetLocksRequest struct {
 	// or freed since. The filter may have a `lock_id_pattern` only.
 	After int64 `protobuf:"varint,101,opt,name=after,proto3" json:"after,omitempty"`
 	// With `after`: how long to wait for a change if there is none yet; at most
-	// one minute. Zero does not wait.
+	// one hour, or one minute at an older server. Zero does not wait.
 	Wait *durationpb.Duration `protobuf:"bytes,102,opt,name=wait,proto3" json:"wait,omitempty"`
 	// The caller does not need `total_matching_filter`, so the server may stop
 	// its search at the end of the page. It means nothing with `after`.

@@ -119,7 +119,7 @@ func TestLooksThatWait(t *testing.T) {
 			t.Errorf("a page of changes is %+v, %v", page, err)
 		}
 		for field, req := range map[string]client.GetLocksRequest{
-			"after": {After: -1}, "wait": {After: first, Wait: time.Minute + 1}, "filter": {After: first, Filter: &client.LockFilter{OnlyHeld: true}},
+			"after": {After: -1}, "wait": {After: first, Wait: time.Hour + 1}, "filter": {After: first, Filter: &client.LockFilter{OnlyHeld: true}},
 		} {
 			_, err := cl.GetLocks(t.Context(), &req)
 			wantError(t, err, client.ErrInvalidArgument, pb.ErrorCode_INVALID_ARGUMENT, "field", field)

@@ -132,7 +132,7 @@ func StartAfter(id string) *Fault {
 }
 
 // MaxWatch is how long a listing may wait for a change.
-const MaxWatch = time.Minute
+const MaxWatch = time.Hour
 
 // Changes checks what a listing of changes asks for. filtered says that its filter has
 // more than a pattern of names: a lock that stops matching could not be reported.

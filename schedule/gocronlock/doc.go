@@ -1,6 +1,9 @@
 // Package gocronlock has a Locker and an Elector for gocron v2. It is a module of its own, so
 // that raftlock does not depend on gocron.
 //
+// Prefer the Elector: it needs no names, windows or aligned ticks. The Locker spreads the jobs
+// over the schedulers, but each job needs its own gocron.WithName.
+//
 //	locker, err := gocronlock.NewLocker(locks, "cron/", 30*time.Second)
 //	…
 //	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))

@@ -2,8 +2,12 @@ package gocronlock
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -11,17 +15,29 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
+// ErrRepeatedTick means that a Locker got one name twice within its window, and skips the second
+// tick. Give each job its own gocron.WithName, and a window below its interval.
+var ErrRepeatedTick = errors.New("jobs share a name, or the window is too long: give each job its own gocron.WithName, and a window below its interval")
+
 // Locker lets one scheduler run each tick of a job. It skips a tick while the job still runs.
 type Locker struct {
 	client client.RaftLockClient
 	prefix string
 	window time.Duration
 	opts   []client.HoldOption
+
+	mu    sync.Mutex
+	ticks map[string]time.Time // the last of each name
+	swept time.Time
 }
 
 // NewLocker returns a locker for gocron.WithDistributedLocker or WithDistributedJobLocker.
 // The names of a job's locks begin with prefix and the job's name. The options are those of
 // client.Hold, but a locker never waits.
+//
+// Each job must have its own gocron.WithName. Otherwise gocron names it after its function, and
+// only one of the jobs with that function runs. The locker then logs ErrRepeatedTick, if the
+// client has a logger, and returns it.
 //
 // All ticks within window after a start count as the same tick. Choose half the job's shortest
 // interval, and at least 1 s. The schedulers must tick less than half a window apart. So use
@@ -35,7 +51,7 @@ func NewLocker(c client.RaftLockClient, prefix string, window time.Duration, opt
 	case window < time.Second:
 		return nil, fmt.Errorf("%w: the window %v must be at least 1s", client.ErrInvalidArgument, window)
 	}
-	return &Locker{c, prefix, window, append(slices.Clone(opts), client.NoWait())}, nil
+	return &Locker{client: c, prefix: prefix, window: window, opts: append(slices.Clone(opts), client.NoWait()), ticks: map[string]time.Time{}}, nil
 }
 
 // Lock implements gocron.Locker. It returns client.ErrLockHeld if another scheduler has
@@ -45,19 +61,40 @@ func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.window/2)
 	defer cancel()
 	// The job's lock is not enough: a short run releases it before a slower clock ticks.
-	name := l.prefix + key
+	name, repeated := l.prefix+key, l.noteTick(key)
 	first, err := client.Once(ctx, l.client, name+":tick", l.window, func(context.Context, int64) error { return nil }, l.opts...)
+	if err == nil && !first {
+		err = fmt.Errorf("job %q had a tick within the last %v: %w", name, l.window, client.ErrLockHeld)
+	}
+	if repeated && errors.Is(err, client.ErrLockHeld) {
+		err = fmt.Errorf("%w: %w", err, ErrRepeatedTick)
+	}
 	if err != nil {
 		return nil, err
-	}
-	if !first {
-		return nil, fmt.Errorf("job %q had a tick within the last %v: %w", name, l.window, client.ErrLockHeld)
 	}
 	held, err := client.Hold(ctx, l.client, name, l.opts...)
 	if err != nil {
 		return nil, err
 	}
 	return lock{held}, nil
+}
+
+// noteTick reports whether this locker has had a tick of the name within its window. It also
+// logs that, because gocron drops a locker's errors unless the job has a listener.
+func (l *Locker) noteTick(key string) (repeated bool) {
+	l.mu.Lock()
+	now := time.Now()
+	if now.Sub(l.swept) > l.window {
+		maps.DeleteFunc(l.ticks, func(_ string, tick time.Time) bool { return now.Sub(tick) >= l.window })
+		l.swept = now
+	}
+	repeated = now.Sub(l.ticks[key]) < l.window
+	l.ticks[key] = now
+	l.mu.Unlock()
+	if logs, ok := l.client.(interface{ Logger() *slog.Logger }); repeated && ok && logs.Logger() != nil {
+		logs.Logger().Warn("a gocron job loses ticks", "job", key, "error", ErrRepeatedTick)
+	}
+	return repeated
 }
 
 type lock struct{ held *client.Held }

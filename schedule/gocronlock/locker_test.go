@@ -88,3 +88,23 @@ func TestLockerNeedsAWindow(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLockerTellsASharedNameFromAnotherScheduler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Client()
+		ours, _ := NewLocker(locks, "", 30*time.Second)
+		other, _ := NewLocker(locks, "", 30*time.Second)
+		for range 2 {
+			held, err := ours.Lock(t.Context(), "main.report")
+			if err != nil || held.Unlock(t.Context()) != nil {
+				t.Fatal(err)
+			}
+			for _, l := range []*Locker{ours, other} {
+				if _, err := l.Lock(t.Context(), "main.report"); !errors.Is(err, client.ErrLockHeld) || errors.Is(err, ErrRepeatedTick) != (l == ours) {
+					t.Errorf("the same locker: %t, error %v", l == ours, err)
+				}
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}

@@ -13,53 +13,162 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// shutdownGrace is how long Run tries to record a result after its context has ended.
+// shutdownGrace is how long Run tries to record a result after its context has ended, and the time to drain.
 const shutdownGrace = 5 * time.Second
 
-// PanicError is the error of a run that has panicked, or has called runtime.Goexit.
-type PanicError struct {
-	// Value was passed to panic. It is nil after Goexit.
-	Value any
-	// Stack is the stack of the run's goroutine.
-	Stack []byte
+// turn is one hold of the job's lock.
+type turn struct {
+	// drained ends with the time to drain. held also ends with the lock.
+	drained, held context.Context
+	token         int64
+	// begin reports whether a run may still start. Until it is called, the end of Run's context ends held.
+	begin func() bool
 }
 
-// Error shows the value, without the stack.
-func (e *PanicError) Error() string { return fmt.Sprint("panic: ", e.Value) }
+// queue waits for the lock, and runs the job if it is still due then.
+func (j *job) queue(ctx context.Context) error {
+	drained, stop := j.outlast(ctx, j.drain)
+	defer stop()
+	waiting, end := context.WithCancel(drained)
+	defer end()
+	detach := context.AfterFunc(ctx, end)
+	defer detach()
+	var failure error
+	err := client.Lead(waiting, j.client, j.name, func(held context.Context, token int64) error {
+		t := turn{drained, held, token, func() bool { return ctx.Err() == nil && detach() }}
+		if failure = j.runIfDue(t); failure != nil && held.Err() != nil {
+			failure = context.Cause(held)
+		}
+		end() // after a lost lock, Lead would queue again, without a report or a pause
+		return nil
+	}, j.hold...)
+	if waiting.Err() != nil {
+		return failure
+	}
+	return err
+}
 
-// runIfDue makes at most one attempt, under the job's lock. ctx is that of Run, and held also
-// ends with the lock. It returns errors of the cluster, never those of the work.
-func (j *job) runIfDue(ctx, held context.Context, token int64) error {
-	r, err := j.load(held)
+// outlast returns a context that ends d after ctx.
+func (j *job) outlast(ctx context.Context, d time.Duration) (_ context.Context, stop func()) {
+	if d == 0 {
+		return ctx, func() {}
+	}
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	forget := context.AfterFunc(ctx, func() {
+		j.sleep(longer, d)
+		cancel(context.Cause(ctx))
+	})
+	return longer, func() { forget(); cancel(nil) }
+}
+
+// runIfDue makes at most one attempt. It returns errors of the cluster, never those of the work.
+func (j *job) runIfDue(t turn) error {
+	instance, err := j.takeOver(t.held)
+	if err != nil || j.skew.wait(j.clock.Now()) > 0 {
+		return err
+	}
+	r, now := j.planner.adopt(j.store.known.Record()), j.now()
+	if j.store.known.IsRequested() {
+		return j.runManually(t, r, instance)
+	}
+	due, at := j.planner.plan(r, now)
+	if at.After(now) || j.store.known.IsPaused() || !t.begin() {
+		return nil
+	}
+	r = j.planner.start(r, jobrecord.Attempt{Due: due, Started: now, Instance: instance})
+	if err := cmp.Or(j.save(t.held, r), t.held.Err()); err != nil {
+		return err
+	}
+	return j.work(t, due, func(ctx context.Context, o outcome) (gaveUp bool, _ error) {
+		r = j.planner.finish(r, o, j.now())
+		return r.GaveUp.Equal(r.Due), j.save(ctx, r)
+	})
+}
+
+// runManually takes up a request. It changes the record only if it makes a retry needless.
+func (j *job) runManually(t turn, r jobrecord.Record, instance string) error {
+	if !t.begin() {
+		return nil
+	}
+	c := j.store.known.Control(jobrecord.Request)
+	c.Kind = jobrecord.Manual
+	c.History = j.store.known.Control(jobrecord.Manual).History.Begin(jobrecord.Attempt{Due: c.Time, Started: j.now(), Instance: instance, Request: c.ID})
+	if err := cmp.Or(j.saveControl(t.held, c), t.held.Err()); err != nil {
+		return err
+	}
+	return j.work(t, c.Time, func(ctx context.Context, o outcome) (_ bool, err error) {
+		if o.err == nil && c.Time.Equal(r.Due) && r.State != jobrecord.Done {
+			err = j.save(ctx, j.planner.settle(r, j.now()))
+		}
+		c.History = o.end(c.History)
+		return false, cmp.Or(err, j.saveControl(ctx, c))
+	})
+}
+
+// work calls the job's function, and has its outcome recorded. That goes on when the lock is
+// lost: a late record is safe, and may prevent a repeat.
+func (j *job) work(t turn, due time.Time, record func(context.Context, outcome) (gaveUp bool, _ error)) (err error) {
+	due = due.In(j.planner.times.location)
+	var work sync.WaitGroup
+	defer work.Wait() // a hung run is recorded and reported first
+	results, begun := make(chan error, 1), j.clock.Mark()
+	work.Go(func() { j.call(t.held, due, t.token, results) })
+	result, gaveUp := j.await(t.held, results), false
+	// The next holder records an interrupted run.
+	if result == nil || t.held.Err() == nil || errors.Is(context.Cause(t.held), client.ErrMaxHold) {
+		saving, stop := j.outlast(t.drained, shutdownGrace)
+		defer stop()
+		gaveUp, err = record(saving, outcome{result, j.clock.Since(begun)})
+	}
+	if gaveUp {
+		j.report(due, fmt.Errorf("%w: %w", ErrGivenUp, result))
+	} else if result != nil && t.drained.Err() == nil {
+		j.report(due, result)
+	}
+	return err
+}
+
+// takeOver brings the store up to date under the job's lock, and returns the name of its holder.
+func (j *job) takeOver(held context.Context) (instance string, _ error) {
+	r, err := j.load(held, j.group.runs)
 	if errors.Is(err, errNoRecord) {
 		r, err = j.register(held)
 	}
 	if err != nil {
+		return "", err
+	}
+	var lock *client.LockInfo
+	err = j.group.runs.do(held, func() (err error) {
+		lock, err = j.client.GetLockInfo(held, &client.GetLockInfoRequest{LockID: j.name})
 		return err
+	})
+	// An old grant is only a hint of a wrong clock: the hold may have waited for other locks since.
+	if err == nil && (j.skew.lag > 0 || j.clock.Date().Sub(lock.AcquiredAt) > jobrecord.ClockTolerance) {
+		err = j.rewrite(held, j.group.runs, r)
 	}
-	r, now := j.planner.adopt(r), j.now()
-	due, at := j.planner.plan(r, now)
-	if at.After(now) {
-		return nil
+	if err != nil {
+		return "", err
 	}
-	r, due = j.planner.start(r, due), due.In(j.location)
-	if err := cmp.Or(j.save(held, r), held.Err()); err != nil {
-		return err
-	}
+	return lock.OwnerID, j.recordInterruptions(held, r)
+}
 
-	var work sync.WaitGroup
-	defer work.Wait() // a hung run is recorded and reported first
-	results := make(chan error, 1)
-	work.Go(func() { j.call(held, due, token, results) })
-	result := j.await(held, results)
-	// An interrupted run stays started, so the next holder repeats it.
-	if result == nil || held.Err() == nil || errors.Is(context.Cause(held), client.ErrMaxHold) {
-		err = j.saveResult(ctx, j.planner.finish(r, result, j.now()))
+// recordInterruptions ends the attempts that earlier holders of the lock have left running.
+func (j *job) recordInterruptions(held context.Context, r jobrecord.Record) error {
+	interrupted := outcome{err: errInterrupted}
+	if r.IsRunning() {
+		r = j.planner.finish(j.planner.adopt(r), interrupted, j.now())
+		if err := j.save(held, r); err != nil {
+			return err
+		}
+		if r.State == jobrecord.Done {
+			j.report(r.Due.In(j.planner.times.location), fmt.Errorf("%w: %w", ErrGivenUp, errInterrupted))
+		}
 	}
-	if result != nil && ctx.Err() == nil {
-		j.report(due, result)
+	if c := j.store.known.Control(jobrecord.Manual); c.IsRunning() {
+		c.History = interrupted.end(c.History)
+		return j.saveControl(held, c)
 	}
-	return err
+	return nil
 }
 
 // register writes a job's first record, and reads it back. If a policy hid the record, every
@@ -72,7 +181,7 @@ func (j *job) register(ctx context.Context) (jobrecord.Record, error) {
 	if err := j.save(ctx, j.planner.first(since)); err != nil {
 		return jobrecord.Record{}, err
 	}
-	r, err := j.load(ctx)
+	r, err := j.load(ctx, j.group.runs)
 	if errors.Is(err, errNoRecord) {
 		err = fmt.Errorf(`%w: the job's record is hidden; allow "look" for %q`, client.ErrPermissionDenied, j.name+"*")
 	}
@@ -96,7 +205,7 @@ func (j *job) call(held context.Context, due time.Time, token int64, results cha
 }
 
 // await returns the result of the work, or why its context has ended. It renews the record
-// meanwhile, because all other instances wait for the lock.
+// meanwhile, because there may be no other instance.
 func (j *job) await(held context.Context, results <-chan error) error {
 	renewal := j.clock.NewTicker(j.store.renewEvery())
 	defer renewal.Stop()
@@ -119,16 +228,14 @@ func (j *job) await(held context.Context, results <-chan error) error {
 
 func (j *job) save(ctx context.Context, r jobrecord.Record) error {
 	lock := jobrecord.NewLock(j.name)
-	return j.retry(ctx, func(ctx context.Context) error { return j.store.save(ctx, lock, r) })
+	return j.persist(ctx, func() error { return j.store.save(ctx, lock, r) })
 }
 
-// saveResult goes on when the lock is lost. A late record is safe, and may prevent a repeat.
-func (j *job) saveResult(ctx context.Context, r jobrecord.Record) error {
-	saving, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		j.sleep(saving, shutdownGrace)
-		cancel()
-	})()
-	return j.save(saving, r)
+func (j *job) saveControl(ctx context.Context, c jobrecord.Control) error {
+	lock := jobrecord.NewControlLock(j.name, c.Kind)
+	return j.persist(ctx, func() error { return j.store.saveControl(ctx, lock, c) })
+}
+
+func (j *job) persist(ctx context.Context, write func() error) error {
+	return j.retry(ctx, func(ctx context.Context) error { return j.group.runs.do(ctx, write) })
 }

@@ -155,3 +155,51 @@ func TestSuccessIsRecordedDuringShutdown(t *testing.T) {
 		f.wantRuns(119*time.Second, "00:01")
 	})
 }
+
+func TestDrainLetsTheRunFinishAndStartsNoOther(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		stop := f.start(f.Client(), "* * * * *", lasting(100*time.Second), WithDrain(time.Hour))
+		sleepTo(61 * time.Second)
+		stop()
+		f.wantRuns(160*time.Second, "00:01")
+		f.wantHistory(Succeeded)
+		stop = f.start(f.Client(), "* * * * *", nil, WithDrain(time.Hour))
+		f.wantRuns(170*time.Second, "00:01 00:02")
+		if stop(); time.Since(epoch) > 171*time.Second {
+			f.Error("an idle job waits for its time to drain")
+		}
+	})
+}
+
+func TestDrainEndsWithItsTimeOrItsLock(t *testing.T) {
+	for cut, want := range map[bool]time.Duration{false: 5 * time.Minute, true: 30 * time.Second} {
+		inCluster(t, func(f *fixture) {
+			c := f.Client()
+			stop := f.start(c, "@hourly", lasting(day), WithDrain(5*time.Minute))
+			if sleepTo(time.Hour + time.Second); cut {
+				c.Cut()
+			}
+			if stop(); (time.Since(epoch) - time.Hour - want).Abs() > 6*time.Second {
+				f.Errorf("cut %t: Run returns at %v", cut, time.Now())
+			}
+			f.start(f.Client(), "@hourly", nil)
+			f.wantRuns(70*time.Minute, "01:00 01:00")
+			f.wantHistory(Interrupted, Succeeded)
+		})
+	}
+}
+
+func TestDrainDoesNotWaitForTheLock(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		stop := f.start(f.Client(), "* * * * *", nil, WithDrain(time.Hour))
+		sleepTo(time.Second)
+		f.must(client.Do(f.Context(), f.Client(), "report", func(context.Context, int64) error {
+			sleepTo(70 * time.Second)
+			stop()
+			return nil
+		}))
+		if f.wantRuns(80*time.Second, ""); time.Since(epoch) > 80*time.Second {
+			f.Error("Run has stayed in the queue")
+		}
+	})
+}

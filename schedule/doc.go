@@ -13,5 +13,8 @@
 // Runs hold a lock, so they do not overlap. But a lock cannot stop a paused process. So send
 // the token with every read and write: see package fence.
 //
+// In production, give Run WithDrain, so that a deployment lets a run finish. Trigger, Pause,
+// Resume, Delete and History steer a job from any process. Next shows what an expression means.
+//
 // docs/guides/jobs.md has all rules.
 package schedule

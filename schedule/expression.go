@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,14 +10,16 @@ import (
 
 	cron "github.com/netresearch/go-cron"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 const (
 	allHours = 1<<24 - 1
-	// searchYears covers the longest gap between two leap days.
-	searchYears = 8
+	// searchYears covers the longest gap between two due times: that between two fifth Mondays of February.
+	searchYears = 40
+	maxNext     = 10_000
 )
 
 // expression is a parsed cron expression in a time zone. Its times are whole seconds.
@@ -25,6 +28,52 @@ type expression struct {
 	location *time.Location
 	every    int64 // seconds; zero if fields is set
 	fields   *cron.SpecSchedule
+	warnings []string
+}
+
+// Next returns the first n due times of an expression after a time, in the expression's zone. n is
+// 1 to 10 000. Of the options, only WithLocation counts. Bad input is client.ErrInvalidArgument.
+func Next(expression string, after time.Time, n int, opts ...Option) ([]time.Time, error) {
+	e, err := optionsOf(opts).parse(expression)
+	if err != nil {
+		return nil, err
+	}
+	if n < 1 || n > maxNext {
+		return nil, fmt.Errorf("%w: the count %d must be 1 to %d", client.ErrInvalidArgument, n, maxNext)
+	}
+	times := make([]time.Time, n)
+	for i := range times {
+		after = e.next(after)
+		times[i] = after.In(e.location)
+	}
+	return times, nil
+}
+
+// Warnings explains the parts of a valid expression that other cron programs read differently,
+// or that people often misread. Run logs them, if its client has a logger.
+func Warnings(expression string) []string {
+	if e, err := optionsOf(nil).parse(expression); err == nil {
+		return e.warnings
+	}
+	return nil
+}
+
+// parse reads an expression as people write it, perhaps in quotes and with a zone.
+func (o options) parse(text string) (e *expression, err error) {
+	zone, rest, err := cutZone(unquote(text))
+	switch {
+	case err != nil:
+	case o.location == nil:
+		err = errors.New("the location must not be nil")
+	case zone != nil && o.hasLocation && zone.String() != o.location.String():
+		err = fmt.Errorf("its time zone is %s, but the option says %s; give only one", zone, o.location)
+	default:
+		e, err = parseExpression(unquote(rest), cmp.Or(zone, o.location))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: expression %q: %w", client.ErrInvalidArgument, text, err)
+	}
+	return e, nil
 }
 
 func parseExpression(text string, location *time.Location) (*expression, error) {
@@ -39,13 +88,15 @@ func parseExpression(text string, location *time.Location) (*expression, error) 
 		e.every = int64(d / time.Second)
 		return e, nil
 	}
-	parser := cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom).WithMaxSearchYears(searchYears)
+	parser := cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom | cron.Extended).WithMaxSearchYears(searchYears)
 	if strings.Contains(text, "TZ=") {
-		return nil, errors.New("give the time zone as an option, not in the expression")
+		return nil, errors.New("give the time zone once, before the fields")
 	}
-	parsed, err := parser.Parse(text)
+	var plain []string
+	plain, e.warnings = translate(words)
+	parsed, err := parser.Parse(strings.Join(plain, " "))
 	if err != nil || slices.ContainsFunc(words, isEmptyList) {
-		return nil, nameField(parser, words, err)
+		return nil, nameField(parser, words, plain, err)
 	}
 	if e.fields, _ = parsed.(*cron.SpecSchedule); e.fields == nil {
 		return nil, errors.New("it has no due times")
@@ -60,7 +111,7 @@ func parseExpression(text string, location *time.Location) (*expression, error) 
 func isEmptyList(field string) bool { return strings.Trim(field, ",") == "" }
 
 // nameField finds the field that has caused err, by parsing each one alone.
-func nameField(parser cron.Parser, words []string, err error) error {
+func nameField(parser cron.Parser, words, plain []string, err error) error {
 	names := []string{"minute", "hour", "day of month", "month", "day of week"}
 	if len(words) != len(names) {
 		return fmt.Errorf("give five fields (%s), or a word such as @daily: %w", strings.Join(names, ", "), err)
@@ -70,7 +121,7 @@ func nameField(parser cron.Parser, words []string, err error) error {
 			return fmt.Errorf("the %s %q has no value", name, words[i])
 		}
 		alone := []string{"*", "*", "*", "*", "*"}
-		alone[i] = words[i]
+		alone[i] = plain[i]
 		if _, err := parser.Parse(strings.Join(alone, " ")); err != nil {
 			return fmt.Errorf("the %s %q is wrong: %w", name, words[i], err)
 		}
@@ -78,13 +129,14 @@ func nameField(parser cron.Parser, words []string, err error) error {
 	return err
 }
 
-// next returns the first due time after t. The parser's Next works in the zone of its argument.
+// next returns the first due time after t. The parser's Next gets only times in UTC: in a zone
+// whose clocks jump at midnight, it would skip that day.
 func (e *expression) next(t time.Time) time.Time {
 	if e.every > 0 {
 		return time.Unix((t.Unix()/e.every+1)*e.every, 0) // counted from 1970, so that all instances agree
 	}
 	if e.fields.Hour&allHours == allHours {
-		return e.fields.Next(t.In(e.location))
+		return e.nextInRealHours(t)
 	}
 	// In UTC, each reading of a wall clock exists exactly once.
 	for wall := e.fields.Next(t.UTC().Add(e.offset(t))); !wall.IsZero(); wall = e.fields.Next(wall) {
@@ -93,6 +145,25 @@ func (e *expression) next(t time.Time) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// nextInRealHours searches one period of the zone after the other, each with its own offset.
+func (e *expression) nextInRealHours(t time.Time) time.Time {
+	for from := t; ; {
+		offset := e.offset(from)
+		wall := e.fields.Next(t.UTC().Add(offset))
+		if wall.IsZero() {
+			return wall
+		}
+		_, end := from.In(e.location).ZoneBounds()
+		if !end.IsZero() && !end.After(from) { // package time can end a leap year a day early
+			end = from.Add(24 * time.Hour)
+		}
+		if due := wall.Add(-offset); end.IsZero() || due.Before(end) {
+			return due
+		}
+		from, t = end, end.Add(-time.Second)
+	}
 }
 
 // reaches returns the first instant at which the zone's clocks show wall, or jump over it.

@@ -1,7 +1,6 @@
 package schedule
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,30 +25,37 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 //   - A new job runs nothing before its first due time.
 //   - After downtime or a long run, the newest missed time runs once; see WithCatchUp.
 //   - If an instance dies, stops or loses the lock during a run, another one repeats that run.
-//   - A run that fails or panics is retried with backoff until the next is due; see OnError.
+//     WithDrain lets a run finish when its instance stops.
+//   - A run that fails or panics is retried with backoff until the next is due; see OnError,
+//     WithMaxAttempts and Permanent.
+//   - Trigger, Pause and Resume steer the job from any process. Jobs that use the same client
+//     share one open call to hear of that.
 //
 // Run holds the lock name during a run, and keeps the job's record in locks whose names begin
-// with name+":job:". After 31 days without any instance, the job counts as new.
+// with name+":job". After 31 days without any instance, the job counts as new.
 //
 // Run returns ctx.Err() when ctx has ended and fn has returned. It outlasts outages. It returns
 // sooner only for an error that would repeat: client.ErrInvalidArgument, such as for a bad
 // expression, client.ErrInvalidTTL, client.ErrPermissionDenied, client.ErrClusterReplaced or
 // client.ErrClientClosed.
 func Run(ctx context.Context, c client.RaftLockClient, name, expression string, fn Func, opts ...Option) error {
-	j := &job{options: options{location: time.UTC}, client: c, name: name, fn: fn, clock: clock.Of(c)}
-	for _, opt := range opts {
-		opt(&j.options)
-	}
+	j := &job{options: optionsOf(opts), client: c, name: name, fn: fn, clock: clock.Of(c), standby: newStandby(), wake: make(chan struct{}, 1)}
 	if err := j.validate(); err != nil {
 		return fmt.Errorf("job %q: %w: %w", name, client.ErrInvalidArgument, err)
 	}
-	times, err := parseExpression(expression, j.location)
+	times, err := j.parse(expression)
 	if err != nil {
-		return fmt.Errorf("job %q: %w: expression %q: %w", name, client.ErrInvalidArgument, expression, err)
+		return fmt.Errorf("job %q: %w", name, err)
+	}
+	for _, warning := range times.warnings {
+		j.logger().Warn("the expression of a scheduled job may not mean what you expect", "job", name, "warning", warning)
 	}
 	j.lastDue = j.now()
-	j.planner = planner{times: times, catchUp: j.catchUp, upSince: j.lastDue}
+	j.planner = planner{times: times, catchUp: j.catchUp, upSince: j.lastDue, maxAttempts: int64(j.maxAttempts)}
 	j.store = store{client: c, job: name, ttl: recordTTL}
+	var leave func()
+	j.group, leave = joinGroup(ctx, c, name, j.wake)
+	defer leave()
 	for err == nil {
 		err = j.retry(ctx, j.step)
 	}
@@ -68,6 +74,10 @@ type job struct {
 	fn      Func
 	planner planner
 	store   store
+	standby standby
+	skew    skew
+	group   *group
+	wake    chan struct{} // has a value if a control may have changed
 
 	lastDue   time.Time // where the job begins if it has no record
 	otherSeen time.Time // when the record last showed another expression
@@ -77,72 +87,105 @@ func (j *job) validate() error {
 	switch {
 	case j.fn == nil:
 		return errors.New("the function must not be nil")
-	case j.location == nil:
-		return errors.New("the location must not be nil")
+	case j.drain < 0:
+		return errors.New("the time of WithDrain must not be negative")
+	case j.maxAttempts < 0:
+		return errors.New("the limit of WithMaxAttempts must not be negative")
 	case j.catchUp < Newest || j.catchUp > None:
 		return errors.New("WithCatchUp takes Newest, All or None")
-	case input.ID("name", j.name) != nil || len(j.name) > jobrecord.MaxName || strings.ContainsAny(j.name, "*?"):
-		return fmt.Errorf("the name must be 1 to %d bytes of UTF-8, without control characters, * and ?", jobrecord.MaxName)
+	}
+	if err := checkName(j.name); err != nil {
+		return err
 	}
 	// With a context that has ended, Lead only checks its arguments.
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := j.queue(ended); !errors.Is(err, context.Canceled) {
+	if err := client.Lead(ended, j.client, j.name, func(context.Context, int64) error { return nil }, j.hold...); !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
 }
 
-// step reads the record, and then sleeps or queues for the lock. All instances queue for a run,
-// so that one takes over as soon as the lock is free.
+func checkName(name string) error {
+	if input.ID("name", name) != nil || len(name) > jobrecord.MaxName || strings.ContainsAny(name, "*?") {
+		return fmt.Errorf("the name must be 1 to %d bytes of UTF-8, without control characters, * and ?", jobrecord.MaxName)
+	}
+	return nil
+}
+
+// step reads the job's state, and then waits or queues for the lock.
 func (j *job) step(ctx context.Context) error {
-	stored, err := j.load(ctx)
-	if errors.Is(err, errNoRecord) {
-		return j.queue(ctx)
+	if wait := j.skew.wait(j.clock.Now()); wait > 0 {
+		j.sleep(ctx, min(wait, j.store.renewEvery()))
 	}
-	if err != nil {
+	stored, err := j.load(ctx, j.group.looks)
+	switch {
+	case errors.Is(err, errNoRecord):
+		return j.queue(ctx)
+	case err != nil:
 		return err
+	case j.store.known.IsRunning():
+		return j.awaitRunner(ctx)
+	case j.store.known.IsRequested():
+		return j.queue(ctx)
+	case j.store.known.IsPaused():
+		return j.sleepUntil(ctx, j.now().Add(j.store.renewEvery()))
 	}
+	return j.awaitDue(ctx, stored)
+}
+
+// awaitDue is the step of an idle job.
+func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
 	r, now := j.planner.adopt(stored), j.now()
-	if _, r.Next = j.planner.plan(r, now); !r.Next.After(now) {
+	if _, r.Next = j.planner.plan(r, now); !r.Next.Equal(stored.Next) {
+		r.Claim = ""
+	}
+	var wake time.Time
+	if r.Claim, wake = j.standby.plan(r, j.planner.times, now, j.skew.lag == 0); !wake.After(now) {
 		return j.queue(ctx)
 	}
-	// Show a new expression, or that a time was skipped. That needs no lock: the revision
-	// stays, so any record of a run is greater.
-	if r.Schedule != stored.Schedule || !stored.Next.After(now) {
-		if err := j.store.save(ctx, jobrecord.NewLock(j.name), r); err != nil {
+	// Show a claim, a new expression, or that a time was skipped. With a lag, see if the clock is right again.
+	news := r.Claim != stored.Claim || r.Schedule != stored.Schedule || !stored.Next.After(now)
+	if r.Next.After(now) && (news || j.skew.lag > 0) {
+		if err := j.rewrite(ctx, j.group.looks, r); err != nil {
 			return err
 		}
 	}
 	// During a deployment, look more often: an instance that is about to stop may write last.
 	recheck := min(max(now.Sub(j.otherSeen), time.Minute), j.store.renewEvery())
-	return j.sleepUntil(ctx, now.Add(min(r.Next.Sub(now), recheck)))
+	return j.sleepUntil(ctx, now.Add(min(wake.Sub(now), recheck)))
 }
 
-func (j *job) load(ctx context.Context) (jobrecord.Record, error) {
-	r, err := j.store.load(ctx)
-	if err == nil {
-		j.lastDue = r.Due
-		if r.Schedule != j.planner.times.text {
-			j.otherSeen = j.now()
-		}
+func (j *job) load(ctx context.Context, calls slots) (r jobrecord.Record, err error) {
+	err = calls.do(ctx, func() (err error) {
+		r, err = j.store.load(ctx)
+		return err
+	})
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	if r.Ahead(j.clock.Date()) > 0 && !r.Due.Equal(j.lastDue) {
+		j.report(time.Time{}, fmt.Errorf("%w: the job's record is from the future, so nothing runs until %s; raftlock job delete mends that",
+			ErrClock, later(r.Due, r.Changed).Format(time.RFC3339)))
+	}
+	j.lastDue, j.planner.resumed = r.Due, j.store.known.Resumed(j.clock.Date())
+	if r.Schedule != j.planner.times.text {
+		j.otherSeen = j.now()
+	}
+	return r, nil
 }
 
-// queue waits for the lock, and runs the job if it is still due then.
-func (j *job) queue(ctx context.Context) error {
-	turn, end := context.WithCancel(ctx)
-	defer end()
-	var failure error
-	err := client.Lead(turn, j.client, j.name, func(held context.Context, token int64) error {
-		if failure = j.runIfDue(ctx, held, token); failure != nil && held.Err() != nil {
-			failure = context.Cause(held)
-			end() // Lead would queue again, without a report or a pause
-		}
-		return nil
-	}, j.hold...)
-	return cmp.Or(failure, err)
+// rewrite saves a record with its revision unchanged. That needs no lock, because any record of
+// a later run is greater. The new grant tells the leader's time.
+func (j *job) rewrite(ctx context.Context, calls slots, r jobrecord.Record) error {
+	sent := j.clock.Date()
+	if err := calls.do(ctx, func() error { return j.store.save(ctx, jobrecord.NewLock(j.name), r) }); err != nil {
+		return err
+	}
+	if warning := j.skew.measure(sent, j.store.known.Record().Written, j.clock.Now()); warning != nil {
+		j.report(time.Time{}, warning)
+	}
+	return nil
 }
 
 // retry repeats a call until it succeeds, ctx ends, or its error would repeat.
@@ -169,27 +212,42 @@ func (j *job) report(due time.Time, err error) {
 		j.onError(due, err)
 		return
 	}
-	logs, ok := j.client.(interface{ Logger() *slog.Logger })
-	switch {
-	case !ok || logs.Logger() == nil:
-	case due.IsZero():
-		logs.Logger().Warn("cannot use the record of a scheduled job; trying again", "job", j.name, "error", err)
-	default:
-		log := logs.Logger()
-		if p, ok := err.(*PanicError); ok && p != nil { // errors.As would panic at a typed nil
+	switch log := j.logger(); {
+	case !due.IsZero():
+		if p, _ := find[*PanicError](err); p != nil {
 			log = log.With("stack", string(p.Stack))
 		}
 		log.Warn("a run of a scheduled job has failed", "job", j.name, "due", due, "error", err)
+	case errors.Is(err, ErrClock):
+		log.Warn("a wrong clock delays a scheduled job", "job", j.name, "error", err)
+	default:
+		log.Warn("cannot use the record of a scheduled job; trying again", "job", j.name, "error", err)
 	}
 }
 
+func (j *job) logger() *slog.Logger {
+	if logs, ok := j.client.(interface{ Logger() *slog.Logger }); ok && logs.Logger() != nil {
+		return logs.Logger()
+	}
+	return slog.New(slog.DiscardHandler)
+}
+
 // now has no monotonic reading, because due times follow the wall clock.
-func (j *job) now() time.Time { return j.clock.Date().Round(0) }
+func (j *job) now() time.Time { return j.clock.Date().Round(0).Add(-j.skew.lag) }
 
 // sleepUntil reads the clock every minute: a timer misses a suspend, and a clock that is set.
+// It ends early if a control may have changed.
 func (j *job) sleepUntil(ctx context.Context, t time.Time) error {
+	timer := j.clock.NewTimer(time.Minute)
+	defer timer.Stop()
 	for ctx.Err() == nil && j.now().Before(t) {
-		j.sleep(ctx, min(t.Sub(j.now()), time.Minute))
+		timer.Reset(min(t.Sub(j.now()), time.Minute))
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+		case <-j.wake:
+			return nil
+		}
 	}
 	return ctx.Err()
 }

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,6 +32,8 @@ func TestBadJobIsRefusedWithoutACluster(t *testing.T) {
 			Run(ctx, c, "a", "@daily", nil),
 			Run(ctx, c, "a", "@daily", nothing, WithLocation(nil)),
 			Run(ctx, c, "a", "@daily", nothing, WithCatchUp(3)),
+			Run(ctx, c, "a", "@daily", nothing, WithDrain(-1)),
+			Run(ctx, c, "a", "@daily", nothing, WithMaxAttempts(-1)),
 			Run(ctx, c, "a", "@daily", nothing, WithLock(client.Shared())),
 		} {
 			if !errors.Is(err, client.ErrInvalidArgument) {
@@ -88,9 +91,11 @@ type ledger struct {
 	token       int64
 	finished    []time.Time
 	interrupted int
+	manual      int
+	runner      atomic.Int32 // the machine of the last run
 }
 
-func (l *ledger) work(t *testing.T) Func {
+func (l *ledger) work(t *testing.T, machine int) Func {
 	return func(ctx context.Context, due time.Time, token int64) error {
 		if !l.mu.TryLock() {
 			t.Errorf("the run of %v overlaps another", due)
@@ -101,7 +106,12 @@ func (l *ledger) work(t *testing.T) Func {
 			t.Errorf("the run of %v starts at %v, with token %d after %d", due, time.Now(), token, l.token)
 		}
 		l.token = token
-		if due.Hour()%faultHours == 0 {
+		l.runner.Store(int32(machine))
+		if due.Minute() != 0 {
+			l.manual++
+			return lasting(20 * time.Second)(ctx)
+		}
+		if due.Hour()%(faultHours/2) == 0 {
 			_ = lasting(20 * time.Second)(ctx) // it outlasts a lost lock, so a finished run can always be recorded
 		}
 		if ctx.Err() != nil {
@@ -130,7 +140,7 @@ func TestShortRunWithSkewedClocks(t *testing.T) {
 		for _, c := range f.skewed() {
 			f.start(c, "@every 1m", nil)
 		}
-		f.wantRuns(57*time.Second, "00:01") // the fastest clock
+		f.wantRuns(59*time.Second, "00:01") // the fastest clock, after it has stood by
 		f.wantRuns(200*time.Second, "00:01 00:02 00:03")
 	})
 }
@@ -143,13 +153,14 @@ func TestLongThirtyDaysOfFaults(t *testing.T) {
 }
 
 // withFaults runs an hourly and a daily job on five instances, with a fault near some due times.
+// Between two faults, an operator deploys, pauses or runs a job.
 func (f *fixture) withFaults(days int) {
 	var hourly, daily ledger
 	machines, stops := f.skewed(), make([]func(), 5)
 	ttl := WithLock(client.WithTTL(10 * time.Second))
 	boot := func(i int) {
-		a := f.startJob(machines[i], "hourly", "@hourly", hourly.work(f.T), ttl)
-		b := f.startJob(machines[i], "daily", "@daily", daily.work(f.T), ttl)
+		a := f.startJob(machines[i], "hourly", "@hourly", hourly.work(f.T, i), ttl, WithDrain(time.Minute))
+		b := f.startJob(machines[i], "daily", "@daily", daily.work(f.T, i), ttl, WithDrain(time.Minute))
 		stops[i] = func() { a(); b() }
 	}
 	for i := range machines {
@@ -157,12 +168,13 @@ func (f *fixture) withFaults(days int) {
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for hour := faultHours; hour <= 24*days; hour += faultHours {
+		f.operate(hour/faultHours%3, time.Duration(hour-faultHours/2)*time.Hour, &hourly, func(i int) { stops[i](); boot(i) })
 		sleepTo(time.Duration(hour)*time.Hour + time.Duration(random.IntN(8)-5)*time.Second)
 		i := min(random.IntN(10), 4) // the fastest clock runs most jobs
 		switch (hour/faultHours - 1) % 5 {
 		case 0: // a crash during a run: the instance releases nothing
-			i = 4
-			time.Sleep(2 * time.Second)
+			sleepTo(time.Duration(hour) * time.Hour)
+			i = int(hourly.runner.Load())
 			machines[i].Cut()
 			stops[i]()
 			time.Sleep(15 * time.Second)
@@ -198,7 +210,43 @@ func (f *fixture) withFaults(days int) {
 			f.Errorf("every %v: %d runs, want %d", period, len(l.finished), want)
 		}
 	}
+	if hourly.manual != days {
+		f.Errorf("%d manual runs, want %d", hourly.manual, days)
+	}
 	if f.Logf("%d hourly runs were interrupted", hourly.interrupted); hourly.interrupted == 0 {
 		f.Error("no fault has hit a run")
+	}
+}
+
+// operate does one of three things to the hourly job, around a due time.
+func (f *fixture) operate(kind int, due time.Duration, l *ledger, replace func(machine int)) {
+	ctx, c := f.Context(), f.Client()
+	deploy := func() {
+		first := int(l.runner.Load())
+		for i := range 5 {
+			replace((first + i) % 5)
+		}
+	}
+	sleepTo(due - 10*time.Second)
+	switch kind {
+	case 0: // a deployment during the run
+		sleepTo(due + 5*time.Second)
+		deploy()
+	case 1: // a pause over the due time and a deployment
+		f.must(Pause(ctx, c, "hourly"))
+		sleepTo(due + time.Minute)
+		deploy()
+		sleepTo(due + 10*time.Minute)
+		f.must(Resume(ctx, c, "hourly"))
+	case 2: // a manual run over the due time
+		r, err := Trigger(ctx, c, "hourly", time.Time{})
+		f.must(err)
+		f.must(r.Wait(ctx))
+	}
+	sleepTo(due + 20*time.Minute)
+	h, err := History(ctx, c, "hourly")
+	f.must(err)
+	if late := h[0].Started.Sub(h[0].Due) > 9*time.Minute; h[0].Result != Succeeded || h[1].Result != Succeeded || late != (kind == 1) {
+		f.Errorf("after operation %d, the history begins with %+v", kind, h[:2])
 	}
 }

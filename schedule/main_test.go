@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -125,4 +126,33 @@ func firstTime(work func(context.Context) error) func(context.Context) error {
 func failures() (chan error, Option) {
 	errs := make(chan error, 100)
 	return errs, OnError(func(_ time.Time, err error) { errs <- err })
+}
+
+func (f *fixture) must(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+// wantHistory compares the results of the attempts, the oldest first.
+func (f *fixture) wantHistory(want ...Result) {
+	f.Helper()
+	attempts, err := History(f.Context(), f.Client(), "report")
+	slices.Reverse(attempts)
+	if err != nil || !slices.EqualFunc(attempts, want, func(a Attempt, r Result) bool { return a.Result == r }) {
+		f.Errorf("the history is %+v, want %v; error %v", attempts, want, err)
+	}
+}
+
+var errNoDisk = errors.New("no disk")
+
+func failing(context.Context) error { return errNoDisk }
+
+// setAhead takes one second.
+func setAhead(c *testcluster.Client, d time.Duration) *testcluster.Client {
+	c.SkewRate(d.Seconds() * 1e6)
+	time.Sleep(time.Second)
+	c.SkewRate(0)
+	return c
 }

@@ -14,7 +14,31 @@ type options struct {
 	catchUp  CatchUp
 	onError  func(due time.Time, err error)
 	hold     []client.HoldOption
+
+	hasLocation bool // WithLocation was given
+	drain       time.Duration
+	maxAttempts int
 }
+
+func optionsOf(opts []Option) options {
+	o := options{location: time.UTC}
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
+}
+
+// WithDrain lets a run finish when its instance stops. The end of Run's context then starts
+// nothing new. A running job keeps its context and its lock for up to d, and its result counts.
+// A lost lock still ends its context at once. The default is 0: another instance repeats the run.
+//
+// Close the client or member only after Run has returned.
+func WithDrain(d time.Duration) Option { return func(o *options) { o.drain = d } }
+
+// WithMaxAttempts gives a due time up after n attempts without a success. An interrupted run
+// counts as an attempt. OnError then gets ErrGivenUp, and later due times run as usual.
+// The default is 0, which is no limit.
+func WithMaxAttempts(n int) Option { return func(o *options) { o.maxAttempts = n } }
 
 // CatchUp says which missed times run after downtime or a long run.
 type CatchUp int
@@ -32,14 +56,17 @@ const (
 // WithCatchUp chooses which missed times run.
 func WithCatchUp(which CatchUp) Option { return func(o *options) { o.catchUp = which } }
 
-// WithLocation sets the time zone of the expression, and of the due times. The default is UTC.
+// WithLocation sets the time zone of the expression, and of the due times. The default is UTC,
+// or the zone that the expression names with CRON_TZ=. If you give both, they must be the same.
 //
 // A time that summer time skips is due when the clocks jump. A time that comes twice is due
 // the first time. An expression for all 24 hours runs in every real hour.
-func WithLocation(location *time.Location) Option { return func(o *options) { o.location = location } }
+func WithLocation(location *time.Location) Option {
+	return func(o *options) { o.location, o.hasLocation = location, true }
+}
 
 // OnError has Run call report for each run that fails on this instance, or loses its lock.
-// If the job's record cannot be read or written, due is zero, and Run tries again.
+// If the job's record cannot be read or written, due is zero, and Run tries again. It is zero for ErrClock, too.
 // Run waits for report. The default logs a warning, if the client has a logger.
 // A panic is a *PanicError, and that warning has its stack.
 func OnError(report func(due time.Time, err error)) Option {

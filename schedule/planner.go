@@ -20,21 +20,24 @@ type planner struct {
 	times   *expression
 	catchUp CatchUp
 	upSince time.Time // when this instance called Run
+	resumed time.Time // when the last pause ended
+	// maxAttempts is 0 if there is no limit.
+	maxAttempts int64
 }
 
 // plan returns the due time of the next run, and when to start it.
 func (p planner) plan(r jobrecord.Record, now time.Time) (due, at time.Time) {
 	next := p.times.next(later(r.Due, r.Changed))
 	switch {
-	case r.State == jobrecord.Started && (now.Before(next) || r.Interruptions < maxInterruptions):
-		return r.Due, r.Due
+	case r.State == jobrecord.Started && (later(now, r.RetryAt).Before(next) || r.Interruptions < maxInterruptions):
+		return r.Due, later(r.Due, r.RetryAt)
 	case r.State == jobrecord.Failed && later(now, r.RetryAt).Before(next):
 		return r.Due, r.RetryAt
 	case now.Before(next) || p.catchUp == All:
 		return next, next
 	}
 	due = p.times.newest(next, now)
-	idleSince := later(p.upSince, later(r.SucceededAt, r.FailedAt))
+	idleSince := later(later(p.upSince, p.resumed), later(r.SucceededAt, r.FailedAt))
 	if p.catchUp == None && due.Before(later(idleSince, now.Add(-lateStart))) {
 		due = p.times.next(now)
 	}
@@ -57,7 +60,9 @@ func (p planner) first(since time.Time) jobrecord.Record {
 }
 
 // start returns the record of a run that begins.
-func (p planner) start(r jobrecord.Record, due time.Time) jobrecord.Record {
+func (p planner) start(r jobrecord.Record, a jobrecord.Attempt) jobrecord.Record {
+	due := a.Due
+	r.Claim, r.History = "", r.History.Begin(a)
 	if !due.Equal(r.Due) {
 		r.Failures, r.Interruptions = 0, 0
 	} else if r.State == jobrecord.Started {
@@ -71,16 +76,57 @@ func (p planner) start(r jobrecord.Record, due time.Time) jobrecord.Record {
 	return r
 }
 
-// finish returns the record of a run that has ended with result.
-func (p planner) finish(r jobrecord.Record, result error, now time.Time) jobrecord.Record {
-	r.Revision++
-	if result == nil {
-		r.State, r.SucceededAt, r.Owed = jobrecord.Done, now, time.Time{}
-	} else {
-		r.State, r.FailedAt, r.Error = jobrecord.Failed, now, fmt.Sprint(result) // Sprint survives a typed nil
+// outcome is how an attempt has ended.
+type outcome struct {
+	err  error
+	took time.Duration
+}
+
+// end returns a history with this outcome of its running attempt.
+func (o outcome) end(h jobrecord.History) jobrecord.History {
+	switch o.err {
+	case nil:
+		return h.End(jobrecord.ResultSucceeded, o.took, "")
+	case errInterrupted:
+		return h.End(jobrecord.ResultInterrupted, 0, o.text())
+	}
+	return h.End(jobrecord.ResultFailed, o.took, o.text())
+}
+
+func (o outcome) text() string { return fmt.Sprint(o.err) } // Sprint survives a typed nil
+
+// finish returns the record of a run that has ended. An interrupted one stays started, so that
+// it is still repeated when the next is due.
+func (p planner) finish(r jobrecord.Record, o outcome, now time.Time) jobrecord.Record {
+	running, earlier := r.History, r.Failures+r.Interruptions
+	r.History = o.end(running)
+	r.Streak++
+	switch {
+	case o.err == nil:
+		r.SucceededAt, r.TookMillis = now, o.took.Milliseconds()
+		return p.settle(r, now)
+	case isMarkedPermanent(o.err) || p.maxAttempts > 0 && earlier+1 >= p.maxAttempts:
+		r.State, r.FailedAt, r.Error, r.GaveUp, r.Owed = jobrecord.Done, now, o.text(), r.Due, time.Time{}
+		r.History = running.End(jobrecord.ResultGivenUp, o.took, o.text())
+	case o.err != errInterrupted:
+		r.State, r.FailedAt, r.Error = jobrecord.Failed, now, o.text()
 		r.RetryAt = now.Add(backoff(r.Failures, time.Second, longestBackoff))
 		r.Failures++
+	case r.Interruptions == 0:
+		r.RetryAt = r.Due // at once
+	default:
+		r.RetryAt = now.Add(backoff(earlier-1, time.Second, longestBackoff))
 	}
+	r.Revision++
+	_, r.Next = p.plan(r, now)
+	return r
+}
+
+// settle returns the record after a success of its due time.
+func (p planner) settle(r jobrecord.Record, now time.Time) jobrecord.Record {
+	r.Revision++
+	r.State, r.Streak, r.Claim = jobrecord.Done, 0, ""
+	r.Owed, r.GaveUp, r.RetryAt = time.Time{}, time.Time{}, time.Time{}
 	_, r.Next = p.plan(r, now)
 	return r
 }
@@ -90,9 +136,4 @@ func backoff(failures int64, first, longest time.Duration) time.Duration {
 	return min(first<<min(failures, 20), longest)
 }
 
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}
+func later(a, b time.Time) time.Time { return jobrecord.Later(a, b) }

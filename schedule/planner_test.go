@@ -3,11 +3,14 @@ package schedule
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -94,11 +97,71 @@ func TestDailyJobWhenSummerTimeBegins(t *testing.T) {
 
 func TestRunThatKillsItsProcessIsGivenUp(t *testing.T) {
 	p := planner{times: mustParse(t, "@hourly", "UTC")}
-	r := p.start(p.first(epoch), epoch.Add(time.Hour))
+	r := p.start(p.first(epoch), jobrecord.Attempt{Due: epoch.Add(time.Hour)})
 	for _, want := range []int{1, 1, 1, 5, 5, 5, 5, 5} {
 		due, _ := p.plan(r, epoch.Add(5*time.Hour))
-		if r = p.start(r, due); due.Hour() != want {
+		if r = p.start(r, jobrecord.Attempt{Due: due}); due.Hour() != want {
 			t.Fatalf("got %v, want hour %d", due, want)
 		}
 	}
+}
+
+func TestFailingDueTimeIsGivenUp(t *testing.T) {
+	for result, history := range map[error][]Result{errNoDisk: {Failed, Failed, GivenUp}, fmt.Errorf("write: %w", Permanent(errNoDisk)): {GivenUp}} {
+		inCluster(t, func(f *fixture) {
+			errs, report := failures()
+			for range 2 {
+				f.start(f.Client(), "@hourly", func(context.Context) error {
+					if time.Since(epoch) < 2*time.Hour {
+						return result
+					}
+					return Permanent(nil)
+				}, WithMaxAttempts(3), report)
+			}
+			sleepTo(110 * time.Minute)
+			f.wantHistory(history...)
+			for _, result := range history {
+				if err := <-errs; !errors.Is(err, errNoDisk) || errors.Is(err, ErrGivenUp) != (result == GivenUp) {
+					f.Errorf("%s is reported as %v", result, err)
+				}
+			}
+			if s := f.status(); s.GaveUp.Hour() != 1 || s.FailuresInARow != int64(len(history)) || f.records("report")[0].Metadata["state"] != "done" {
+				f.Errorf("status %+v", s)
+			}
+			sleepTo(121 * time.Minute)
+			if s := f.status(); !s.GaveUp.IsZero() || s.FailuresInARow != 0 {
+				f.Errorf("after a success, the status is %+v", s)
+			}
+		})
+	}
+}
+
+func TestRunThatKillsItsProcessBacksOff(t *testing.T) {
+	for limit, want := range map[int]int{0: 15, 3: 3} {
+		inCluster(t, func(f *fixture) {
+			hour, cancel := context.WithTimeout(f.Context(), time.Hour)
+			defer cancel()
+			deaths := 0
+			for hour.Err() == nil {
+				c := f.Client()
+				life, die := context.WithCancel(hour)
+				_ = Run(life, c, "report", "1 0 * * *", func(context.Context, time.Time, int64) error {
+					deaths++
+					defer die()
+					return c.Close() // it can neither release nor record anything now
+				}, WithMaxAttempts(limit))
+				die()
+			}
+			if s := f.status(); deaths != want || s.GaveUp.IsZero() != (limit == 0) {
+				f.Errorf("limit %d: %d deaths, want %d; status %+v", limit, deaths, want, s)
+			}
+		})
+	}
+}
+
+func TestTypedNilIsAnOrdinaryFailure(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		f.start(f.Client(), "* * * * *", firstTime(func(context.Context) error { return (*fs.PathError)(nil) }))
+		f.wantRuns(90*time.Second, "00:01 00:01")
+	})
 }

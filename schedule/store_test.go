@@ -40,10 +40,10 @@ func (s spy) Release(ctx context.Context, req *client.ReleaseRequest) (*client.R
 	return s.Client.Release(ctx, &own)
 }
 
-// A run has six writes: lock, start, release the old record, success, release the start, unlock.
+// A run has eight writes: claim, release the old record, lock, start, release the claim, success, release the start, unlock.
 func TestCrashAtEachWrite(t *testing.T) {
-	const registration, success = 3, 4
-	for write := int32(1); write <= 6; write++ {
+	const registration, success = 3, 6
+	for write := int32(1); write <= 8; write++ {
 		for _, applied := range []bool{false, true} {
 			inCluster(t, func(f *fixture) {
 				f.Logf("write %d, applied %v", write, applied)

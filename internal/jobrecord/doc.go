@@ -10,4 +10,8 @@
 //   - The contents decide the order, not the arrival. So a late or repeated write cannot undo
 //     progress, and neither can a record that only another identity may release.
 //   - Times are dates in the record. The TTL only removes abandoned jobs, so it may be paused.
+//
+// Pauses, requests for a run, and their results are controls: locks named NAME:job-KIND-RANDOM:done.
+// The same rules apply to each kind. They are not in the record, because operators write them
+// without the job's lock, and the first release drops unknown keys when it rewrites a record.
 package jobrecord

@@ -44,3 +44,20 @@ func JobOf(lock string) string {
 func Filter(pattern string) *client.LockFilter {
 	return &client.LockFilter{LockIDPattern: pattern + stem + strings.Repeat("?", 1+randomChars) + input.DoneSuffix, OnlyHeld: true}
 }
+
+// NewControlLock returns an unused name for a control of a job.
+func NewControlLock(job string, kind Kind) string {
+	return job + controlInfix + (string(kind) + "-" + rand.Text())[:randomChars] + input.DoneSuffix
+}
+
+// ControlPattern matches the controls of the jobs whose names match a pattern.
+func ControlPattern(pattern string) string {
+	return pattern + controlInfix + strings.Repeat("?", randomChars) + input.DoneSuffix
+}
+
+// kindOf returns the kind of control that a lock of a job stores. It reports false for a record.
+func kindOf(lock string) (Kind, bool) {
+	rest, isControl := strings.CutPrefix(lock[len(JobOf(lock)):], controlInfix)
+	kind, _, _ := strings.Cut(rest, "-")
+	return Kind(kind), isControl
+}

@@ -22,12 +22,21 @@ const (
 	Done    State = "done"
 )
 
+// Grant is the lock that stores a record or a control.
+type Grant struct {
+	Lock  string
+	Token int64
+	// Written is by the leader's clock, Expires by the reader's.
+	Written, Expires time.Time
+}
+
+func grantOf(lock *client.LockInfo) Grant {
+	return Grant{Lock: lock.LockID, Token: lock.Version, Written: lock.AcquiredAt, Expires: lock.ExpiresAt}
+}
+
 // Record is the state of a job at one moment.
 type Record struct {
-	// Lock and Token name the grant that stores the record. Expires is its end.
-	Lock    string
-	Token   int64
-	Expires time.Time
+	Grant
 
 	// Due is the newest due time that was started. A new job is Done at its first deployment.
 	Due   time.Time
@@ -36,7 +45,7 @@ type Record struct {
 	Revision int64
 	// Failures and Interruptions count the runs of Due that have failed, or have had no result.
 	Failures, Interruptions int64
-	// RetryAt is when a Failed run is repeated.
+	// RetryAt is when a Failed run is repeated. A Started run has it once its interruption was noticed.
 	RetryAt time.Time
 
 	// Schedule is the writer's expression and time zone. No time up to Changed is due by it.
@@ -49,6 +58,41 @@ type Record struct {
 
 	SucceededAt, FailedAt time.Time
 	Error                 string
+
+	// The first release drops the fields below when it rewrites a record.
+
+	// GaveUp is the last due time that is Done without a success. The next success clears it.
+	GaveUp time.Time
+	// Claim names the call of Run that will start the run at Next. It only saves work: the lock decides.
+	Claim string
+	// Streak counts the attempts that have failed or were interrupted since the last success.
+	Streak int64
+	// TookMillis is the duration of the last success.
+	TookMillis int64
+	History    History
+}
+
+// ClockTolerance is by how much clocks may differ before that is a fault.
+const ClockTolerance = time.Minute
+
+// IsRunning reports whether a run has begun, and nobody has recorded its end.
+func (r Record) IsRunning() bool { return r.State == Started && r.RetryAt.IsZero() }
+
+// Ahead is how long a record from the future keeps its job from running, or 0. The leader's
+// clock must agree with now, so that one slow clock raises no alarm.
+func (r Record) Ahead(now time.Time) time.Duration {
+	if ahead := Later(r.Due, r.Changed).Sub(Later(now, r.Written)); ahead > ClockTolerance {
+		return ahead
+	}
+	return 0
+}
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 // Compare orders the records of one job. A success beats all other news of its due time.
@@ -69,49 +113,70 @@ func Compare(a, b Record) int {
 // Metadata encodes the record.
 func (r Record) Metadata() map[string]string {
 	m := map[string]string{"state": string(r.State), "schedule": Text(r.Schedule), "error": Text(r.Error)}
-	for key, t := range r.times() {
-		if !t.IsZero() {
-			m[key] = t.UTC().Format(time.RFC3339Nano)
+	for _, f := range r.times() {
+		if !f.value.IsZero() {
+			m[f.key] = f.value.UTC().Format(time.RFC3339Nano)
 		}
 	}
-	for key, n := range r.counts() {
-		m[key] = strconv.FormatInt(*n, 10)
+	for _, f := range r.counts() {
+		if f.required || *f.value != 0 {
+			m[f.key] = strconv.FormatInt(*f.value, 10)
+		}
 	}
+	if r.Claim != "" {
+		m["claim"] = r.Claim
+	}
+	r.History.addTo(m)
 	return m
 }
 
 // Parse decodes the record in a lock. It ignores keys that it does not know.
 func Parse(lock *client.LockInfo) (r Record, err error) {
 	m := lock.Metadata
-	r = Record{Lock: lock.LockID, Token: lock.Version, Expires: lock.ExpiresAt, State: State(m["state"]), Schedule: m["schedule"], Error: m["error"]}
-	bad := func(key string) (Record, error) {
-		return Record{}, fmt.Errorf("lock %q is not a job's record, because its %s is %q; release it by force", lock.LockID, key, m[key])
-	}
+	r = Record{Grant: grantOf(lock), State: State(m["state"]), Schedule: m["schedule"], Error: m["error"], Claim: m["claim"], History: historyIn(m)}
 	if r.State != Started && r.State != Failed && r.State != Done {
-		return bad("state")
+		return Record{}, badKey(lock, "state")
 	}
-	for key, t := range r.times() {
-		if *t, err = time.Parse(time.RFC3339, m[key]); err != nil && (m[key] != "" || t == &r.Due) {
-			return bad(key)
+	for _, f := range r.times() {
+		if text := m[f.key]; f.required || text != "" {
+			if *f.value, err = time.Parse(time.RFC3339, text); err != nil {
+				return Record{}, badKey(lock, f.key)
+			}
 		}
 	}
-	for key, n := range r.counts() {
-		if *n, err = strconv.ParseInt(m[key], 10, 64); err != nil || *n < 0 {
-			return bad(key)
+	for _, f := range r.counts() {
+		if text := m[f.key]; f.required || text != "" {
+			if *f.value, err = strconv.ParseInt(text, 10, 64); err != nil || *f.value < 0 {
+				return Record{}, badKey(lock, f.key)
+			}
 		}
 	}
 	return r, nil
 }
 
-func (r *Record) times() map[string]*time.Time {
-	return map[string]*time.Time{
-		"due": &r.Due, "retry_at": &r.RetryAt, "changed": &r.Changed, "next": &r.Next, "owed": &r.Owed,
-		"succeeded_at": &r.SucceededAt, "failed_at": &r.FailedAt,
+func badKey(lock *client.LockInfo, key string) error {
+	return fmt.Errorf("lock %q is not a job's record, because its %s is %q; release it by force", lock.LockID, key, lock.Metadata[key])
+}
+
+// field is one key of a record.
+type field[T any] struct {
+	key      string
+	value    *T
+	required bool
+}
+
+func (r *Record) times() []field[time.Time] {
+	return []field[time.Time]{
+		{"due", &r.Due, true}, {"retry_at", &r.RetryAt, false}, {"changed", &r.Changed, false}, {"next", &r.Next, false},
+		{"owed", &r.Owed, false}, {"succeeded_at", &r.SucceededAt, false}, {"failed_at", &r.FailedAt, false}, {"gave_up", &r.GaveUp, false},
 	}
 }
 
-func (r *Record) counts() map[string]*int64 {
-	return map[string]*int64{"revision": &r.Revision, "failures": &r.Failures, "interruptions": &r.Interruptions}
+func (r *Record) counts() []field[int64] {
+	return []field[int64]{
+		{"revision", &r.Revision, true}, {"failures", &r.Failures, true}, {"interruptions", &r.Interruptions, true},
+		{"streak", &r.Streak, false}, {"took_ms", &r.TookMillis, false},
+	}
 }
 
 // Text makes any text fit into a value of metadata.

@@ -70,13 +70,13 @@ func TestBadRecordNamesItsKey(t *testing.T) {
 
 func TestOrderOfRecords(t *testing.T) {
 	ascending := []Record{
-		{Due: time.Unix(9, 0), State: Done, Token: 9}, // a second first record
-		{Due: time.Unix(1, 0), State: Done, Token: 8},
-		{Due: time.Unix(2, 0), State: Started, Revision: 1, Token: 7},
-		{Due: time.Unix(2, 0), State: Failed, Revision: 3, Token: 6},
-		{Due: time.Unix(2, 0), State: Done, Revision: 2, Token: 4}, // a late success
-		{Due: time.Unix(2, 0), State: Done, Revision: 2, Token: 5}, // its copy
-		{Due: time.Unix(3, 0), State: Started, Revision: 1, Token: 1},
+		{Due: time.Unix(9, 0), State: Done, Grant: Grant{Token: 9}}, // a second first record
+		{Due: time.Unix(1, 0), State: Done, Grant: Grant{Token: 8}},
+		{Due: time.Unix(2, 0), State: Started, Revision: 1, Grant: Grant{Token: 7}},
+		{Due: time.Unix(2, 0), State: Failed, Revision: 3, Grant: Grant{Token: 6}},
+		{Due: time.Unix(2, 0), State: Done, Revision: 2, Grant: Grant{Token: 4}}, // a late success
+		{Due: time.Unix(2, 0), State: Done, Revision: 2, Grant: Grant{Token: 5}}, // its copy
+		{Due: time.Unix(3, 0), State: Started, Revision: 1, Grant: Grant{Token: 1}},
 	}
 	for i, a := range ascending {
 		for j, b := range ascending {

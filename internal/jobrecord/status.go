@@ -23,52 +23,78 @@ type Status struct {
 	// Overdue is how long a due time has been waiting for a success. A first attempt that
 	// is still running has until the next due time.
 	Overdue float64 `json:"overdue_seconds"`
+
+	// LastDuration is how long the last success took.
+	LastDuration   float64 `json:"last_duration_seconds,omitempty"`
+	FailuresInARow int64   `json:"failures_in_a_row,omitempty"`
+	// GaveUp is the last due time that was given up, until a run succeeds.
+	GaveUp    time.Time `json:"gave_up,omitzero"`
+	Paused    bool      `json:"paused,omitempty"`
+	Requested bool      `json:"run_requested,omitempty"`
+	// PausedFor is how long the pause has lasted.
+	PausedFor float64 `json:"paused_seconds,omitempty"`
+	// Ahead is how far the record is in the future.
+	Ahead float64 `json:"ahead_seconds,omitempty"`
+	// History is set by WithHistory.
+	History []Attempt `json:"history,omitempty"`
+
+	job *Job
+}
+
+// WithHistory returns the status with the last ten attempts, the newest first.
+func (s Status) WithHistory() Status {
+	all := s.job.attempts()
+	s.History = all[:min(len(all), historyLength)]
+	for i, a := range s.History {
+		if a.Result == ResultRunning && s.RunningOn == "" {
+			s.History[i].Result = ResultInterrupted
+		}
+	}
+	return s
 }
 
 // List returns the jobs whose names match a pattern, sorted by name.
 func List(ctx context.Context, c client.RaftLockClient, pattern string) ([]Status, error) {
-	records, err := newest(ctx, c, pattern)
+	jobs, err := read(ctx, c, pattern)
 	if err != nil {
 		return nil, err
 	}
-	holders, err := runners(ctx, c, pattern, records)
+	holders, err := runners(ctx, c, pattern, jobs)
 	if err != nil {
 		return nil, err
 	}
-	jobs, now := []Status{}, clock.Of(c).Date()
-	for _, name := range slices.Sorted(maps.Keys(records)) {
-		jobs = append(jobs, records[name].status(name, holders[name], now))
+	list, now := make([]Status, 0, len(jobs)), clock.Of(c).Date()
+	for _, name := range slices.Sorted(maps.Keys(jobs)) {
+		list = append(list, jobs[name].status(name, holders[name], now))
 	}
-	return jobs, nil
+	return list, nil
 }
 
-// newest returns the record that counts for each job.
-func newest(ctx context.Context, c client.RaftLockClient, pattern string) (map[string]Record, error) {
-	records, filter := map[string]Record{}, Filter(pattern)
+// read returns the jobs that have a record.
+func read(ctx context.Context, c client.RaftLockClient, pattern string) (map[string]*Job, error) {
+	jobs, filter := map[string]*Job{}, Filter(pattern)
 	if input.Pattern("", pattern) == nil && input.Pattern("", filter.LockIDPattern) != nil {
-		return records, nil // it is longer than a job's name
+		return jobs, nil // it is longer than a job's name
 	}
 	for lock, err := range client.Locks(ctx, c, filter) {
 		if err != nil {
 			return nil, err
 		}
-		r, err := Parse(lock)
-		if err != nil || !IsRecord(r.Lock) {
-			continue // one odd lock must not hide all jobs
+		name := JobOf(lock.LockID)
+		if jobs[name] == nil {
+			jobs[name] = new(Job)
 		}
-		name := JobOf(r.Lock)
-		if other, ok := records[name]; !ok || Compare(r, other) > 0 {
-			records[name] = r
-		}
+		_ = jobs[name].Add(lock) // one odd lock must not hide all jobs
 	}
-	return records, nil
+	maps.DeleteFunc(jobs, func(name string, j *Job) bool { return name == "" || len(j.Records) == 0 })
+	return jobs, nil
 }
 
 // runners returns the holders of the jobs that are started. A run takes its lock with client.Lead.
-func runners(ctx context.Context, c client.RaftLockClient, pattern string, records map[string]Record) (map[string]string, error) {
+func runners(ctx context.Context, c client.RaftLockClient, pattern string, jobs map[string]*Job) (map[string]string, error) {
 	holders := map[string]string{}
-	for name, r := range records {
-		if r.State == Started {
+	for name, j := range jobs {
+		if j.IsRunning() {
 			holders[name] = ""
 		}
 	}
@@ -87,13 +113,49 @@ func runners(ctx context.Context, c client.RaftLockClient, pattern string, recor
 	return holders, nil
 }
 
-func (r Record) status(name, holder string, now time.Time) Status {
-	s := Status{Name: name, Schedule: r.Schedule, LastSuccess: r.SucceededAt, LastFailure: r.FailedAt, LastError: r.Error, Next: r.Next, RunningOn: holder}
+func (j *Job) status(name, holder string, now time.Time) Status {
+	r := j.Record()
+	s := Status{
+		Name: name, Schedule: r.Schedule, LastSuccess: r.SucceededAt, LastFailure: r.FailedAt, LastError: r.Error, RunningOn: holder,
+		LastDuration: float64(r.TookMillis) / 1000, FailuresInARow: r.Streak, GaveUp: r.GaveUp,
+		Paused: j.IsPaused(), Requested: j.IsRequested(), Ahead: r.Ahead(now).Truncate(time.Second).Seconds(), job: j,
+	}
+	if j.Control(Manual).Serial != 0 {
+		s.countManualRuns()
+	}
+	if s.Paused {
+		s.PausedFor = max(0, now.Sub(j.Control(Pause).Time)).Truncate(time.Second).Seconds()
+		return s
+	}
 	since := r.Owed
 	firstAttempt := r.Owed.Equal(r.Due) && r.Failures+r.Interruptions == 0
 	if r.State == Done || holder != "" && firstAttempt {
 		since = r.Next
 	}
-	s.Overdue = max(0, now.Sub(since)).Truncate(time.Second).Seconds()
+	s.Next, s.Overdue = r.Next, max(0, now.Sub(Later(since, j.Resumed(now)))).Truncate(time.Second).Seconds()
 	return s
+}
+
+// countManualRuns adds them to what the record says of successes and failures.
+func (s *Status) countManualRuns() {
+	recordFailed, failures := s.LastFailure, int64(0)
+	for _, a := range s.job.attempts() {
+		switch {
+		case a.Result == ResultRunning:
+		case a.Result != ResultSucceeded:
+			failures++
+			if a.Request != "" && a.ended().After(s.LastFailure) {
+				s.LastFailure, s.LastError = a.ended(), a.Error
+			}
+			if a.Request != "" && a.Started.After(s.LastSuccess) {
+				s.FailuresInARow++
+			}
+		case a.Request != "" && a.ended().After(s.LastSuccess):
+			s.LastSuccess, s.LastDuration, s.FailuresInARow = a.ended(), float64(a.Millis)/1000, failures
+			if s.LastSuccess.After(recordFailed) {
+				s.GaveUp = time.Time{}
+			}
+			return
+		}
+	}
 }

@@ -1,0 +1,98 @@
+package schedule
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/jobrecord"
+)
+
+// Pause keeps a job's regular runs and retries from starting, until Resume. A run that has begun
+// finishes, and Trigger still works. The pause survives deployments, and the job is not overdue.
+//
+// Like all functions that steer a job, it works from any process, and returns ErrUnknownJob or the
+// errors of the client. With a policy, it needs "lock" and "look" for name+"*".
+func Pause(ctx context.Context, c client.RaftLockClient, name string) error {
+	return steer("pause", c, name, func(s *store) error { return s.setPaused(ctx, true) })
+}
+
+// Resume ends a pause. The due times that it has missed run as WithCatchUp says.
+func Resume(ctx context.Context, c client.RaftLockClient, name string) error {
+	return steer("resume", c, name, func(s *store) error { return s.setPaused(ctx, false) })
+}
+
+func (s *store) setPaused(ctx context.Context, paused bool) error {
+	if err := s.read(ctx); err != nil || !paused && !s.known.IsPaused() {
+		return err
+	}
+	c := jobrecord.NewControl(jobrecord.Pause, s.known.Control(jobrecord.Pause).Serial, clock.Of(s.client).Date())
+	c.Paused = paused
+	return s.saveControl(ctx, jobrecord.NewControlLock(s.job, c.Kind), c)
+}
+
+// Delete removes a job's record, history, pause and requests. It takes the job's lock, and returns
+// ErrRunning during a run. With a policy, what another identity has written needs "force".
+//
+// Instances that still run register the job again, and may repeat its last due time.
+func Delete(ctx context.Context, c client.RaftLockClient, name string) error {
+	return steer("delete", c, name, func(s *store) error {
+		if locks, err := s.locks(ctx); len(locks) == 0 {
+			return cmp.Or(err, errNoRecord)
+		}
+		err := client.Do(ctx, c, name, func(ctx context.Context, _ int64) error { return s.erase(ctx) }, client.NoWait())
+		if errors.Is(err, client.ErrLockHeld) {
+			return fmt.Errorf("%w: %w", ErrRunning, err)
+		}
+		return err
+	})
+}
+
+// erase begins with the locks of other identities, so that a denial leaves the job whole.
+// Otherwise the oldest go first, so that a failure does not bring an old state back.
+func (s *store) erase(ctx context.Context) error {
+	locks, err := s.locks(ctx)
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(locks, func(a, b *client.LockInfo) int { return cmp.Compare(a.Version, b.Version) })
+	for _, foreign := range []bool{true, false} {
+		for _, l := range locks {
+			if foreign != (l.OwnerID != recordOwner) {
+				continue
+			}
+			_, err := s.client.Release(ctx, &client.ReleaseRequest{LockID: l.LockID, ClientID: l.OwnerID, Version: l.Version, Force: foreign, Reason: "the job is deleted"})
+			if err != nil && !isNotOurs(err) {
+				return fmt.Errorf("release %q: %w", l.LockID, err)
+			}
+		}
+	}
+	// Instances watch only controls. One that orders nothing wakes them.
+	g, err := s.write(ctx, jobrecord.NewControlLock(s.job, jobrecord.Pause), jobrecord.NewControl(jobrecord.Pause, 0, time.Time{}).Metadata())
+	if err == nil {
+		s.release(ctx, g)
+	}
+	return err
+}
+
+// steer checks the arguments of a call about one job, and names the job in its error.
+func steer(verb string, c client.RaftLockClient, name string, call func(*store) error) error {
+	err := checkName(name)
+	if c == nil {
+		err = errors.New("the client must not be nil")
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: %w", client.ErrInvalidArgument, err)
+	} else if err = call(&store{client: c, job: name, ttl: recordTTL}); errors.Is(err, errNoRecord) {
+		err = ErrUnknownJob
+	}
+	if err != nil {
+		return fmt.Errorf("%s job %q: %w", verb, name, err)
+	}
+	return nil
+}

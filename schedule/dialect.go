@@ -1,0 +1,138 @@
+package schedule
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The places of three fields in an expression.
+const (
+	dayOfMonth = 2
+	month      = 3
+	dayOfWeek  = 4
+)
+
+// unquote removes what files and variables leave around a value.
+func unquote(text string) string {
+	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	if last := len(text) - 1; last > 0 && text[0] == text[last] && (text[0] == '"' || text[0] == '\'') {
+		return strings.TrimSpace(text[1:last])
+	}
+	return text
+}
+
+// cutZone takes CRON_TZ=zone or TZ=zone off an expression. zone is nil if it has neither.
+func cutZone(text string) (zone *time.Location, rest string, err error) {
+	first, rest, _ := strings.Cut(strings.Join(strings.Fields(text), " "), " ")
+	name, found := strings.CutPrefix(strings.TrimPrefix(first, "CRON_"), "TZ=")
+	if !found {
+		return nil, text, nil
+	}
+	if zone, err = time.LoadLocation(unquote(name)); err != nil || unquote(name) == "" {
+		return nil, "", fmt.Errorf("the time zone %q is not known: give a name such as Europe/Berlin; without zone files, a Go program must import time/tzdata", name)
+	}
+	return zone, rest, nil
+}
+
+// translate rewrites the forms that the parser refuses or misreads. It leaves wrong ones to the parser.
+func translate(fields []string) (plain, warnings []string) {
+	if len(fields) != 5 {
+		return fields, nil
+	}
+	for place, text := range fields {
+		items := strings.Split(text, ",")
+		for i, item := range items {
+			var warning string
+			if items[i], warning = fieldAt(place).translate(item); warning != "" {
+				warnings = append(warnings, fmt.Sprintf("%q %s", item, warning))
+			}
+		}
+		plain = append(plain, strings.Join(items, ","))
+	}
+	days := []string{fields[dayOfMonth], fields[dayOfWeek]}
+	isAny := func(day string) bool { return day == "*" || day == "?" || day == "*/1" }
+	if !slices.ContainsFunc(days, isAny) && (strings.HasPrefix(days[0], "*/") || strings.HasPrefix(days[1], "*/")) {
+		warnings = append(warnings, fmt.Sprintf("a day is due if it matches %q or %q, but Debian's cron needs both; for the first Sunday of a month, write SUN#1", days[0], days[1]))
+	}
+	return plain, warnings
+}
+
+// field is the range of one field. In the day of week, 0 and 7 are both Sunday.
+type field struct{ place, low, high int }
+
+func fieldAt(place int) field {
+	return field{place, []int{0, 0, 1, 1, 0}[place], []int{59, 23, 31, 12, 7}[place]}
+}
+
+// translate rewrites one item of a list.
+func (f field) translate(item string) (plain, warning string) {
+	item = f.withoutNames(item)
+	if f.place == dayOfWeek && len(item) == 2 && item[1] == 'L' {
+		return item[:1] + "#L", ""
+	}
+	span, stepText, _ := strings.Cut(item, "/")
+	step, err := strconv.Atoi(stepText)
+	first, last, ok := f.bounds(span)
+	if err != nil || step < 1 || !ok || step == 1 && (span == "*" || span == "?") {
+		return item, ""
+	}
+	cycle := f.high - f.low + 1
+	if f.place == dayOfWeek {
+		cycle = 7
+	}
+	if last < first {
+		last += cycle
+	}
+	var values []string
+	for n := range (last-first)/step + 1 {
+		values = append(values, strconv.Itoa((first+n*step-f.low)%cycle+f.low))
+	}
+	if step > cycle {
+		warning = fmt.Sprintf("means only %d, because a step ends with its field; for a longer interval, use @every", first)
+	} else if f.place == dayOfWeek && !strings.Contains(span, "-") && first%7 != 0 && (7-first)%step == 0 {
+		warning = "includes Sunday, which robfig/cron leaves out; list the days instead"
+	}
+	return strings.Join(values, ","), warning
+}
+
+var word = regexp.MustCompile(`[[:alnum:]]+`)
+
+// withoutNames replaces the full and short names of months and days by their numbers. An L may follow them.
+func (f field) withoutNames(item string) string {
+	if f.place < month {
+		return item
+	}
+	return word.ReplaceAllStringFunc(strings.ToUpper(item), func(text string) string {
+		for n := f.low; n <= f.high; n++ {
+			name := strings.ToUpper(time.Weekday(n % 7).String())
+			if f.place == month {
+				name = strings.ToUpper(time.Month(n).String())
+			}
+			switch text {
+			case name, name[:3]:
+				return strconv.Itoa(n)
+			case name + "L", name[:3] + "L":
+				return strconv.Itoa(n) + "L"
+			}
+		}
+		return text
+	})
+}
+
+// bounds reads what stands before a step. A single number runs to the end of the field.
+func (f field) bounds(span string) (first, last int, ok bool) {
+	if span == "*" || span == "?" {
+		return f.low, f.high, true
+	}
+	from, to, isRange := strings.Cut(span, "-")
+	if !isRange {
+		to = strconv.Itoa(f.high)
+	}
+	first, errFirst := strconv.Atoi(from)
+	last, errLast := strconv.Atoi(to)
+	return first, last, errFirst == nil && errLast == nil && min(first, last) >= f.low && max(first, last) <= f.high
+}

@@ -1,0 +1,70 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	cron "github.com/netresearch/go-cron"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+func TestExpressionsAsPeopleWriteThem(t *testing.T) {
+	for _, c := range []struct{ text, means, warning string }{
+		{"*/60 * * * *", "0 * * * *", ""}, {"0 */24 * * *", "0 0 * * *", ""}, {"4 2-23/24 * * *", "4 2 * * *", ""}, {"0 0 1 */12 *", "@yearly", ""},
+		{"0 0 * * THU-TUE/2", "0 0 * * 4,6,1", ""}, {"0 22-2/2 * * *", "0 22,0,2 * * *", ""}, {"0 0 * * */2", "0 0 * * 0,2,4,6", ""},
+		{"0 0 * april,Jul Monday-friday", "0 0 * 4,7 1-5", ""}, {"0 0 * * FRIL", "0 0 * * 5#L", ""}, {"0 0 */1 * MON", "0 0 * * 1", ""},
+		{"\ufeff'0 2 * * *'\r\n", "0 2 * * *", ""}, {`"CRON_TZ=Asia/Tokyo 0 11 * * *"`, "0 2 * * *", ""}, {`TZ="Asia/Tokyo" @daily`, "0 15 * * *", ""},
+		{"0 0 1-7 * */7", "0 0 1-7 * 0", "Debian"}, {"0 0 */10 * 1", "0 0 1,11,21,31 * 1", "Debian"},
+		{"0 8 * * 1/2", "0 8 * * 1,3,5,0", "Sunday"}, {"*/90 * * * *", "0 * * * *", "@every"},
+	} {
+		got, err := Next(c.text, epoch, 50)
+		want, _ := Next(c.means, epoch, 50)
+		if err != nil || !slices.EqualFunc(got, want, time.Time.Equal) {
+			t.Errorf("%q does not mean %q; error %v", c.text, c.means, err)
+		}
+		if said := strings.Join(Warnings(c.text), "\n"); !strings.Contains(said, c.warning) || (said == "") != (c.warning == "") {
+			t.Errorf("%q has the warnings %q", c.text, said)
+		}
+	}
+}
+
+// Only a range of days that wraps may change its meaning.
+func TestStepsKeepTheParsersMeaning(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 3000 {
+		f, words := fieldAt(random.IntN(5)), strings.Fields("* * * * *")
+		first, last := f.low+random.IntN(f.high-f.low+1), f.low+random.IntN(f.high-f.low+1)
+		words[f.place] = fmt.Sprintf("%s/%d", []string{"*", fmt.Sprint(first), fmt.Sprint(first, "-", last)}[random.IntN(3)], 1+random.IntN(f.high))
+		text := strings.Join(words, " ")
+		if parsed, err := cron.ParseStandard(text); err == nil && (f.place != dayOfWeek || first <= last) {
+			bits := func(s *cron.SpecSchedule) [5]uint64 { return [...]uint64{s.Minute, s.Hour, s.Dom, s.Month, s.Dow} }
+			if bits(mustParse(t, text, "UTC").fields) != bits(parsed.(*cron.SpecSchedule)) {
+				t.Errorf("%q has changed its meaning", text)
+			}
+		}
+	}
+}
+
+func TestBadZoneOrNameIsRefused(t *testing.T) {
+	for _, text := range []string{"CRON_TZ=Mars @daily", "CRON_TZ= @daily", "CRON_TZ=Asia/Tokyo @daily", "0 0 * 1JAN *", "0 0 * * L", `"@daily'`} {
+		if _, err := Next(text, epoch, 1, WithLocation(time.UTC)); !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestRunLogsTheWarnings(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		c := &loggingClient{RaftLockClient: f.Client()}
+		f.start(c, "0 0 1-7 * */7", nil)()
+		if log := c.log.String(); !strings.Contains(log, "SUN#1") {
+			f.Errorf("the log is %s", log)
+		}
+	})
+}

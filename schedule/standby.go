@@ -1,0 +1,75 @@
+package schedule
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/jobrecord"
+)
+
+const (
+	// claimWindow is how long before a run an instance may claim it.
+	claimWindow = time.Minute
+	// standbyDelay is how long the others wait for that instance.
+	standbyDelay = 2 * time.Second
+)
+
+// standby chooses the instance that starts a run. Each instance looks at the record at a random
+// moment shortly before, and the first one claims the run. So runs spread evenly over the instances
+// that are alive, and nobody needs a list of them. For a run without a claim, all instances queue.
+type standby struct {
+	id           string
+	run, claimAt time.Time // claimAt was drawn for the start at run
+}
+
+func newStandby() standby { return standby{id: strconv.FormatUint(rand.Uint64(), 36)} }
+
+// plan returns whose claim the run at r.Next should have, and when this instance acts next.
+func (s *standby) plan(r jobrecord.Record, times *expression, now time.Time, mayClaim bool) (claim string, wake time.Time) {
+	half := times.next(r.Next).Sub(r.Next) / 2 // of the time to the run after it
+	switch {
+	case r.Claim != "" && r.Claim != s.id:
+		return r.Claim, r.Next.Add(min(standbyDelay, half))
+	case r.Claim == s.id || !mayClaim || !r.Next.After(now):
+		return r.Claim, r.Next
+	case !s.run.Equal(r.Next):
+		window := max(1, min(claimWindow, half, r.Next.Sub(now)))
+		s.run, s.claimAt = r.Next, r.Next.Add(rand.N(window)*3/4-window)
+	}
+	if now.Before(s.claimAt) {
+		return "", s.claimAt
+	}
+	return s.id, r.Next
+}
+
+// awaitRunner is the step of a job that another instance has started. It waits for the end of
+// that hold outside the lock's queue, which would cost two writes for each instance.
+func (j *job) awaitRunner(ctx context.Context) error {
+	req := client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: j.name}, Limit: 1}
+	var res *client.GetLocksResult
+	err := j.group.looks.do(ctx, func() (err error) {
+		res, err = j.client.GetLocks(ctx, &req)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read the job's lock: %w", err)
+	}
+	if len(res.Locks) == 0 || res.Locks[0].OwnerID == "" || res.Locks[0].Metadata[input.LeadKey] == "" {
+		return j.queue(ctx)
+	}
+	select {
+	case j.group.watches <- struct{}{}:
+		defer func() { <-j.group.watches }()
+		if changes, err := awaitChanges(ctx, j.client, j.name, res.Revision); err == nil && changes.Since != 0 {
+			return nil
+		}
+	default:
+	}
+	j.sleep(ctx, standbyDelay) // the next step reports an error that lasts
+	return nil
+}

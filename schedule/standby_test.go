@@ -1,0 +1,58 @@
+package schedule
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+func TestRunsSpreadAlthoughOneClockIsAhead(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		const total = 150
+		var runs [3]atomic.Int32
+		for i, c := range []*testcluster.Client{setAhead(f.Client(), 20*time.Millisecond), f.Client(), f.Client()} {
+			f.start(c, "@every 10s", func(context.Context) error { runs[i].Add(1); return nil })
+		}
+		sleepTo(total*10*time.Second + time.Second)
+		a, b, c := runs[0].Load(), runs[1].Load(), runs[2].Load()
+		if f.Logf("the busiest instance makes %d %% of the runs", 100*max(a, b, c)/total); a+b+c != total || max(a, b, c) > total*60/100 {
+			f.Errorf("the instances make %d, %d and %d runs", a, b, c)
+		}
+	})
+}
+
+func TestFurtherInstancesAddNoWrites(t *testing.T) {
+	for _, length := range []time.Duration{0, 8 * time.Second} {
+		const runs = 5
+		var writes [2]atomic.Int32
+		for i, instances := range []int{3, 20} {
+			inCluster(t, func(f *fixture) {
+				for range instances {
+					f.start(spy{Client: f.Client(), before: func(any) { writes[i].Add(1) }}, "* * * * *", lasting(length))
+				}
+				sleepTo(20 * time.Second)
+				writes[i].Store(0)
+				f.wantRuns(runs*time.Minute+20*time.Second, "00:01 00:02 00:03 00:04 00:05")
+			})
+		}
+		few, many := float64(writes[0].Load())/runs, float64(writes[1].Load())/runs
+		if t.Logf("a run of %v takes %.1f writes with 3 instances, and %.1f with 20", length, few, many); many > 1.5*few {
+			t.Error("the other instances do not stand by")
+		}
+	}
+}
+
+func TestDeadInstanceDelaysAStartBySeconds(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		c := f.Client()
+		f.start(c, "@hourly", nil)
+		sleepTo(time.Hour - 5*time.Second) // it has claimed the run
+		c.Cut()
+		f.start(f.Client(), "@hourly", nil)
+		f.wantRuns(time.Hour+time.Second, "")
+		f.wantRuns(time.Hour+3*time.Second, "01:00")
+	})
+}

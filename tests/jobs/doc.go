@@ -1,0 +1,2 @@
+// Package jobs tests many scheduled jobs with Join and a secret, over real sockets and disks.
+package jobs

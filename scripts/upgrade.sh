@@ -14,6 +14,7 @@ cp tests/deploy/pod_linux_test.go "$old/pod"
 join=false
 if [ -d "$old/schedule" ]; then # it came with Join
 	join=true
+	scripts/upgrade-jobs.sh "$from"
 	cp tests/deploy/joinpod_linux_test.go "$old/pod"
 fi
 "$GO" -C "$old" test -vet=off -c -o pod.test ./pod

@@ -115,6 +115,19 @@ groups:
         annotations:
           summary: "The scheduled job {{ $labels.name }} is more than five minutes overdue."
 
+      - alert: RaftlockJobGaveUp
+        expr: max by (job, name) (raftlock_job_gave_up_timestamp_seconds) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The scheduled job {{ $labels.name }} has given a run up."
+
+      - alert: RaftlockJobRecordAhead
+        expr: max by (job, name) (raftlock_job_record_ahead_seconds) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scheduled job {{ $labels.name }} does not run, because its record is from the future."
+
       - alert: RaftlockCertificateExpires
         expr: raftlock_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: warning}

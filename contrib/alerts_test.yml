@@ -235,7 +235,21 @@ tests:
       - {series: 'raftlock_job_overdue_seconds{job="raftlock", instance="n1", name="report"}', values: 0+60x10}
       - {series: 'raftlock_job_overdue_seconds{job="raftlock", instance="n2", name="report"}', values: 0+60x10}
       - {series: 'raftlock_job_overdue_seconds{job="raftlock", instance="n1", name="backup"}', values: 0x10}
+      - {series: 'raftlock_job_gave_up_timestamp_seconds{job="raftlock", instance="n1", name="backup"}', values: _x3 1x3 stale}
+      - {series: 'raftlock_job_record_ahead_seconds{job="raftlock", instance="n1", name="sync"}', values: _x3 9000-60x7}
     alert_rule_test:
+      - {alertname: RaftlockJobGaveUp, eval_time: 9m}
+      - alertname: RaftlockJobGaveUp
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: backup}
+            exp_annotations: {summary: "The scheduled job backup has given a run up."}
+      - {alertname: RaftlockJobRecordAhead, eval_time: 2m}
+      - alertname: RaftlockJobRecordAhead
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: sync}
+            exp_annotations: {summary: "The scheduled job sync does not run, because its record is from the future."}
       - {alertname: RaftlockJobOverdue, eval_time: 5m}
       - alertname: RaftlockJobOverdue
         eval_time: 8m

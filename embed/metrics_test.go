@@ -102,14 +102,32 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	}
 }
 
-// playJob lets a job become overdue.
+// playJob lets a job become overdue. Then it succeeds and gives up on a clock that is ahead, and is paused.
 func (s *scrapes) playJob(t *testing.T) {
-	locks := testcluster.New(t, 1).Client()
+	cluster := testcluster.New(t, 1)
+	locks, ahead := cluster.Client(), cluster.Client()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_ = schedule.Run(ctx, locks, "report", "@hourly", func(context.Context, time.Time, int64) error { return nil }) // it times out
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
 	time.Sleep(2 * time.Hour)
+	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+
+	ahead.SkewRate(24 * 3600e6)
+	time.Sleep(time.Second)
+	ahead.SkewRate(0)
+	for i, result := range []error{nil, nil, schedule.Permanent(io.EOF), schedule.Permanent(io.EOF)} {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		_ = schedule.Run(ctx, ahead, "report", "@hourly", func(context.Context, time.Time, int64) error {
+			time.Sleep(time.Duration(i) * time.Second)
+			return result
+		})
+		cancel()
+		s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+	}
+	wantError(t, "pause", schedule.Pause(t.Context(), locks, "report"), nil)
+	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+	time.Sleep(time.Minute)
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
 }
 

@@ -409,6 +409,10 @@ func TestLongJobsInABrowser(t *testing.T) {
 	} {
 		b.await("#jobs ."+class, want)
 	}
+	const results = `[...document.querySelectorAll("#jobs .history li")].map((mark) => mark.dataset.result).join()`
+	eventually(t, "the strip shows the attempts", func() bool { return strings.Contains(b.eval(results), "succeeded,failed,running") })
+	noError(t, schedule.Pause(t.Context(), c.locks, "report"))
+	b.await("#jobs .next", "paused")
 	eventually(t, "the job has a metric", func() bool {
 		return strings.Contains(get(t, "http://"+c.http["n1"]+"/metrics"), `raftlock_job_overdue_seconds{name="report"}`)
 	})

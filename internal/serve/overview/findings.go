@@ -120,7 +120,12 @@ func (v *View) judgeLocks() {
 
 func (v *View) judgeJobs() {
 	for _, job := range v.Jobs[:min(len(v.Jobs), maxLockFindings)] {
-		if job.Overdue > lateJob {
+		switch {
+		case job.Ahead > 0:
+			v.find(Warning, "The record of the job %q is %s in the future, so the job does not run. Correct the clocks, and run raftlock job delete.", job.Name, Span(job.Ahead))
+		case !job.GaveUp.IsZero():
+			v.find(Warning, "The job %q has given up its run of %s.", job.Name, job.GaveUp.Format(time.RFC3339))
+		case job.Overdue > lateJob:
 			v.find(Warning, "The job %q is overdue by %s.", job.Name, Span(job.Overdue))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/schedule"
 )
@@ -95,6 +96,21 @@ func TestOverdueJobComesFirstAndIsAFinding(t *testing.T) {
 			if v := s.read(search); len(v.Jobs) != want || v.State != overview.OK {
 				s.Errorf("search %q: %+v", search, v)
 			}
+		}
+	})
+}
+
+func TestJobThatGaveUpOrIsAheadIsAFinding(t *testing.T) {
+	inScene(t, func(s scene) {
+		later := time.Now().Add(8 * time.Hour)
+		for job, r := range map[string]jobrecord.Record{"backup": {Due: time.Now(), GaveUp: time.Now()}, "sync": {Due: later}} {
+			r.State, r.Next = jobrecord.Done, later
+			if _, err := s.Client().Acquire(s.Context(), &client.AcquireRequest{LockID: jobrecord.NewLock(job), ClientID: "schedule", Metadata: r.Metadata()}); err != nil {
+				s.Fatal(err)
+			}
+		}
+		if v := s.read(""); len(v.Findings) != 2 || !finds(v, `"backup" has given up`) || !finds(v, "in the future") {
+			s.Errorf("%+v", v)
 		}
 	})
 }

@@ -98,8 +98,13 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 
 func readJobs(ctx context.Context, from Source, pattern string) (shown []jobrecord.Status, matching int, err error) {
 	jobs, err := jobrecord.List(ctx, from, pattern)
-	slices.SortStableFunc(jobs, func(a, b jobrecord.Status) int { return cmp.Compare(b.Overdue, a.Overdue) })
-	return jobs[:min(len(jobs), maxJobs)], len(jobs), err
+	slices.SortStableFunc(jobs, func(a, b jobrecord.Status) int {
+		return cmp.Or(cmp.Compare(b.Ahead, a.Ahead), b.GaveUp.Compare(a.GaveUp), cmp.Compare(b.Overdue, a.Overdue))
+	})
+	for _, job := range jobs[:min(len(jobs), maxJobs)] {
+		shown = append(shown, job.WithHistory())
+	}
+	return shown, len(jobs), err
 }
 
 // reason is the text of an error, without the parts that are meant for programs.

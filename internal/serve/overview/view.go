@@ -67,7 +67,7 @@ type Table struct {
 	Matching int32 `json:"matching"`
 	// Unread counts the queues that did not fit into the listing. One may be the longest.
 	Unread int32 `json:"unread_queues,omitempty"`
-	// Jobs has the scheduled jobs that match the search: the overdue ones first, then by name.
+	// Jobs has the scheduled jobs that match the search: those with a problem first, then by name.
 	Jobs []jobrecord.Status `json:"jobs,omitempty"`
 	// MatchingJobs counts them, shown or not.
 	MatchingJobs int `json:"matching_jobs,omitempty"`

@@ -96,22 +96,47 @@ function fillLock(row, lock) {
   button.onclick = () => release(lock);
 }
 
-const dateAndTime = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
+const dateAndTime = new Intl.DateTimeFormat([], { dateStyle: "medium", timeStyle: "long", hourCycle: "h23" });
 
 /** @param {string} [time] */
 const when = (time) => (time ? dateAndTime.format(new Date(time)) : "–");
 
+const marks = new Map([["succeeded", "✓"], ["failed", "×"], ["given_up", "×"], ["interrupted", "!"], ["running", "…"]]);
+
+/**
+ * @param {HTMLElement} mark
+ * @param {{due: string, instance: string, duration_ms: number, result: string, error?: string, request?: string}} attempt
+ */
+function fillAttempt(mark, attempt) {
+  const ms = attempt.duration_ms;
+  const took = ms ? ` after ${ms < 1000 ? `${ms} ms` : span(ms / 1000)}` : "";
+  const result = attempt.result.replace("_", " ") + took + (attempt.error ? `: ${attempt.error}` : "");
+  mark.title = `${attempt.request ? "Manual run, due" : "Due"} ${when(attempt.due)}, on ${attempt.instance}: ${result}`;
+  mark.dataset.result = attempt.result;
+  mark.classList.toggle("manual", Boolean(attempt.request));
+  put($("span", mark), marks.get(attempt.result) ?? "?");
+  $("span", mark).setAttribute("aria-label", mark.title);
+}
+
 /**
  * @param {HTMLElement} row
  * @param {{name: string, schedule: string, running_on?: string, next?: string, overdue_seconds: number,
- *   last_success?: string, last_failure?: string, last_error?: string}} job
+ *   last_success?: string, last_failure?: string, last_error?: string, paused?: boolean,
+ *   run_requested?: boolean, gave_up?: string, ahead_seconds?: number, history?: object[]}} job
  */
 function fillJob(row, job) {
   put($(".name", row), job.name);
   put($(".schedule", row), job.schedule);
   put($(".holder", row), job.running_on ?? "–");
-  put($(".next", row), when(job.next));
-  put($(".overdue", row), job.overdue_seconds ? `overdue by ${span(job.overdue_seconds)}` : "");
+  put($(".next", row), job.paused ? "paused" : when(job.next));
+  const notes = [
+    job.overdue_seconds && `overdue by ${span(job.overdue_seconds)}`,
+    job.ahead_seconds && `the record is ${span(job.ahead_seconds)} in the future`,
+    job.gave_up && `gave up ${when(job.gave_up)}`,
+    job.run_requested && "a run is requested",
+  ];
+  put($(".overdue", row), notes.filter(Boolean).join("; "));
+  list($(".history", row), "#attempt", [...(job.history ?? [])].reverse(), byPlace, fillAttempt);
   put($(".success", row), when(job.last_success));
   put($(".error", row), job.last_error ?? "–");
   put($(".failure", row), job.last_failure ? when(job.last_failure) : "");

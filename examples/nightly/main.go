@@ -39,6 +39,6 @@ func main() {
 		func(ctx context.Context, due time.Time, token int64) error {
 			fmt.Println(name, "writes the report for", due.Format(time.RFC3339), "with token", token)
 			return nil
-		})
+		}, schedule.WithDrain(time.Minute)) // at a shutdown, a run gets this long to finish
 	log.Print(err) // Run returns when ctx ends
 }

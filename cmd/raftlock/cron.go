@@ -17,10 +17,12 @@ or "@every 5m". A new job runs nothing before its first due time.
 
 COMMAND runs under the lock NAME, as in raftlock lock. It gets its due time in
 RAFTLOCK_DUE (RFC 3339). Unless it exits with 0, it is retried until the next run is
-due. It runs at least once, not exactly once: if its machine dies, another repeats it.
+due, or --max-attempts or --permanent-exit-code gives it up. It runs at least once,
+not exactly once: if its machine dies, another repeats it. raftlock job steers it.
 
 raftlock cron outlasts outages. SIGTERM, SIGINT, SIGHUP and SIGQUIT end it. A running
-COMMAND then gets SIGTERM, and SIGKILL after --kill-after. Another machine repeats that run.
+COMMAND has the time of --drain to finish. Then it gets SIGTERM, and SIGKILL after
+--kill-after, and another machine repeats that run.
 
 Exit codes:
 
@@ -29,7 +31,7 @@ Exit codes:
   64   a flag, an argument or EXPRESSION is wrong
   126  COMMAND cannot be executed
   127  COMMAND was not found`,
-		Example: `  raftlock cron report "0 2 * * *" --time-zone Europe/Berlin --max-hold 1h -- ./report`,
+		Example: `  raftlock cron report "0 2 * * *" --time-zone Europe/Berlin --max-hold 1h --drain 10m -- ./report`,
 		Args:    c.Arguments,
 		RunE:    c.Run,
 	}

@@ -52,6 +52,32 @@ func TestCronHandsItsRunOverAtASignal(t *testing.T) {
 	}
 }
 
+func TestCronDrains(t *testing.T) {
+	t.Parallel()
+	f, file := newFleet(t, 1, nil), filepath.Join(t.TempDir(), "runs")
+	p := f.cron(file, `until [ -e "$0.end" ]; do sleep 0.1; done`, "--drain", "10m")
+	awaitRuns(t, file, 1)
+	send(t, p.Process.Pid, unix.SIGTERM)
+	f.ends("job delete report", 75, "is running")
+	touch(t, file+".end")
+	if code, out := p.end(), f.ends("job history report", 0, ""); code != 0 || !strings.Contains(out, "succeeded") || strings.Contains(out, "interrupted") {
+		t.Errorf("exit code %d: %s\nthe history is\n%s", code, &p.err, out)
+	}
+}
+
+func TestCronGivesUp(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--max-attempts=1", "--permanent-exit-code=3"} {
+		f := newFleet(t, 1, nil)
+		p := f.cron(filepath.Join(t.TempDir(), "runs"), "exit 3", flag)
+		f.prints("jobs", "exit status 3 (gave up ")
+		send(t, p.Process.Pid, unix.SIGTERM)
+		if p.end(); !strings.Contains(p.err.String(), "given up") {
+			t.Errorf("with %s, it says %s", flag, &p.err)
+		}
+	}
+}
+
 func TestCronGoesOnAfterAFailure(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ script, maxHold, want string }{
@@ -74,6 +100,7 @@ func TestCronRefusesBadInput(t *testing.T) {
 	for args, says := range map[string]string{
 		"0 2 * * *": "in quotes", "@often": "five fields", "@daily --time-zone Mars": "--time-zone",
 		"@daily --catch-up some": "--catch-up", "@daily --max-hold -1s": "--max-hold", "@daily --priority 9999": "priority",
+		"@daily --drain -1s": "--drain", "@daily --max-attempts -1": "--max-attempts", "@daily --permanent-exit-code 0": "1 to 255",
 	} {
 		f.ends("cron report "+args+" -- true", 64, says)
 	}

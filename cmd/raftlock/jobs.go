@@ -21,7 +21,8 @@ func jobsCommand() *cobra.Command {
 this machine's time zone. PATTERN is as in raftlock ls.
 
 A job is overdue from a due time until a run succeeds. A first attempt that is still
-running has until the next due time.`,
+running has until the next due time. A paused job is not overdue. raftlock job steers
+one job, and shows its history.`,
 		Example: `  raftlock jobs
   raftlock jobs 'report-*' --json`,
 		Args: cobra.MaximumNArgs(1),
@@ -53,6 +54,9 @@ func (l *jobListing) run(cmd *cobra.Command, args []string) (err error) {
 	case err != nil:
 		return connect.Explain(err)
 	case l.json:
+		for i := range jobs {
+			jobs[i] = jobs[i].WithHistory()
+		}
 		return view.PrintJSON(cmd.OutOrStdout(), jobs)
 	case len(jobs) == 0:
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no jobs")
@@ -66,18 +70,32 @@ func (l *jobListing) run(cmd *cobra.Command, args []string) (err error) {
 }
 
 func jobRow(job jobrecord.Status) []string {
-	when := func(t time.Time) string {
-		if t.IsZero() {
-			return "-"
-		}
-		return view.ClockTime(&t)
+	next, overdue, failure := zonedTime(job.Next), "-", zonedTime(job.LastFailure)
+	if job.Paused {
+		next = "paused"
 	}
-	overdue, failure := "-", when(job.LastFailure)
+	if job.Requested {
+		next += " (a run is requested)"
+	}
+	if job.Ahead > 0 {
+		next += " (the record is " + view.Span(job.Ahead) + " in the future)"
+	}
 	if job.Overdue > 0 {
 		overdue = view.Span(job.Overdue)
 	}
 	if job.LastError != "" {
 		failure += " " + job.LastError
 	}
-	return []string{job.Name, job.Schedule, view.OrDash(job.RunningOn), when(job.Next), overdue, when(job.LastSuccess), failure}
+	if !job.GaveUp.IsZero() {
+		failure += " (gave up " + zonedTime(job.GaveUp) + ")"
+	}
+	return []string{job.Name, job.Schedule, view.OrDash(job.RunningOn), next, overdue, zonedTime(job.LastSuccess), failure}
+}
+
+// zonedTime names this machine's zone, because a job's schedule may have another.
+func zonedTime(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.Local().Format(time.DateTime + " MST")
 }

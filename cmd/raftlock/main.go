@@ -7,6 +7,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	_ "time/tzdata" // a container may have no zone files
 
 	"github.com/spf13/cobra"
 
@@ -71,7 +72,7 @@ Without --secret-file, TLS flags and --insecure, the secret comes from RAFTLOCK_
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.AddCommand(
-		lockCommand(), onceCommand(), cronCommand(), jobsCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
+		lockCommand(), onceCommand(), cronCommand(), jobsCommand(), jobCommand(), watchCommand(), lsCommand(), getCommand(), releaseCommand(), statusCommand(), topCommand(), memberCommand(),
 		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
 		secretCommand(), certCommand(), initCommand(), uiCommand(),
 	)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,14 +21,20 @@ import (
 // Cron is the cron command.
 type Cron struct {
 	Lock
-	expression, zone, catchUp string
-	maxHold                   time.Duration
+	expression, catchUp string
+	zone                Zone
+	maxHold, drain      time.Duration
+	maxAttempts         int
+	permanent           []int // exit codes
 }
 
 // Register adds the flags of cron to cmd.
 func (c *Cron) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.zone, "time-zone", "UTC", "the `zone` of EXPRESSION, such as Europe/Berlin")
+	c.zone.Register(cmd)
+	f.DurationVar(&c.drain, "drain", 0, "after a signal, let a running COMMAND go on for up to this time; default: end it at once")
+	f.IntVar(&c.maxAttempts, "max-attempts", 0, "give a due time up after this `number` of failed or interrupted runs; default: no limit")
+	f.IntSliceVar(&c.permanent, "permanent-exit-code", nil, "give a due time up if COMMAND exits with this `code`; may be given several times")
 	f.StringVar(&c.catchUp, "catch-up", "newest", "`which` missed times run: newest, all or none")
 	f.DurationVar(&c.maxHold, "max-hold", 0, "end a run after this time, and count it as failed; default: no limit")
 	c.registerHoldFlags(cmd)
@@ -44,18 +51,25 @@ func (c *Cron) Arguments(cmd *cobra.Command, args []string) error {
 
 // Run runs the program at its due times, until a signal comes.
 func (c *Cron) Run(cmd *cobra.Command, _ []string) error {
-	location, err := time.LoadLocation(c.zone)
+	opts, err := c.zone.Options(cmd, c.expression)
 	catchUp, known := map[string]schedule.CatchUp{"newest": schedule.Newest, "all": schedule.All, "none": schedule.None}[c.catchUp]
 	switch {
 	case err != nil:
-		return exit.Misuse("--time-zone %q is not known on this machine: give a name such as Europe/Berlin", c.zone)
+		return err
 	case !known:
 		return exit.Misuse("--catch-up %q is not known: give newest, all or none", c.catchUp)
 	case c.maxHold < 0:
 		return exit.Misuse("--max-hold %v must not be negative", c.maxHold)
+	case c.drain < 0:
+		return exit.Misuse("--drain %v must not be negative", c.drain)
+	case c.maxAttempts < 0:
+		return exit.Misuse("--max-attempts %d must not be negative", c.maxAttempts)
+	case slices.ContainsFunc(c.permanent, func(code int) bool { return code < 1 || code > 255 }):
+		return exit.Misuse("--permanent-exit-code must be 1 to 255")
 	}
+	opts = append(opts, schedule.WithCatchUp(catchUp), schedule.WithDrain(c.drain), schedule.WithMaxAttempts(c.maxAttempts))
 	return c.run(cmd, func(s *invocation) error {
-		return c.runSchedule(s, schedule.WithLocation(location), schedule.WithCatchUp(catchUp))
+		return c.runSchedule(s, opts...)
 	})
 }
 
@@ -82,7 +96,7 @@ func (c *Cron) runSchedule(s *invocation, opts ...schedule.Option) error {
 }
 
 // runCommand gives each run its own signals, so that none from between two runs is passed on.
-// A signal that ends cron ends the run's context, and so the command.
+// A signal that ends cron ends the run's context after --drain, and so the command.
 func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
 	defer signal.Stop(s.signals)
@@ -92,6 +106,8 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 		return s.notRun(err)
 	case result.Reason != supervise.ByItself:
 		return c.ended(s, result, run)
+	case slices.Contains(c.permanent, result.State.ExitCode()):
+		return schedule.Permanent(errors.New(result.State.String()))
 	case !result.State.Success():
 		return s.withInterrupt(result, errors.New(result.State.String()))
 	}
@@ -99,6 +115,10 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 }
 
 func (c *Cron) report(due time.Time, err error) {
+	if errors.Is(err, schedule.ErrClock) {
+		c.warn("the job %s: %v", c.name, err)
+		return
+	}
 	if due.IsZero() {
 		c.warn("the job %s waits for the cluster: %s", c.name, connect.Reason(err))
 		return

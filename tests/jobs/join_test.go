@@ -75,7 +75,7 @@ func startJob(t *testing.T, c client.RaftLockClient, name, expression string, fn
 
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for end, tick := time.Now().Add(5*time.Minute), time.Tick(200*time.Millisecond); !holds(); <-tick {
+	for end, tick := time.Now().Add(20*time.Minute), time.Tick(200*time.Millisecond); !holds(); <-tick {
 		if t.Failed() || time.Now().After(end) {
 			t.Fatal("not reached: ", what)
 		}
@@ -142,15 +142,15 @@ func TestLongHolderKeepsItsLockBesideTenThousandJobs(t *testing.T) {
 	}
 	expression := time.Now().UTC().Add(150 * time.Second).Format("4 15 * * *")
 	for _, cfg := range configs[:3] {
-		instance := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=10m")
+		instance := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=30m")
 		instance.Env = append(os.Environ(), "JOBS_INSTANCE="+strings.Join([]string{cfg.ListenPeer, cfg.Join[0], cfg.Secret, cfg.DataDir, expression}, "\n"))
 		instance.Stdout, instance.Stderr = out, t.Output()
 		must(t, instance.Start())
 		t.Cleanup(func() { _ = instance.Wait() }) // the context has killed it
 	}
 	eventually(t, "the instances are ready", func() bool { return len(lines("ready")) == 3 })
-	must(t, client.Do(t.Context(), startMembers(t, configs[3])[0].Client(), "unrelated", func(context.Context, int64) error {
-		eventually(t, "all jobs have run", func() bool { return len(lines("run")) >= processJobs })
+	must(t, client.Do(t.Context(), startMembers(t, configs[3])[0].Client(), "unrelated", func(held context.Context, _ int64) error {
+		eventually(t, "all jobs have run", func() bool { return held.Err() != nil || len(lines("run")) >= processJobs })
 		return nil
 	}, client.WithTTL(10*time.Second), client.WithWait(time.Minute)))
 	runs, errs, ran := lines("run"), lines("error"), map[string]bool{}

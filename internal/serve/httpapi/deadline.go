@@ -3,10 +3,10 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
@@ -18,11 +18,25 @@ const (
 	probeLimit = 2 * time.Second
 )
 
-// isStuck returns true when the request's answer is overdue, and false when ctx ends. A wait may go
+// withDeadline returns a context that ends if the request is stuck. Call stop once, after the call.
+// Only a late request costs a goroutine.
+func (q *request) withDeadline() (_ context.Context, stop func() (stuck bool)) {
+	ctx, cancel := context.WithCancel(q.ctx)
+	verdict := make(chan bool, 1)
+	late := time.AfterFunc(min(q.wait, math.MaxInt64-lateAfter)+lateAfter, func() {
+		defer cancel()
+		verdict <- q.isStuck(ctx)
+	})
+	return ctx, func() bool {
+		cancel()
+		return !late.Stop() && <-verdict
+	}
+}
+
+// isStuck returns true when a late request must end, and false when ctx ends. A wait may go
 // on while the cluster answers: elections pause it, and a retry keeps the wait of its first attempt.
 func (q *request) isStuck(ctx context.Context) bool {
-	var timers clock.Clock
-	for timers.Sleep(ctx, q.wait); timers.Sleep(ctx, lateAfter); {
+	for ctx.Err() == nil {
 		probe, cancel := context.WithTimeout(ctx, probeLimit)
 		alive := q.call.Waits && q.clusterAnswers(probe)
 		<-probe.Done()

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/peer"
@@ -100,16 +99,9 @@ func (q *request) serve() *problem {
 func (q *request) do(run func(context.Context, guard.Client) error) *problem {
 	// The server's WriteTimeout must not end a wait. Not every ResponseWriter has deadlines.
 	_ = http.NewResponseController(q.w).SetWriteDeadline(time.Time{})
-	ctx, cancel := context.WithCancel(q.ctx)
-	var watching sync.WaitGroup
-	var stuck bool
-	watching.Go(func() {
-		defer cancel()
-		stuck = q.isStuck(ctx)
-	})
+	ctx, stop := q.withDeadline()
 	p := problemOf(q.Service.Do(ctx, q.call, run))
-	cancel()
-	if watching.Wait(); stuck && p != nil && p.Status >= http.StatusInternalServerError {
+	if stuck := stop(); stuck && p != nil && p.Status >= http.StatusInternalServerError {
 		p.Status, p.Code = http.StatusServiceUnavailable, pb.ErrorCode_UNAVAILABLE.String()
 		p.Detail = "the cluster did not serve in time, and may have no majority: ask another instance (" + p.Detail + ")"
 	}

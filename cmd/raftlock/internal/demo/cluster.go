@@ -43,7 +43,10 @@ func newTrio(dir string) (*trio, error) {
 
 // start opens a member on its directory, for the first time or again.
 func (t *trio) start(name string) error {
-	listener, addrs := t.links.open(name)
+	listener, addrs, err := t.links.open(name)
+	if err != nil {
+		return fmt.Errorf("open the ports of %s: %w", name, err)
+	}
 	m, err := embed.Open(embed.Config{
 		Name: name, ClusterName: "demo", DataDir: filepath.Join(t.dir, name),
 		InitialCluster: addrs, PeerListener: listener,

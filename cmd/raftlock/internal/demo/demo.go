@@ -349,8 +349,8 @@ func (d *demo) failover(ctx context.Context) error {
 // gap kills the leader and measures how long nothing is granted.
 func (d *demo) gap(ctx context.Context, leader string, c client.Client) error {
 	d.say("%s, the leader, %s without warning.", leader, d.loud("dies"))
-	d.aside("(All three share this process, so it cannot be killed with -9: the demo cuts every")
-	d.aside("connection of %s, then stops it. The others see what they would see after a kill.)", leader)
+	d.aside("(All three share this process, so it cannot be killed with -9: the demo closes the ports and")
+	d.aside("connections of %s, then stops it. The others see what they would see after a kill.)", leader)
 	death := time.Now()
 	d.trio.kill(leader)
 	lock, err := d.take(ctx, c, "witness", "life goes on")

@@ -11,11 +11,8 @@ import (
 // loopback interface for each ordered pair, so that it is known who is at either
 // end of each connection. Killing a member breaks every connection that has it at
 // an end and refuses new ones, which is what the others see when a process dies.
-//
-// The ports stay open all the time, and what comes for the dead is closed at once:
-// a port that were given up could belong to somebody else a moment later.
 type links struct {
-	ports map[pair]net.Listener
+	ports map[pair]*port
 	work  sync.WaitGroup // the goroutines that accept
 
 	mu struct {
@@ -29,20 +26,18 @@ type links struct {
 type pair struct{ from, to string }
 
 func newLinks(names []string) (*links, error) {
-	l := &links{ports: map[pair]net.Listener{}}
+	l := &links{ports: map[pair]*port{}}
 	l.mu.conns, l.mu.doors = map[net.Conn]pair{}, map[string]*door{}
 	for _, from := range names {
 		for _, to := range names {
 			if from == to {
 				continue
 			}
-			port, err := net.Listen("tcp", "127.0.0.1:0")
+			port, err := reservePort()
 			if err != nil {
 				return nil, errors.Join(fmt.Errorf("listen: %w", err), l.close())
 			}
-			between := pair{from, to}
-			l.ports[between] = port
-			l.work.Go(func() { l.accept(port, between) })
+			l.ports[pair{from, to}] = port
 		}
 	}
 	return l, nil
@@ -53,7 +48,7 @@ func (l *links) accept(port net.Listener, between pair) {
 	for {
 		conn, err := port.Accept()
 		if err != nil {
-			return // close has closed it
+			return // cut or close has closed it
 		}
 		if d := l.admit(conn, between); d == nil || !d.bring(conn) {
 			_ = conn.Close() // nobody is there any more
@@ -77,26 +72,37 @@ func (l *links) admit(conn net.Conn, between pair) *door {
 // open brings a member to life, as far as the network goes: what it returns is
 // the listener that it gets its peers' connections from, and the addresses at
 // which it reaches them.
-func (l *links) open(name string) (net.Listener, map[string]string) {
+func (l *links) open(name string) (net.Listener, map[string]string, error) {
 	addrs := map[string]string{}
 	d := &door{conns: make(chan net.Conn), closed: make(chan struct{})}
 	for between, port := range l.ports {
 		switch name {
 		case between.from:
-			addrs[between.to] = port.Addr().String()
+			addrs[between.to] = port.addr.String()
 		case between.to:
-			d.addr = port.Addr()
+			listener, err := port.listen()
+			if err != nil {
+				return nil, nil, err
+			}
+			l.work.Go(func() { l.accept(listener, between) })
+			d.addr = port.addr
 		}
 	}
 	addrs[name] = d.addr.String()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.doors[name] = d
-	return d, addrs
+	return d, addrs, nil
 }
 
-// cut takes a member off the network.
+// cut takes a member off the network. Its ports close first, because the others dial again as
+// soon as a connection breaks. A refusal lets them elect without waiting for the election timeout.
 func (l *links) cut(name string) {
+	for between, port := range l.ports {
+		if between.to == name {
+			port.refuse()
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.mu.doors, name)
@@ -112,7 +118,7 @@ func (l *links) cut(name string) {
 func (l *links) close() error {
 	var errs []error
 	for _, port := range l.ports {
-		errs = append(errs, port.Close())
+		errs = append(errs, port.close())
 	}
 	l.work.Wait()
 	return errors.Join(errs...)

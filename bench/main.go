@@ -4,6 +4,8 @@
 //	go run . -systems remote,redis -workers 64,256 -rounds 3
 //	go run . -targets follower,failover -profiles /tmp/profiles
 //
+// A target is a comparison for which we have set a goal (target.go). Only the terminal shows those.
+//
 // It is a module of its own, so that raftlock does not depend on the other systems.
 // docs/reference/benchmarks.md says how it measures.
 package main
@@ -69,7 +71,7 @@ func run(ctx context.Context) (err error) {
 		fmt.Printf("\n%s\n%s", r.cellTable(), r.targetTable())
 		return nil
 	}
-	fmt.Printf("\n%s\n%s\n%s", r.cpuTable(), r.goalTable(), r.summary())
+	fmt.Printf("\n%s\n%s\n%s\n%s", r.cpuTable(), r.goalTable(), r.targetTable(), r.summary())
 	if *docs == "" {
 		return nil
 	}

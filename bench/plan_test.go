@@ -20,17 +20,19 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms", docs, data)
 	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
 	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
-	if out, err := compare.CombinedOutput(); err != nil {
+	out, err := compare.CombinedOutput()
+	if err != nil {
 		t.Fatalf("make compare: %v\n%s", err, out)
 	}
 	page := readFile(t, docs, "reference/benchmarks.md")
-	wantAll(t, page, "1 × 20ms", "p50 / p99", "| hand-overs", "| failover")
+	wantAll(t, page, "1 × 20ms", "p50 / p99", "| failover")
+	wantAll(t, string(out), "| hand-overs")
 	if readFile(t, docs, "do-pairs-4-round1.pprof") == "" {
 		t.Error("the profile is empty")
 	}
 	for _, s := range chosen {
 		if s.commit != "" {
-			wantAll(t, page, "to commit "+s.commit+" | 1 |")
+			wantAll(t, string(out), "to commit "+s.commit+" | 1 |")
 			continue
 		}
 		// With one round, a rate above 0 has the range ±0%. A rate of 0 has ±NaN%.

@@ -89,7 +89,7 @@ func (r *report) header(first string) []string {
 	return row
 }
 
-// summary is what the documentation shows.
+// summary is what the documentation shows. Goals and old commits appear only in the terminal.
 func (r *report) summary() string {
 	rates := [][]string{append(r.header("pairs/s, by workers"), fmt.Sprintf("CPU/pair (%d)", r.headline().workers))}
 	for _, s := range r.systems {
@@ -99,15 +99,25 @@ func (r *report) summary() string {
 		}
 		rates = append(rates, append(row, fmt.Sprintf("%.0fµs", r.cpu(s.name, r.headline()).median)))
 	}
-	ratios := [][]string{r.header("ratio of raw calls")}
-	for _, c := range r.comparisons() {
+	ratios := [][]string{r.header("ratio of rates")}
+	for _, c := range r.measured(comparisons) {
 		row := []string{c.label}
 		for _, l := range r.loads() {
 			row = append(row, fmt.Sprintf("%.2f", r.ratio(c, l)))
 		}
 		ratios = append(ratios, row)
 	}
-	return fmt.Sprintf("%s; %d × %v.\n\n%s\n%s\n%s\n%s", r.machine, r.rounds, r.duration, table(rates), r.latencyTable(), table(ratios), r.targetTable())
+	return fmt.Sprintf("%s; %d × %v.\n\n%s\n%s\n%s\n%s", r.machine, r.rounds, r.duration, table(rates), r.latencyTable(), table(ratios), r.failoverTable())
+}
+
+func (r *report) failoverTable() string {
+	rows := [][]string{{"failover", "ms to the next grant"}}
+	for _, s := range r.systems {
+		if at := (cell{s.name, leaderKill}); r.samples[at] != nil {
+			rows = append(rows, []string{s.label, r.p50(at).String()})
+		}
+	}
+	return table(rows)
 }
 
 func (r *report) p50(at cell) figure { return r.figure(at, func(s sample) float64 { return s.P50 }) }
@@ -160,27 +170,32 @@ type comparison struct {
 
 type goal struct{ required, wanted float64 }
 
+// comparisons are those with other systems.
 var comparisons = []comparison{
-	{"remote to Redis", "remote", "redis", map[load]goal{
+	{"Do, Join, leader to Redis", "join", "redis", nil},
+	{"Do, Join, follower to Redis", "join-follower", "redis", nil},
+	{"Do, remote to Redis", "do-remote", "redis", nil},
+	{"raw, remote to Redis", "remote", "redis", map[load]goal{
 		{workers: 1}: {0.5, 0.6}, {workers: 64}: {1, 1.2}, {workers: 256}: {1.3, 1.5}, {workers: 1024}: {1.8, 2.3},
 		{workers: 256, kind: refusals}: {1, 1},
 	}},
-	{"remote to Redis pipelined", "remote", "redis-pipelined", nil},
-	{"remote to etcd", "remote", "etcd-remote", map[load]goal{
+	{"raw, remote to Redis pipelined", "remote", "redis-pipelined", nil},
+	{"raw, remote to etcd", "remote", "etcd-remote", map[load]goal{
 		{workers: 1}: {1.5, 1.8}, {workers: 64}: {8, 12}, {workers: 256}: {10, 13}, {workers: 1024}: {14, 19},
 	}},
-	{"TLS to plaintext", "tls", "remote", map[load]goal{
-		{workers: 1}: {0.7, 0.7}, {workers: 64}: {0.7, 0.7}, {workers: 256}: {0.7, 0.7}, {workers: 1024}: {0.7, 0.7},
-	}},
-	{"in process to etcd", "leader", "etcd", map[load]goal{
+	{"raw, in process to etcd", "leader", "etcd", map[load]goal{
 		{workers: 64}: {7, 8}, {workers: 256}: {10, 12}, {workers: 1024}: {15, 20},
 	}},
-	{"in process to hashicorp/raft", "leader", "hashicorp", nil},
+	{"raw, in process to hashicorp/raft", "leader", "hashicorp", nil},
 }
 
-// comparisons returns those whose two systems were measured.
-func (r *report) comparisons() []comparison {
-	return slices.DeleteFunc(slices.Clone(comparisons), func(c comparison) bool {
+var costOfTLS = comparison{"TLS to plaintext", "tls", "remote", map[load]goal{
+	{workers: 1}: {0.7, 0.7}, {workers: 64}: {0.7, 0.7}, {workers: 256}: {0.7, 0.7}, {workers: 1024}: {0.7, 0.7},
+}}
+
+// measured returns the comparisons whose two systems were measured.
+func (r *report) measured(list []comparison) []comparison {
+	return slices.DeleteFunc(slices.Clone(list), func(c comparison) bool {
 		return r.samples[cell{c.ours, r.headline()}] == nil || r.samples[cell{c.other, r.headline()}] == nil
 	})
 }
@@ -191,7 +206,7 @@ func (r *report) ratio(c comparison, l load) float64 {
 
 func (r *report) goalTable() string {
 	rows := [][]string{{"goal", "workers", "ratio", "required", "wanted", "result"}}
-	for _, c := range r.comparisons() {
+	for _, c := range r.measured(append([]comparison{costOfTLS}, comparisons...)) {
 		for i, l := range r.loads() {
 			if g, ok := c.goals[l]; ok {
 				ratio := r.ratio(c, l)

@@ -46,11 +46,24 @@ func wantAll(t *testing.T, text string, parts ...string) {
 
 func TestTablesShowMediansAndRatios(t *testing.T) {
 	r := example()
-	wantAll(t, r.summary(), "| ours | 1k ±0% | 80k ±25% | 20µs |", "| remote to Redis | 0.50 | 2.00 |")
+	wantAll(t, r.summary(), "| ours | 1k ±0% | 80k ±25% | 20µs |", "| raw, remote to Redis | 0.50 | 2.00 |")
 	wantAll(t, r.cpuTable(), "| ours | 900 ±0% | 20 ±50% |")
 	wantAll(t, r.goalTable(), "| 1 | 0.50 | 0.5 | 0.6 | required |", "| 256 | 2.00 | 1.3 | 1.5 | wanted |")
 	r.samples[cell{"redis", load{workers: 256}}] = []sample{{Rate: 80e3, CPU: 50}}
 	wantAll(t, r.goalTable(), "| 256 | 1.00 | 1.3 | 1.5 | MISSED |")
+}
+
+func TestPageHasTheFailoverButNoGoalOrOldCommit(t *testing.T) {
+	r := example()
+	r.samples[cell{"remote", leaderKill}] = []sample{{P50: 45}}
+	for _, name := range []string{"leader", "baseline"} {
+		r.samples[cell{name, load{workers: 1}}] = []sample{{Rate: 700}}
+	}
+	wantAll(t, r.targetTable(), "commit", "wanted")
+	wantAll(t, r.summary(), "| ours | 45 ±0% |")
+	if page := r.summary(); strings.Contains(page, "commit") || strings.Contains(page, "wanted") {
+		t.Errorf("the page is:\n%s", page)
+	}
 }
 
 func TestBarsAreToScale(t *testing.T) {

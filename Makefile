@@ -50,6 +50,10 @@ test-modules:
 	$(GO) -C $(STRANGER) test -vet=off ./...
 	$(GO) -C $(TOOLS) test -vet=off ./release
 
+.PHONY: test-root
+test-root: ## run the tests that need root (Linux; it uses sudo)
+	scripts/test-root.sh
+
 .PHONY: stores
 stores: ## run docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
 	$(GO) -C $(SQLROW) test -vet=off -run TestPublishedRecipes . -servers

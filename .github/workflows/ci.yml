@@ -23,7 +23,11 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - name: Let strace attach to the members that the tests start
         run: sudo sysctl kernel.yama.ptrace_scope=0
+      - name: Let Chromium make the user namespace of its sandbox
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+      - name: Run the tests that mount, or make namespaces, with sudo
+        run: make test-root
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

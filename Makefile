@@ -139,6 +139,10 @@ windows: ## run the Windows build under Wine, which it installs (minutes)
 vuln: ## fail if a dependency's package has a known vulnerability; STRICT=yes: also Go's own
 	scripts/vuln.sh
 
+.PHONY: tag
+tag: ## let gocronlock require VERSION, commit that, and tag both modules
+	scripts/tag.sh '$(VERSION)'
+
 .PHONY: release
 release: ## write archives, SBOMs and checksums for TARGETS to bin/release
 	@mkdir -p bin; rm -rf bin/release

@@ -15,13 +15,13 @@ import (
 
 // startWithPolicy is the program of docs/guides/security.md.
 func startWithPolicy(ctx context.Context, cfg embed.Config, logger, audit *slog.Logger) (*embed.Member, error) {
+	files := embed.TLSFiles{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"}
+	cfg.PeerTLSFiles, cfg.PeerCheck, cfg.ClientTLSFiles = files, embed.PeerCheckName, files
 	policy, err := access.OpenPolicy("policy.json")
 	if err != nil {
 		return nil, err
 	}
 	go policy.Watch(ctx, logger, audit)
-	files := embed.TLSFiles{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"}
-	cfg.PeerTLSFiles, cfg.PeerCheck, cfg.ClientTLSFiles = files, embed.PeerCheckName, files
 	cfg.Authorize, cfg.Audit = policy.Authorize, audit
 	return embed.Start(ctx, cfg)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/prommetrics"
 )
 
-// startInstance is the program of docs/guides/first-steps.md.
+// startInstance is the program of docs/guides/fixed-members.md.
 func startInstance(ctx context.Context, name, dir, list, peerAddr, clientAddr string, files embed.TLSFiles) (*embed.Member, error) {
 	members, err := embed.ParseCluster(list) // "n1=10.0.0.1:7101,n2=10.0.0.2:7101,n3=10.0.0.3:7101"
 	if err != nil {
@@ -38,7 +38,7 @@ func startInstance(ctx context.Context, name, dir, list, peerAddr, clientAddr st
 }
 
 // Three members and one client have one configuration, and see the same locks.
-func TestProgramOfFirstSteps(t *testing.T) {
+func TestProgramOfFixedMembers(t *testing.T) {
 	t.Parallel()
 	ca := certtest.NewCA(t, "ca")
 	peers := []string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}

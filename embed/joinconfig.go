@@ -86,7 +86,7 @@ func (c *Config) checkFormerInstance() error {
 	}
 	return fmt.Errorf("%w: the data directory %s was used with Join, and other instances may be the voters now: "+
 		"set Join again; to leave Join, stop all instances, and make the first directory with `raftlock restore`, "+
-		"because tokens can go back if all directories are empty (docs/guides/join.md)", raftlock.ErrWrongCluster, c.DataDir)
+		"because tokens can go back if all directories are empty (docs/guides/fixed-members.md)", raftlock.ErrWrongCluster, c.DataDir)
 }
 
 func isElsewhere(addr string) bool { return addr != "" && !isLoopback(addr) }

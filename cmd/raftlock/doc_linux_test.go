@@ -129,29 +129,47 @@ done
 for pid in ${members[@]}; do kill -9 $pid; wait $pid || true; done
 `
 
-func shellBlocks(t *testing.T, name string) (blocks []string) {
+func shellBlocks(t *testing.T, name string) []string {
 	t.Helper()
 	page, err := os.ReadFile(name)
 	noError(t, err)
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	return shellBlocksIn(string(page))
+}
+
+// sectionOf returns a section of a page, with its heading.
+func sectionOf(t *testing.T, name, heading string) string {
+	t.Helper()
+	page, err := os.ReadFile(name)
+	noError(t, err)
+	for section := range strings.SplitSeq(string(page), "\n## ") {
+		if strings.HasPrefix(section, heading+"\n") {
+			return section
+		}
+	}
+	t.Fatalf("%s has no section %q", name, heading)
+	return ""
+}
+
+func shellBlocksIn(text string) (blocks []string) {
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		blocks = append(blocks, block[1])
 	}
 	return blocks
 }
 
-func TestLongDeploymentPage(t *testing.T) {
+func TestLongFixedDeploymentPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
 	if version, _ := exec.Command("openssl", "version").Output(); !strings.HasPrefix(string(version), "OpenSSL 3") {
 		t.Skip("needs OpenSSL 3")
 	}
-	blocks := shellBlocks(t, "../../docs/guides/deployment.md")
+	blocks := shellBlocks(t, "../../docs/guides/fixed-deployment.md")
 	if len(blocks) != len(afterBlock)+1 {
 		t.Fatalf("the page has %d shell blocks, and the test knows %d", len(blocks), len(afterBlock)+1)
 	}
 	contrib, err := filepath.Abs("../../contrib")
 	noError(t, err)
-	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocks(t, "../../docs/guides/security.md")[0]
+	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocks(t, "../../docs/guides/certificates.md")[0]
 
 	t.Run("Kubernetes", func(t *testing.T) {
 		t.Parallel()
@@ -183,7 +201,7 @@ func TestLongDeploymentPage(t *testing.T) {
 	})
 }
 
-// machines makes three directories look like the machines of docs/guides/disasters.md. It starts
+// machines makes three directories look like the machines of docs/guides/fixed-disasters.md. It starts
 // a cluster, and notes a token.
 const machines = `
 export RAFTLOCK_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
@@ -232,14 +250,15 @@ var disasters = map[string]string{
 	"All disks are lost, and there is no backup": "lose n1 n2 n3",
 }
 
-func TestLongDisastersPage(t *testing.T) {
+func TestLongFixedDisastersPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/disasters.md")
+	page, err := os.ReadFile("../../docs/guides/fixed-disasters.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	sections := strings.Split(string(page), "\n## ")[1:]
+	sections = append(sections, sectionOf(t, "../../docs/guides/disasters.md", "The pause is too long"))
 	if len(sections) != len(disasters) {
 		t.Errorf("the page has %d disasters, the test %d", len(sections), len(disasters))
 	}
@@ -268,8 +287,8 @@ func TestLongDisastersPage(t *testing.T) {
 	}
 }
 
-// runScript runs commands that can call raftlock, in a directory of their own.
-func runScript(t *testing.T, script string) {
+// runScript runs commands that can call raftlock, in a directory of their own. It returns their output.
+func runScript(t *testing.T, script string) string {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -291,6 +310,7 @@ func runScript(t *testing.T, script string) {
 		}
 		t.Fatalf("%v:\n%s", err, out)
 	}
+	return out.String()
 }
 
 // workdir is a directory in which the shell lines of docs/guides/recipes.md can run.
@@ -383,73 +403,63 @@ func TestShellRecipes(t *testing.T) {
 	}
 }
 
-// securityScript is all commands of docs/guides/security.md, for three members on this machine.
-func securityScript(t *testing.T) string {
+// runOnThreeMembers runs the blocks of a page. It starts n2 and n3 as the page starts n1.
+// The standard output comes last in its result, after a line "stdout".
+func runOnThreeMembers(t *testing.T, blocks []string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/guides/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var script strings.Builder
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-		if !strings.HasPrefix(block[1], "raftlock serve") {
-			script.WriteString(block[1])
+	const awaitReady = "until [ -s ready1 -a -s ready2 -a -s ready3 ]; do kill -0 ${members[@]}; sleep 0.05; done\n"
+	script := "exec >stdout\n"
+	for _, block := range blocks {
+		if !strings.HasPrefix(block, "raftlock serve") {
+			script += block
 			continue
 		}
 		for i := 1; i <= 3; i++ {
 			likewise := strings.NewReplacer("n1=", "n1=", "n1", fmt.Sprint("n", i), "10.0.0.1:7001", fmt.Sprintf("10.0.0.%d:7001", i))
-			fmt.Fprintf(&script, "%s > ready%d &\nmembers+=($!)\n", likewise.Replace(strings.TrimSpace(block[1])), i)
+			script += fmt.Sprintf("%s > ready%d &\nmembers+=($!)\n", likewise.Replace(strings.TrimSpace(block)), i)
 		}
-		script.WriteString("until [ -s ready1 -a -s ready2 -a -s ready3 ]; do kill -0 ${members[@]}; sleep 0.05; done\n")
 	}
-	script.WriteString("for pid in ${members[@]}; do kill $pid; wait $pid; done\n")
-	var local []string
-	for i := 1; i <= 3; i++ {
-		host := fmt.Sprint("10.0.0.", i)
-		local = append(local, host+":7001", testport.Reserve(t), host+":7101", testport.Reserve(t), host, "127.0.0.1")
+	script = strings.Replace(script, "raftlock lock ", awaitReady+"raftlock lock ", 1)
+	return runScript(t, onLoopback(t, script+"for pid in ${members[@]}; do kill $pid; wait $pid; done\n{ echo stdout; cat stdout; } >&2"))
+}
+
+// onLoopback gives each address in a script a free port on this machine, and shortens the pauses.
+func onLoopback(t *testing.T, script string) string {
+	free := map[string]string{}
+	script = regexp.MustCompile(`(10|127)\.0\.0\.\d:\d+`).ReplaceAllStringFunc(script, func(addr string) string {
+		if free[addr] == "" {
+			free[addr] = testport.Reserve(t)
+		}
+		return free[addr]
+	})
+	script = regexp.MustCompile(`10\.0\.0\.\d`).ReplaceAllString(script, "127.0.0.1")
+	return strings.ReplaceAll(script, "--pause 30s", "--pause 300ms")
+}
+
+func wantInOutput(t *testing.T, output string, patterns ...string) {
+	t.Helper()
+	for _, pattern := range patterns {
+		if !regexp.MustCompile(pattern).MatchString(output) {
+			t.Errorf("no %s in\n%s", pattern, output)
+		}
 	}
-	return strings.NewReplacer(local...).Replace(script.String())
 }
 
 func TestLongSecurityPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
+	wantInOutput(t, runOnThreeMembers(t, shellBlocks(t, "../../docs/guides/security.md")),
+		`\nallowed\nrefused\nreleased invoices/8, which billing::`,
+		`"msg":"force",.*"identity":"oncall","from":"127.0.0.1:\d+",.*"lock":"invoices/8","holder":"billing::.*"reason":"it hangs","result":"done"`,
+		`\nrefused\n$`, `"billing" lacks the permission "lock" for the lock "payroll"`, `does not accept the caller "billing"`)
+}
+
+func TestLongCertificatesPage(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
 	if version, _ := exec.Command("openssl", "version").Output(); !strings.HasPrefix(string(version), "OpenSSL 3") {
 		t.Skip("needs OpenSSL 3")
 	}
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	if err := os.Symlink(self, filepath.Join(dir, "raftlock")); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
-	defer cancel()
-	out, log := &lines{}, &lines{}
-	shell := exec.CommandContext(ctx, "bash", "-euc", securityScript(t))
-	shell.Dir, shell.Stdout, shell.Stderr, shell.WaitDelay = dir, out, log, patience/10
-	shell.Env = append(os.Environ(), asEnv+"=raftlock", "PATH="+dir+":"+os.Getenv("PATH"), "RAFTLOCK_TIMEOUT="+patience.String())
-	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := shell.Run(); err != nil {
-		if shell.Process != nil {
-			_ = syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) // the members may still run
-		}
-		t.Fatalf("%v\n%s\n%s", err, out, log)
-	}
-	for text, wants := range map[*lines][]string{
-		out: {
-			`^allowed\nrefused\nreleased invoices/8, which billing::`,
-			`"msg":"force",.*"identity":"oncall","from":"127.0.0.1:\d+",.*"lock":"invoices/8","holder":"billing::.*"reason":"it hangs","result":"done"`,
-			`\nrefused\nMEMBER `,
-		},
-		log: {`"billing" lacks the permission "lock" for the lock "payroll"`, `does not accept the caller "billing"`},
-	} {
-		for _, want := range wants {
-			if !regexp.MustCompile(want).MatchString(text.String()) {
-				t.Errorf("no %s in\n%s", want, text)
-			}
-		}
-	}
+	policy := shellBlocks(t, "../../docs/guides/security.md")[:1]
+	wantInOutput(t, runOnThreeMembers(t, append(policy, shellBlocks(t, "../../docs/guides/certificates.md")...)), `\nstdout\nallowed\nMEMBER `)
 }

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+)
+
+// shellHelpers wait for the state that an operator would wait for.
+const shellHelpers = `
+retry() { until "$@"; do sleep 0.2; done; }
+has_three_voters() { raftlock status --cluster --json | grep -q '"failure_tolerance": *1'; }
+token() { raftlock lock probe --wait 1m -- printenv RAFTLOCK_TOKEN; }
+`
+
+// joined founds a cluster of three instances, and notes a token and a record.
+const joined = shellHelpers + `
+raftlock secret >lock.secret
+export RAFTLOCK_ENDPOINTS=10.0.0.1:7101 RAFTLOCK_SECRET_FILE=lock.secret
+peers=(- 10.0.0.1:7101 10.0.0.2:7101 10.0.0.3:7101)
+start() {
+  for n; do
+    raftlock serve --join 10.0.0.1:7101,10.0.0.2:7101,10.0.0.3:7101 --listen-peer ${peers[n]} --data-dir n$n &
+    pids[n]=$!
+  done
+}
+lose() { for n; do kill -9 ${pids[n]}; wait ${pids[n]} || true; rm -r n$n; done; }
+start 1 2 3
+raftlock init --pause 0s
+retry has_three_voters
+raftlock once kept --every 1h --wait 1m -- true
+before=$(token)
+`
+
+// rejoined checks that the cluster grows back, that tokens grow, and that the record is kept.
+const rejoined = `
+start 2 3
+retry has_three_voters
+after=$(token)
+[ $after -gt $before ]
+before=$after
+raftlock once kept --every 1h --wait 1m -- false
+`
+
+// withRetries repeats each command of a block until it succeeds: on a busy machine, it may meet an election.
+func withRetries(block string) string {
+	return strings.ReplaceAll("\n"+block, "\nraftlock ", "\nretry raftlock ")
+}
+
+// One cluster makes a backup, loses two voters, and then all disks.
+func TestLongOperationsAndDisastersPages(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	operations, blocks := shellBlocks(t, "../../docs/guides/operations.md"), shellBlocks(t, "../../docs/guides/disasters.md")
+	if len(blocks) != 4 {
+		t.Fatalf("disasters.md has %d shell blocks, and the test knows 4", len(blocks))
+	}
+	script := joined + withRetries(strings.Join(operations, "")) + "lose 2 3\n" +
+		"until " + strings.TrimSpace(blocks[0]) + " 2>&1 | grep -e --gone | grep 10.0.0.2:7101; do sleep 0.2; done\n" +
+		withRetries(blocks[1]) + rejoined + "lose 1 2 3\n" +
+		strings.Replace(blocks[2], "30s", "1h", 1) + "start 1\n" + withRetries(blocks[3]) + rejoined + "lose 1 2 3"
+	runScript(t, onLoopback(t, strings.NewReplacer("billing-peers", "10.0.0.1", "/var/lib/raftlock", "n1").Replace(script)))
+}
+
+func TestLongDeploymentPage(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	blocks := shellBlocks(t, "../../docs/guides/deployment.md")
+	contrib, err := filepath.Abs("../../contrib")
+	noError(t, err)
+	script := fmt.Sprintf("ln -s %q contrib", contrib) + shellHelpers + systemd + `raftlock secret >secret
+useradd() { mkdir -p $node/{usr/local/bin,etc/systemd/system,etc/raftlock}; cp secret $node/etc/raftlock; }
+`
+	for _, node := range []string{"n1", "n2", "n3"} {
+		script += "node=" + node + "\n" + strings.NewReplacer("/etc/", node+"/etc/", "/usr/", node+"/usr/").Replace(blocks[0])
+	}
+	runScript(t, onLoopback(t, script+strings.ReplaceAll(strings.Join(blocks[1:], ""), "/etc/", "n1/etc/")+`
+RAFTLOCK_ENDPOINTS=10.0.0.1:7101 RAFTLOCK_SECRET_FILE=secret retry has_three_voters
+kill -9 ${members[@]}; wait`))
+}

@@ -1,11 +1,7 @@
-// Command nightly is a service of three instances. Each calls schedule.Run, and one of them
-// writes the report at 2:00 UTC, or at the times of SCHEDULE.
-// Start all three, and found their cluster once:
+// Command nightly is the program of README.md. Each instance takes a lock at its start. Then one of
+// them writes a report at 2:00 UTC, or at the times of SCHEDULE. This starts a single instance:
 //
-//	export PEERS=127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103 SCHEDULE='@every 2s'
-//	export LOCK_SECRET=$(go run ./cmd/raftlock secret)
-//	go run ./examples/nightly n1 & go run ./examples/nightly n2 & go run ./examples/nightly n3 &
-//	echo $LOCK_SECRET | go run ./cmd/raftlock init --endpoints $PEERS --secret-file /dev/stdin --pause 0s --timeout 2m
+//	RAFTLOCK_STANDALONE=true SCHEDULE='@every 2s' go run ./examples/nightly
 package main
 
 import (
@@ -19,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/schedule"
 )
@@ -26,19 +23,37 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	name := os.Args[1] // n1, n2, n3, …
-
-	member, err := embed.Start(ctx, embed.Config{Join: []string{os.Getenv("PEERS")},
-		Secret: os.Getenv("LOCK_SECRET"), DataDir: "locks-" + name, Logger: slog.Default()})
-	if err != nil {
+	if err := run(ctx); err != nil && ctx.Err() == nil {
 		log.Fatal(err)
 	}
-	defer member.Close()
+}
+
+func run(ctx context.Context) error {
+	cfg, err := embed.ConfigFromEnv()
+	if err != nil {
+		return err
+	}
+	cfg.Logger = slog.Default()
+	member, err := embed.Start(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer member.Close() // hands this instance's vote to another
+
+	// A plain lock: the instances take turns.
+	err = client.Do(ctx, member.Client(), "migrations", func(ctx context.Context, token int64) error {
+		fmt.Println(member.Name(), "migrates the database with token", token)
+		return nil // stop early if ctx ends: the lock may be lost
+	})
+	if err != nil {
+		return err
+	}
+
+	// A job: one instance runs it at each due time, until ctx ends.
 	when := cmp.Or(os.Getenv("SCHEDULE"), "0 2 * * *") // 2:00 UTC
-	err = schedule.Run(ctx, member.Client(), "report", when,
+	return schedule.Run(ctx, member.Client(), "report", when,
 		func(ctx context.Context, due time.Time, token int64) error {
-			fmt.Println(name, "writes the report for", due.Format(time.RFC3339), "with token", token)
+			fmt.Println(member.Name(), "writes the report for", due.Format(time.RFC3339))
 			return nil
 		}, schedule.WithDrain(time.Minute)) // at a shutdown, a run gets this long to finish
-	log.Print(err) // Run returns when ctx ends
 }

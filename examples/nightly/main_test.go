@@ -21,29 +21,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("NIGHTLY_INSTANCE") != "" { // not PEERS: a reader of README.md has exported that
+	if os.Getenv("NIGHTLY_INSTANCE") != "" {
 		main()
 		return
 	}
 	os.Exit(m.Run())
-}
-
-var readmeCommands = regexp.MustCompile("```sh\nexport PEERS=(\\S+) SCHEDULE='@every 2s'\nexport LOCK_SECRET=.*\n" +
-	`go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+) & go run \./examples/nightly (\w+)` + " &\n.* init .*--pause 0s.*\n```")
-
-// fromReadme returns the members and the names that README.md starts, with free ports.
-func fromReadme(t *testing.T) (members string, names []string) {
-	t.Helper()
-	readme, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	found := readmeCommands.FindStringSubmatch(string(readme))
-	if found == nil {
-		t.Fatal("README.md does not start three instances")
-	}
-	reserve := func(string) string { return testport.Reserve(t) }
-	return regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(found[1], reserve), found[2:]
 }
 
 // service is instances that all print to one file.
@@ -64,7 +46,8 @@ func newService(t *testing.T) *service {
 	}
 	t.Cleanup(func() { _ = out.Close() })
 	s := &service{T: t, out: out, secret: secret.New(), instances: map[string]*exec.Cmd{}}
-	s.members, s.names = fromReadme(t)
+	s.members = strings.Join([]string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}, ",")
+	s.names = []string{"n1", "n2", "n3"}
 	for _, name := range s.names {
 		s.start(name)
 	}
@@ -89,8 +72,11 @@ func (s *service) found() {
 }
 
 func (s *service) start(name string) {
-	instance := exec.CommandContext(s.Context(), os.Args[0], name)
-	instance.Env = append(os.Environ(), "NIGHTLY_INSTANCE=1", "PEERS="+s.members, "LOCK_SECRET="+s.secret, "SCHEDULE=@every 2s")
+	instance := exec.CommandContext(s.Context(), os.Args[0])
+	instance.Env = []string{
+		"NIGHTLY_INSTANCE=1", "SCHEDULE=@every 2s",
+		"RAFTLOCK_JOIN=" + s.members, "RAFTLOCK_SECRET=" + s.secret, "RAFTLOCK_NAME=" + name, "RAFTLOCK_DATA_DIR=" + name,
+	}
 	instance.Dir, instance.Stdout, instance.Stderr = filepath.Dir(s.out.Name()), s.out, s.Output()
 	if err := instance.Start(); err != nil {
 		s.Fatal(err)
@@ -121,7 +107,7 @@ func (s *service) await(more, maxRepeats int) {
 	}
 }
 
-// The fourth instance is a client.
+// The fourth instance has no vote.
 func TestFourInstances(t *testing.T) {
 	s := newService(t)
 	s.members += "," + testport.Reserve(t)

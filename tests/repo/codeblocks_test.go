@@ -22,7 +22,8 @@ type claim struct {
 var claims = []claim{
 	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "tests/repo/docs_test.go", test: "TestReadmeCommands"},
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
-	{page: "README.md", prefix: "export PEERS=", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
+	{page: "README.md", prefix: "RAFTLOCK_STANDALONE=", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongReadmeRunsOneInstanceAndThreeTwice"},
+	{page: "README.md", prefix: "go build ", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongReadmeRunsOneInstanceAndThreeTwice"},
 	{page: "README.md", source: "examples/nightly/main.go", file: "examples/nightly/main_test.go", test: "TestFourInstances"},
 	{page: "docs/reference/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},
 	{page: "docs/guides/first-steps.md", source: "examples/single/main.go", file: "examples/single/main_test.go", test: "TestMainTwice"},

@@ -12,15 +12,15 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-// TestLongGoGetAndGoInstall runs the go get of README.md and the go install of docs/reference/command.md
+// TestLongGoGetAndGoInstall runs the go get and the go install of README.md
 // in an empty module. A replace directive stands in for the published version, and the
 // dependencies come from the module cache.
 func TestLongGoGetAndGoInstall(t *testing.T) {
 	testsize.LongOnly(t)
 	get := regexp.MustCompile(`(?m)^go get .*$`).FindString(readText(t, "README.md"))
-	install := regexp.MustCompile("`go install (.+?)@latest`").FindStringSubmatch(readText(t, "docs/reference/command.md"))
+	install := regexp.MustCompile(`(?m)^go install (.+)@latest$`).FindStringSubmatch(readText(t, "README.md"))
 	if get == "" || install == nil {
-		t.Fatal("README.md has no go get, or docs/reference/command.md no go install")
+		t.Fatal("README.md has no go get, or no go install")
 	}
 	root, err := os.Getwd()
 	if err != nil {
@@ -50,7 +50,7 @@ func TestLongGoGetAndGoInstall(t *testing.T) {
 
 	run("go", "get", install[1])
 	run("go", "install", install[1])
-	run(filepath.Join(dir, "raftlock"), "serve", "--help")
+	run(filepath.Join(dir, "raftlock"), "demo")
 }
 
 // fillModuleCache fetches what go get reads and a build does not: the go.mod files of the

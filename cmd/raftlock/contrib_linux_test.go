@@ -89,7 +89,7 @@ func TestLongPrometheusScrapesTheManifest(t *testing.T) {
 }
 
 func TestManifestsAreRestricted(t *testing.T) {
-	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-recover.yaml"} {
+	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-recover.yaml", "../examples/service/kubernetes.yaml"} {
 		inContrib(t, file, `\n      securityContext: \{runAsNonRoot: true, .*seccompProfile: \{type: RuntimeDefault\}`)
 		inContrib(t, file, `securityContext:\s+allowPrivilegeEscalation: false\s+.*\s+capabilities: \{drop: \[ALL\]\}`)
 	}

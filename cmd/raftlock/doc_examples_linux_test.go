@@ -40,3 +40,56 @@ func TestLongReadmeRunsOneInstanceAndThreeTwice(t *testing.T) {
 	three := pasted(blocks[2]) + "shows 3 'n[123] migrates'; shows 2 'writes the report'; interrupt; retry rmdir tmp; mkdir tmp\n"
 	t.Log(runInWorkspace(t, one+three+three))
 }
+
+// billingPods imitates kubectl with four processes. Their variables and probes come from the manifest.
+const billingPods = `
+manifest=$root/examples/service/kubernetes.yaml
+peers=127.0.0.1:7101,127.0.0.2:7101,127.0.0.3:7101,127.0.0.4:7101
+apis=(127.0.0.1:8080 127.0.0.2:8080 127.0.0.3:8080 127.0.0.4:8080) admins=(127.0.0.1:8081 127.0.0.2:8081 127.0.0.3:8081 127.0.0.4:8081)
+variables() {
+  sed -En 's/.*name: ([A-Z_]+), value: "([^"]*)".*/\1=\2/p' "$manifest" |
+    sed "s/billing-peers:7101/$peers/; s/=:8080/=${apis[$1]}/; s/=:8081/=${admins[$1]}/; s,=/data,=pod$1,; s,=/secret,=secret,"
+}
+probe() { for admin in ${admins[@]}; do retry curl -fs $admin$(sed -n "/$1/{n;s/.*path: \(.*\),.*/\1/p}" "$manifest"); done; }
+go build ./examples/service
+kubectl() {
+  case "$*" in
+  "create secret generic $(sed -n 's/.*secretName: \(.*\)}}/\1/p' "$manifest") --from-file=secret="*) mkdir secret; cp ${5##*=} secret/secret;;
+  "apply -f examples/service/kubernetes.yaml")
+    for i in 0 1 2 3; do env $(variables $i) PAGE_PASSWORD=demo ./service & pods+=($!); done
+    probe livenessProbe;;
+  "exec deploy/billing -- /raftlock "*) retry env $(variables 0) raftlock "${@:5}";;
+  "rollout status deploy/billing") probe readinessProbe;;
+  *) echo "the test does not know: kubectl $*"; return 1;;
+  esac
+}
+`
+
+// serviceShows waits until the page and the metrics of an instance have both jobs.
+const serviceShows = `
+has_jobs() { curl -fs -u admin:demo "$1" >answer && grep -q reminders answer && grep -q statements answer; }
+shows_jobs() { retry has_jobs "$1/locks?format=json"; retry has_jobs $1/metrics; }
+`
+
+func TestLongFirstStepsPage(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	needProgram(t, "curl")
+	blocks := shellBlocks(t, "../../docs/guides/first-steps.md")
+	if len(blocks) != 5 {
+		t.Fatalf("the page has %d shell blocks, and the test knows 5", len(blocks))
+	}
+	t.Run("laptop", func(t *testing.T) {
+		const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 RAFTLOCK_ENDPOINTS=127.0.0.1:7001\n"
+		output := runInWorkspace(t, defaults+serviceShows+pasted(blocks[0])+"shows_jobs 127.0.0.1:8081\n"+blocks[1]+"interrupt")
+		wantInOutput(t, output, "billed\n", "sending reminders", "statements .*Berlin")
+	})
+	t.Run("Kubernetes", func(t *testing.T) {
+		t.Log(runInWorkspace(t, serviceShows+billingPods+blocks[2]+blocks[3]+pasted(blocks[4])+`
+for i in 0 1 2 3; do retry curl -fs -X POST ${apis[i]}/bills/ada; shows_jobs ${admins[i]}; done
+shows 1 http://
+curl -fsSL -o page "$(grep -om1 'http://[^ ]*' screen)"
+interrupt
+kill -9 ${pods[@]}; wait`))
+	})
+}

@@ -47,7 +47,10 @@ func TestDeploymentsSetVariablesThatExist(t *testing.T) {
 	for _, cmd := range []*cobra.Command{serveCommand(), statusCommand()} {
 		help.WriteString(cmd.Flags().FlagUsages())
 	}
-	for _, file := range []string{"contrib/kubernetes.yaml", "contrib/raftlock.service", "contrib/Dockerfile", "docs/guides/deployment.md", "docs/guides/fixed-deployment.md"} {
+	for _, file := range []string{
+		"contrib/kubernetes.yaml", "examples/service/kubernetes.yaml", "contrib/raftlock.service", "contrib/Dockerfile",
+		"docs/guides/deployment.md", "docs/guides/fixed-deployment.md",
+	} {
 		text, err := os.ReadFile("../../" + file)
 		if err != nil {
 			t.Fatal(err)

@@ -3,56 +3,50 @@ package main
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("SERVICE") != "" { // an instance that the script has started
+	if os.Getenv("SERVICE") != "" { // an instance that a test has started
 		main()
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// startThree runs three.sh on free ports, with this program as the service.
-// Each instance also gets flags.
-func startThree(ctx context.Context, t *testing.T, flags string) (shell *exec.Cmd, logs *bufio.Scanner, addresses map[string]string) {
-	text, err := os.ReadFile("three.sh")
-	self, err2 := os.Executable()
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
-	addresses = map[string]string{}
-	script := regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(string(text), func(address string) string {
-		addresses[address] = testport.Reserve(t)
-		return addresses[address]
-	})
-	script = regexp.MustCompile(`go build .* -o`).ReplaceAllLiteralString(script, `ln -s "$SERVICE"`)
-	script = strings.Replace(script, "-members ", flags+" -members ", 1)
-	shell = exec.CommandContext(ctx, "sh", "-c", script)
-	shell.Env, shell.SysProcAttr = append(os.Environ(), "SERVICE="+self), &syscall.SysProcAttr{Setpgid: true}
-	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
-	stderr, err := shell.StderrPipe()
-	if err == nil {
-		err = shell.Start()
-	}
+// startThree starts this program three times, with Join and a secret. logs ends when all have exited.
+func startThree(ctx context.Context, t *testing.T) (instances []*exec.Cmd, apis []string, logs *bufio.Scanner) {
+	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return shell, bufio.NewScanner(stderr), addresses
+	defer write.Close()
+	t.Cleanup(func() { _ = read.Close() })
+	peers, text := []string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}, secret.New()
+	for _, peer := range peers {
+		instance, api := exec.CommandContext(ctx, os.Args[0]), testport.Reserve(t)
+		instance.Stderr, instance.Env = write, []string{
+			"SERVICE=1", "API_ADDR=" + api, "ADMIN_ADDR=127.0.0.1:0", "RAFTLOCK_DATA_DIR=" + t.TempDir(),
+			"RAFTLOCK_JOIN=" + strings.Join(peers, ","), "RAFTLOCK_LISTEN_PEER=" + peer, "RAFTLOCK_SECRET=" + text,
+			"RAFTLOCK_AUTO_INIT=true", "RAFTLOCK_INIT_PAUSE=1ms",
+		}
+		if err := instance.Start(); err != nil {
+			t.Fatal(err)
+		}
+		instances, apis = append(instances, instance), append(apis, api)
+	}
+	return instances, apis, bufio.NewScanner(read)
 }
 
 // post bills a customer. It retries until the instance is up and has done it.
@@ -79,14 +73,15 @@ func TestThreeInstances(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	shell, logs, addresses := startThree(ctx, t, "")
+	instances, apis, logs := startThree(ctx, t)
 	posted := make(chan error, 1)
 	go func() {
 		each := make(chan error, 3)
-		for _, address := range []string{"127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"} {
-			go func() { each <- post(ctx, addresses[address], "ada") }()
+		for _, address := range apis {
+			go func() { each <- post(ctx, address, "ada") }()
 		}
-		posted <- errors.Join(<-each, <-each, <-each, post(ctx, addresses["127.0.0.1:8081"], "last"))
+		err := errors.Join(<-each, <-each, <-each, post(ctx, apis[0], "last"))
+		posted <- errors.Join(err, instances[1].Process.Signal(syscall.SIGTERM), instances[2].Process.Signal(syscall.SIGTERM))
 	}()
 
 	var steps string
@@ -96,51 +91,13 @@ func TestThreeInstances(t *testing.T) {
 			steps += strings.Fields(step)[0] + " "
 		}
 		if strings.Contains(logs.Text(), "billing begins customer=last") {
-			_ = shell.Process.Signal(syscall.SIGTERM) // if it has ended, Wait says how
+			_ = instances[0].Process.Signal(syscall.SIGTERM) // if it has ended, Wait says how
 		}
 	}
-	if err := errors.Join(shell.Wait(), <-posted); err != nil {
+	if err := errors.Join(<-posted, instances[0].Wait(), instances[1].Wait(), instances[2].Wait()); err != nil {
 		t.Error(err)
 	}
 	if steps != strings.Repeat("begins ends ", 4) {
 		t.Errorf("the bills were not written in turn: %s", steps)
-	}
-}
-
-// With -cert, -key and -ca, the instances form a cluster, and both their ports speak TLS.
-func TestThreeInstancesWithTLS(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	ca := certtest.NewCA(t, "test CA")
-	files := ca.Files(t, certtest.Leaf{Name: "service"})
-	shell, logs, addresses := startThree(ctx, t, fmt.Sprintf("-cert %q -key %q -ca %q", files.Cert, files.Key, files.CA))
-	dialer := tls.Dialer{Config: ca.Mutual(t, "worker")}
-	dialer.Config.NextProtos = []string{"h2"}
-	checked := make(chan error, 1)
-	go func() {
-		var err error
-		// An instance handles SIGTERM only once it has started, so ask all three.
-		for _, address := range []string{"127.0.0.1:8081", "127.0.0.1:8082", "127.0.0.1:8083"} {
-			err = errors.Join(err, post(ctx, addresses[address], "ada"))
-		}
-		for _, address := range []string{"127.0.0.1:7001", "127.0.0.1:7101"} {
-			conn, failed := dialer.DialContext(ctx, "tcp", addresses[address])
-			if failed != nil {
-				err = errors.Join(err, fmt.Errorf("TLS at %s: %w", address, failed))
-				continue
-			}
-			_ = conn.Close() // only the handshake matters
-		}
-		checked <- errors.Join(err, shell.Process.Signal(syscall.SIGTERM))
-	}()
-
-	for logs.Scan() {
-		t.Log(logs.Text())
-	}
-	ended := shell.Wait()
-	cancel() // if the instances did not start, post need not wait for them
-	if err := errors.Join(ended, <-checked); err != nil {
-		t.Error(err)
 	}
 }

@@ -2,10 +2,11 @@
 // workers one does the work, and another takes over when it stops or dies. Start a cluster,
 // and then a worker in each of two other terminals:
 //
-//	sh examples/service/three.sh
-//	go run ./examples/worker -endpoints 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+//	RAFTLOCK_STANDALONE=true RAFTLOCK_LISTEN_CLIENT=127.0.0.1:7001 go run ./examples/service
+//	go run ./examples/worker
 //
-// If the members are on other machines, also give -cert, -key and -ca.
+// For a cluster with Join and a secret, give the name in Join as -endpoints, and the files of
+// `raftlock cert worker` as -cert, -key and -ca.
 package main
 
 import (

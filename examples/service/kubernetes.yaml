@@ -1,0 +1,104 @@
+# The service of docs/guides/first-steps.md. docs/guides/deployment.md explains what raftlock needs of this file.
+apiVersion: v1
+kind: Service
+metadata:
+  name: billing
+spec:
+  selector: {app: billing}
+  ports:
+    - {name: api, port: 80, targetPort: api}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: billing-peers
+spec:
+  clusterIP: None
+  # No pod is ready before init, and init must see all of them.
+  publishNotReadyAddresses: true
+  selector: {app: billing}
+  ports:
+    - {name: locks, port: 7101}
+    - {name: admin, port: 8081}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: billing
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: billing}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: billing
+spec:
+  # An eviction stops a pod before it starts the next. The fourth pod is the successor then.
+  replicas: 4
+  minReadySeconds: 15
+  strategy:
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  selector:
+    matchLabels: {app: billing}
+  template:
+    metadata:
+      labels: {app: billing}
+    spec:
+      automountServiceAccountToken: false
+      # The service's drain of 20 s, plus 40 s.
+      terminationGracePeriodSeconds: 60
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels: {app: billing}
+      containers:
+        - name: billing
+          image: billing # the one that you have built and pushed
+          env:
+            - {name: RAFTLOCK_JOIN, value: "billing-peers:7101"}
+            - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
+            - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
+            - {name: RAFTLOCK_EPHEMERAL, value: "true"} # the emptyDir goes with its pod
+            - {name: API_ADDR, value: ":8080"}
+            - {name: ADMIN_ADDR, value: ":8081"}
+            - {name: GOMEMLIMIT, value: "320MiB"}
+            - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources below with it
+            # Keeps the voters on different nodes.
+            - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            # For commands that you run with kubectl exec.
+            - {name: RAFTLOCK_ENDPOINTS, value: "billing-peers:7101"}
+          ports:
+            - {name: locks, containerPort: 7101}
+            - {name: api, containerPort: 8080}
+            - {name: admin, containerPort: 8081}
+          readinessProbe:
+            httpGet: {path: /ready, port: admin}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # Only whether the process answers, so that it survives the wait for init.
+          startupProbe:
+            httpGet: {path: /livez, port: admin}
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /livez, port: admin}
+          resources:
+            requests: {cpu: 100m, memory: 320Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secret, mountPath: /secret, readOnly: true}
+      volumes:
+        - {name: data, emptyDir: {}}
+        - {name: secret, secret: {secretName: billing-secret}}

@@ -49,7 +49,8 @@ type Config struct {
 	// TickInterval is the unit of raft's time. Default 50 ms; 1 ms to 1 min.
 	// Shorter finds a dead leader sooner and costs more when idle. It may be shorter
 	// than the round trip between members. A longer one slows failover: keep TTLs at ten
-	// election time-outs or more. See docs/guides/regions.md.
+	// election time-outs or more. See
+	// https://github.com/raftlock/raftlock/blob/main/docs/guides/regions.md.
 	TickInterval time.Duration
 	// ElectionTicks is how many ticks without a leader's message make a member
 	// campaign: an election time-out is between one and two times this many.

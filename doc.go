@@ -1,22 +1,47 @@
-// Package raftlock gives a service its own distributed lock cluster, inside its
-// own process: a raft group that replicates a table of locks. On the member that
-// leads, taking a lock is a function call and one commit; on the others it is one
-// hop more. Package embed opens a member on a disk and a network in one call,
-// package testcluster a whole cluster in a unit test; this package is what both
-// are made of.
+// Package raftlock gives a Go service distributed locks and scheduled jobs, from a cluster that
+// runs inside the service itself. Most programs import these packages, and not this one:
 //
-// # Work under a lock
+//   - [github.com/raftlock/raftlock/embed] starts this instance's part of the cluster.
+//   - [github.com/raftlock/raftlock/client] takes locks.
+//   - [github.com/raftlock/raftlock/schedule] runs jobs.
+//   - [github.com/raftlock/raftlock/testcluster] runs a whole cluster in a unit test.
 //
-//	func bill(ctx context.Context, disk raftlock.Storage) error {
-//		node, err := raftlock.Open(raftlock.Config{Name: "n1", Storage: disk})
+// # Take a lock, and run a job
+//
+// Every instance runs this function, with a context that ends at SIGTERM:
+//
+//	func run(ctx context.Context) error {
+//		cfg, err := embed.ConfigFromEnv()
 //		if err != nil {
 //			return err
 //		}
-//		defer node.Close()
-//		return client.Do(ctx, node.Client(), "invoices", func(ctx context.Context, token int64) error {
-//			return writeInvoices(ctx, token) // for as long as ctx lasts; the token goes with every read and write
+//		cfg.Logger = slog.Default()
+//		member, err := embed.Start(ctx, cfg)
+//		if err != nil {
+//			return err
+//		}
+//		defer member.Close() // hands this instance's vote to another
+//
+//		// A plain lock: the instances take turns.
+//		err = client.Do(ctx, member.Client(), "migrations", func(ctx context.Context, token int64) error {
+//			fmt.Println(member.Name(), "migrates the database with token", token)
+//			return nil // stop early if ctx ends: the lock may be lost
 //		})
+//		if err != nil {
+//			return err
+//		}
+//
+//		// A job: one instance runs it at each due time, until ctx ends.
+//		when := cmp.Or(os.Getenv("SCHEDULE"), "0 2 * * *") // 2:00 UTC
+//		return schedule.Run(ctx, member.Client(), "report", when,
+//			func(ctx context.Context, due time.Time, token int64) error {
+//				fmt.Println(member.Name(), "writes the report for", due.Format(time.RFC3339))
+//				return nil
+//			}, schedule.WithDrain(time.Minute)) // at a shutdown, a run gets this long to finish
 //	}
+//
+// On a laptop, set RAFTLOCK_STANDALONE=true. In production, set RAFTLOCK_JOIN, RAFTLOCK_SECRET and
+// RAFTLOCK_DATA_DIR, and run "raftlock init" once. [First steps] takes a service all that way.
 //
 // # What it promises
 //
@@ -43,8 +68,8 @@
 // The process stays yours. A member never ends the process, panics across the border
 // of this package, catches signals, writes to a standard stream, or leaves a
 // goroutine behind; it keeps no global state, so that any number of members may
-// share a process. What ends a member shows in Node.Done and Node.Err.
-// docs/reference/linking.md lists the names that an import registers globally.
+// share a process. What ends a member shows in [Node.Done] and [Node.Err].
+// An import registers [some names] globally.
 //
 // # What it refuses
 //
@@ -66,10 +91,16 @@
 //
 // # Structure
 //
-// This package has the lock table, and Node, which connects it to raft, the disk and the
+// This package has the lock table, and [Node], which connects it to raft, the disk and the
 // network. The table (statemachine*.go and waitqueue.go) uses no clock, no I/O, no goroutine
 // and no configuration. So all members that apply the same log have the same table.
 //
-// docs/internals/locktable.md specifies the table. docs/design.md says how it all works.
-// docs/reference/guarantees.md names the tests of each promise.
+// Call [Open] yourself only to give a member your own [Storage] or [Transport].
+//
+// [Design] says how it all works. [Guarantees] names the tests of each promise.
+//
+// [First steps]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
+// [some names]: https://github.com/raftlock/raftlock/blob/main/docs/reference/linking.md
+// [Design]: https://github.com/raftlock/raftlock/blob/main/docs/design.md
+// [Guarantees]: https://github.com/raftlock/raftlock/blob/main/docs/reference/guarantees.md
 package raftlock

@@ -11,7 +11,7 @@ import (
 
 // A cluster of one on a disk in memory, which is all that an example needs; the
 // service would call embed.Start with a directory and two more members.
-func Example() {
+func ExampleOpen() {
 	err := bill(context.Background(), raftlock.NewMemoryStorage())
 	fmt.Println("error:", err)
 	// Output:
@@ -19,7 +19,6 @@ func Example() {
 	// error: <nil>
 }
 
-// bill stands in the package's documentation, word for word (TestDocExample).
 func bill(ctx context.Context, disk raftlock.Storage) error {
 	node, err := raftlock.Open(raftlock.Config{Name: "n1", Storage: disk})
 	if err != nil {

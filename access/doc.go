@@ -13,5 +13,7 @@
 //		return access.Rights{Identity: tenant, Lock: []string{tenant + "/*"}}, err
 //	}
 //
-// docs/guides/security.md explains the verbs, the limits and the policy file.
+// [docs/guides/security.md] explains the verbs, the limits and the policy file.
+//
+// [docs/guides/security.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/security.md
 package access

@@ -2,11 +2,14 @@
 //
 //   - [Do] runs a function while it holds a lock.
 //   - [Hold] takes a lock that you release in another place.
-//   - [Once] runs a scheduled job on one instance.
+//   - [Once] runs a function on one instance, and remembers its success.
 //   - [Lead] runs a function on one instance at a time, and again after it lost the lock.
 //   - [Dial] connects to a cluster. If your program embeds a member, use its Client instead.
 //
-// For example:
+// To run a job at set times, use [github.com/raftlock/raftlock/schedule.Run]. To run the
+// cluster inside your service, use [github.com/raftlock/raftlock/embed].
+//
+// This takes a lock:
 //
 //	err = client.Do(context.Background(), c, "invoices", func(_ context.Context, token int64) error {
 //		fmt.Println("held under a token:", token > 0)
@@ -16,7 +19,8 @@
 // Do waits for the lock, renews it, and releases it when the function returns. If the lock
 // is lost, Do cancels the function's context before another holder can get the lock. Real
 // work must stop then. That cannot stop a paused process, or a write that is already sent.
-// So send the token with every read and write, and check it there: see package fence.
+// So send the token with every read and write, and check it there: see
+// [github.com/raftlock/raftlock/fence].
 //
 // The options are [WithTTL], [WithWait], [NoWait], [WithPriority], [WithMetadata] and
 // [WithClientID]. [And] takes several locks. [Shared] and [Permits] allow several holders.

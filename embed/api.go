@@ -7,7 +7,7 @@ import (
 )
 
 // APIHandler serves locks over HTTP and JSON, for programs in other languages. Mount it at
-// /v1/, or elsewhere with http.StripPrefix. docs/guides/http.md describes the requests.
+// /v1/, or elsewhere with http.StripPrefix. [docs/guides/http.md] describes the requests.
 //
 // It has the rules of StatusHandler for TLS and for callers from other machines. Authorize,
 // Audit and the metrics see each request as the gRPC call of the same name. Interceptors in
@@ -18,6 +18,8 @@ import (
 // what both it and the instance may do. With Authorize and without a Secret, the members count
 // such grants as the instance's, and their leases work only at that instance.
 // With Join, an instance passes calls on in every role. Their leases work at every instance.
+//
+// [docs/guides/http.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/http.md
 func (m *Member) APIHandler() http.Handler {
 	return &httpapi.Handler{Service: m.api, Identify: m.identify, Instance: m.page.instance}
 }

@@ -24,50 +24,56 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// Config says who a member is and where it lives. DataDir is required. So is Join,
-// or else Name with InitialCluster or Standalone.
+// Config describes one instance. Most services set only DataDir, Join, Secret, Logger and perhaps
+// Ephemeral, and get most of those from [ConfigFromEnv]. [Settings] has each field's variable and flag.
+//
+// [Settings]: https://github.com/raftlock/raftlock/blob/main/docs/reference/settings.md
 type Config struct {
-	// Name is this member's name, unique in the cluster and the same at every
-	// start: 1 to 64 bytes of UTF-8 without control characters.
+	// --- Every instance ---
+	//
+	// DataDir is this instance's own directory, and is required. It is made if it is missing.
+	// With Join, it may go with its instance: see Ephemeral. In the other modes it must last:
+	// see raftlock.ErrDiskLost, and Readmit.
+	// A relative path counts from the working directory at the start.
+	DataDir string
+	// Name is unique in the cluster: 1 to 64 bytes of UTF-8 without control characters. With Join,
+	// the default is the host name and a random suffix. Otherwise it is required, and must not change.
 	Name string
 	// ClusterName keeps clusters apart that reach each other by mistake; all
 	// members give the same. Default "raftlock".
 	ClusterName string
-	// DataDir is where this member keeps its log, alone. It is made if it is
-	// missing. Losing it means losing the member: see raftlock.ErrDiskLost, and Readmit.
-	// A relative path counts from the working directory at the start.
-	DataDir string
+	// Logger gets what an operator wants to know. nil is silent.
+	Logger *slog.Logger
 
-	// InitialCluster names every member of the first start and the address
-	// where its peers reach it, host:port. At a restart the names must be the
-	// same, or those of the present members. The addresses may change.
+	// --- The mode: set one of these ---
 	//
-	// An instance whose Name is not among them runs as a client of the members.
-	// That needs ListenClient (or ClientListener, or AdvertiseClient) in the
-	// configuration of all instances. See Member.IsMember.
-	InitialCluster map[string]string
+	// Join lets the cluster choose its voters among any number of instances.
+	// It is a DNS name that lists all instances, or their addresses, each as host:port. An entry
+	// may be a list with commas. Off the loopback interface, it needs Secret or PeerTLS.
+	//
+	// At the first start, instances wait for `raftlock init`, unless AutoInit is set.
+	Join []string
 	// Standalone makes a cluster of one member. Without it, Open refuses an
 	// InitialCluster that names no other member: three instances started like that
 	// would be three clusters, and each would grant the same locks. Only the first
 	// start needs it. Remove it when the cluster gets a second member: on an empty
 	// DataDir it would make another cluster.
 	Standalone bool
-	// Readmit lets a member that has lost its disk come back by itself, under a new id, if a
-	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
-	// member's address can take its place.
-	Readmit bool
-
-	// Join lets the cluster choose its voters among any number of instances; see docs/guides/join.md.
-	// It is a DNS name that lists all instances, or their addresses, each as host:port. An entry
-	// may be a list with commas. Off the loopback interface, it needs Secret or PeerTLS.
+	// InitialCluster names every member of the first start and the address
+	// where its peers reach it, host:port. At a restart the names must be the
+	// same, or those of the present members. The addresses may change.
 	//
-	// Name and ListenPeer then have defaults, and DataDir may be lost with its instance. Without
-	// ListenClient, the peer port also serves clients. At the first start, instances wait for
-	// `raftlock init`, unless AutoInit is set.
-	Join []string
-	// AdvertisePeer is where other instances reach this one. Default: the address that it listens
-	// at, or its IP address on the route to the others. It needs Join, as the next six fields do.
-	AdvertisePeer string
+	// An instance whose Name is not among them is a non-member, and calls the members.
+	// That needs ListenClient (or ClientListener, or AdvertiseClient) in the
+	// configuration of all instances. See Member.IsMember.
+	InitialCluster map[string]string
+
+	// --- With Join ---
+	//
+	// Ephemeral says that DataDir goes with this instance, as a pod's emptyDir does.
+	// At Close, such a voter waits for a successor. After half of LeaveTimeout, it gives its seat up
+	// without one, down to one voter. Instances without Ephemeral are preferred as voters.
+	Ephemeral bool
 	// Zone names what can fail together with this instance. Voters are spread over zones.
 	Zone string
 	// Voters is 3 or 5. Default 3. The leader's value counts.
@@ -76,6 +82,9 @@ type Config struct {
 	VoterGrace time.Duration
 	// LeaveTimeout is how long Close waits for the successor of a voter. Default 20 s.
 	LeaveTimeout time.Duration
+	// AdvertisePeer is where other instances reach this one. Default: the address that it listens
+	// at, or its IP address on the route to the others.
+	AdvertisePeer string
 	// AutoInit founds a cluster when all addresses behind Join answer, they are at least three
 	// instances, and none has ever met a cluster. It is safe only if Join lists every instance that
 	// still runs. Otherwise a partition can make two clusters.
@@ -84,21 +93,27 @@ type Config struct {
 	// holders of a lost one may still work. Give the longest TTL that your programs use.
 	InitPause time.Duration
 
-	// Secret replaces all certificate files; see docs/guides/secret.md. Make it with `raftlock secret`.
+	// --- With InitialCluster ---
+	//
+	// Readmit lets a member that has lost its disk come back by itself, under a new id, if a
+	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
+	// member's address can take its place.
+	Readmit bool
+
+	// --- TLS from a secret ---
+	//
+	// Secret replaces all certificate files. Make it with `raftlock secret`.
 	// Both ports then require TLS 1.3 and a certificate. Authorize does not apply to callers
 	// that have the secret. To rotate it, give several, separated by commas: the first one
 	// signs, and all are trusted.
 	Secret string
+	// CertificateHosts adds host names or IP addresses to the certificate that Secret makes, such as
+	// that of a load balancer. HTTPS callers need them. An entry may be a list with commas, and a
+	// name may begin with "*.".
+	CertificateHosts []string
 
-	// ListenPeer is where this member listens for its peers, host:port; port 0
-	// picks one (see Member.PeerAddr). Default: this member's address in
-	// InitialCluster; in a cluster of one a port of the loopback interface.
-	ListenPeer string
-	// PeerListener is listened on instead of ListenPeer. The member owns it
-	// from the call on, whatever comes of it. If it fails for good, the member
-	// keeps its connections, and HealthHandler and the status page warn.
-	// After most system errors, the member only logs and keeps accepting.
-	PeerListener net.Listener
+	// --- TLS from your own certificates, or none ---
+	//
 	// PeerTLS encrypts what goes between members; it is used to listen and to
 	// dial. Set ClientAuth to RequireAndVerifyClientCert: whoever is accepted
 	// at this port can take any lock. Without TLS only addresses of
@@ -110,16 +125,6 @@ type Config struct {
 	PeerTLSFiles TLSFiles
 	// PeerCheck says what a peer's certificate must name. Default: PeerCheckHost.
 	PeerCheck PeerCheck
-	// Insecure allows peers and clients without TLS on any network.
-	Insecure bool
-
-	// ListenClient is where this member serves programs that do not embed,
-	// host:port, over gRPC; port 0 picks one (see Member.ClientAddr). Empty, it
-	// serves nobody outside of its process.
-	ListenClient string
-	// ClientListener is listened on instead of ListenClient. The member owns it
-	// from the call on, whatever comes of it.
-	ClientListener net.Listener
 	// ClientTLS encrypts what goes between this member and its clients. Set
 	// ClientAuth to require certificates of them: without Authorize, whoever is
 	// accepted can take any lock. Without TLS only addresses of the loopback interface are
@@ -129,10 +134,37 @@ type Config struct {
 	// ClientTLSFiles does the same with files, which are read again when they change.
 	// They replace the certificates and CAs of ClientTLS, which may be nil.
 	ClientTLSFiles TLSFiles
-	// ServeMembers lets clients see and change who belongs to the cluster (the
-	// gRPC service raftlock.Members), beside taking locks. Off by default: whoever
-	// is accepted could then take the cluster apart.
-	ServeMembers bool
+	// Insecure allows peers and clients without TLS on any network.
+	Insecure bool
+
+	// --- Addresses ---
+	//
+	// ListenPeer is where this member listens for its peers, host:port; port 0
+	// picks one (see Member.PeerAddr). Default: the port of Join, or this member's address in
+	// InitialCluster; in a cluster of one a port of the loopback interface.
+	ListenPeer string
+	// PeerListener is listened on instead of ListenPeer. The member owns it
+	// from the call on, whatever comes of it. If it fails for good, the member
+	// keeps its connections, and HealthHandler and the status page warn.
+	// After most system errors, the member only logs and keeps accepting.
+	PeerListener net.Listener
+	// ListenClient is where this member serves programs that do not embed,
+	// host:port, over gRPC; port 0 picks one (see Member.ClientAddr). If it is empty,
+	// the peer port serves them with Join. In the other modes, no port does.
+	ListenClient string
+	// ClientListener is listened on instead of ListenClient. The member owns it
+	// from the call on, whatever comes of it.
+	ClientListener net.Listener
+	// AdvertiseClient is the address, host:port, at which this member serves
+	// programs that do not embed, as it is told to the other members and, while
+	// it leads, to clients. Default: the address that is listened on; when that
+	// is of all interfaces, with the host that InitialCluster has for this
+	// member. Set it where clients reach the member by another name or port,
+	// and with Member.RegisterService.
+	AdvertiseClient string
+
+	// --- Permissions ---
+	//
 	// Authorize says who makes a call over the network, and what this caller may do:
 	// see package access. It also guards Member.RegisterService. If it is nil, whoever
 	// can connect may do everything. Give all members the same. Calls in this process
@@ -143,9 +175,41 @@ type Config struct {
 	// these calls wait for their lines. No forced release is left out. So without Authorize,
 	// whoever can connect can make the log grow fast.
 	Audit *slog.Logger
+	// ServeMembers lets clients see and change who belongs to the cluster (the
+	// gRPC service raftlock.Members), beside taking locks. Off by default: whoever
+	// is accepted could then take the cluster apart.
+	ServeMembers bool
 	// PageRelease lets the page of Member.StatusHandler release locks by force. With
 	// Authorize, the caller also needs the permission for that.
 	PageRelease bool
+
+	// --- Memory and limits ---
+	//
+	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
+	// of Limits and Snapshots, and the room for clients.
+	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
+	// double the figure. Zero keeps the defaults, which need several GiB.
+	Memory int64
+	// Limits bound what callers may ask; those of the leader count.
+	Limits raftlock.Limits
+	// Snapshots bound the log, on disk and in memory. The zero value is right but
+	// for tests.
+	Snapshots raftlock.Snapshots
+
+	// --- Timing ---
+	//
+	// TickInterval is the unit of raft's time. Default 50 ms; 1 ms to 1 min.
+	TickInterval time.Duration
+	// ElectionTicks is how many ticks without a leader make a member campaign.
+	// A leader is heard five times in it, or at every tick if it has fewer
+	// than ten. Default 10; 3 to 1000.
+	ElectionTicks int
+	// RequestTimeout bounds a call that waits for its commit, not counting the
+	// time in a lock's queue. Default 30 s, at least 10 ms.
+	RequestTimeout time.Duration
+
+	// --- gRPC ---
+	//
 	// ServerOptions are passed to the gRPC server of clients, after the member's
 	// own ones, which they can override: interceptors that check a caller's
 	// credentials, limits, statistics. Some choices weaken the bound on the memory that
@@ -163,59 +227,18 @@ type Config struct {
 	//
 	// grpc.WriteBufferSize, grpc.RPCCompressor, a stream's window and a forced codec have no effect.
 	ServerOptions []grpc.ServerOption
-	// DialOptions are for an instance that runs as a client: credentials for
-	// Authorize, for example. They must not replace the dialer. With Join, they apply in every
-	// role, except for a dialer and transport credentials. Each call is then a unary gRPC call,
-	// also on the leader, unless Stream is client.StreamOn.
+	// DialOptions apply to the calls of Member.Client: with Join in every role, and otherwise only
+	// on a non-member. They must not replace the dialer, and Join ignores transport credentials.
+	// Each call is then a unary gRPC call, also on the leader, unless Stream is client.StreamOn.
 	DialOptions []grpc.DialOption
 	// Stream says whether clients may send Acquire, Release and Renew on one stream,
 	// which is much faster. By default they may, unless ServerOptions has other options than
 	// that of oteltrace: unary interceptors do not see calls on a stream.
 	// Set client.StreamOn only if none of your options has to check each call.
 	// Authorize always checks each call.
-	// Member.RegisterService never serves the stream. An instance that runs as a
-	// client uses Stream with DialOptions, as client.Config does.
+	// Member.RegisterService never serves the stream. Where DialOptions apply,
+	// Member.Client uses Stream as client.Config does.
 	Stream client.StreamMode
-	// AdvertiseClient is the address, host:port, at which this member serves
-	// programs that do not embed, as it is told to the other members and, while
-	// it leads, to clients. Default: the address that is listened on; when that
-	// is of all interfaces, with the host that InitialCluster has for this
-	// member. Set it where clients reach the member by another name or port,
-	// and with Member.RegisterService.
-	AdvertiseClient string
-
-	// TickInterval is the unit of raft's time. Default 50 ms; 1 ms to 1 min.
-	TickInterval time.Duration
-	// ElectionTicks is how many ticks without a leader make a member campaign.
-	// A leader is heard five times in it, or at every tick if it has fewer
-	// than ten. Default 10; 3 to 1000.
-	ElectionTicks int
-	// RequestTimeout bounds a call that waits for its commit, not counting the
-	// time in a lock's queue. Default 30 s, at least 10 ms.
-	RequestTimeout time.Duration
-	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
-	// of Limits and Snapshots, and the room for clients: see docs/guides/sizing.md.
-	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
-	// double the figure. Zero keeps the defaults, which need several GiB.
-	Memory int64
-	// Limits bound what callers may ask; those of the leader count.
-	Limits raftlock.Limits
-	// Snapshots bound the log, on disk and in memory. The zero value is right but
-	// for tests.
-	Snapshots raftlock.Snapshots
-
-	// Logger gets what an operator wants to know. nil is silent.
-	Logger *slog.Logger
-
-	// Ephemeral says that DataDir goes with this instance, as a pod's emptyDir does. It needs Join.
-	// At Close, such a voter waits for a successor. After half of LeaveTimeout, it gives its seat up
-	// without one, down to one voter. Instances without Ephemeral are preferred as voters.
-	Ephemeral bool
-
-	// CertificateHosts adds host names or IP addresses to the certificate that Secret makes, such as
-	// that of a load balancer. HTTPS callers need them. An entry may be a list with commas, and a
-	// name may begin with "*.".
-	CertificateHosts []string
 
 	keys *secret.Keyring // of Secret; nil without one
 	late *lateHost       // nil if AdvertisePeer is sure

@@ -1,31 +1,68 @@
-// Package embed opens a member of a lock cluster with everything it needs: a
-// data directory with a write-ahead log, a listener for its peers, TLS. One
-// call, the same for the first start and for every restart:
+// Package embed runs one instance of a lock cluster in your process, with its disk, network and TLS.
+// Every instance runs the same code, with a context that ends at SIGTERM:
 //
-//	member, err := embed.Start(ctx, embed.Config{
-//		Name:           "n1",
-//		DataDir:        "/var/lib/myservice/locks",
-//		InitialCluster: map[string]string{"n1": "10.0.0.1:7101", "n2": "10.0.0.2:7101", "n3": "10.0.0.3:7101"},
-//		PeerTLSFiles:   embed.TLSFiles{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"},
-//	})
-//	if err != nil { … }
-//	defer member.Close()
-//	locks := member.Client()
+//	func run(ctx context.Context) error {
+//		cfg, err := embed.ConfigFromEnv()
+//		if err != nil {
+//			return err
+//		}
+//		cfg.Logger = slog.Default()
+//		member, err := embed.Start(ctx, cfg)
+//		if err != nil {
+//			return err
+//		}
+//		defer member.Close() // hands this instance's vote to another
 //
-// Any number of instances can have this configuration, each with its own Name, if it also
-// sets ListenClient. Those that InitialCluster does not name run as clients of the members.
+//		// A plain lock: the instances take turns.
+//		err = client.Do(ctx, member.Client(), "migrations", func(ctx context.Context, token int64) error {
+//			fmt.Println(member.Name(), "migrates the database with token", token)
+//			return nil // stop early if ctx ends: the lock may be lost
+//		})
+//		if err != nil {
+//			return err
+//		}
 //
-// If instances have no fixed names or lasting disks, set Join and Secret instead: see docs/guides/join.md.
+//		// A job: one instance runs it at each due time, until ctx ends.
+//		when := cmp.Or(os.Getenv("SCHEDULE"), "0 2 * * *") // 2:00 UTC
+//		return schedule.Run(ctx, member.Client(), "report", when,
+//			func(ctx context.Context, due time.Time, token int64) error {
+//				fmt.Println(member.Name(), "writes the report for", due.Format(time.RFC3339))
+//				return nil
+//			}, schedule.WithDrain(time.Minute)) // at a shutdown, a run gets this long to finish
+//	}
 //
-// For a cluster of one member, set Standalone instead of InitialCluster.
+// [client.Do] takes locks, and [github.com/raftlock/raftlock/schedule.Run] runs jobs.
+// [First steps] takes such a service from a laptop to Kubernetes.
 //
-// With ListenClient (and ClientTLS) the member serves programs that do not embed, over
-// gRPC: the service of package pb, gRPC's health service and reflection. Any member
-// takes any call. A host that has a gRPC server already registers the service there
-// instead (Member.RegisterService); Member.HealthHandler is for its HTTP server.
+// # Modes
+//
+// A [Config] has one of three modes. [ConfigFromEnv] reads it from the environment.
+//
+//   - Join (RAFTLOCK_JOIN) is for production. Give all instances one DNS name that lists them, a
+//     Secret and a DataDir, and run "raftlock init" once. The cluster then [chooses its voters].
+//     Set Ephemeral if the directory goes with its instance.
+//   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance, for a laptop.
+//   - InitialCluster (RAFTLOCK_INITIAL_CLUSTER) lists [fixed members], which keep their names and disks.
+//
+// [Start] waits until the cluster serves, and [Open] does not. Call [Member.Close] at each
+// shutdown, after your requests and jobs have ended.
+//
+// # Serving others
+//
+// Remote programs connect with [client.Dial]: to the name in Join, or to ListenClient.
+// [Member.RegisterService] serves them on your own gRPC server instead. For your HTTP server, there
+// are [Member.HealthHandler], [Member.StatusHandler] and [Member.APIHandler]. With a Secret, the last
+// two need [BehindLogin] or [Member.StatusTLS].
+//
+// # In your process
 //
 // A process may run any number of members. The package sets no signal handler,
 // and writes to no standard stream. But it links etcd's write-ahead log, which registers
-// Prometheus collectors and protobuf files globally. docs/reference/linking.md lists them, and has the
+// Prometheus collectors and protobuf files globally. [Linking] lists them, and has the
 // remedy for the panic `proto: file "auth.proto" is already registered`.
+//
+// [First steps]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
+// [chooses its voters]: https://github.com/raftlock/raftlock/blob/main/docs/guides/join.md
+// [fixed members]: https://github.com/raftlock/raftlock/blob/main/docs/guides/fixed-members.md
+// [Linking]: https://github.com/raftlock/raftlock/blob/main/docs/reference/linking.md
 package embed

@@ -2,17 +2,74 @@ package embed_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
+	"net"
 	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 )
 
-// A cluster of one member. For several instances, set InitialCluster instead of Standalone:
-// examples/service in the repository does that.
-func ExampleStart() {
+// Three instances with Join find each other, and share their locks. Here they run in one process.
+// In production, each has its own process, and Join is one DNS name.
+func ExampleStart_join() {
+	dir, err := os.MkdirTemp("", "locks")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	var listeners []net.Listener
+	var addresses []string
+	for range 3 {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			log.Fatal(err)
+		}
+		listeners, addresses = append(listeners, listener), append(addresses, listener.Addr().String())
+	}
+
+	ctx, members := context.Background(), make([]*embed.Member, 3)
+	var starts sync.WaitGroup
+	for i, listener := range listeners {
+		starts.Go(func() {
+			member, err := embed.Start(ctx, embed.Config{
+				Join:         addresses,
+				Secret:       os.Getenv("RAFTLOCK_SECRET"), // from "raftlock secret"; optional on loopback
+				DataDir:      filepath.Join(dir, strconv.Itoa(i)),
+				PeerListener: listener,
+				// In production, leave these two out, and run "raftlock init" once.
+				AutoInit: true, InitPause: time.Millisecond,
+			})
+			if err != nil {
+				log.Fatal(err)
+			}
+			members[i] = member
+		})
+	}
+	starts.Wait()
+	for _, member := range members {
+		defer member.Close()
+	}
+
+	err = client.Do(ctx, members[0].Client(), "invoices", func(ctx context.Context, token int64) error {
+		_, err := client.Hold(ctx, members[1].Client(), "invoices", client.NoWait())
+		fmt.Println("another instance is refused:", errors.Is(err, client.ErrLockHeld))
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: another instance is refused: true
+}
+
+// Standalone makes a cluster of one instance, for a laptop.
+func ExampleStart_standalone() {
 	dir, err := os.MkdirTemp("", "locks") // a real service keeps its directory
 	if err != nil {
 		log.Fatal(err)

@@ -30,8 +30,8 @@ const (
 	drainLimit = time.Second
 )
 
-// Member is this process's part in a cluster: a member, or a client of the members (see
-// IsMember). All methods may be called concurrently.
+// Member is this instance's part in a cluster, whether or not it stores the locks: see
+// [Member.IsMember]. All methods may be called concurrently.
 type Member struct {
 	core     core
 	peerAddr string
@@ -63,8 +63,8 @@ func Open(cfg Config) (*Member, error) {
 }
 
 // Start is Open, and waits until the member can serve. ctx bounds that wait
-// only: give it a deadline, since the first start waits until all members are up. The
-// error then names those that are missing, with address and reason. Beyond Open's errors
+// only: give it a deadline, since the first start waits for "raftlock init", or for all
+// fixed members. The error then says what is missing. Beyond Open's errors
 // Start returns what ended the member, such as raftlock.ErrDiskLost. On an error nothing
 // stays open.
 //
@@ -86,25 +86,25 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	return nil, errors.Join(err, m.Close())
 }
 
-// IsMember reports whether InitialCluster names this instance. If it does not, the instance
-// is a client of the members: it listens nowhere, and writes nothing to DataDir. Its calls
-// go over the network with the certificate of ClientTLS, and Authorize applies to them.
+// IsMember reports whether this instance stores the locks. With Join, that changes: it does so while
+// it is a voter or a learner.
 //
-// With Join, it reports whether this instance is a voter or a learner at this moment.
+// With InitialCluster, it does so if that list names it. A non-member then listens nowhere, and
+// writes nothing to DataDir. Its calls use the certificate of ClientTLS, and Authorize applies to them.
 func (m *Member) IsMember() bool { return m.Node() != nil }
 
 // Name is Config.Name, or the name that an instance with Join has chosen.
 func (m *Member) Name() string { return m.core.Name() }
 
-// Client returns a client of this member, in process; see raftlock.Node.Client. In an
-// instance that is no member, all callers share one client, and its Close does nothing.
+// Client returns the client for [client.Do] and all other lock calls.
 //
-// With Join, it is such a shared client in every role. Its holds and waits outlast a change of
-// the role, and Authorize does not apply to it.
+// With Join, all callers share one client, and its Close does nothing. Its holds and waits outlast
+// a change of the role, and Authorize does not apply to it. In the other modes, a member returns
+// [raftlock.Node.Client], and a non-member a shared client.
 func (m *Member) Client() client.Client { return m.core.Client() }
 
 // Node returns the node beneath. It is nil unless IsMember.
-// With Join, do not keep or close it: it ends when this instance becomes a client.
+// With Join, do not keep or close it: it ends when this instance stops being a member.
 func (m *Member) Node() *raftlock.Node { return m.core.Node() }
 
 // Ready is closed when the member can serve.
@@ -139,8 +139,10 @@ func (m *Member) ClientAddr() string {
 // afterwards. Before Close, GracefulStop would hang for as long as a caller waits for a lock.
 // What the host should set on it, so that clients that ping every
 // 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
-// PermitWithoutStream: true}. An instance that is no member registers nothing.
-// With Join, every instance registers it, and raftlock.Discovery. Without a vote, it forwards lock calls to the leader.
+// PermitWithoutStream: true}.
+//
+// With Join, every instance registers it, and raftlock.Discovery. A non-member forwards lock calls
+// to the leader. With InitialCluster, a non-member registers nothing.
 //
 // The member cannot limit the connections, open calls or unread answers of that server.
 // A hostile client can fill its memory, so let only your programs connect.
@@ -155,14 +157,15 @@ func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
 // asks a member at most every 200 ms, and repeats that answer meanwhile.
 func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler() }
 
-// Close ends the member gracefully: it no longer counts as healthy, takes no new
+// Close ends this instance's part gracefully. With Join, a voter first waits up to LeaveTimeout for
+// a successor, and serves meanwhile.
+//
+// The member then no longer counts as healthy, takes no new
 // calls from other programs, sends those that wait in a queue to another member,
 // where they keep their place, and lets the others be answered. Then it hands the
 // leadership to another member, fails what is pending, and lets go of the
-// listeners and the data directory. It takes at most 5 s, may be called again,
+// listeners and the data directory. That takes at most 5 s. Close may be called again,
 // and releases no lock: release first what you hold.
-//
-// With Join, a voter first waits up to LeaveTimeout for a successor, and serves meanwhile.
 func (m *Member) Close() error {
 	m.closing.Do(func() {
 		m.core.Leave()

@@ -60,7 +60,7 @@
 // Each of them is run by the tests; take what you need.
 //
 //   - An HTTP service: [Guard.Handler], and the example with it.
-//   - PostgreSQL, MySQL, MariaDB, SQLite and Redis: docs/guides/stores.md. Tokens have 16
+//   - PostgreSQL, MySQL, MariaDB, SQLite and Redis: [docs/guides/stores.md]. Tokens have 16
 //     digits. They fit neither a 32-bit column nor a number that Lua prints.
 //   - A file: the example named file. The token stands in the file, which is
 //     replaced as a whole under a file lock.
@@ -68,5 +68,8 @@
 //     objectStore. The SDK must not repeat such a put by itself, or the change must
 //     be idempotent.
 //
-// docs/guides/tokens.md tells what tokens can do and what they cannot.
+// [docs/guides/tokens.md] tells what tokens can do and what they cannot.
+//
+// [docs/guides/stores.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/stores.md
+// [docs/guides/tokens.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/tokens.md
 package fence

@@ -9,5 +9,7 @@
 //	gauge.Set(m.Locks.Held)
 //
 // Each value is a copy, and belongs to the caller. Counts start at zero when the
-// member starts. docs/reference/metrics.md lists every metric.
+// member starts. [docs/reference/metrics.md] lists every metric.
+//
+// [docs/reference/metrics.md]: https://github.com/raftlock/raftlock/blob/main/docs/reference/metrics.md
 package metrics

@@ -1,7 +1,7 @@
 // Package prommetrics exports the metrics of members and clients to Prometheus.
 // It stands apart so that programs which do not use Prometheus do not link it.
 //
-// For a member (docs/reference/metrics.md lists its metrics):
+// For a member ([docs/reference/metrics.md] lists its metrics):
 //
 //	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member))
 //
@@ -36,4 +36,6 @@
 //
 // An operation is a method of the client, such as Acquire; one that was never
 // called has no series. The time of an Acquire includes its wait in the queue.
+//
+// [docs/reference/metrics.md]: https://github.com/raftlock/raftlock/blob/main/docs/reference/metrics.md
 package prommetrics

@@ -4,17 +4,20 @@
 //	err := schedule.Run(ctx, locks, "report", "0 2 * * *",
 //		func(ctx context.Context, due time.Time, token int64) error { … })
 //
-// It works with any client: an embedded member's, a remote one, or one of package testcluster.
+// It works with any client: [github.com/raftlock/raftlock/embed.Member.Client], one from
+// [client.Dial], or one of [github.com/raftlock/raftlock/testcluster].
 //
 // A job runs at least once, not exactly once. If its instance dies before the success is
 // recorded, another one repeats the run with the same due time. To prevent duplicates, store
 // that time in the same transaction as the result, and look there first.
 //
 // Runs hold a lock, so they do not overlap. But a lock cannot stop a paused process. So send
-// the token with every read and write: see package fence.
+// the token with every read and write: see [github.com/raftlock/raftlock/fence].
 //
-// In production, give Run WithDrain, so that a deployment lets a run finish. Trigger, Pause,
-// Resume, Delete and History steer a job from any process. Next shows what an expression means.
+// In production, pass [WithDrain] to [Run], so that a deployment lets a run finish. [Trigger], [Pause],
+// [Resume], [Delete] and [History] steer a job from any process. [Next] shows what an expression means.
 //
-// docs/guides/jobs.md has all rules.
+// [docs/guides/jobs.md] has all rules.
+//
+// [docs/guides/jobs.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/jobs.md
 package schedule

@@ -18,10 +18,12 @@
 //	raftlock version                 the version of this build
 //	raftlock help                    all of it
 //
-// --help describes every command. docs/reference/command.md has the exit codes, and
+// --help describes every command. [docs/reference/command.md] has the exit codes, and
 // what the watchdog of lock promises. Exit code 0 means that what was asked for
 // is done, 64 that the command line makes no sense, 69 that no cluster can be
 // reached, 130 an interrupt; otherwise it is 1, but for lock, which exits as its
 // command does and has codes of its own, and check, which has 2 and 3 as well. Every failure says why in a line on
 // standard error.
+//
+// [docs/reference/command.md]: https://github.com/raftlock/raftlock/blob/main/docs/reference/command.md
 package main

@@ -1,5 +1,7 @@
-// Package recipes has the programs of docs/guides/recipes.md. Its tests run each of them on
+// Package recipes has the programs of [docs/guides/recipes.md]. Its tests run each of them on
 // several instances.
+//
+// [docs/guides/recipes.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/recipes.md
 package recipes
 
 import (

@@ -21,17 +21,16 @@ func readText(t *testing.T, name string) string {
 	return string(b)
 }
 
-// TestDocExample holds that the example in doc.go is the one that is run.
+// TestDocExample checks that the package pages show the program of README.md.
 func TestDocExample(t *testing.T) {
-	_, code, ok := strings.Cut(readText(t, "example_test.go"), "\nfunc bill(")
+	_, code, ok := strings.Cut(readText(t, "examples/nightly/main.go"), "\nfunc run(")
 	if !ok {
-		t.Fatal("example_test.go has no bill")
+		t.Fatal("examples/nightly/main.go has no run")
 	}
-	code, _, _ = strings.Cut("func bill("+code, "\n}\n")
-	code += "\n}"
-	want := "//\t" + strings.ReplaceAll(code, "\n", "\n//\t") + "\n"
-	if !strings.Contains(readText(t, "doc.go"), want) {
-		t.Errorf("doc.go does not have the example as it is run:\n%s", want)
+	for _, name := range []string{"doc.go", "embed/doc.go"} {
+		if !strings.Contains(strings.NewReplacer("\n//\t", "\n", "\n//", "\n").Replace(readText(t, name)), code) {
+			t.Errorf("%s does not have the function run of examples/nightly", name)
+		}
 	}
 }
 
@@ -119,6 +118,24 @@ func TestLinks(t *testing.T) {
 				t.Errorf("%s points to %s, which is not there", name, link[1])
 			} else if anchor != "" && !slices.Contains(anchors(t, target), anchor) {
 				t.Errorf("%s points to #%s, but %s has no such heading", name, anchor, target)
+			}
+		}
+	}
+}
+
+// TestPagesThatCodeNamesExist covers the links of the package pages, and the hints in errors and help texts.
+func TestPagesThatCodeNamesExist(t *testing.T) {
+	pages, pattern := documents(t), regexp.MustCompile(`docs/[\w/-]+\.md`)
+	for _, dir := range goDirs(t) {
+		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			for _, page := range pattern.FindAllString(readText(t, name), -1) {
+				if !slices.Contains(pages, page) {
+					t.Errorf("%s names %s, which is not there", name, page)
+				}
 			}
 		}
 	}

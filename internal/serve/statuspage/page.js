@@ -149,7 +149,7 @@ function show(view) {
   for (const key of ["held", "waiters", "grants_per_second", "expired_last_minute"]) {
     put($("#" + key), view.counts_hidden ? "–" : number(view[key]));
   }
-  put($("#members-title"), view.members_hidden ? "This member" : "Members");
+  put($("#members-title"), view.members_hidden ? "This member" : view.members?.some((member) => member.role === "Client") ? "Instances" : "Members");
   list($("#members"), "#member", view.members, (member) => member.name, fillMember);
   const jobs = view.jobs ?? [];
   $("#scheduled").hidden = jobs.length === 0;

@@ -41,7 +41,7 @@ func TestLiveRecoveryKeepsLocksAndOldVotersBecomeClients(t *testing.T) {
 		}
 		check(t, errors.Join(held.Err(), held.Release(t.Context()), next.Release(t.Context())))
 
-		// The old majority elects a leader. Its roster names no instance that still runs.
+		// The old majority returns. Its roster names no instance that still runs.
 		d.Settle()
 		d.Stop(voters[2])
 		back := []*testcluster.Instance{d.Restart(voters[0]), d.Restart(voters[1])}

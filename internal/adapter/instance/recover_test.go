@@ -142,3 +142,30 @@ func TestRestartedVoterKeepsTheRecoveredLog(t *testing.T) {
 		}
 	})
 }
+
+// The old roster names no instance of the recovered cluster, so only the addresses behind Join connect them.
+func TestOldMajorityFindsTheRecoveredCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWreck(t)
+		w.check(w.recover())
+		w.wantLock()
+		w.start("f")
+		time.Sleep(2 * time.Second)
+		w.left[0].Leave()
+		w.check(w.left[0].Close())
+		var old []*Instance
+		w.network.Partition([]string{"b:1", "c:1"}, []string{"d:1", "e:1", "f:1"})
+		w.list("b", "c")
+		for _, in := range w.lost {
+			old = append(old, w.restart(in))
+		}
+		if time.Sleep(10 * time.Second); !old[0].Node().IsLeader() && !old[1].Node().IsLeader() {
+			t.Fatal("the old majority has no leader")
+		}
+		w.network.Heal()
+		w.list("b", "c", "d", "e", "f")
+		if time.Sleep(10 * time.Second); old[0].Node() != nil || old[1].Node() != nil {
+			t.Error("an old voter still has its seat")
+		}
+	})
+}

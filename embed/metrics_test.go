@@ -159,9 +159,23 @@ func (s *scrapes) playJoin(t *testing.T) {
 	appears("raftlock_instance_role")
 	wantError(t, "close", members["n1"].Close(), nil)
 	appears("raftlock_voter_change_waiting")
+	eventually(t, "the missing voter", func() bool { return members["n2"].Metrics(t.Context()).Instance.FailureTolerance == 0 })
+	s.scrape(t, "n2", prommetrics.NewMember(members["n2"]))
 	site.move("n4")
 	site.start("n4")
 	appears("raftlock_voter_changes_total")
+
+	// A cluster of one takes the address of n1.
+	other := embed.Config{Name: "other", Standalone: true, DataDir: t.TempDir()}
+	alone := openMember(t, other)
+	awaitReady(t, other.Name, alone)
+	wantError(t, "close", alone.Close(), nil)
+	other.Standalone, other.Join, other.ListenPeer = false, []string{site.addrs["n1"]}, site.addrs["n1"]
+	openMember(t, other)
+	eventually(t, "the second cluster", func() bool {
+		s.scrape(t, "n2", prommetrics.NewMember(members["n2"]))
+		return s.moved["raftlock_two_clusters"] && s.moved["raftlock_failure_tolerance"]
+	})
 }
 
 // playFaults moves what needs faults, or time.

@@ -45,7 +45,7 @@ func TestJobsAreDueTogetherOverSlowLinks(t *testing.T) {
 	dueTogether(t, testsize.Pick(300, 1000), 30*time.Millisecond, 3*time.Second)
 }
 
-func TestLongTenThousandJobsAreDueTogether(t *testing.T) {
-	testsize.LongOnly(t)
+func TestTenThousandJobsAreDueTogether(t *testing.T) {
+	testsize.MeasureOnly(t)
 	dueTogether(t, 10_000, time.Millisecond, 5*time.Second)
 }

@@ -127,8 +127,8 @@ const (
 )
 
 // Three processes run the jobs. This one is a fourth instance, and holds a lock meanwhile.
-func TestLongHolderKeepsItsLockBesideTenThousandJobs(t *testing.T) {
-	testsize.LongOnly(t)
+func TestHolderKeepsItsLockBesideTenThousandJobs(t *testing.T) {
+	testsize.MeasureOnly(t)
 	if args := strings.Split(os.Getenv("JOBS_INSTANCE"), "\n"); len(args) == 5 {
 		runInstance(t, joinAt(args[0], args[1], args[2], args[3], processMemory), args[4])
 	}

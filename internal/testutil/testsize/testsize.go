@@ -29,6 +29,15 @@ func LongOnly(tb testing.TB) {
 	}
 }
 
+// MeasureOnly skips a measurement, which takes minutes of an idle machine, unless it is asked for.
+// It is for those that cannot be benchmarks, because they need virtual time or a test's child processes.
+func MeasureOnly(tb testing.TB) {
+	tb.Helper()
+	if os.Getenv("RAFTLOCK_MEASURE") != "1" {
+		tb.Skip("runs with RAFTLOCK_MEASURE=1: make many-jobs")
+	}
+}
+
 // Pick returns long in a long run, and usual otherwise. Under the race detector it
 // always returns usual: a round costs ten times as much there, and a data race shows
 // in the first rounds.

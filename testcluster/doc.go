@@ -84,6 +84,7 @@
 //
 // Call t.Run and t.Parallel outside the bubble. A test that hangs there usually waits for
 // a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints.
+//
 // [docs/guides/first-steps.md] has a first test.
 //
 // [docs/guides/first-steps.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md

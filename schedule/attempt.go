@@ -137,19 +137,28 @@ func (j *job) takeOver(held context.Context) (instance string, _ error) {
 	if err != nil {
 		return "", err
 	}
-	var lock *client.LockInfo
-	err = j.group.runs.do(held, func() (err error) {
-		lock, err = j.client.GetLockInfo(held, &client.GetLockInfoRequest{LockID: j.name})
-		return err
-	})
+	lock := j.lockInfo(held)
 	// An old grant is only a hint of a wrong clock: the hold may have waited for other locks since.
-	if err == nil && (j.skew.lag > 0 || j.clock.Date().Sub(lock.AcquiredAt) > jobrecord.ClockTolerance) {
+	if j.skew.lag > 0 || j.clock.Date().Sub(lock.AcquiredAt) > jobrecord.ClockTolerance {
 		err = j.rewrite(held, j.group.runs, r)
 	}
 	if err != nil {
 		return "", err
 	}
 	return lock.OwnerID, j.recordInterruptions(held, r)
+}
+
+// lockInfo describes the job's lock. A run can do without that, so it is zero if the client does not tell.
+func (j *job) lockInfo(held context.Context) client.LockInfo {
+	var lock *client.LockInfo
+	err := j.group.runs.do(held, func() (err error) {
+		lock, err = j.client.GetLockInfo(held, &client.GetLockInfoRequest{LockID: j.name})
+		return err
+	})
+	if err != nil || lock == nil {
+		return client.LockInfo{}
+	}
+	return *lock
 }
 
 // recordInterruptions ends the attempts that earlier holders of the lock have left running.

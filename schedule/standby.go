@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -56,10 +57,10 @@ func (j *job) awaitRunner(ctx context.Context) error {
 		res, err = j.client.GetLocks(ctx, &req)
 		return err
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, client.ErrPermissionDenied) { // the queue needs no right to look
 		return fmt.Errorf("read the job's lock: %w", err)
 	}
-	if len(res.Locks) == 0 || res.Locks[0].OwnerID == "" || res.Locks[0].Metadata[input.LeadKey] == "" {
+	if res == nil || len(res.Locks) == 0 || res.Locks[0].OwnerID == "" || res.Locks[0].Metadata[input.LeadKey] == "" {
 		return j.queue(ctx)
 	}
 	select {

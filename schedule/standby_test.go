@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -55,4 +56,34 @@ func TestDeadInstanceDelaysAStartBySeconds(t *testing.T) {
 		f.wantRuns(time.Hour+time.Second, "")
 		f.wantRuns(time.Hour+3*time.Second, "01:00")
 	})
+}
+
+// recordsOnly tells nothing about the job's own lock, like a narrow policy or a simple fake.
+type recordsOnly struct {
+	*testcluster.Client
+	err error
+}
+
+func (c recordsOnly) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	if req.Filter.LockIDPattern == "report" {
+		return nil, c.err
+	}
+	return c.Client.GetLocks(ctx, req)
+}
+
+func (c recordsOnly) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return nil, c.err
+}
+
+func TestJobNeedsNoLookAtItsOwnLock(t *testing.T) {
+	for _, err := range []error{client.ErrPermissionDenied, nil} {
+		inCluster(t, func(f *fixture) {
+			stop := f.start(f.Client(), "@hourly", lasting(time.Minute))
+			sleepTo(time.Hour + time.Second)
+			f.start(recordsOnly{f.Client(), err}, "@hourly", nil)
+			f.wantRuns(time.Hour+5*time.Second, "01:00")
+			stop()
+			f.wantRuns(2*time.Hour+time.Second, "01:00 01:00 02:00")
+		})
+	}
 }

@@ -152,7 +152,8 @@ type GetLocksRequest struct {
 	After int64
 
 	// Wait says how long to wait for a change if there is none yet, at most an hour.
-	// Members of an older build refuse more than a minute.
+	// Members of an older build refuse more than a minute. On a gRPC server of the
+	// member's host, a wait of more than a minute ends after 3 s.
 	// Zero does not wait. It means nothing without After.
 	Wait time.Duration
 

@@ -10,12 +10,8 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-const (
-	// votersWait is how long WatchVoters waits for a change. Proxies end calls that are silent for longer.
-	votersWait = 20 * time.Second
-	// hostVotersWait replaces it on a server of the host, whose GracefulStop waits for each open call.
-	hostVotersWait = 3 * time.Second
-)
+// votersWait is how long WatchVoters waits for a change. Proxies end calls that are silent for longer.
+const votersWait = 20 * time.Second
 
 // discovery serves pb.Discovery. Its call is unary, because a stream would pass the unary
 // interceptors with which a host keeps strangers out.
@@ -41,7 +37,7 @@ func (d discovery) awaitChange(ctx context.Context, known uint64) error {
 	if fingerprint(addrs) != known {
 		return nil
 	}
-	wait := hostVotersWait
+	wait := hostWait
 	if d.ownPort {
 		wait = votersWait
 	}

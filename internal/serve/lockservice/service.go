@@ -139,7 +139,11 @@ var onceMore = client.RetryPolicy{MaxRetries: 1, RetryableErrors: []pb.ErrorCode
 func (s *Service) Register(registrar grpc.ServiceRegistrar) { s.register(registrar, false) }
 
 func (s *Service) register(registrar grpc.ServiceRegistrar, own bool) {
-	registrar.RegisterService(s.wrap(pb.RaftLock_ServiceDesc, own), s)
+	var locks pb.RaftLockServer = s
+	if !own {
+		locks = hosted{s}
+	}
+	registrar.RegisterService(s.wrap(pb.RaftLock_ServiceDesc, own), locks)
 	if s.cfg.Voters != nil {
 		registrar.RegisterService(s.wrap(pb.Discovery_ServiceDesc, own), discovery{service: s, ownPort: own})
 	}
@@ -178,7 +182,7 @@ func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) g
 			if p := recover(); p != nil {
 				answer, err = nil, s.panicked(p)
 			}
-			if _, locks := srv.(*Service); locks && err != nil && !isOurs(ctx) {
+			if _, locks := srv.(pb.RaftLockServer); locks && err != nil && !isOurs(ctx) {
 				err = forOthers(err)
 			}
 			if known.Load() {

@@ -34,6 +34,8 @@ const (
 	maxViewers = 32
 	// writeLimit frees the place of a viewer that does not read.
 	writeLimit = 10 * time.Second
+	// recheckAfter is how often a stream asks whether its viewer is still accepted.
+	recheckAfter = 10 * time.Second
 	// maxStuck bounds the requests that have given their places back, but cannot end. Over HTTP/2,
 	// no deadline ends a write if the connection is not read.
 	maxStuck = 3 * maxViewers
@@ -202,14 +204,16 @@ func (h *handler) sendEvents(w http.ResponseWriter, r *http.Request, from overvi
 	if r.Method == http.MethodHead {
 		return // no write would ever fail, so the stream could outlive its viewer
 	}
+	checked := time.Now()
 	for view := range overview.Follow(r.Context(), from, r.URL.Query().Get("search")) {
 		if write(w, "data: ", view, "\n\n", stuck) != nil {
 			return
 		}
-		if view.StatusError != "" && !view.RateLimited() {
-			if _, err := h.cfg.ClientOf(w, r); err != nil {
+		if view.StatusError != "" && !view.RateLimited() || time.Since(checked) >= recheckAfter { // a logout fails no read
+			if _, err := h.cfg.ClientOf(w, r); err != nil && !errors.Is(err, client.ErrRateLimit) {
 				return
 			}
+			checked = time.Now()
 		}
 	}
 }

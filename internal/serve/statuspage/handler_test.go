@@ -201,6 +201,28 @@ func TestPageOutlivesAPanicOfAuthorize(t *testing.T) {
 	})
 }
 
+func TestStreamEndsSoonAfterALogout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Node(0).Client()
+		begun := time.Now()
+		page := New(Config{ClientOf: func(http.ResponseWriter, *http.Request) (overview.Source, error) {
+			switch open := time.Since(begun); {
+			case open > 25*time.Second:
+				return nil, errors.New("you are not logged in")
+			case open > 15*time.Second:
+				return nil, client.ErrRateLimit
+			}
+			return locks, nil
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		ask(ctx, page, "GET", "?format=events", "")
+		if open := time.Since(begun); open < 25*time.Second || open > 36*time.Second {
+			t.Errorf("the logout came after 25s, and the stream ended after %v", open)
+		}
+	})
+}
+
 // Otherwise a stolen key keeps all places of viewers after it was removed from the policy.
 func TestStreamEndsWhenItsViewerIsNoLongerKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

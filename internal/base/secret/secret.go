@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf16"
 )
 
 // A secret is Prefix, and then its random bytes and their checksum in hexadecimal. The checksum
@@ -67,13 +68,26 @@ func Parse(text string) (*Keyring, error) {
 }
 
 func split(text string) (secrets []string) {
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(toUTF8(text)) {
 		line, _, _ = strings.Cut(line, "#")
 		secrets = append(secrets, strings.FieldsFunc(line, func(r rune) bool {
 			return unicode.IsSpace(r) || strings.ContainsRune(",\"'\uFEFF", r)
 		})...)
 	}
 	return secrets
+}
+
+// toUTF8 decodes the UTF-16 that `raftlock secret > file` writes in Windows PowerShell.
+func toUTF8(text string) string {
+	rest, isUTF16 := strings.CutPrefix(text, "\xff\xfe")
+	if !isUTF16 {
+		return text
+	}
+	units := make([]uint16, len(rest)/2)
+	for i := range units {
+		units[i] = uint16(rest[2*i]) | uint16(rest[2*i+1])<<8
+	}
+	return string(utf16.Decode(units))
 }
 
 // derive is part of the protocol: all builds must get the same keys and the same subject.

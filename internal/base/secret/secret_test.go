@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"strings"
@@ -59,5 +60,19 @@ func TestSecretIsReadAsEditorsSaveIt(t *testing.T) {
 	}
 	if _, err := Parse("# " + good); err == nil {
 		t.Error("a comment alone is a secret")
+	}
+}
+
+func TestSecretIsReadAsWindowsPowerShellSavesIt(t *testing.T) {
+	good := New()
+	var file []byte
+	for _, r := range "\uFEFF# \u4E0A is no line end\r\n" + good + "\r\n" {
+		file = binary.LittleEndian.AppendUint16(file, uint16(r))
+	}
+	if !parse(t, string(file)).authorities[0].key.Equal(parse(t, good).authorities[0].key) {
+		t.Error("UTF-16 gives another key")
+	}
+	if _, err := Parse(string(file[:len(file)-5])); err == nil {
+		t.Error("a truncated file is a secret")
 	}
 }

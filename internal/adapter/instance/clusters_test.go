@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -42,6 +43,25 @@ func TestNewcomerJoinsNeitherOfTwoClusters(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		if newcomer.ClusterID() != first[0].ClusterID() || newcomer.Role() != "voter" || first[0].Metrics(t.Context()).Instance.TwoClusters {
 			t.Errorf("with one cluster left, the newcomer is a %s of %q", newcomer.Role(), newcomer.ClusterID())
+		}
+	})
+}
+
+func TestSecondClusterThatAnswersLateIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.found("a")
+		s.network.Cut("a:1", "b:1")
+		s.found("b")
+		s.list()
+		s.network.Cut("new:1", "b:1")
+		newcomer := s.start("new", func(cfg *Config) {
+			cfg.Resolve = func(context.Context) ([]string, error) { return []string{"a:1", "b:1"}, nil }
+		})
+		time.Sleep(1800 * time.Millisecond)
+		s.network.Mend("new:1", "b:1")
+		if time.Sleep(15 * time.Second); !newcomer.Metrics(t.Context()).Instance.TwoClusters {
+			t.Error("it says nothing of the second cluster")
 		}
 	})
 }

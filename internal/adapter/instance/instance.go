@@ -89,11 +89,11 @@ type Instance struct {
 
 	// These belong to the goroutine of run.
 	stored      state
-	polls       map[string]poll // by address
-	pilot       *pilot          // of the last term that it has led
-	directAt    string          // the own address, as the host's client knows it
-	stoppedLog  autopilot.Log   // while a recovery has stopped the node
-	stoppedNode uint64          // its id; 0 without a log
+	polls       map[string]*poll // by address
+	pilot       *pilot           // of the last term that it has led
+	directAt    string           // the own address, as the host's client knows it
+	stoppedLog  autopilot.Log    // while a recovery has stopped the node
+	stoppedNode uint64           // its id; 0 without a log
 	surveyed    time.Time
 	logged      logged
 	announced   []string // see announceVoters
@@ -159,7 +159,7 @@ func Open(cfg Config) (*Instance, error) {
 	in := &Instance{
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, reportTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), tasks: make(chan func() error), ready: make(chan struct{}), done: make(chan struct{}),
-		polls: map[string]poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
+		polls: map[string]*poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
 	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}

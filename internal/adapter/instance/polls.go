@@ -2,10 +2,13 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 )
@@ -45,7 +48,7 @@ func (in *Instance) lookUp() {
 			}
 			in.survey(in.life.Ctx, strangers, askAll)
 			pause = in.reportTimeout / 2
-		case in.cfg.Relocate != nil && !k.located: // the leader may have found this instance first
+		case k.conflict != "", in.cfg.Relocate != nil && !k.located: // a later answer of DNS may settle that
 			in.refreshListed()
 		}
 		ended = in.life.Pause(in.life.Ctx, pause)
@@ -94,7 +97,8 @@ func (in *Instance) noteAnswer(a autopilot.Answer) {
 
 // poll is a goroutine that reports to one address.
 type poll struct {
-	urgent bool // it does not back off
+	urgent atomic.Bool // it does not back off
+	wake   chan struct{}
 	stop   context.CancelFunc
 }
 
@@ -102,12 +106,15 @@ type poll struct {
 // urgent if it may soon lead.
 func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	led, late := in.hasLeader(k), time.Since(k.viewAt) > 2*in.interval
-	urgent = map[string]bool{k.view.Leader: led}
-	if !led {
-		for _, addr := range k.listed {
+	urgent = map[string]bool{}
+	in.mu.Lock()
+	for addr, a := range in.mu.answers { // a second cluster may answer only after this instance has joined the first
+		if _, foreign := errors.AsType[*autopilot.ForeignError](a.Err); !led || a.pending || foreign {
 			urgent[addr] = false
 		}
 	}
+	in.mu.Unlock()
+	urgent[k.view.Leader] = led
 	if late {
 		for _, s := range k.view.Seats {
 			urgent[s.Address] = led
@@ -129,26 +136,32 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 func (in *Instance) choosePolls(k *knowledge) {
 	wanted := in.wantedPolls(k)
 	for addr, p := range in.polls {
-		if urgent, ok := wanted[addr]; !ok || urgent != p.urgent {
+		if _, ok := wanted[addr]; !ok {
 			p.stop()
 			delete(in.polls, addr)
 		}
 	}
 	for addr, urgent := range wanted {
-		if _, runs := in.polls[addr]; !runs {
+		p := in.polls[addr]
+		if p == nil {
 			ctx, stop := context.WithCancel(in.life.Ctx)
-			in.polls[addr] = poll{urgent, stop}
-			in.life.Go("report to an instance", func() { in.poll(ctx, addr, urgent) })
+			p = &poll{wake: make(chan struct{}, 1), stop: stop}
+			p.urgent.Store(urgent)
+			in.polls[addr] = p
+			in.life.Go("report to an instance", func() { in.poll(ctx, addr, p) })
+		}
+		if was := p.urgent.Swap(urgent); urgent && !was {
+			chans.Signal(p.wake)
 		}
 	}
 	in.closeIdleLinks()
 }
 
 // poll reports to an address until ctx ends. Its longest pause keeps the stream open.
-func (in *Instance) poll(ctx context.Context, addr string, urgent bool) {
-	for pause, ended := in.interval, error(nil); ended == nil; ended = in.life.Pause(ctx, pause) {
+func (in *Instance) poll(ctx context.Context, addr string, p *poll) {
+	for pause := in.interval; ctx.Err() == nil; in.life.Clock.SleepUnless(ctx, pause, p.wake) {
 		switch answer := in.ask(ctx, addr); {
-		case !urgent:
+		case !p.urgent.Load():
 			pause = min(2*pause, in.reportTimeout)
 		case answer.Err != nil:
 			pause = 2 * in.interval

@@ -65,7 +65,7 @@ func TestLogOfACleanRollout(t *testing.T) {
 		}
 
 		for i, old := range all {
-			s.start(fmt.Sprint("new", i), book.attach)
+			all[i] = s.start(fmt.Sprint("new", i), book.attach)
 			time.Sleep(2 * time.Second)
 			leaders, transfer := 1, "" // the new instance names its first leader
 			if old.Node().IsLeader() {
@@ -74,6 +74,11 @@ func TestLogOfACleanRollout(t *testing.T) {
 			old.Leave()
 			s.check(old.Close())
 			time.Sleep(3 * time.Second)
+			for _, in := range all {
+				if warnings := in.warnings(); len(warnings) > 0 {
+					t.Errorf("the page warns of %q", warnings)
+				}
+			}
 			const leader = "level=INFO msg=\"there is a leader\"\n"
 			want := strings.Repeat(leader, leaders) + `level=INFO msg=role role=client
 level=INFO msg=role role=member

@@ -59,7 +59,8 @@ func (in *Instance) problem(k *knowledge) string {
 	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
 }
 
-// notes say what the cluster waits for, and why it has changed. Only the leader tells the latter.
+// notes say what the cluster waits for, and why it has changed. Only the leader tells the latter,
+// and only after a failure.
 func (in *Instance) notes() (notes []string) {
 	k := in.currentState()
 	if why := in.problem(&k); why != "" {
@@ -81,7 +82,7 @@ func (in *Instance) notes() (notes []string) {
 	if next := k.view.Next; next.Action != autopilot.None && (!small || next.Reason != autopilot.NoSuccessor) {
 		notes = append(notes, "a change of the voters is waiting: "+next.Why())
 	}
-	if last := k.view.Last; last.Action != autopilot.None && last.Reason != autopilot.TooFew { // growth needs no attention
+	if last := k.view.Last; slices.Contains([]autopilot.Reason{autopilot.Dead, autopilot.Silent, autopilot.DiskLost, autopilot.Stalled}, last.Reason) {
 		notes = append(notes, fmt.Sprintf("the last change was to %s %s, because %s", last.Action, last.Name, last.Why()))
 	}
 	return notes

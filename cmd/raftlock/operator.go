@@ -28,7 +28,9 @@ func operate(cmd *cobra.Command, f *connect.Flags, run func(context.Context, ins
 	defer func() { _ = transport.Close() }() // it has no listener that could fail
 	ctx, cancel := context.WithTimeout(cmd.Context(), cfg.RequestTimeout)
 	defer cancel()
-	err = run(ctx, instance.Operator{Transport: transport, Addresses: cfg.Endpoints})
+	err = run(ctx, instance.Operator{Transport: transport, Addresses: cfg.Endpoints, Waits: func(why error) {
+		cmd.PrintErrf("raftlock: still trying (--endpoints must be instances with --join): %s\n", view.Harmless(why.Error()))
+	}})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return exit.New(exit.NoCluster, errors.New(view.Harmless(err.Error())))
 	}

@@ -72,7 +72,7 @@ func (s *site) init(at *Instance, expect int) {
 }
 
 func operatorAt(in *Instance) Operator {
-	return Operator{in.cfg.Transport, []string{in.cfg.Host + ":1"}}
+	return Operator{Transport: in.cfg.Transport, Addresses: []string{in.cfg.Host + ":1"}}
 }
 
 func (s *site) check(err error) {

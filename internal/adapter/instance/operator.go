@@ -32,6 +32,8 @@ const (
 type Operator struct {
 	Transport raftlock.Transport
 	Addresses []string
+	// Waits, unless it is nil, hears once why a question has failed for some seconds.
+	Waits func(why error)
 }
 
 // Init asks the instances in turn to found a cluster, and waits until that serves. It
@@ -107,7 +109,12 @@ func (o Operator) awaitCluster(ctx context.Context, meanwhile string) error {
 // it prefers an instance's explanation to a failed dial.
 func (o Operator) retry(ctx context.Context, try func(raftlock.PeerStream) (final bool, _ error)) error {
 	var explained, unreached error
+	begun, tell := time.Now(), o.Waits
 	for i := 0; ctx.Err() == nil; i++ {
+		if why := cmp.Or(explained, unreached); tell != nil && why != nil && time.Since(begun) > electionLimit {
+			tell(why)
+			tell = nil
+		}
 		addr := o.Addresses[i%len(o.Addresses)]
 		dialing, cancel := context.WithTimeout(ctx, dialLimit)
 		s, err := o.Transport.Dial(dialing, addr)

@@ -22,10 +22,11 @@ func backupCommand() *cobra.Command {
 		Use:   "backup (--live | --data-dir DIR) FILE",
 		Short: "Write the locks of a member to a file",
 		Long: `Writes the locks and job records to FILE, for raftlock restore. With --live, it asks any
-instance that uses --join, and needs the rights of raftlock init.
+instance that uses --join, and needs the rights of raftlock init. FILE may then be -,
+for standard output.
 
-Otherwise it reads the data directory of a member, which may
-run meanwhile. The command needs room for a copy of the data directory beside FILE.
+Otherwise it reads the data directory of a member, which may run meanwhile.
+The command needs room for a copy of the data directory beside FILE.
 If it is killed, the copy stays. A backup to that directory removes it after 12 hours.
 An existing FILE is replaced. It must be a regular file.`,
 		Example: "  raftlock backup --live --endpoints billing-peers:7101 --secret-file lock.secret locks.backup\n" +
@@ -34,6 +35,8 @@ An existing FILE is replaced. It must be a regular file.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var held int
 			switch {
+			case live && args[0] == "-":
+				return fetchBackup(cmd, &remote, cmd.OutOrStdout())
 			case live:
 				held, err = recovery.Receive(args[0], func(w io.Writer) error { return fetchBackup(cmd, &remote, w) })
 			case dir == "":

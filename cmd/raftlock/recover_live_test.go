@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
@@ -51,6 +53,13 @@ func TestLiveBackupRecoveryAndRestore(t *testing.T) {
 
 	backup, base := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "billing")
 	wantRun(t, 0, "held: 1", "backup", "--live", at, with, backup)
+	var piped bytes.Buffer
+	if code := run(t.Context(), []string{"backup", "--live", at, with, "-"}, &piped, io.Discard); code != 0 {
+		t.Errorf("a backup to standard output exits with %d", code)
+	}
+	if s, err := logstate.ReadSnapshot(&piped); err != nil || s.Table.HeldCount() != 1 {
+		t.Errorf("the backup on standard output lacks the lock: %v", err)
+	}
 	wantRun(t, 0, "Wrote", "cert", "billing", with, "--dir", filepath.Dir(base))
 	for _, command := range [][]string{{"backup", backup}, {"recover", "--pause=0s"}} {
 		wantRun(t, 69, "", append(command, "--live", at, "--timeout=1s", "--cert", base+".pem", "--key", base+".key", "--ca", base+".ca.pem")...)

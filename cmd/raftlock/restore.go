@@ -31,6 +31,7 @@ and run it on ONE of them. Then start all as usual, the others with empty direct
 
 For instances that use --join, leave --name out: the instance takes its name from the
 directory. If it is started with a name, give that as --name, and add --alone.
+Instances without a log may keep running.
 
 The new cluster grants nothing for --pause, and its tokens are greater than all
 before. docs/guides/disasters.md has the steps.

@@ -94,7 +94,7 @@ func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*clie
 		return result, err
 	}
 	if ttl, pause := cmp.Or(req.NewTTL, s.DefaultTTL()), cmp.Or(s.in.cfg.InitPause, s.in.currentState().Pause); pause > 0 && ttl > pause {
-		s.in.longTTLs.Warn(s.in.log, time.Now(), "a lock is renewed for longer than the pause of a new cluster: raise that pause",
+		s.in.longTTLs.Warn(s.in.log, time.Now(), "a lock is renewed for longer than the pause of a new cluster: raise InitPause, and give the next init or recovery a longer --pause",
 			"lock", req.LockID, "ttl", ttl, "pause", pause)
 	}
 	return result, nil

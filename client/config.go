@@ -27,9 +27,10 @@ const (
 // default. DefaultClientConfig writes the defaults out.
 type Config struct {
 	// Endpoints are addresses of members, host:port, in any order; at least
-	// one. A name with several addresses counts as several endpoints. List all
-	// members: the client finds the leader from any of them, but from none that
-	// it was not told of. Connections follow HTTPS_PROXY and NO_PROXY.
+	// one. A name with several addresses counts as several endpoints. If the cluster
+	// uses Join, give the name or addresses in Join: the client then learns of new voters.
+	// With fixed members, list all: the client finds the leader from any of them, but from
+	// none that it was not told of. Connections follow HTTPS_PROXY and NO_PROXY.
 	Endpoints []string
 
 	// DialTimeout bounds one attempt to connect to one endpoint. Default 5 s.

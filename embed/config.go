@@ -134,14 +134,15 @@ type Config struct {
 	// ClientTLSFiles does the same with files, which are read again when they change.
 	// They replace the certificates and CAs of ClientTLS, which may be nil.
 	ClientTLSFiles TLSFiles
-	// Insecure allows peers and clients without TLS on any network.
+	// Insecure allows peers and clients without TLS on any network. With Join, peers on other
+	// machines still need Secret or PeerTLS.
 	Insecure bool
 
 	// --- Addresses ---
 	//
 	// ListenPeer is where this member listens for its peers, host:port; port 0
-	// picks one (see Member.PeerAddr). Default: the port of Join, or this member's address in
-	// InitialCluster; in a cluster of one a port of the loopback interface.
+	// picks one (see Member.PeerAddr). Default: the port of AdvertisePeer or else of Join, or this
+	// member's address in InitialCluster; in a cluster of one a port of the loopback interface.
 	ListenPeer string
 	// PeerListener is listened on instead of ListenPeer. The member owns it
 	// from the call on, whatever comes of it. If it fails for good, the member
@@ -150,7 +151,8 @@ type Config struct {
 	PeerListener net.Listener
 	// ListenClient is where this member serves programs that do not embed,
 	// host:port, over gRPC; port 0 picks one (see Member.ClientAddr). If it is empty,
-	// the peer port serves them with Join. In the other modes, no port does.
+	// the peer port serves them with Join, unless only the peers have TLS. In the other
+	// modes, no port does.
 	ListenClient string
 	// ClientListener is listened on instead of ListenClient. The member owns it
 	// from the call on, whatever comes of it.
@@ -158,8 +160,8 @@ type Config struct {
 	// AdvertiseClient is the address, host:port, at which this member serves
 	// programs that do not embed, as it is told to the other members and, while
 	// it leads, to clients. Default: the address that is listened on; when that
-	// is of all interfaces, with the host that InitialCluster has for this
-	// member. Set it where clients reach the member by another name or port,
+	// is of all interfaces, with the host of AdvertisePeer, or this member's host in
+	// InitialCluster. Set it where clients reach the member by another name or port,
 	// and with Member.RegisterService.
 	AdvertiseClient string
 

@@ -78,13 +78,14 @@
 // the greatest token it has seen and refuse smaller ones; package fence is that
 // half, with recipes for databases, files, HTTP and object stores.
 //
-// Wall clocks decide nothing, with one exception: the first entry of each term
+// Wall clocks set the due times of jobs, but never end a lock. The first entry of each term
 // carries its leader's wall clock in microseconds, and no token of the term is
 // below that. It keeps tokens growing when a cluster is restored from a copy or
 // made anew, unless the clock was set back in between.
 //
 // A member whose data directory is gone, or is another one than its cluster
-// knows, has lost the votes it gave, and does not take part (ErrDiskLost). What
+// knows, has lost the votes it gave, and does not take part (ErrDiskLost). With
+// Join, the leader replaces it, and the instance goes on. What
 // a newer version wrote ends the member before it is applied
 // (ErrUnknownFormat). A log that does not read back as it was written is not
 // opened (ErrCorrupt), but for the torn end that a crash leaves.

@@ -9,8 +9,8 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
-// A cluster of one on a disk in memory, which is all that an example needs; the
-// service would call embed.Start with a directory and two more members.
+// A cluster of one on a disk in memory, which is all that an example needs.
+// A service calls embed.Start instead, as the overview shows.
 func ExampleOpen() {
 	err := bill(context.Background(), raftlock.NewMemoryStorage())
 	fmt.Println("error:", err)

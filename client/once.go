@@ -29,6 +29,8 @@ const (
 
 // Once runs a scheduled job on one instance. Call it on all instances, at about the same
 // time. One of them runs fn. The others wait for it, and run fn only if it fails or dies.
+// Use it if another scheduler starts the job. Otherwise use
+// [github.com/raftlock/raftlock/schedule.Run], which also retries, and makes up missed runs.
 //
 //	ran, err := client.Once(ctx, c, "nightly-report", 20*time.Hour, report)
 //

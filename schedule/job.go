@@ -32,7 +32,7 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 //     share one open call to hear of that.
 //
 // Run holds the lock name during a run, and keeps the job's record in locks whose names begin
-// with name+":job". After 31 days without any instance, the job counts as new.
+// with name+":job". After about 30 days without any instance, the job counts as new.
 //
 // Run returns ctx.Err() when ctx has ended and fn has returned. It outlasts outages. It returns
 // sooner only for an error that would repeat: client.ErrInvalidArgument, such as for a bad

@@ -31,6 +31,7 @@
 // Add starts one member more; a Node removes and replaces them.
 // For a service with embed.Config.Join, Deploy makes instances that can be replaced.
 // They can be parted and paused, too, and their disks can be slow or hang.
+// Deploy skips no idle time, so use it for minutes of virtual time, not for days.
 //
 // Each client is a machine of its own, with a clock (SkewRate) and a line to the
 // cluster: it is cut off (Cut, Mend), its answers get lost (DropAnswers), it is

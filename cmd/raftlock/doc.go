@@ -2,13 +2,18 @@
 // does.
 //
 //	raftlock lock NAME -- COMMAND    run a command while holding a lock
+//	raftlock cron                    run a command on a schedule, on one of several machines
+//	raftlock jobs, job               list scheduled jobs; run, pause, resume or delete one
 //	raftlock once NAME -- COMMAND    run a scheduled job on one machine
 //	raftlock watch PATTERN           print who gets and frees locks
 //	raftlock ls, get, release        look at locks, give them back, take them away
 //	raftlock status                  ask every member how it is
+//	raftlock top                     show members, locks and queues, live
 //	raftlock ui                      show the status page in a browser
 //	raftlock member                  list and change the members
 //	raftlock serve                   run a member for programs that do not embed one
+//	raftlock init                    found a cluster of instances that use Join
+//	raftlock secret, cert            make a secret, and certificates for programs
 //	raftlock recover, restore        make a new cluster from a survivor, or from a backup
 //	raftlock backup                  write a member's locks to a file
 //	raftlock check                   say whether a recorded history keeps the promises

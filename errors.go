@@ -54,5 +54,6 @@ var (
 
 	// ErrLocked is in the error of Open when another member has the data directory open.
 	// Stop that member. Never delete the file LOCK: two members could then destroy each other's writes.
+	// With Join, an instance also ends with it if its directory is a copy of a running voter's.
 	ErrLocked = storage.ErrLocked
 )

@@ -14,10 +14,10 @@ import (
 // ServerOptions do not see it: if they authenticate, wrap this handler to do the same.
 // Your server must limit its connections. Its WriteTimeout does not end a wait.
 //
-// An instance that is no member checks the caller, and passes the call on. A caller gets only
+// With Join, an instance checks the caller and passes the call on, in every role. Leases work at
+// every instance. With InitialCluster, a non-member also passes calls on. A caller then gets only
 // what both it and the instance may do. With Authorize and without a Secret, the members count
 // such grants as the instance's, and their leases work only at that instance.
-// With Join, an instance passes calls on in every role. Their leases work at every instance.
 //
 // [docs/guides/http.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/http.md
 func (m *Member) APIHandler() http.Handler {

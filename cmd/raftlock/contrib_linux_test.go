@@ -89,8 +89,8 @@ func TestLongPrometheusScrapesTheManifest(t *testing.T) {
 }
 
 func TestManifestsAreRestricted(t *testing.T) {
-	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-recover.yaml", "../examples/service/kubernetes.yaml"} {
-		inContrib(t, file, `\n      securityContext: \{runAsNonRoot: true, .*seccompProfile: \{type: RuntimeDefault\}`)
+	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-recover.yaml", "kubernetes-restore.yaml", "../examples/service/kubernetes.yaml"} {
+		inContrib(t, file, `\n(?: {2}| {6})securityContext: \{runAsNonRoot: true, .*seccompProfile: \{type: RuntimeDefault\}`)
 		inContrib(t, file, `securityContext:\s+allowPrivilegeEscalation: false\s+.*\s+capabilities: \{drop: \[ALL\]\}`)
 	}
 }

@@ -50,18 +50,38 @@ func withRetries(block string) string {
 	return strings.ReplaceAll("\n"+block, "\nraftlock ", "\nretry raftlock ")
 }
 
-// One cluster makes a backup, loses two voters, and then all disks.
+// restorePod imitates kubectl for kubernetes-restore.yaml. That pod has the address of the first instance.
+func restorePod(t *testing.T) string {
+	commands := inContrib(t, "kubernetes-restore.yaml", `(?s)command: \[/(.*?)\].*command: \[/(.*?)\]`)
+	local := strings.NewReplacer(",", "", "/backup/", "backup/", "/data/raftlock", "pod", "/secret/secret", "lock.secret",
+		"raftlock-peers:7101", "10.0.0.1:7101,10.0.0.2:7101,10.0.0.3:7101")
+	return `kubectl() {
+  case "$*" in
+  "create secret generic raftlock-backup --from-file="*) mkdir backup; cp ${5#*=} backup;;
+  "apply -f contrib/kubernetes-restore.yaml")
+    ` + local.Replace(commands[0]) + `
+    ` + local.Replace(commands[1]) + ` --listen-peer ${peers[1]} --leave-timeout 5s & pod=$!;;
+  "delete pod/raftlock-restore secret/raftlock-backup") kill $pod; wait $pod; rm -r pod backup;;
+  *) echo "the test does not know: kubectl $*"; return 1;;
+  esac
+}
+`
+}
+
+// One cluster makes a backup, loses two voters, and then all disks: once on machines, and once in pods.
 func TestLongOperationsAndDisastersPages(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
 	operations, blocks := shellBlocks(t, "../../docs/guides/operations.md"), shellBlocks(t, "../../docs/guides/disasters.md")
-	if len(blocks) != 4 {
-		t.Fatalf("disasters.md has %d shell blocks, and the test knows 4", len(blocks))
+	if len(blocks) != 6 {
+		t.Fatalf("disasters.md has %d shell blocks, and the test knows 6", len(blocks))
 	}
 	script := joined + withRetries(strings.Join(operations, "")) + "lose 2 3\n" +
 		"until " + strings.TrimSpace(blocks[0]) + " 2>&1 | grep -e --gone | grep 10.0.0.2:7101; do sleep 0.2; done\n" +
 		withRetries(blocks[1]) + rejoined + "lose 1 2 3\n" +
-		strings.Replace(blocks[2], "30s", "1h", 1) + "start 1\n" + withRetries(blocks[3]) + rejoined + "lose 1 2 3"
+		strings.Replace(blocks[2], "30s", "1h", 1) + "start 1\n" + withRetries(blocks[5]) + rejoined + "lose 1 2 3\n" +
+		restorePod(t) + "start 2 3\n" + blocks[3] + "retry has_three_voters\n" + blocks[4] +
+		strings.Replace(rejoined, "start 2 3", "start 1", 1) + "lose 1 2 3"
 	runScript(t, onLoopback(t, strings.NewReplacer("billing-peers", "10.0.0.1", "/var/lib/raftlock", "n1").Replace(script)))
 }
 

@@ -47,8 +47,8 @@ spec:
       labels: {app: billing}
     spec:
       automountServiceAccountToken: false
-      # The service's drain of 20 s, plus 40 s.
-      terminationGracePeriodSeconds: 60
+      # 5 s of preStop, the service's drain of 20 s, and 40 s for raftlock.
+      terminationGracePeriodSeconds: 65
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -78,6 +78,9 @@ spec:
             - {name: locks, containerPort: 7101}
             - {name: api, containerPort: 8080}
             - {name: admin, containerPort: 8081}
+          # Requests arrive for a moment after the pod is deleted. This needs Kubernetes 1.30.
+          lifecycle:
+            preStop: {sleep: {seconds: 5}}
           readinessProbe:
             httpGet: {path: /ready, port: admin}
             periodSeconds: 2

@@ -82,8 +82,11 @@ type answer struct {
 	Locks  []struct{ Waiters int }
 }
 
-func (p proxy) ask(path, body string) (a answer) {
+func (p proxy) ask(path, body string) answer { return p.askAs("localhost:8080", path, body) }
+
+func (p proxy) askAs(host, path, body string) (a answer) {
 	r, _ := http.NewRequest("POST", "http://"+string(p)+"/v1/"+path, strings.NewReader(body)) // the URL is valid
+	r.Host = host
 	if r.Header.Set("Content-Type", "application/json"); body == "" {
 		r.Method = "GET"
 	}
@@ -113,6 +116,8 @@ func waitBehindNginx(t *testing.T, c secured) {
 		}
 	}
 	p := startNginx(t, c)
+	want("the address as the host", 200, p.askAs("127.0.0.1:8080", "locks", ""))
+	want("a foreign host name", 403, p.askAs("localhost.example:8080", "acquire", `{"lock": "busy", "ttl": "1h"}`))
 	grant := p.ask("acquire", `{"lock": "busy", "ttl": "1h"}`)
 	want("acquire", 200, grant)
 	lease, waits := fmt.Sprintf(`{"lease": %q}`, grant.Lease), p.wait("2s")

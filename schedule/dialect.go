@@ -68,6 +68,12 @@ func fieldAt(place int) field {
 	return field{place, []int{0, 0, 1, 1, 0}[place], []int{59, 23, 31, 12, 7}[place]}
 }
 
+// forms says what the field takes, for an error.
+func (f field) forms() string {
+	special := map[int]string{dayOfMonth: ", L, 15W", month: ", JAN to DEC", dayOfWeek: ", SUN to SAT, MON#1, FRI#L"}
+	return fmt.Sprintf("*, %d to %d%s, or a list (1,3), range (1-5) or step (*/2)", f.low, f.high, special[f.place])
+}
+
 // translate rewrites one item of a list.
 func (f field) translate(item string) (plain, warning string) {
 	item = f.withoutNames(item)

@@ -122,8 +122,8 @@ func nameField(parser cron.Parser, words, plain []string, err error) error {
 		}
 		alone := []string{"*", "*", "*", "*", "*"}
 		alone[i] = plain[i]
-		if _, err := parser.Parse(strings.Join(alone, " ")); err != nil {
-			return fmt.Errorf("the %s %q is wrong: %w", name, words[i], err)
+		if _, err := parser.Parse(strings.Join(alone, " ")); err != nil { // its text quotes the translation, and strconv
+			return fmt.Errorf("the %s %+q is wrong: give %s", name, words[i], fieldAt(i).forms())
 		}
 	}
 	return err

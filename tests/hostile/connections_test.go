@@ -199,7 +199,9 @@ func TestConnectionWhoseGreetingFailsIsNotKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
-	_, _ = io.Copy(io.Discard, dial(t, &member{Member: m}))
+	caller := dial(t, &member{Member: m})
+	_, _ = io.WriteString(caller, http2.ClientPreface) // a silent caller is never greeted
+	_, _ = io.Copy(io.Discard, caller)
 	conn := <-listener.accepted
 	for range 1000 {
 		if runtime.GC(); conn.Value() == nil {

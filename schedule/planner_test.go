@@ -46,6 +46,7 @@ func TestCatchUpAfterDowntime(t *testing.T) {
 }
 
 func TestCatchUpAfterALongRun(t *testing.T) {
+	t.Parallel()
 	for which, want := range caughtUp {
 		inCluster(t, func(f *fixture) {
 			work := firstTime(lasting(2*time.Hour + time.Second))

@@ -7,17 +7,19 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 func TestRunsSpreadAlthoughOneClockIsAhead(t *testing.T) {
+	t.Parallel()
 	inCluster(t, func(f *fixture) {
-		const total = 150
+		total := testsize.Pick[int32](100, 150)
 		var runs [3]atomic.Int32
 		for i, c := range []*testcluster.Client{setAhead(f.Client(), 20*time.Millisecond), f.Client(), f.Client()} {
 			f.start(c, "@every 10s", func(context.Context) error { runs[i].Add(1); return nil })
 		}
-		sleepTo(total*10*time.Second + time.Second)
+		sleepTo(time.Duration(total)*10*time.Second + time.Second)
 		a, b, c := runs[0].Load(), runs[1].Load(), runs[2].Load()
 		if f.Logf("the busiest instance makes %d %% of the runs", 100*max(a, b, c)/total); a+b+c != total || max(a, b, c) > total*60/100 {
 			f.Errorf("the instances make %d, %d and %d runs", a, b, c)
@@ -26,6 +28,7 @@ func TestRunsSpreadAlthoughOneClockIsAhead(t *testing.T) {
 }
 
 func TestFurtherInstancesAddNoWrites(t *testing.T) {
+	t.Parallel()
 	for _, length := range []time.Duration{0, 8 * time.Second} {
 		const runs = 5
 		var writes [2]atomic.Int32

@@ -42,6 +42,7 @@ func (s spy) Release(ctx context.Context, req *client.ReleaseRequest) (*client.R
 
 // A run has eight writes: claim, release the old record, lock, start, release the claim, success, release the start, unlock.
 func TestCrashAtEachWrite(t *testing.T) {
+	t.Parallel()
 	const registration, success = 3, 6
 	for write := int32(1); write <= 8; write++ {
 		for _, applied := range []bool{false, true} {
@@ -113,6 +114,7 @@ func TestLateWriterKeepsANewerRecord(t *testing.T) {
 var shortTTLs = testcluster.WithLimits(raftlock.Limits{MaxTTL: 10 * time.Minute})
 
 func TestRecordOfAnotherIdentityIsCopied(t *testing.T) {
+	t.Parallel()
 	inCluster(t, func(f *fixture) {
 		for _, identity := range []string{"a", "b"} {
 			stop := f.start(spy{f.Client(), identity, func(any) {}}, "@hourly", nil)
@@ -127,6 +129,7 @@ func TestRecordOfAnotherIdentityIsCopied(t *testing.T) {
 }
 
 func TestRecordIsRenewedDuringARun(t *testing.T) {
+	t.Parallel()
 	inCluster(t, func(f *fixture) {
 		stop := f.start(f.Client(), "@hourly", lasting(day), WithLock(client.WithTTL(10*time.Minute)))
 		sleepTo(80 * time.Minute)

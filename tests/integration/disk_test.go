@@ -188,6 +188,7 @@ func TestHangingDiskThatIsNeeded(t *testing.T) {
 
 // A follower whose disk hangs harms nobody: no call takes longer.
 func TestHangingDiskOfAFollower(t *testing.T) {
+	costly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader := c.Leader()
 		cl := c.Client()

@@ -48,6 +48,7 @@ func everyCall(ctx context.Context, cl client.Client) map[string]error {
 // none, and that nothing was proposed. A pass of a client that knows several
 // members asks all of them.
 func TestNoLeader(t *testing.T) {
+	costly(t)
 	const hold = 5 * time.Second
 	for _, retries := range []int{0, testsize.Pick(1, 3)} {
 		t.Run(fmt.Sprint("retries ", retries), func(t *testing.T) {
@@ -154,6 +155,7 @@ func TestCallDuringAnElection(t *testing.T) {
 
 // The same when the caller's own member becomes the leader, or loses its office.
 func TestCallOverALossOfLeadership(t *testing.T) {
+	costly(t)
 	for after := time.Duration(0); after <= 300*time.Millisecond; after += time.Duration(testsize.Pick(75, 30)) * time.Millisecond {
 		eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			apart(c)
@@ -324,6 +326,7 @@ func TestReadsAreLinearizable(t *testing.T) {
 // A read never shows a state that is older than an answer that was given
 // before, in the midst of every fault.
 func TestReadsDuringFaults(t *testing.T) {
+	costly(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -408,7 +411,7 @@ func faults(c *testcluster.Cluster, seed uint64, n, size int) {
 // one beside another, tokens grow in the order of holding, every call is
 // answered, and nothing that was acknowledged is lost.
 func TestMutualExclusionDuringFaults(t *testing.T) {
-	t.Parallel() // with the other long ones
+	costly(t)
 	for range testsize.Pick(1, 6) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
@@ -496,6 +499,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 // A call that was proposed, or sent, and cannot be committed is answered in the
 // end: its outcome is unknown.
 func TestRequestTimeout(t *testing.T) {
+	costly(t)
 	calls := map[string]func(ctx context.Context, cl client.Client) error{
 		"Acquire": func(ctx context.Context, cl client.Client) error {
 			_, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "me"})
@@ -560,7 +564,7 @@ func TestCallsUnderWayOutliveTheirClient(t *testing.T) {
 // Calls go on, and converge, while one leader after the other is killed: no call
 // fails, no lock is granted twice, and no token comes again.
 func TestLeaderKills(t *testing.T) {
-	t.Parallel() // with the other long ones
+	costly(t)
 	for _, p := range places(t) {
 		if strings.HasPrefix(p.name, "remote") && p.members == 1 {
 			continue // a client that knows one member cannot do without it

@@ -388,6 +388,7 @@ func TestLeaderCrashesDuringTransfer(t *testing.T) {
 
 // A newcomer crashes before its first snapshot, and after it.
 func TestNewcomerCrashes(t *testing.T) {
+	costly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		dead := (c.Leader() + 1) % 3
 		tr := startTraffic(t, everywhere(t, c, 3, dead)...)
@@ -415,6 +416,7 @@ func TestNewcomerCrashes(t *testing.T) {
 
 // Newcomers that crash at any moment of their way in get in.
 func TestNewcomerCrashesAnyTime(t *testing.T) {
+	costly(t)
 	for crash := range testsize.Pick(12, 60) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			churn(t, c.Client(), 60)

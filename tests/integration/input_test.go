@@ -355,6 +355,7 @@ func TestTableLimits(t *testing.T) {
 // What callers may have the table keep is bounded in bytes, too: a lock with all the
 // metadata that it may have takes as much as fifty without.
 func TestTableIsBoundedInBytes(t *testing.T) {
+	costly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		full := map[string]string{}
 		for i := range 32 {

@@ -88,6 +88,7 @@ func TestOnceRunsOnOneInstance(t *testing.T) {
 
 // Each philosopher names his left fork first. Taken in that order, all would wait for ever.
 func TestDiningPhilosophers(t *testing.T) {
+	costly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		c.RequireReleased()
 		var forks [5]alone

@@ -134,6 +134,7 @@ func TestGetLocksSaysWhatGetLockInfoSays(t *testing.T) {
 
 // Pages neither repeat nor skip a lock that stands, while others come and go.
 func TestGetLocksPages(t *testing.T) {
+	costly(t)
 	const locks = 60
 	eachPlace(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
 		id := func(i int) string { return fmt.Sprintf("lock%04d", i) }
@@ -204,6 +205,7 @@ func TestGetLocksPages(t *testing.T) {
 
 // Without a limit a listing is complete, however many pages that takes.
 func TestGetLocksGathersAll(t *testing.T) {
+	costly(t)
 	locks := testsize.Pick(1200, 2500)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		var calls sync.WaitGroup // calls that come together share an entry, which is cheaper
@@ -237,6 +239,7 @@ func TestGetLocksGathersAll(t *testing.T) {
 
 // A freed lock stays listed for a minute.
 func TestFreedLocksAreListedForAMinute(t *testing.T) {
+	costly(t)
 	eachPlaceIdling(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
 		lock := hold(t, cl, "a", "me")
 		give(t, cl, lock)

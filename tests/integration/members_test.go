@@ -882,7 +882,7 @@ func TestLastVoterServesTheReadsThatWait(t *testing.T) {
 // long as a majority is left, with clients at work all the while. New's cleanup
 // compares the tables and the members at the end.
 func TestChangesAtRandom(t *testing.T) {
-	t.Parallel() // with the other long ones
+	costly(t)
 	for range testsize.Pick(2, 8) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -150,6 +150,7 @@ func TestVanishedCallersHoldUpNobody(t *testing.T) {
 // A lost connection ends a wait after two seconds, unless the call comes back,
 // anywhere, and finds its place as it was.
 func TestLostConnectionKeepsThePlaceForAWhile(t *testing.T) {
+	costly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		first := hold(t, c.Client(), "a", "first")
 		lose := func(request string) {
@@ -355,6 +356,7 @@ func TestQueueIsTheSameEverywhere(t *testing.T) {
 
 // A grant that had to wait ends, for who got it, no later than in the table.
 func TestEndOfAGrantThatWaited(t *testing.T) {
+	costly(t)
 	for _, fall := range []bool{false, true} {
 		eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			how := downfalls[0]

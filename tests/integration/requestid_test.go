@@ -169,6 +169,7 @@ func TestOneRequestIDThroughTwoClients(t *testing.T) {
 
 // A member remembers a limited number of grants for its clients. Remote callers must not use that up.
 func TestRemoteGrantsDoNotDisplaceAMembersOwn(t *testing.T) {
+	costly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		if !isRemote(cl) {
 			return

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -227,12 +228,13 @@ func statsAt(t *testing.T, c *testcluster.Cluster, member int) client.LockManage
 
 // A follower applies late what it has missed.
 func TestStatsAfterAHungDiskHaveNoOldGrants(t *testing.T) {
+	costly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader := c.Leader()
 		follower := (leader + 1) % 3
 		c.HangDisk(follower)
 		take(t, c.ClientOn(leader), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: time.Second})
-		time.Sleep(10 * time.Minute)
+		time.Sleep(testsize.Pick(3*time.Minute, 10*time.Minute))
 		c.MendDisk(follower)
 		time.Sleep(5 * time.Second)
 		status, err := c.ClientOn(follower).GetStatus(t.Context(), &client.GetStatusRequest{})
@@ -240,7 +242,7 @@ func TestStatsAfterAHungDiskHaveNoOldGrants(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := *status.LockStats; got != (client.LockManagerStats{}) {
-			t.Errorf("%+v, ten minutes after the last grant", got)
+			t.Errorf("%+v, minutes after the last grant", got)
 		}
 	})
 }

@@ -161,7 +161,7 @@ func TestBackoffAdvice(t *testing.T) {
 
 // A cluster that nobody uses writes nothing.
 func TestIdleClusterWritesNothing(t *testing.T) {
-	t.Parallel() // with the other long ones
+	costly(t)
 	idle := time.Duration(testsize.Pick(2, 20)) * time.Minute
 	begun := time.Now()
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

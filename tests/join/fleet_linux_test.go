@@ -40,6 +40,7 @@ const (
 
 func TestMain(m *testing.M) {
 	if os.Getenv("JOIN_LISTEN") == "" {
+		testsize.CollectLess()
 		os.Exit(m.Run())
 	}
 	if err := runInstance(); err != nil {

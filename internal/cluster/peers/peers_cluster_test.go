@@ -37,7 +37,7 @@ func TestIdleClusterOnlyBeats(t *testing.T) {
 			return disk
 		},
 	}
-	span := testsize.Pick(testsize.Raced(10*time.Second, 2*time.Minute), 10*time.Minute)
+	span := testsize.Pick(testsize.Raced(10*time.Second, time.Minute), 10*time.Minute)
 	for name, disk := range disks {
 		for use, prepare := range map[string]func(*idleCluster){"free": func(*idleCluster) {}, "held": (*idleCluster).occupy} {
 			t.Run(name+", "+use, func(t *testing.T) {

@@ -1,6 +1,6 @@
 // Package testsize tells a test how much work it should do.
 //
-// "go test ./..." runs every test with few rounds, so that it ends within a minute.
+// "go test ./..." runs every test with few rounds, so that it stays quick.
 // "make long" sets RAFTLOCK_LONG=1. Then tests do all their rounds, and the tests
 // whose names begin with TestLong run too.
 //

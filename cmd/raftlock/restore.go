@@ -37,8 +37,9 @@ The new cluster grants nothing for --pause, and its tokens are greater than all
 before. docs/guides/disasters.md has the steps.
 
 If the command is interrupted, run it again before you start any member.`,
-		Example: "  raftlock restore --from locks.backup --name n1 --data-dir /var/lib/raftlock --pause 30s",
-		Args:    flags.Exactly(),
+		Example: `  raftlock restore --from locks.backup --data-dir /var/lib/raftlock --pause 30s
+  raftlock restore --from locks.backup --name n1 --data-dir /var/lib/raftlock --pause 30s   # a fixed member`,
+		Args: flags.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if err := r.complete(cmd); err != nil {
 				return err

@@ -12,16 +12,18 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --data-dir DIR (--join ADDRESS | --name NAME (--initial-cluster MEMBERS | --standalone))",
 		Short: "Run a member of a cluster for programs that do not embed one",
-		Long: `Runs one member of a lock cluster. Use the same command line for the first start and
-for restarts. Give all members the same --initial-cluster. The first start waits until
-all of them are up. For a cluster of one member, give --standalone instead.
+		Long: `Runs one instance of a lock cluster. Use the same command line for the first start and
+for restarts. To try it alone, give --standalone and a --name.
 
-With --join, any number of instances choose their voters themselves, and serve clients
-at the same port. At the first start they wait for raftlock init.
+With --join and --secret-file, any number of instances choose their voters themselves,
+and serve clients at the same port. At the first start they wait for raftlock init.
 
-Members on several machines need TLS: --peer-cert, --peer-key and --peer-ca. To serve
-clients on other machines, give --client-cert, --client-key, --client-ca and --policy.
---secret-file replaces all of these. So does --insecure, on a network that you trust.
+For fixed members, give all the same --initial-cluster instead of --join. Their first
+start waits until all of them are up.
+
+Without a secret, instances on several machines need --peer-cert, --peer-key and
+--peer-ca. To serve other machines, also give --client-cert, --client-key, --client-ca
+and --policy. On a network that you trust, fixed members may use --insecure instead.
 
 When the member can serve, it prints one line on standard output:
 
@@ -32,7 +34,8 @@ and exits with 0. Waiters move to another member and keep their places. SIGHUP d
 nothing. A member that fails exits with 1.
 
 Every flag can come from the environment: --data-dir from RAFTLOCK_DATA_DIR, and so on.`,
-		Example: `  raftlock serve --name n1 --data-dir /var/lib/raftlock --standalone
+		Example: `  raftlock serve --data-dir /var/lib/raftlock --join raftlock-peers:7101 --secret-file lock.secret
+  raftlock serve --name n1 --data-dir /var/lib/raftlock --standalone
   raftlock serve --name n1 --data-dir d1 --listen-client 127.0.0.1:7001 \
     --listen-peer 127.0.0.1:7101 --initial-cluster n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103`,
 		Args: cobra.NoArgs,

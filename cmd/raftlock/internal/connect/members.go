@@ -292,7 +292,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 
 // noEndpoint is the error if no endpoint is left.
 func (f *failedAttempts) noEndpoint() error {
-	const advice = "check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers); `raftlock status --cluster` lists them without that"
+	const advice = "with fixed members, check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers); `raftlock status --cluster` lists them without that"
 	if f.closed == len(f.reasons) {
 		return errors.New("no endpoint lets clients see or change the members: " + advice)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/clustertest"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -203,10 +204,12 @@ func addElsewhereDuringStart(t *testing.T, c *testcluster.Cluster, slow, i int) 
 
 // No other peer greets the slow member again. So only the new member tells it the address.
 func TestNameComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
-	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
-		c.TransferLeadership(0)
-		reaches(t, c, 1, 2, addElsewhereDuringStart(t, c, 1, 2))
-	})
+	for range testsize.Pick(1, 100) { // with several processors, its first hello may race with its start
+		certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
+			c.TransferLeadership(0)
+			reaches(t, c, 1, 2, addElsewhereDuringStart(t, c, 1, 2))
+		})
+	}
 }
 
 // The place was empty when the slow member stopped.

@@ -86,6 +86,7 @@ func (p *Peers) AddPeers(now *membership.Roster) {
 	next := &directory{roster: now, byName: map[string]*outbox{}, byNode: map[uint64]*outbox{}, vacant: p.dialVacant(old.vacant, now)}
 	maps.Copy(next.byNode, old.byNode)
 	next.noteStart(old, p.loop.IsReady())
+	var added []*outbox
 	for i := range now.Members {
 		m := &now.Members[i]
 		if m.Node == 0 || m.Node == self {
@@ -95,15 +96,18 @@ func (p *Peers) AddPeers(now *membership.Roster) {
 		if o == nil {
 			o = newOutbox(p, m.Name, m.Node)
 			next.byNode[m.Node] = o
-			p.life.Go("outbox", func() {
-				defer o.cancel()
-				o.run(o.ctx)
-			})
+			added = append(added, o)
 		}
 		next.byName[m.Name] = o
 	}
 	p.bootstrap.SetMembers(now)
 	p.directory.Store(next)
+	for _, o := range added { // only now: its hello tells the members and their addresses, and may be the only one
+		p.life.Go("outbox", func() {
+			defer o.cancel()
+			o.run(o.ctx)
+		})
+	}
 }
 
 // RemovePeers implements loop.Network. What is queued for a removed peer may be the answer

@@ -74,6 +74,9 @@ func TestNoLeader(t *testing.T) {
 					}
 					each := time.Since(begun) / 8
 					pauses := (1<<retries - 1) * 100 * time.Millisecond
+					if !isRemote(cl) {
+						pauses = pauses * 7 / 8 // in process, Renew makes none: its attempts wait for a leader
+					}
 					low := time.Duration((retries+1)*p.members)*hold + pauses
 					within(t, "the time that a call is kept", each, low, low+time.Duration((retries+1)*p.members)*2*tick)
 					c.Heal()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -22,8 +23,10 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 	t.Parallel()
 	file, text := newSecretFile(t)
 	with, first, other := "--secret-file="+file, testport.Reserve(t), testport.Reserve(t)
+	dirs, founders := map[string]string{}, map[string]*embed.Member{}
 	open := func(addr string, join ...string) *embed.Member {
-		m, err := embed.Open(embed.Config{Join: join, ListenPeer: addr, Secret: text, DataDir: t.TempDir(), LeaveTimeout: 1, VoterGrace: time.Hour})
+		dirs[addr] = cmp.Or(dirs[addr], t.TempDir())
+		m, err := embed.Open(embed.Config{Join: join, ListenPeer: addr, Secret: text, DataDir: dirs[addr], LeaveTimeout: 1, VoterGrace: time.Hour})
 		noError(t, err)
 		t.Cleanup(func() { _ = m.Close() })
 		return m
@@ -35,7 +38,7 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 	}
 	awaitClusterStatus(t, 69, "no member can be reached", with, "--endpoints", first)
 	for _, addr := range []string{first, other} {
-		open(addr, addr)
+		founders[addr] = open(addr, addr)
 		awaitClusterStatus(t, 1, "raftlock init", with, "--endpoints", addr)
 		wantRun(t, 0, "founded", "init", with, "--endpoints", addr, "--pause=0s", "--expect=1", "--timeout=2m")
 	}
@@ -48,7 +51,10 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 	noError(t, withoutVote.Close()) // so nobody can take the seat
 	noError(t, third.Close())
 	awaitClusterStatus(t, 1, "PROBLEM: "+third.Name()+" does not answer", with, "--endpoints", second.PeerAddr())
-	awaitClusterStatus(t, 1, "PROBLEM: the addresses behind Join lead to two clusters", with, "--endpoints", open(testport.Reserve(t), first, other).PeerAddr())
+
+	// Only a leader asks an address again that was too slow for the first question.
+	noError(t, founders[other].Close())
+	awaitClusterStatus(t, 1, "PROBLEM: the addresses behind Join lead to two clusters", with, "--endpoints", open(other, first, other).PeerAddr())
 }
 
 func TestClusterStatusOfFixedMembers(t *testing.T) {

@@ -247,12 +247,20 @@ func TestWaitWithoutALeader(t *testing.T) {
 // A grant that could not be confirmed is given back. The hold that goes on asking must
 // not take that same grant: the release is still on its way.
 func TestGrantThatIsGivenBackIsNotTakenAgain(t *testing.T) {
+	t.Run("our client", func(t *testing.T) { checkGrantIsNotTakenAgain(t, false) })
+	t.Run("a client that does not withdraw", func(t *testing.T) { checkGrantIsNotTakenAgain(t, true) })
+}
+
+func checkGrantIsNotTakenAgain(t *testing.T, foreign bool) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		var answered atomic.Bool
 		m := newMachine(c.Client())
 		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 			if err := ctx.Err(); err != nil {
 				return nil, err // so no withdrawal ends the grant sooner
+			}
+			if foreign {
+				ctx = t.Context() // our clients find the request in the context
 			}
 			res, err := m.RaftLockClient.Acquire(ctx, req)
 			if err == nil && !answered.Swap(true) {

@@ -27,7 +27,7 @@ func main() {
 	file := flag.String("mutants", "mutants/mutants.txt", "the list")
 	only := flag.String("run", "", "only mutants whose names match this regular expression")
 	names := flag.Bool("list", false, "print the names and what they are about, and run nothing")
-	check := flag.Bool("check", false, "only see whether the list fits the source")
+	check := flag.Bool("check", false, "only see whether the list fits the source, and compiles")
 	suite := flag.Bool("suite", false, "run all short tests of the package on a mutant that its own tests let live")
 	verbose := flag.Bool("v", false, "print what the tests of each mutant said")
 	flag.Parse()
@@ -39,6 +39,9 @@ func main() {
 	}
 	if err == nil {
 		err = list.check(*root)
+	}
+	if err == nil && !*names {
+		err = list.typeCheck(*root)
 	}
 	switch {
 	case err != nil || *check:

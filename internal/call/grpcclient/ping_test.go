@@ -722,6 +722,11 @@ func TestWaitOfABrokenStreamPassesAMemberThatIsDown(t *testing.T) {
 		synctest.Wait()
 		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
 		time.Sleep(retry.ClaimWithin / 2)
+		other.mu.Lock()
+		if len(other.conns) == 0 {
+			t.Error("the call on the stream has not replaced the lost connections")
+		}
+		other.mu.Unlock()
 		server.Stop()
 		time.Sleep(retry.ClaimWithin)
 		if n := len(other.acquires()); n != 1 {

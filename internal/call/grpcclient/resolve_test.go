@@ -75,6 +75,12 @@ func TestInterruptedWaitClaimsItsPlaceAtAMemberThatHasMoved(t *testing.T) {
 		go func() { _, _ = c.Acquire(t.Context(), waitReq(time.Hour)) }()
 		time.Sleep(pingInterval / 2) // before the first ping, which would look the name up, too
 		first.stop()
+		synctest.Wait() // the next attempt may end before its ping begins, so do not count on that
+		moved.mu.Lock()
+		if len(moved.conns) == 0 {
+			t.Error("the client does not connect to the new address during its pause")
+		}
+		moved.mu.Unlock()
 		time.Sleep(retry.PlaceKept - time.Millisecond)
 		if len(moved.acquires()) != 1 {
 			t.Error("the wait has lost its place")

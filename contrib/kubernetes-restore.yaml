@@ -1,5 +1,5 @@
 # One more instance beside those of kubernetes-join.yaml, which begins with a backup.
-# Follow "Restore into a Deployment" in docs/guides/disasters.md.
+# It replaces a cluster that still runs: follow "Restore into a Deployment" in docs/guides/disasters.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -14,7 +14,18 @@ spec:
   initContainers:
     - name: restore
       image: raftlock # any image with /raftlock, of the version that your instances run
-      command: [/raftlock, restore, --from, /backup/locks.backup, --data-dir, /data/raftlock, --pause, 30s] # your longest TTL
+      command: [/raftlock, restore, --from, /backup/locks.backup, --pause, 30s] # your longest TTL
+      env: &env # for both containers
+        - {name: RAFTLOCK_JOIN, value: "raftlock-peers:7101"}
+        - {name: RAFTLOCK_ENDPOINTS, value: "raftlock-peers:7101"}
+        - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
+        - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
+        - {name: RAFTLOCK_EPHEMERAL, value: "true"}
+        - {name: RAFTLOCK_MEMORY, value: "256MiB"}
+        - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+      resources: &resources
+        requests: {cpu: 100m, memory: 320Mi}
+        limits: {memory: 512Mi}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
@@ -25,7 +36,9 @@ spec:
   containers:
     - name: raftlock
       image: raftlock # the same
-      command: [/raftlock, serve, --join, "raftlock-peers:7101", --secret-file, /secret/secret, --data-dir, /data/raftlock, --ephemeral]
+      command: [/raftlock, serve]
+      env: *env
+      resources: *resources
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

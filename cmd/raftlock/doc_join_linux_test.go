@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -55,12 +56,17 @@ func restorePod(t *testing.T) string {
 	commands := inContrib(t, "kubernetes-restore.yaml", `(?s)command: \[/(.*?)\].*command: \[/(.*?)\]`)
 	local := strings.NewReplacer(",", "", "/backup/", "backup/", "/data/raftlock", "pod", "/secret/secret", "lock.secret",
 		"raftlock-peers:7101", "10.0.0.1:7101,10.0.0.2:7101,10.0.0.3:7101")
+	env := "env "
+	for _, v := range regexp.MustCompile(`name: (\w+), value: "(.*?)"`).FindAllStringSubmatch(inContrib(t, "kubernetes-restore.yaml", `(?s)(.*)`)[0], -1) {
+		env += v[1] + "=" + local.Replace(v[2]) + " "
+	}
 	return `kubectl() {
   case "$*" in
   "create secret generic raftlock-backup --from-file="*) mkdir backup; cp ${5#*=} backup;;
   "apply -f contrib/kubernetes-restore.yaml")
-    ` + local.Replace(commands[0]) + `
-    ` + local.Replace(commands[1]) + ` --listen-peer ${peers[1]} --leave-timeout 5s & pod=$!;;
+    ` + env + local.Replace(commands[0]) + `
+    ` + env + local.Replace(commands[1]) + ` --listen-peer ${peers[1]} --leave-timeout 5s & pod=$!;;
+  "exec raftlock-restore -- /raftlock "*) retry ` + env + `raftlock "${@:5}" | grep restored-;;
   "delete pod/raftlock-restore secret/raftlock-backup") kill $pod; wait $pod; rm -r pod backup;;
   *) echo "the test does not know: kubectl $*"; return 1;;
   esac
@@ -73,14 +79,14 @@ func TestLongOperationsAndDisastersPages(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
 	operations, blocks := shellBlocks(t, "../../docs/guides/operations.md"), shellBlocks(t, "../../docs/guides/disasters.md")
-	if len(blocks) != 6 {
-		t.Fatalf("disasters.md has %d shell blocks, and the test knows 6", len(blocks))
+	if len(blocks) != 7 {
+		t.Fatalf("disasters.md has %d shell blocks, and the test knows 7", len(blocks))
 	}
 	script := joined + withRetries(strings.Join(operations, "")) + "lose 2 3\n" +
 		"until " + strings.TrimSpace(blocks[0]) + " 2>&1 | grep -e --gone | grep 10.0.0.2:7101; do sleep 0.2; done\n" +
 		withRetries(blocks[1]) + rejoined + "lose 1 2 3\n" +
-		strings.Replace(blocks[2], "30s", "1h", 1) + "start 1\n" + withRetries(blocks[5]) + rejoined + "lose 1 2 3\n" +
-		restorePod(t) + "start 2 3\n" + blocks[3] + "retry has_three_voters\n" + blocks[4] +
+		strings.Replace(blocks[2], "30s", "1h", 1) + "start 1\n" + withRetries(blocks[6]) + rejoined + "lose 1 2 3\n" +
+		restorePod(t) + "RAFTLOCK_EPHEMERAL=true start 2 3\n" + blocks[3] + "retry has_three_voters\n" + blocks[4] + blocks[5] +
 		strings.Replace(rejoined, "start 2 3", "start 1", 1) + "lose 1 2 3"
 	runScript(t, onLoopback(t, strings.NewReplacer("billing-peers", "10.0.0.1", "/var/lib/raftlock", "n1").Replace(script)))
 }

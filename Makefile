@@ -70,10 +70,10 @@ long-only: ## run only the tests that make test skips
 race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for tests/integration)
 	scripts/race.sh '$(RACE)'
 
-# scripts/race.sh says why it uses one processor.
+# scripts/race.sh says why it sets GORACE, and uses one processor.
 .PHONY: race-long
-race-long: ## run every test under the race detector
-	RAFTLOCK_LONG=1 $(GO) test -race -cpu 1 -timeout 120m ./...
+race-long: ## run every test under the race detector (LONGPKGS=packages)
+	GORACE="atexit_sleep_ms=0 $${GORACE:-}" RAFTLOCK_LONG=1 $(GO) test -race -cpu 1 -timeout 120m $(or $(LONGPKGS),./...)
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)

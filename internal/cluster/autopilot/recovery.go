@@ -167,5 +167,5 @@ func (p *Plan) findCluster() error {
 	case p.has(func(r *Report) bool { return r.KnowsCluster }):
 		return errors.New("no instance has a log, or remembers the cluster's ID: stop all, start them with empty directories, and run `raftlock init`")
 	}
-	return errors.New("no instance remembers a cluster: run `raftlock init`")
+	return errors.New("no instance remembers a cluster: restore a backup, or run `raftlock init`")
 }

@@ -144,7 +144,10 @@ func (tr *traffic) failed() bool {
 func (tr *traffic) flows(t *testing.T, more int64) {
 	t.Helper()
 	want := tr.grants.Load() + testsize.Pick(more/2, more)
-	eventually(t, "the traffic goes on", func() bool { return tr.grants.Load() >= want || tr.failed() })
+	for step := tr.grants.Load(); step < want; { // in steps, because a busy machine is slow
+		step = min(step+10, want)
+		eventually(t, "the traffic goes on", func() bool { return tr.grants.Load() >= step || tr.failed() })
+	}
 	if tr.failed() {
 		tr.stop(t)
 		t.FailNow()

@@ -12,7 +12,7 @@ import (
 
 // An operator needs get to see who blocks the listings.
 func TestGetNeedsNoListing(t *testing.T) {
-	t.Parallel()
+	parallelUnlessRaced(t)
 	f := newFleet(t, 1, nil)
 	blockListings(t, f)
 	s := &session{t: t, endpoints: f.endpoints()}

@@ -22,6 +22,13 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
+// parallelUnlessRaced is for a test that would starve the others on the race detector's one processor.
+func parallelUnlessRaced(t *testing.T) {
+	if !testsize.Race {
+		t.Parallel()
+	}
+}
+
 // blockListings leaves listings unread until the only member of f refuses all further ones.
 func blockListings(t *testing.T, f *fleet) {
 	t.Helper()
@@ -51,7 +58,7 @@ func blockListings(t *testing.T, f *fleet) {
 
 // Any holder can block listings. That must not keep an operator from taking its locks away.
 func TestForcedReleaseNeedsNoListing(t *testing.T) {
-	t.Parallel()
+	parallelUnlessRaced(t)
 	f := newFleet(t, 1, nil)
 	takeShare(t, f.client(), client.AcquireRequest{LockID: "exclusive", ClientID: "a"})
 	for _, holder := range []string{"a", "b", "c"} {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock"
 )
@@ -145,7 +146,7 @@ func manyStreams(t *testing.T, open Open) {
 
 // exchange dials, sends and receives at the same time, and closes.
 func exchange(ctx context.Context, from member, addr string, frames int) error {
-	s, err := from.Dial(ctx, addr)
+	s, err := dialInACrowd(ctx, from, addr)
 	if err != nil {
 		return err
 	}
@@ -156,6 +157,18 @@ func exchange(ctx context.Context, from member, addr string, frames int) error {
 		return err
 	}
 	return <-sent
+}
+
+// dialInACrowd dials again, as a member does, if an acceptor on a busy machine has shed the handshake.
+func dialInACrowd(ctx context.Context, from member, addr string) (s raftlock.PeerStream, err error) {
+	const shedAfter = 2 * time.Second // see connlimit.Turns
+	for range 5 {
+		begun := time.Now()
+		if s, err = from.Dial(ctx, addr); err == nil || time.Since(begun) < shedAfter {
+			break
+		}
+	}
+	return s, err
 }
 
 // slowReader lets the sender run against a reader that starts late: the sender

@@ -20,7 +20,7 @@ simulate() {
 		-test.artifacts -test.outputdir "$PWD/bin" >"$log" 2>&1; then
 		grep -E '^ +(sim[a-z_]*\.go:|faults|changes)|^--- ' "$log" | grep -v /
 	else
-		grep -vE '^=== RUN|^ +--- PASS' "$log"
+		grep -vE '^=== (RUN|PAUSE|CONT)|^ +--- PASS' "$log"
 		return 1
 	fi
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -51,7 +50,7 @@ type Deployment struct {
 	cfg      DeploymentConfig
 	network  *memnet.Network
 	journal  journal
-	recorder *history.Recorder
+	recorder *deploymentHistory
 	running  []*Instance
 	started  int
 	dialed   int
@@ -76,6 +75,7 @@ type Instance struct {
 	warp      *clock.Warp
 	process   *process
 	port      *clientPort
+	recorder  *deploymentHistory
 }
 
 // Name is the name that the instance has chosen.
@@ -119,13 +119,13 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 	if cfg.Voters = cmp.Or(cfg.Voters, 3); cfg.Voters != 3 && cfg.Voters != 5 || min(cfg.VoterGrace, cfg.InitPause) < 0 {
 		tb.Fatalf("testcluster: Voters must be 3 or 5, and no duration may be negative: %+v", cfg)
 	}
-	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: history.New(), listed: map[string]listing{}}
+	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: newDeploymentHistory(), listed: map[string]listing{}}
 	d.front = &front{doors: map[string]*door{}}
 	tb.Cleanup(func() {
 		d.Heal()
 		d.Kill(d.Instances()...)
 		d.ending.Wait()
-		if err := d.recorder.History().Check(history.Bounds{Late: time.Hour}).Err(); err != nil {
+		if err := d.recorder.check(d.recorder.History()); err != nil {
 			tb.Errorf("testcluster: the cluster has broken a promise to its clients: %v", err)
 		}
 		d.journal.show(tb)
@@ -157,7 +157,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	d.started++
 	host := fmt.Sprintf("i%04d", d.started)
 	addr := host + ".invalid:7101"
-	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr), warp: clock.NewWarp()}
+	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr), warp: clock.NewWarp(), recorder: d.recorder}
 	i.process = new(newProcess(i.warp.Clock()))
 	disk.process = *i.process
 	d.mu.Lock()
@@ -209,6 +209,8 @@ func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 
 // Recover does what `raftlock recover --live --pause` does at an instance, with these as `--gone`.
 // empty is `--empty`. It may be called from any goroutine.
+//
+// The survivor may lack the last changes. So a later answer without them does not count as a stale read.
 func (i *Instance) Recover(ctx context.Context, pause time.Duration, empty bool, gone ...*Instance) error {
 	req := instance.RecoverRequest{Pause: pause, Empty: empty}
 	for _, g := range gone {
@@ -216,6 +218,7 @@ func (i *Instance) Recover(ctx context.Context, pause time.Duration, empty bool,
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	i.recorder.noteRecovery() // also one that fails may take effect
 	_, err := i.operator().Recover(ctx, req)
 	return err
 }

@@ -73,3 +73,33 @@ func TestLiveRecoveryWithoutALogKeepsTheClusterID(t *testing.T) {
 		}
 	})
 }
+
+func TestSurvivorThatMissedAHandOverGivesNoSecondHolder(t *testing.T) {
+	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
+		const ttl = 20 * time.Second
+		voters := d.Settle()
+		survivor, locks := voters[2], voters[0].Client()
+		first, err := client.Hold(t.Context(), locks, "a", client.WithTTL(ttl/2))
+		check(t, err)
+		time.Sleep(time.Second)
+		d.Partition(survivor)
+		check(t, first.Release(t.Context()))
+		missed, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "second", TTL: ttl})
+		check(t, err)
+		d.Kill(voters[:2]...)
+		d.Heal()
+		time.Sleep(4 * time.Second)
+		check(t, survivor.Recover(t.Context(), ttl, false, voters[:2]...))
+
+		info, err := survivor.Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "a"})
+		if check(t, err); info.Version != first.Token() {
+			t.Fatalf("the survivor has not missed the hand-over: %+v", info)
+		}
+		next, err := client.Hold(t.Context(), survivor.Client(), "a")
+		check(t, err)
+		if next.Token() <= missed.Lock.Version || time.Now().Before(missed.Lock.ExpiresAt) {
+			t.Errorf("token %d is granted at %v, after %+v", next.Token(), time.Now(), missed.Lock)
+		}
+		check(t, next.Release(t.Context()))
+	})
+}

@@ -149,7 +149,7 @@ func TestOneDayOfFaults(t *testing.T) { inCluster(t, func(f *fixture) { f.withFa
 
 func TestLongThirtyDaysOfFaults(t *testing.T) {
 	testsize.LongOnly(t)
-	inCluster(t, func(f *fixture) { f.withFaults(30) })
+	inCluster(t, func(f *fixture) { f.withFaults(testsize.Pick(3, 30)) })
 }
 
 // withFaults runs an hourly and a daily job on five instances, with a fault near some due times.

@@ -155,6 +155,9 @@ func TestMonthlyJob(t *testing.T) { catchesUpAfter(t, "@monthly", 31*day) }
 
 func TestLongYearlyJob(t *testing.T) {
 	testsize.LongOnly(t)
+	if testsize.Race {
+		t.Skip("TestMonthlyJob shows the race detector the same code")
+	}
 	catchesUpAfter(t, "@yearly", 366*day)
 }
 

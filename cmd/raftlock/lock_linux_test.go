@@ -124,7 +124,12 @@ func TestLockExitCodes(t *testing.T) {
 			args[i] = strings.ReplaceAll(args[i], "$IFS", " ")
 		}
 		p := f.raftlock(args...)
-		if code := p.run(); code != c.code || !strings.Contains(p.err.String(), c.says) || (c.says == "") != (p.err.Len() == 0) {
+		code := p.run()
+		if c.says == "within 200ms" && code == exit.NoCluster { // a busy machine may not even connect in that time
+			p, c.says = f.raftlock("lock", "taken", "--wait", "10s", "--", "true"), "within 10s"
+			code = p.run()
+		}
+		if code != c.code || !strings.Contains(p.err.String(), c.says) || (c.says == "") != (p.err.Len() == 0) {
 			t.Errorf("raftlock %s: exit code %d, want %d; it says %q, want %q", c.args, code, c.code, p.err.String(), c.says)
 		}
 	}

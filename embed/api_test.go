@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // askAPI sends a request from this machine, which is a GET without a body.
@@ -110,7 +111,8 @@ func TestAPILeasesWorkAtAllInstancesWithASecret(t *testing.T) {
 	}
 }
 
-func TestAPIWithJoinComparesKeysAndEndsWithoutAMajority(t *testing.T) {
+func TestLongAPIWithJoinComparesKeysAndEndsWithoutAMajority(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	const key = "3f2b8c1e-9d4a-4b7e-8a6f-0c5d2e1f7a9b"
 	s, text := newSite(t, names(3)...), secret.New()

@@ -225,7 +225,8 @@ func awaitVoters(t *testing.T, m *embed.Member, want int) {
 
 // Three members become five and three again, the leader being the one that goes,
 // and move to other addresses after that.
-func TestGrowAndShrinkUnderLoad(t *testing.T) {
+func TestLongGrowAndShrinkUnderLoad(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")

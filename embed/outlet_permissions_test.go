@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -694,7 +695,8 @@ func TestWatchLearnsOfAPolicyChangeBetweenItsCalls(t *testing.T) {
 }
 
 // No lock changes after the policy. So Watch learns of it only when its next wait is over.
-func TestWatchLearnsOfAPolicyChangeOnAQuietCluster(t *testing.T) {
+func TestLongWatchLearnsOfAPolicyChangeOnAQuietCluster(t *testing.T) {
+	testsize.LongOnly(t)
 	if testing.Short() {
 		t.Skip("it takes a whole wait of Watch")
 	}

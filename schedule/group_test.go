@@ -41,7 +41,8 @@ func dueTogether(t *testing.T, jobs int, roundTrip, limit time.Duration) {
 	})
 }
 
-func TestJobsAreDueTogetherOverSlowLinks(t *testing.T) {
+func TestLongJobsAreDueTogetherOverSlowLinks(t *testing.T) {
+	testsize.LongOnly(t)
 	dueTogether(t, testsize.Pick(300, 1000), 30*time.Millisecond, 3*time.Second)
 }
 

@@ -11,7 +11,8 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-func TestRunsSpreadAlthoughOneClockIsAhead(t *testing.T) {
+func TestLongRunsSpreadAlthoughOneClockIsAhead(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	inCluster(t, func(f *fixture) {
 		total := testsize.Pick[int32](100, 150)
@@ -27,7 +28,8 @@ func TestRunsSpreadAlthoughOneClockIsAhead(t *testing.T) {
 	})
 }
 
-func TestFurtherInstancesAddNoWrites(t *testing.T) {
+func TestLongFurtherInstancesAddNoWrites(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	for _, length := range []time.Duration{0, 8 * time.Second} {
 		const runs = 5

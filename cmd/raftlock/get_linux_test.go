@@ -8,10 +8,12 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // An operator needs get to see who blocks the listings.
-func TestGetNeedsNoListing(t *testing.T) {
+func TestLongGetNeedsNoListing(t *testing.T) {
+	testsize.LongOnly(t)
 	parallelUnlessRaced(t)
 	f := newFleet(t, 1, nil)
 	blockListings(t, f)

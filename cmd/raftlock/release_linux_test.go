@@ -57,7 +57,8 @@ func blockListings(t *testing.T, f *fleet) {
 }
 
 // Any holder can block listings. That must not keep an operator from taking its locks away.
-func TestForcedReleaseNeedsNoListing(t *testing.T) {
+func TestLongForcedReleaseNeedsNoListing(t *testing.T) {
+	testsize.LongOnly(t)
 	parallelUnlessRaced(t)
 	f := newFleet(t, 1, nil)
 	takeShare(t, f.client(), client.AcquireRequest{LockID: "exclusive", ClientID: "a"})

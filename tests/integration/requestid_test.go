@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -168,7 +169,8 @@ func TestOneRequestIDThroughTwoClients(t *testing.T) {
 }
 
 // A member remembers a limited number of grants for its clients. Remote callers must not use that up.
-func TestRemoteGrantsDoNotDisplaceAMembersOwn(t *testing.T) {
+func TestLongRemoteGrantsDoNotDisplaceAMembersOwn(t *testing.T) {
+	testsize.LongOnly(t)
 	costly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		if !isRemote(cl) {

@@ -227,7 +227,8 @@ func statsAt(t *testing.T, c *testcluster.Cluster, member int) client.LockManage
 }
 
 // A follower applies late what it has missed.
-func TestStatsAfterAHungDiskHaveNoOldGrants(t *testing.T) {
+func TestLongStatsAfterAHungDiskHaveNoOldGrants(t *testing.T) {
+	testsize.LongOnly(t)
 	costly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader := c.Leader()

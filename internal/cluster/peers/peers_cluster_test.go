@@ -26,7 +26,8 @@ import (
 // grow, its disks are not written to, and no message goes but heartbeats and
 // their answers, as many as the ticks allow. So it is with an empty table, and
 // with one in which locks are held and waited for but none ends.
-func TestIdleClusterOnlyBeats(t *testing.T) {
+func TestLongIdleClusterOnlyBeats(t *testing.T) {
+	testsize.LongOnly(t)
 	disks := map[string]func(t *testing.T, dir string) raftlock.Storage{
 		"memory": func(*testing.T, string) raftlock.Storage { return raftlock.NewMemoryStorage() },
 		"log": func(t *testing.T, dir string) raftlock.Storage {

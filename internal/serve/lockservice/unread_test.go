@@ -24,6 +24,7 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -44,7 +45,8 @@ func (longList) GetLockInfo(context.Context, backend.Caller, *client.GetLockInfo
 }
 
 // Without a policy, the member tells callers apart by their hosts.
-func TestUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
+func TestLongUnreadListingsOfOneCallerLeaveRoomForOthers(t *testing.T) {
+	testsize.LongOnly(t)
 	who := func(ctx context.Context) string { return metadata.ValueFromIncomingContext(ctx, "who")[0] }
 	byIdentity := guard.NewGate(func(ctx context.Context, _ access.Call) (access.Rights, error) {
 		return access.Rights{Identity: who(ctx), Look: []string{"*"}}, nil

@@ -23,6 +23,7 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -53,7 +54,8 @@ func (c *cable) cut() {
 
 // All certificates are renewed twice, the second time by a new CA. After each step the
 // client must shake hands again; after the last one, so must the members.
-func TestCertificatesAreRenewedUnderLoad(t *testing.T) {
+func TestLongCertificatesAreRenewedUnderLoad(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	old, next := certtest.NewCA(t, "old"), certtest.NewCA(t, "next")
 	files := map[string]certs.Files{}

@@ -28,6 +28,7 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -95,7 +96,8 @@ func TestJoinServesProgramsAtItsOnePort(t *testing.T) {
 	}
 }
 
-func TestJoinReplacesInitialClusterByRollingRestarts(t *testing.T) {
+func TestLongJoinReplacesInitialClusterByRollingRestarts(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	s := newSite(t, names(3)...)
 	s.adjust = func(cfg *embed.Config) { cfg.TickInterval = 0 }

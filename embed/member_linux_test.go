@@ -221,7 +221,8 @@ func fill(t *testing.T, dir string, spare int64) (remove func()) {
 
 // A full disk ends its member, which says so; the others go on; and when there
 // is room it starts again and catches up.
-func TestFullDisk(t *testing.T) {
+func TestLongFullDisk(t *testing.T) {
+	testsize.LongOnly(t)
 	if testing.Short() {
 		t.Skip("short")
 	}
@@ -271,7 +272,8 @@ func TestLogWarnsOfADiskWithoutRoomForTheNextSegment(t *testing.T) {
 	})
 }
 
-func TestMemberOutlivesADiskThatWasFull(t *testing.T) {
+func TestLongMemberOutlivesADiskThatWasFull(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	disk, log := smallDisk(t, 200<<20), &logBook{}
 	cfg := aloneConfig(filepath.Join(disk, "n1"), log)
@@ -377,7 +379,8 @@ func unfinished(t *testing.T, dir string) []string {
 
 // A disk that has no room for a snapshot, but for the log: the snapshot is given
 // up without a trace, the member serves on, and takes one when there is room.
-func TestNoRoomForASnapshot(t *testing.T) {
+func TestLongNoRoomForASnapshot(t *testing.T) {
+	testsize.LongOnly(t)
 	if testing.Short() {
 		t.Skip("short")
 	}
@@ -433,7 +436,8 @@ func snapshotOf(t *testing.T, m *embed.Member) uint64 {
 // A follower that lacks too much of the log has no room for the leader's snapshot.
 // It is offered again and again, but not at once; the follower lives on, and
 // catches up when there is room.
-func TestNoRoomForALeadersSnapshot(t *testing.T) {
+func TestLongNoRoomForALeadersSnapshot(t *testing.T) {
+	testsize.LongOnly(t)
 	if testing.Short() {
 		t.Skip("short")
 	}

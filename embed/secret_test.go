@@ -20,9 +20,11 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-func TestSecretRotatesByRollingRestarts(t *testing.T) {
+func TestLongSecretRotatesByRollingRestarts(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	old, next := secret.New(), secret.New()
 	s, text := newSite(t, names(3)...), old

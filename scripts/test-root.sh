@@ -12,8 +12,8 @@ tests=(
 	TestHiddenProcessOfTheGroupMayCleanUp TestNewEndsDoNotWaitForARead
 	TestSlowReadThatFailsIsFollowedBySIGKILL TestSlowTableDoesNotPutOffSIGKILL
 	# embed
-	TestFullDisk TestLogWarnsOfADiskWithoutRoomForTheNextSegment TestMemberOutlivesADiskThatWasFull
-	TestNoRoomForALeadersSnapshot TestNoRoomForASnapshot
+	TestLongFullDisk TestLogWarnsOfADiskWithoutRoomForTheNextSegment TestLongMemberOutlivesADiskThatWasFull
+	TestLongNoRoomForALeadersSnapshot TestLongNoRoomForASnapshot
 )
 as_root='env RAFTLOCK_LONG=1'
 ((EUID == 0)) || as_root="sudo $as_root"

@@ -15,9 +15,11 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-func TestLiveBackupRecoveryAndRestore(t *testing.T) {
+func TestLongLiveBackupRecoveryAndRestore(t *testing.T) {
+	testsize.LongOnly(t)
 	t.Parallel()
 	file, text := newSecretFile(t)
 	addrs := []string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"hash/crc32"
 	"math/big"
 	"net"
 	"slices"
@@ -91,12 +92,14 @@ func (p place) joins() bool { return p.votes() || p.name == joinNonVoter }
 func (p place) votes() bool { return p.name == joinLeader || p.name == joinFollower }
 
 // places are the places that a test tries: all in a long run. What a client goes
-// through at the others, it goes through at one of these too.
+// through at the others, it goes through at one of these too. In a usual run, the test's name
+// chooses one role with Join, so each role gets a third of the tests.
 func places(t *testing.T) []place {
 	all := allPlaces(t)
 	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
 	join := all[6:]
-	usual := append([]place{leader, follower, remoteFollower, overTLS}, join...)
+	role := join[crc32.ChecksumIEEE([]byte(t.Name()))%3]
+	usual := []place{leader, follower, remoteFollower, overTLS, role}
 	return testsize.Pick(testsize.Raced([]place{follower, overTLS, join[0]}, usual), all)
 }
 
@@ -192,15 +195,13 @@ func eachPlaceIdling(t *testing.T, test func(t *testing.T, c *testcluster.Cluste
 }
 
 // idlingPlaces are the places for a test that lets much time pass. Instances with Join cannot
-// skip idle time. So they tick as seldom as in production, and only a long run tries all roles.
+// skip idle time. So they tick as seldom as in production.
 func idlingPlaces(t *testing.T) (some []place) {
 	for _, p := range places(t) {
 		if p.joins() {
 			p.opts = append(slices.Clip(p.opts), clustertest.WithTick(raftlock.Config{}.WithDefaults().TickInterval))
 		}
-		if !p.joins() || p.name == joinLeader || testsize.Pick(false, true) {
-			some = append(some, p)
-		}
+		some = append(some, p)
 	}
 	return some
 }

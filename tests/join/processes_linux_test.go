@@ -53,8 +53,9 @@ func TestLongProcessesAreReplacedInTurn(t *testing.T) {
 
 func TestLongProcessesScaleUpAndDown(t *testing.T) {
 	underLoad(t, 3, func(f *fleet) {
-		for _, atOnce := range []int{1, 17} {
-			f.start(17)
+		more := testsize.Pick(5, 17) // the race detector makes each process ten times as costly
+		for _, atOnce := range []int{1, more} {
+			f.start(more)
 			for f.settle(); len(f.running) > 3; {
 				f.end(false, f.running[:atOnce]...)
 			}

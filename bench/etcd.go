@@ -106,7 +106,7 @@ func useEtcd(ctx context.Context, in *instance, c *clientv3.Client) error {
 	if err != nil {
 		return err
 	}
-	in.acquire = func(ctx context.Context, lock, id string) (func() error, error) {
+	in.acquire = func(ctx context.Context, lock, id string) (releaseFunc, error) {
 		created := clientv3.CreateRevision(lock)
 		got, err := c.Txn(ctx).If(clientv3.Compare(created, "=", 0)).Then(clientv3.OpPut(lock, id, clientv3.WithLease(lease.ID))).Commit()
 		if err != nil {
@@ -114,7 +114,7 @@ func useEtcd(ctx context.Context, in *instance, c *clientv3.Client) error {
 		} else if !got.Succeeded {
 			return nil, errHeld
 		}
-		return func() error {
+		return func(ctx context.Context) error {
 			ours := clientv3.Compare(clientv3.CreateRevision(lock), "=", got.Header.Revision)
 			freed, err := c.Txn(ctx).If(ours).Then(clientv3.OpDelete(lock)).Commit()
 			if err == nil && !freed.Succeeded {

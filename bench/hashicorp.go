@@ -40,11 +40,11 @@ func startHashicorp(ctx context.Context, in *instance) error {
 	if err != nil {
 		return err
 	}
-	in.acquire = func(ctx context.Context, lock, id string) (func() error, error) {
+	in.acquire = func(ctx context.Context, lock, id string) (releaseFunc, error) {
 		if err := apply(ctx, cluster[leader], ttl, lock, id); err != nil {
 			return nil, err
 		}
-		return func() error { return apply(ctx, cluster[leader], 0, lock, id) }, nil
+		return func(ctx context.Context) error { return apply(ctx, cluster[leader], 0, lock, id) }, nil
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-func grantAlways(context.Context, string, string) (func() error, error) {
-	return func() error { return nil }, nil
+func grantAlways(context.Context, string, string) (releaseFunc, error) {
+	return func(context.Context) error { return nil }, nil
 }
 
 func TestGrantOfAHeldLockFailsTheRun(t *testing.T) {

@@ -129,12 +129,12 @@ func throughDo(start func(context.Context, *instance) error) func(context.Contex
 		in.do = func(ctx context.Context, lock string) error {
 			return client.Do(ctx, in.client, lock, func(context.Context, int64) error { return nil })
 		}
-		in.acquire = func(ctx context.Context, lock, _ string) (func() error, error) {
+		in.acquire = func(ctx context.Context, lock, _ string) (releaseFunc, error) {
 			held, err := client.Hold(ctx, in.client, lock, client.NoWait())
 			if errors.Is(err, client.ErrLockHeld) {
 				return nil, errHeld
 			}
-			return func() error { return held.Release(ctx) }, err
+			return func(ctx context.Context) error { return held.Release(ctx) }, err
 		}
 		return nil
 	}
@@ -142,14 +142,14 @@ func throughDo(start func(context.Context, *instance) error) func(context.Contex
 
 func raftlockAcquire(c client.Client) acquireFunc {
 	const clientID = "bench"
-	return func(ctx context.Context, lock, id string) (func() error, error) {
+	return func(ctx context.Context, lock, id string) (releaseFunc, error) {
 		got, err := c.Acquire(ctx, &client.AcquireRequest{LockID: lock, ClientID: clientID, RequestID: id, TTL: ttl})
 		if errors.Is(err, client.ErrLockHeld) {
 			return nil, errHeld
 		} else if err != nil {
 			return nil, err
 		}
-		return func() error {
+		return func(ctx context.Context) error {
 			_, err := c.Release(ctx, &client.ReleaseRequest{LockID: lock, ClientID: clientID, Version: got.Lock.Version})
 			return err
 		}, nil

@@ -87,13 +87,13 @@ func redisCPU(ctx context.Context, c *redis.Client) (time.Duration, error) {
 }
 
 func redisAcquire(locks *redislock.Client) acquireFunc {
-	return func(ctx context.Context, lock, id string) (func() error, error) {
+	return func(ctx context.Context, lock, id string) (releaseFunc, error) {
 		got, err := locks.Obtain(ctx, lock, ttl, &redislock.Options{Token: id})
 		if errors.Is(err, redislock.ErrNotObtained) {
 			return nil, errHeld
 		} else if err != nil {
 			return nil, err
 		}
-		return func() error { return got.Release(ctx) }, nil
+		return func(ctx context.Context) error { return got.Release(ctx) }, nil
 	}
 }

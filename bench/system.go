@@ -28,7 +28,9 @@ var (
 )
 
 // acquireFunc tries a lock once, and does not wait. The id is new for each call.
-type acquireFunc func(ctx context.Context, lock, id string) (release func() error, err error)
+type acquireFunc func(ctx context.Context, lock, id string) (releaseFunc, error)
+
+type releaseFunc func(ctx context.Context) error
 
 // system is a lock service, and one way to call it.
 type system struct {
@@ -126,7 +128,7 @@ func (in *instance) pair(ctx context.Context, lock, id string) error {
 	if err != nil {
 		return err
 	}
-	return release()
+	return release(ctx)
 }
 
 func (in *instance) onClose(f func() error) { in.closers = append(in.closers, f) }

@@ -69,7 +69,7 @@ func (t *turn) measure(ctx context.Context, s system, in *instance, measurements
 			return fmt.Errorf("measure %v: %w", m.load(), err)
 		}
 	}
-	return release()
+	return release(ctx)
 }
 
 // profiled calls work. Unless name is empty, it writes a CPU profile to that file.

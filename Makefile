@@ -183,7 +183,7 @@ many-jobs: ## measure 10 000 jobs that are due together, in virtual time and wit
 
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare
-compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (9 minutes; ARGS=flags)
+compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (15 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
 # It starts no system, so CI can run it beside other tests. compare-check finds its results in Go's cache.

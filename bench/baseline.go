@@ -16,6 +16,43 @@ func hasCommit(commit string) bool {
 	return exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() == nil
 }
 
+// withTwins adds a twin after each row of raftlock: the same system, as of the commit.
+func withTwins(chosen []system, commit string) (all []system, err error) {
+	if !hasCommit(commit) {
+		return nil, fmt.Errorf("-against: %q is no commit of this clone", commit)
+	}
+	for _, s := range chosen {
+		if s.commit != "" {
+			continue
+		}
+		all = append(all, s)
+		if s.isRaftlock() {
+			s.name, s.label, s.twinOf, s.commit = s.name+"@"+commit, s.label+" @"+commit, s.name, commit
+			all = append(all, s)
+		}
+	}
+	return all, nil
+}
+
+// twinTable divides each figure of today by that of the twin.
+func (r *report) twinTable() string {
+	rows := [][]string{{"today to " + r.against, "load", "today", "then", "ratio"}}
+	for _, s := range r.systems {
+		for _, l := range append(r.loads(), fewWaiters, manyWaiters, leaderKill) {
+			today, then := cell{s.twinOf, l}, cell{s.name, l}
+			if r.samples[today] == nil || r.samples[then] == nil {
+				continue
+			}
+			ours, other, name := r.rate(s.twinOf, l), r.rate(s.name, l), l.String()
+			if l.kind == failover {
+				ours, other, name = r.p50(today), r.p50(then), "failover, ms"
+			}
+			rows = append(rows, []string{s.twinOf, name, ours.String(), other.String(), fmt.Sprintf("%.2f", ours.median/other.median)})
+		}
+	}
+	return table(rows)
+}
+
 // runAtCommit is run in a child that is built against the system's commit. builds keeps the program.
 func (t *turn) runAtCommit(ctx context.Context, s system, builds string) error {
 	program := filepath.Join(builds, s.commit)
@@ -30,13 +67,17 @@ func (t *turn) runAtCommit(ctx context.Context, s system, builds string) error {
 // build compiles this program, with today's dependencies, against raftlock as of a commit.
 func build(ctx context.Context, commit, program string) error {
 	archive, source, mod := program+".tar", program+".src", program+".mod"
+	tags := "-tags="
+	if commit == baseline {
+		tags += "baseline"
+	}
 	for _, args := range [][]string{
 		{"git", "-C", "..", "archive", "--prefix", filepath.Base(source) + "/", "-o", archive, commit},
 		{"tar", "-xf", archive, "-C", filepath.Dir(source)},
 		{"cp", "go.mod", mod},
 		{"cp", "go.sum", program + ".sum"},
 		{"go", "mod", "edit", "-replace", "github.com/raftlock/raftlock=" + source, mod},
-		{"go", "build", "-tags=baseline", "-mod=mod", "-modfile", mod, "-ldflags=-w", "-o", program, "."},
+		{"go", "build", tags, "-mod=mod", "-modfile", mod, "-ldflags=-w", "-o", program, "."},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 			return fmt.Errorf("run %v: %w\n%s", args, err, out)

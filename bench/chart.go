@@ -43,7 +43,7 @@ func (c *chart) String() string { return c.text.String() + "</svg>\n" }
 
 // ranked returns the systems, the fastest under this load first.
 func (r *report) ranked(l load) []system {
-	return slices.SortedStableFunc(slices.Values(r.systems), func(a, b system) int {
+	return slices.SortedStableFunc(slices.Values(r.rated()), func(a, b system) int {
 		return cmp.Compare(r.rate(b.name, l).median, r.rate(a.name, l).median)
 	})
 }
@@ -52,10 +52,10 @@ func (r *report) ranked(l load) []system {
 func (r *report) bars() string {
 	const left, width, top, row = 230, 490, 92, 32
 	l, most := r.headline(), 0.0
-	for _, s := range r.systems {
+	for _, s := range r.rated() {
 		most = max(most, r.rate(s.name, l).high)
 	}
-	c := newChart(top+row*len(r.systems), fmt.Sprintf("Pairs of acquire and release a second, %d workers", l.workers),
+	c := newChart(top+row*len(r.rated()), fmt.Sprintf("Pairs of acquire and release a second, %d workers", l.workers),
 		"Medians; lines span all rounds. Redis is one server, the others have three members.")
 	for i, s := range r.ranked(l) {
 		f, y, scale := r.rate(s.name, l), float64(top+row*i), width/most
@@ -71,7 +71,7 @@ func (r *report) bars() string {
 func (r *report) curves() string {
 	const left, right, top, bottom = 70, 520, 85, 445
 	low, high := math.Inf(1), math.Inf(-1)
-	for _, s := range r.systems {
+	for _, s := range r.rated() {
 		for _, n := range r.workers {
 			v := math.Log10(r.rate(s.name, load{workers: n}).median)
 			low, high = min(low, v-0.2), max(high, v+0.2)

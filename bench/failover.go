@@ -19,7 +19,7 @@ type processes struct {
 
 // runMember is the child's side. It answers each line with whether it leads, and ends with its input.
 func (p *processes) runMember(j job) error {
-	in := &instance{dir: j.Dir}
+	in := &instance{dir: j.Dir, roundTrip: j.RoundTrip}
 	leads, err := p.serve(in, j.Member, j.Addrs)
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func (p *processes) runMember(j job) error {
 	return in.close()
 }
 
-// process is the parent's side of runMember.
+// process is the parent's side of runMember and runInstance.
 type process struct {
 	cmd *exec.Cmd
 	in  io.Writer
@@ -73,7 +73,7 @@ func measureFailover(ctx context.Context, s system, in *instance) (sample, error
 	}
 	cluster := make([]*process, members)
 	for i := range cluster {
-		if cluster[i], err = startProcess(ctx, job{System: s.name, Member: i, Dir: in.dir, Addrs: addrs}); err != nil {
+		if cluster[i], err = startProcess(ctx, job{System: s.name, Member: i, Dir: in.dir, Addrs: addrs, RoundTrip: in.roundTrip}); err != nil {
 			return sample{}, fmt.Errorf("start a member: %w", err)
 		}
 		in.onClose(func() error { cluster[i].kill(); return nil })

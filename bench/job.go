@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"time"
 )
 
 // jobVariable is the environment variable that makes this program a child of itself.
@@ -17,9 +18,11 @@ type job struct {
 	System string
 	Turn   *turn
 
-	Member int
-	Dir    string
-	Addrs  []string
+	Member    int
+	Dir       string
+	Addrs     []string
+	Secret    string // if set, the member uses Join
+	RoundTrip time.Duration
 }
 
 func (j job) command(ctx context.Context, program string) *exec.Cmd {
@@ -38,6 +41,9 @@ func runJob(ctx context.Context, text string) error {
 	if i < 0 {
 		return fmt.Errorf("%s names the unknown system %q", jobVariable, j.System)
 	}
+	if j.Secret != "" {
+		return runInstance(ctx, j)
+	}
 	if j.Turn == nil {
 		return systems[i].processes.runMember(j)
 	}
@@ -49,7 +55,7 @@ func runJob(ctx context.Context, text string) error {
 
 // runInChild is run in a new process, so that no system inherits the heap or the threads of another.
 func (t *turn) runInChild(ctx context.Context, s system, program string) error {
-	child := job{System: s.name, Turn: t}.command(ctx, program)
+	child := job{System: s.original(), Turn: t}.command(ctx, program)
 	child.Cancel = func() error { return child.Process.Signal(os.Interrupt) } // it removes its data
 	out, err := child.Output()
 	if err != nil {

@@ -15,20 +15,41 @@ import (
 )
 
 // startJoined starts instances as the README does: with Join and a secret. The leader comes first.
-func startJoined(ctx context.Context, in *instance) (cluster []*embed.Member, err error) {
+func startJoined(ctx context.Context, in *instance) ([]*embed.Member, error) {
+	return startJoinedWith(ctx, in, secret.New())
+}
+
+func startJoinedRemote(ctx context.Context, in *instance) error {
+	shared := secret.New()
+	cluster, err := startJoinedWith(ctx, in, shared)
+	if err != nil {
+		return err
+	}
+	var addrs []string
+	for _, m := range cluster {
+		addrs = append(addrs, m.PeerAddr())
+	}
+	return dialJoined(in, addrs, shared)
+}
+
+func dialJoined(in *instance, addrs []string, shared string) error {
+	keys, err := secret.Parse(shared)
+	if err != nil {
+		return err
+	}
+	return dial(in, client.Config{Endpoints: addrs, TLS: keys.TLS()})
+}
+
+func startJoinedWith(ctx context.Context, in *instance, shared string) (cluster []*embed.Member, err error) {
 	addrs, err := freeAddrs(members)
 	if err != nil {
 		return nil, err
 	}
-	config := embed.Config{Join: addrs, Secret: secret.New(), AutoInit: true, InitPause: time.Millisecond}
-	for i, addr := range addrs {
-		config.Name = fmt.Sprint("n", i)
-		config.DataDir, config.ListenPeer = filepath.Join(in.dir, config.Name), addr
-		m, err := embed.Open(config)
+	for i := range addrs {
+		m, err := openJoined(in, i, addrs, shared)
 		if err != nil {
 			return nil, err
 		}
-		in.onClose(m.Close)
 		cluster = append(cluster, m)
 	}
 	for _, m := range cluster {
@@ -37,6 +58,23 @@ func startJoined(ctx context.Context, in *instance) (cluster []*embed.Member, er
 		}
 	}
 	return leaderFirst(ctx, cluster)
+}
+
+// openJoined starts the instance that has address i.
+func openJoined(in *instance, i int, addrs []string, shared string) (*embed.Member, error) {
+	port, err := in.listen(addrs[i])
+	if err != nil {
+		return nil, err
+	}
+	name := fmt.Sprint("n", i)
+	m, err := embed.Open(embed.Config{
+		Name: name, DataDir: filepath.Join(in.dir, name), PeerListener: port,
+		Join: addrs, Secret: shared, AutoInit: true, InitPause: time.Millisecond,
+	})
+	if err == nil {
+		in.onClose(m.Close)
+	}
+	return m, err
 }
 
 // checkVoter returns nil if an instance votes, and gets a lock. A cluster with fewer voters would be faster.

@@ -9,6 +9,9 @@ import (
 	"github.com/raftlock/raftlock/embed"
 )
 
-func startJoined(context.Context, *instance) ([]*embed.Member, error) {
-	return nil, errors.New("commit " + baseline + " has no Join")
-}
+var errNoJoin = errors.New("commit " + baseline + " has no Join")
+
+func startJoined(context.Context, *instance) ([]*embed.Member, error) { return nil, errNoJoin }
+func startJoinedRemote(context.Context, *instance) error              { return errNoJoin }
+func measureSilence(context.Context, *instance, int) (sample, error)  { return sample{}, errNoJoin }
+func runInstance(context.Context, job) error                          { return errNoJoin }

@@ -30,10 +30,14 @@ const (
 	refusals              // all try a held lock
 	handOvers             // all wait for one lock, and release it at once
 	failover              // the leader is killed; see measureFailover
+
+	shortDeadlines // an overload; see measureOverload
+	longDeadlines
+	silentLeader // see measureSilence
 )
 
 func (l load) String() string {
-	return fmt.Sprintf("%s-%d", [...]string{"pairs", "refusals", "hand-overs", "failover"}[l.kind], l.workers)
+	return fmt.Sprintf("%s-%d", [...]string{"pairs", "refusals", "hand-overs", "failover", "overload-500ms", "overload-20s", "silence"}[l.kind], l.workers)
 }
 
 // sample is one measurement.
@@ -42,6 +46,12 @@ type sample struct {
 	CPU      float64 // microseconds for each
 	Allocs   float64 // allocations for each, in this process
 	P50, P99 float64 // milliseconds that a step takes
+
+	Failed   float64 // overload: the share of the calls that failed
+	Recovery float64 // overload: seconds until calls were normal again
+	KeptLock bool    // overload: the unrelated holder kept its lock
+
+	Pauses map[string][]float64 // silent leader: seconds, by the caller's place
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -3,6 +3,8 @@
 //
 //	go run . -systems remote,redis -workers 64,256 -rounds 3
 //	go run . -targets follower,failover -profiles /tmp/profiles
+//	go run . -parts overload-500ms -systems join-follower,redis -overload 1m -rounds 1
+//	go run . -parts rates -systems join,do-remote -against 49d9d721 -roundtrip 150ms
 //
 // A target is a comparison for which we have set a goal (target.go). Only the terminal shows those.
 //
@@ -45,22 +47,25 @@ func run(ctx context.Context) (err error) {
 	flag.IntVar(&p.refusers, "refusers", 256, "how many workers try a held lock; 0 leaves refusals out")
 	flag.IntVar(&p.rounds, "rounds", 5, "how often a figure for a target is measured; the others skip every second round")
 	flag.DurationVar(&p.duration, "duration", 2*time.Second, "how long one measurement for a target takes; the others take a fifth")
+	parts := flag.String("parts", "rates,overload,silence", "what to measure; overload is short for overload-500ms,overload-20s")
+	flag.IntVar(&p.callers, "callers", 8000, "how many callers make an overload")
+	flag.DurationVar(&p.overloadFor, "overload", 4*time.Second, "how long an overload lasts")
+	flag.IntVar(&p.silences, "silences", 2, "how often the leader goes silent in each round")
+	flag.DurationVar(&p.roundTrip, "roundtrip", 0, "add this round trip to each connection of raftlock, and leave the other systems out")
+	flag.StringVar(&p.against, "against", "", "also measure each row of raftlock as of this `commit`, which must have Join")
 	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; it must be on a real disk")
 	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has reference/benchmarks.md and pictures/")
 	flag.StringVar(&p.profiles, "profiles", "", "write a CPU profile of each measurement into this `directory`")
 	flag.StringVar(&p.cpuProfile, "cpuprofile", "", "run all systems in one process, and write its CPU profile to this `file`")
 	flag.Parse()
 
-	if p.rounds < 1 || p.duration <= 0 || p.refusers < 0 || flag.NArg() > 0 {
-		return errors.New("-rounds and -duration must be positive, -refusers at least 0, and all arguments flags")
+	if min(p.rounds, p.callers, p.silences) < 1 || min(p.duration, p.overloadFor) <= 0 || p.refusers < 0 || p.roundTrip < 0 || flag.NArg() > 0 {
+		return errors.New("numbers and durations must be positive, -refusers and -roundtrip at least 0, and all arguments flags")
 	}
 	if p.workers, err = parseWorkers(*workers); err != nil {
 		return err
 	}
-	if p.systems, err = chooseSystems(strings.Split(*names, ","), os.Stderr); err != nil {
-		return err
-	}
-	if p.only, err = chooseTargets(*only); err != nil {
+	if err := p.choose(*names, *parts, *only); err != nil {
 		return err
 	}
 	var r *report
@@ -68,14 +73,37 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	if p.only != nil { // too few figures for the documentation
-		fmt.Printf("\n%s\n%s", r.cellTable(), r.targetTable())
+		fmt.Print("\n", paragraphs(r.cellTable(), r.targetTable(), r.twinTable()))
 		return nil
 	}
-	fmt.Printf("\n%s\n%s\n%s\n%s", r.cpuTable(), r.goalTable(), r.targetTable(), r.summary())
-	if *docs == "" {
+	fmt.Print("\n", paragraphs(r.cpuTable(), r.goalTable(), r.targetTable(), r.summary(), r.twinTable()))
+	if *docs == "" || !slices.Equal(p.parts, allParts) || p.against != "" || p.roundTrip > 0 { // the page describes a plain, whole run
 		return nil
 	}
 	return r.writeDocs(*docs)
+}
+
+// choose reads the flags -systems, -parts and -targets.
+func (p *plan) choose(names, parts, only string) (err error) {
+	if p.systems, err = chooseSystems(strings.Split(names, ","), os.Stderr); err != nil {
+		return err
+	}
+	if p.parts, err = chooseParts(parts); err != nil {
+		return err
+	}
+	if p.only, err = chooseTargets(only); err != nil {
+		return err
+	}
+	if p.only != nil {
+		p.parts = []part{rates}
+	}
+	if p.roundTrip > 0 {
+		p.systems = slices.DeleteFunc(p.systems, func(s system) bool { return !s.isRaftlock() })
+	}
+	if p.against != "" {
+		p.systems, err = withTwins(p.systems, p.against)
+	}
+	return err
 }
 
 // parseWorkers reads a list such as "1,64", and sorts it.

@@ -11,15 +11,21 @@ import (
 
 // plan says what a run measures.
 type plan struct {
-	systems    []system
-	only       []target // if set, nothing else is measured
-	workers    []int    // ascending
-	refusers   int
-	rounds     int
-	duration   time.Duration
-	dir        string
-	profiles   string // a directory, or empty
-	cpuProfile string // a file, or empty
+	systems     []system
+	parts       []part
+	only        []target // if set, nothing else is measured
+	workers     []int    // ascending
+	refusers    int
+	rounds      int
+	duration    time.Duration
+	callers     int // in an overload
+	overloadFor time.Duration
+	silences    int // in each round
+	roundTrip   time.Duration
+	against     string // a commit, or empty
+	dir         string
+	profiles    string // a directory, or empty
+	cpuProfile  string // a file, or empty
 }
 
 // loads returns the columns of the tables.
@@ -33,11 +39,19 @@ func (p plan) loads() (loads []load) {
 	return loads
 }
 
+// headline is the load of the bars: 256 workers, or else the most.
+func (p plan) headline() load {
+	if slices.Contains(p.workers, 256) {
+		return load{workers: 256}
+	}
+	return load{workers: slices.Max(p.workers)}
+}
+
 // run gives each system one turn a round, so that a noisy minute hits all of them.
 func (p plan) run(ctx context.Context) (*report, error) {
 	r := &report{plan: p, machine: describeMachine(), samples: map[cell][]sample{}}
-	// An old commit appears only in its target.
-	r.systems = slices.DeleteFunc(slices.Clone(p.systems), func(s system) bool { return s.commit != "" })
+	// The baseline appears only in its target.
+	r.systems = slices.DeleteFunc(slices.Clone(p.systems), func(s system) bool { return s.commit == baseline && s.twinOf == "" })
 	builds, err := os.MkdirTemp("", "raftlock-bench-")
 	if err != nil {
 		return nil, err
@@ -77,26 +91,57 @@ func (p plan) runTurn(ctx context.Context, t *turn, s system, builds string) err
 	return t.runInChild(ctx, s, self)
 }
 
-// turn says what a system does in a round. Most of the time goes to the targets.
+// turn says what a system does in a round.
 func (p plan) turn(s system, round int) *turn {
-	wanted := p.only
-	if wanted == nil {
-		wanted = targets
-	}
-	needed := cellsOf(wanted)
-	t := &turn{Dir: p.dir, WarmUp: p.duration / 20}
-	for _, l := range append(p.loads(), fewWaiters, manyWaiters, leaderKill) {
-		m := measurement{Workers: l.workers, Kind: l.kind, Duration: p.duration}
-		if !slices.Contains(needed, cell{s.name, l}) {
-			if p.only != nil || s.commit != "" || round%2 == 1 || !slices.Contains(p.loads(), l) {
-				continue
-			}
-			m.Duration /= 5
-		}
+	t := &turn{Dir: p.dir, WarmUp: p.duration / 20, RoundTrip: p.roundTrip, Silences: p.silences}
+	add := func(l load, duration time.Duration) {
+		m := measurement{Workers: l.workers, Kind: l.kind, Duration: duration}
 		if p.profiles != "" {
 			m.Profile = filepath.Join(p.profiles, fmt.Sprintf("%s-%v-round%d.pprof", s.name, l, round+1))
 		}
 		t.Measurements = append(t.Measurements, m)
 	}
+	if p.measures(s, rates) {
+		for _, l := range append(p.loads(), fewWaiters, manyWaiters, leaderKill) {
+			if duration := p.timeFor(s, l, round); duration > 0 {
+				add(l, duration)
+			}
+		}
+	} else if p.measures(s, longOverload) {
+		add(p.headline(), p.duration) // the overload is compared with this rate
+	}
+	for _, part := range overloads {
+		if p.measures(s, part) && (s.family != "etcd" || round == 0) { // no ratio needs etcd
+			add(p.overload(part), p.overloadFor)
+		}
+	}
+	if p.measures(s, silence) {
+		add(leaderSilence, 0)
+	}
 	return t
+}
+
+func (p plan) measures(s system, part part) bool {
+	return slices.Contains(p.parts, part) && s.isIn(part)
+}
+
+// timeFor says how long a load of the rates is measured, or 0. Most of the time goes to the targets.
+func (p plan) timeFor(s system, l load, round int) time.Duration {
+	wanted := p.only
+	if wanted == nil {
+		wanted = targets
+	}
+	switch {
+	case l == manyWaiters && p.roundTrip > 0: // one step of each would take minutes
+		return 0
+	case slices.Contains(cellsOf(wanted), cell{s.original(), l}):
+		return p.duration
+	case p.only != nil || s.commit != "" && s.twinOf == "" || !slices.Contains(p.loads(), l):
+		return 0
+	case p.against != "" || p.roundTrip > 0:
+		return p.duration
+	case round%2 == 1:
+		return 0
+	}
+	return p.duration / 5
 }

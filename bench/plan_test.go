@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestEverySystemGrantsAndRefuses runs make compare for a moment, on a copy of its page.
@@ -17,7 +19,7 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 		t.Fatal(err)
 	}
 	docs, data := copyOfDocs(t), t.TempDir()
-	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms", docs, data)
+	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms -callers 4 -overload 200ms -silences 1", docs, data)
 	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
 	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
 	out, err := compare.CombinedOutput()
@@ -25,7 +27,10 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 		t.Fatalf("make compare: %v\n%s", err, out)
 	}
 	page := readFile(t, docs, "reference/benchmarks.md")
-	wantAll(t, page, "1 × 20ms", "p50 / p99", "| failover")
+	wantAll(t, page, "1 × 20ms", "p50 / p99", "| failover", "| 4 callers for 200ms, deadline 500ms |", "| 4 callers for 200ms, deadline 20s |")
+	for _, caller := range []string{"follower | 2", "non-member | 2", "remote | 4"} {
+		wantAll(t, page, "five instances | "+caller+" |")
+	}
 	wantAll(t, string(out), "| hand-overs")
 	if readFile(t, docs, "do-pairs-4-round1.pprof") == "" {
 		t.Error("the profile is empty")
@@ -35,7 +40,14 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 			wantAll(t, string(out), "to commit "+s.commit+" | 1 |")
 			continue
 		}
-		// With one round, a rate above 0 has the range ±0%. A rate of 0 has ±NaN%.
+		overloadRow := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.label) + ` .*% \| +[0-9.]+ / [0-9.]+ \| +(-|[01] of 1) \|$`)
+		if s.isIn(shortOverload) && len(overloadRow.FindAllString(page, -1)) != len(overloads) {
+			t.Errorf("%s is not in both tables of the overload:\n%s", s.label, page)
+		}
+		if !s.isIn(rates) {
+			continue
+		}
+		// With one round, a rate above 0 has the range ±0%. A rate of 0 has none.
 		if !regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.label) + ` +(\| +[0-9.]+k? ±0% ){3}\|`).MatchString(page) {
 			t.Errorf("%s does not have three rates in:\n%s", s.label, page)
 		}
@@ -44,6 +56,28 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	}
 	if left, err := os.ReadDir(data); err != nil || len(left) > 0 {
 		t.Errorf("the run left %v behind (error: %v)", left, err)
+	}
+}
+
+func TestTwinsDoWhatTheirOriginalsDo(t *testing.T) {
+	if !hasCommit("HEAD") {
+		t.Skip("this is no git clone")
+	}
+	p := plan{workers: []int{1, 4}, duration: time.Second, against: "HEAD"}
+	if err := p.choose("do-remote,etcd", "rates", ""); err != nil || len(p.systems) != 3 || p.systems[1].commit != "HEAD" {
+		t.Fatalf("chose %+v (error: %v)", p.systems, err)
+	}
+	today, then := p.turn(p.systems[0], 1), p.turn(p.systems[1], 1)
+	if len(today.Measurements) != 4 || !reflect.DeepEqual(today, then) {
+		t.Errorf("today does %+v, and the twin %+v; want two loads of pairs and two of hand-overs for both", today, then)
+	}
+	r := &report{plan: p, samples: map[cell][]sample{{"do-remote", fewWaiters}: {{Rate: 90}}, {"do-remote@HEAD", fewWaiters}: {{Rate: 60}}}}
+	wantAll(t, r.twinTable(), "| do-remote | hand-overs-16 | 90 ±0% | 60 ±0% | 1.50 |")
+}
+
+func TestUnknownPartIsRefused(t *testing.T) {
+	if chosen, err := chooseParts("rates,overlord"); err == nil {
+		t.Errorf("chose %v", chosen)
 	}
 }
 

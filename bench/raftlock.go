@@ -105,9 +105,17 @@ func openMember(in *instance, i int, addrs []string, secure *tls.Config) (*embed
 		peers[fmt.Sprint("n", peer)] = addrs[peer]
 	}
 	name := fmt.Sprint("n", i)
+	peerPort, err := in.listen(addrs[i])
+	if err != nil {
+		return nil, err
+	}
+	clientPort, err := in.listen(addrs[members+i])
+	if err != nil {
+		return nil, errors.Join(err, peerPort.Close())
+	}
 	m, err := embed.Open(embed.Config{
 		Name: name, DataDir: filepath.Join(in.dir, name), InitialCluster: peers,
-		ListenClient: addrs[members+i], PeerTLS: secure, ClientTLS: secure,
+		PeerListener: peerPort, ClientListener: clientPort, PeerTLS: secure, ClientTLS: secure,
 	})
 	if err == nil {
 		in.onClose(m.Close)
@@ -126,9 +134,7 @@ func throughDo(start func(context.Context, *instance) error) func(context.Contex
 		if err := start(ctx, in); err != nil {
 			return err
 		}
-		in.do = func(ctx context.Context, lock string) error {
-			return client.Do(ctx, in.client, lock, func(context.Context, int64) error { return nil })
-		}
+		in.do = doNothing(in.client)
 		in.acquire = func(ctx context.Context, lock, _ string) (releaseFunc, error) {
 			held, err := client.Hold(ctx, in.client, lock, client.NoWait())
 			if errors.Is(err, client.ErrLockHeld) {
@@ -137,6 +143,12 @@ func throughDo(start func(context.Context, *instance) error) func(context.Contex
 			return func(ctx context.Context) error { return held.Release(ctx) }, err
 		}
 		return nil
+	}
+}
+
+func doNothing(c client.Client) func(ctx context.Context, lock string) error {
+	return func(ctx context.Context, lock string) error {
+		return client.Do(ctx, c, lock, func(context.Context, int64) error { return nil })
 	}
 }
 

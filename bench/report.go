@@ -42,6 +42,9 @@ func summarize(values []float64) figure {
 
 // String is the median, and half the range as a share of it.
 func (f figure) String() string {
+	if f.median == 0 {
+		return "0"
+	}
 	return fmt.Sprintf("%s ±%.0f%%", short(f.median), 50*(f.high-f.low)/f.median)
 }
 
@@ -69,12 +72,9 @@ func (r *report) cpu(system string, l load) figure {
 	return r.figure(cell{system, l}, func(s sample) float64 { return s.CPU })
 }
 
-// headline is the load of the bars: 256 workers, or else the most.
-func (r *report) headline() load {
-	if slices.Contains(r.workers, 256) {
-		return load{workers: 256}
-	}
-	return load{workers: slices.Max(r.workers)}
+// rated returns the systems whose rates were measured.
+func (r *report) rated() []system {
+	return slices.DeleteFunc(slices.Clone(r.systems), func(s system) bool { return !r.measures(s, rates) })
 }
 
 func (r *report) header(first string) []string {
@@ -92,7 +92,7 @@ func (r *report) header(first string) []string {
 // summary is what the documentation shows. Goals and old commits appear only in the terminal.
 func (r *report) summary() string {
 	rates := [][]string{append(r.header("pairs/s, by workers"), fmt.Sprintf("CPU/pair (%d)", r.headline().workers))}
-	for _, s := range r.systems {
+	for _, s := range r.rated() {
 		row := []string{s.label}
 		for _, l := range r.loads() {
 			row = append(row, r.rate(s.name, l).String())
@@ -107,12 +107,19 @@ func (r *report) summary() string {
 		}
 		ratios = append(ratios, row)
 	}
-	return fmt.Sprintf("%s; %d × %v.\n\n%s\n%s\n%s\n%s", r.machine, r.rounds, r.duration, table(rates), r.latencyTable(), table(ratios), r.failoverTable())
+	return paragraphs(fmt.Sprintf("%s; %d × %v.\n", r.machine, r.rounds, r.duration),
+		table(rates), r.latencyTable(), table(ratios), r.failoverTable(),
+		r.overloadTable(shortOverload), r.overloadTable(longOverload), r.silenceTable())
+}
+
+// paragraphs puts an empty line between those texts that are not empty.
+func paragraphs(texts ...string) string {
+	return strings.Join(slices.DeleteFunc(texts, func(text string) bool { return text == "" }), "\n")
 }
 
 func (r *report) failoverTable() string {
 	rows := [][]string{{"failover", "ms to the next grant"}}
-	for _, s := range r.systems {
+	for _, s := range r.rated() {
 		if at := (cell{s.name, leaderKill}); r.samples[at] != nil {
 			rows = append(rows, []string{s.label, r.p50(at).String()})
 		}
@@ -128,7 +135,7 @@ func (r *report) latency(at cell) string {
 
 func (r *report) latencyTable() string {
 	rows := [][]string{r.header("ms a pair, p50 / p99")}
-	for _, s := range r.systems {
+	for _, s := range r.rated() {
 		row := []string{s.label}
 		for _, l := range r.loads() {
 			row = append(row, r.latency(cell{s.name, l}))
@@ -152,7 +159,7 @@ func (r *report) cellTable() string {
 
 func (r *report) cpuTable() string {
 	rows := [][]string{r.header("µs of CPU each, by workers")}
-	for _, s := range r.systems {
+	for _, s := range r.rated() {
 		row := []string{s.label}
 		for _, l := range r.loads() {
 			row = append(row, r.cpu(s.name, l).String())
@@ -196,7 +203,7 @@ var costOfTLS = comparison{"TLS to plaintext", "tls", "remote", map[load]goal{
 // measured returns the comparisons whose two systems were measured.
 func (r *report) measured(list []comparison) []comparison {
 	return slices.DeleteFunc(slices.Clone(list), func(c comparison) bool {
-		return r.samples[cell{c.ours, r.headline()}] == nil || r.samples[cell{c.other, r.headline()}] == nil
+		return !slices.Contains(r.parts, rates) || r.samples[cell{c.ours, r.headline()}] == nil || r.samples[cell{c.other, r.headline()}] == nil
 	})
 }
 

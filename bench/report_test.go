@@ -25,7 +25,7 @@ func TestSummarize(t *testing.T) {
 
 // example has raftlock at half of Redis with one worker, and at twice Redis with 256.
 func example() *report {
-	r := &report{plan: plan{workers: []int{1, 256}, rounds: 3}, samples: map[cell][]sample{
+	r := &report{plan: plan{parts: []part{rates}, workers: []int{1, 256}, rounds: 3}, samples: map[cell][]sample{
 		{"remote", load{workers: 1}}:   {{Rate: 1000, CPU: 900}},
 		{"redis", load{workers: 1}}:    {{Rate: 2000, CPU: 500}},
 		{"remote", load{workers: 256}}: {{Rate: 100e3, CPU: 10}, {Rate: 60e3, CPU: 30}, {Rate: 80e3, CPU: 20}},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,13 +42,24 @@ type system struct {
 	program string // what it needs on PATH
 	start   func(ctx context.Context, in *instance) error
 
+	parts     []part     // where it is measured; nil means only in the rates
 	commit    string     // if set, a build of that commit runs it
+	twinOf    string     // if set, it is that system as of the commit; see withTwins
 	processes *processes // how it runs for a failover
 }
 
+// original is the name that the system has in the list of systems.
+func (s system) original() string { return cmp.Or(s.twinOf, s.name) }
+
+func (s system) isRaftlock() bool { return strings.HasPrefix(s.label, "raftlock") }
+
+func (s system) isIn(p part) bool { return slices.Contains(s.parts, p) || s.parts == nil && p == rates }
+
 var systems = []system{
-	{name: "join", label: "raftlock Do, Join, leader", family: "join", dashes: "8 4", start: throughDo(inProcess(startJoined, atLeader))},
-	{name: "join-follower", label: "raftlock Do, Join, follower", family: "join", dashes: "10 3 2 3", start: throughDo(inProcess(startJoined, atFollower))},
+	{name: "join", label: "raftlock Do, Join, leader", family: "join", dashes: "8 4", start: throughDo(inProcess(startJoined, atLeader)), parts: ratesAndOverloads},
+	{name: "join-follower", label: "raftlock Do, Join, follower", family: "join", dashes: "10 3 2 3", start: throughDo(inProcess(startJoined, atFollower)), parts: ratesAndOverloads},
+	{name: "join-remote", label: "raftlock Do, Join, remote", start: throughDo(startJoinedRemote), parts: overloads},
+	{name: "join-five", label: "raftlock Do, Join, five instances", parts: []part{silence}},
 	{name: "do", label: "raftlock Do, in process", family: "raftlock", dashes: "8 4", start: throughDo(inProcess(startFixed, atLeader))},
 	{name: "do-follower", label: "raftlock Do, at a follower", family: "raftlock", dashes: "10 3 2 3", start: throughDo(inProcess(startFixed, atFollower))},
 	{name: "do-remote", label: "raftlock Do, remote", family: "raftlock", start: throughDo(startRemote)},
@@ -56,10 +68,10 @@ var systems = []system{
 	{name: "follower", label: "raftlock raw, at a follower", family: "raw", dashes: "10 3 2 3", start: inProcess(startFixed, atFollower)},
 	{name: "remote", label: "raftlock raw, remote", family: "raw", start: startRemote, processes: &processes{serveMember, dialMembers}},
 	{name: "tls", label: "raftlock raw, remote, TLS", family: "raw", dashes: "2 3", start: startRemoteTLS},
-	{name: "redis", label: "Redis", family: "redis", program: redisServer, start: startRedis},
+	{name: "redis", label: "Redis", family: "redis", program: redisServer, start: startRedis, parts: ratesAndOverloads},
 	{name: "redis-pipelined", label: "Redis pipelined", family: "redis", dashes: "2 3", program: redisServer, start: startRedisPipelined},
 	{name: "hashicorp", label: "hashicorp/raft in process", family: "hashicorp", dashes: "8 4", start: startHashicorp},
-	{name: "etcd", label: "etcd in process", family: "etcd", dashes: "8 4", start: startEtcd},
+	{name: "etcd", label: "etcd in process", family: "etcd", dashes: "8 4", start: startEtcd, parts: ratesAndOverloads},
 	{name: "etcd-remote", label: "etcd remote", family: "etcd", start: startEtcdRemote, processes: &processes{serveEtcd, dialEtcd}},
 }
 
@@ -97,10 +109,11 @@ func chooseSystems(names []string, warnings io.Writer) (chosen []system, err err
 	return chosen, nil
 }
 
-// instance is a running system. The caller sets dir and workers, start sets the rest.
+// instance is a running system. The caller sets the first three fields, start sets the rest.
 type instance struct {
-	dir     string // empty, for its data
-	workers int    // the most that will call at once
+	dir       string        // empty, for its data
+	workers   int           // the most that will call at once
+	roundTrip time.Duration // added to each connection to raftlock
 
 	acquire  acquireFunc
 	do       func(ctx context.Context, lock string) error // if set, it makes the pairs, and waits for the lock
@@ -110,8 +123,8 @@ type instance struct {
 }
 
 // withInstance gives use an instance with an empty directory in dir, and removes both afterwards.
-func withInstance(dir string, use func(*instance) error) (err error) {
-	in := &instance{}
+func withInstance(dir string, roundTrip time.Duration, use func(*instance) error) (err error) {
+	in := &instance{roundTrip: roundTrip}
 	if in.dir, err = os.MkdirTemp(dir, "data-"); err != nil {
 		return err
 	}
@@ -129,6 +142,18 @@ func (in *instance) pair(ctx context.Context, lock, id string) error {
 		return err
 	}
 	return release(ctx)
+}
+
+// hold takes a free lock as a service would: with client.Hold, or else with the system's acquire.
+func (in *instance) hold(ctx context.Context, lock string) (releaseFunc, error) {
+	if in.client == nil {
+		return in.acquire(ctx, lock, lock)
+	}
+	held, err := client.Hold(ctx, in.client, lock)
+	if err != nil {
+		return nil, err
+	}
+	return held.Release, nil
 }
 
 func (in *instance) onClose(f func() error) { in.closers = append(in.closers, f) }

@@ -16,7 +16,9 @@ import (
 type turn struct {
 	Dir          string
 	WarmUp       time.Duration
-	Measurements []measurement // a failover comes last
+	RoundTrip    time.Duration
+	Silences     int
+	Measurements []measurement // those that need a cluster of their own come last
 }
 
 type measurement struct {
@@ -29,20 +31,46 @@ type measurement struct {
 
 func (m *measurement) load() load { return load{m.Workers, m.Kind} }
 
-// run fills in the results. A failover gets a cluster of its own.
+// run fills in the results. A failure or an overload gets a cluster of its own, because it leaves traces.
 func (t *turn) run(ctx context.Context, s system) error {
 	steady := t.Measurements
-	if last := &steady[len(steady)-1]; last.Kind == failover {
+	for len(steady) > 0 && steady[len(steady)-1].Kind >= failover {
+		last := &steady[len(steady)-1]
 		steady = steady[:len(steady)-1]
-		err := withInstance(t.Dir, func(in *instance) (err error) {
-			last.Result, err = measureFailover(ctx, s, in)
+		err := withInstance(t.Dir, t.RoundTrip, func(in *instance) (err error) {
+			last.Result, err = t.measureAlone(ctx, s, in, last)
 			return err
 		})
-		if err != nil || len(steady) == 0 {
-			return err
+		if err != nil {
+			return fmt.Errorf("measure %v: %w", last.load(), err)
 		}
 	}
-	return withInstance(t.Dir, func(in *instance) error { return t.measure(ctx, s, in, steady) })
+	if len(steady) == 0 {
+		return nil
+	}
+	return withInstance(t.Dir, t.RoundTrip, func(in *instance) error { return t.measure(ctx, s, in, steady) })
+}
+
+func (t *turn) measureAlone(ctx context.Context, s system, in *instance, m *measurement) (result sample, err error) {
+	switch m.Kind {
+	case failover:
+		return measureFailover(ctx, s, in)
+	case silentLeader:
+		return measureSilence(ctx, in, t.Silences)
+	}
+	in.workers = min(m.Workers, mostConnections)
+	if err := s.start(ctx, in); err != nil {
+		return sample{}, fmt.Errorf("start: %w", err)
+	}
+	// Few workers: the burst must find the system as a quiet service leaves it.
+	if _, err := (load{workers: min(m.Workers, 16)}).measure(ctx, in, t.WarmUp); err != nil {
+		return sample{}, fmt.Errorf("warm up: %w", err)
+	}
+	err = profiled(m.Profile, func() (err error) {
+		result, err = measureOverload(ctx, in, m.load(), m.Duration)
+		return err
+	})
+	return result, err
 }
 
 func (t *turn) measure(ctx context.Context, s system, in *instance, measurements []measurement) error {
